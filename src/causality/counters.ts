@@ -1,4 +1,4 @@
-import { ConfigError } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { checkWhole, type Mergeable, ofStates } from './mergeable.ts'
 import { bothOrders } from './order.ts'
 import { readMembers } from './read.ts'
@@ -29,13 +29,16 @@ export const growCounter = ofStates(
     compare: compareVectors,
     encode: encodeVector,
     decode: decodeVector,
-    /** @throws ConfigError unless `by` is a whole number from 1, and when the replica's count would pass 2^53 - 1 */
+    /** @throws CONFIG_INVALID unless `by` is a whole number from 1, and when the replica's count would pass 2^53 - 1 */
     increment(state: GrowCounter, replica: ReplicaId, by = 1): GrowCounter {
       checkReplica(replica)
       checkWhole('counter', 'by', by, 1)
       const count = (state.get(replica) ?? 0) + by
       if (!Number.isSafeInteger(count))
-        throw new ConfigError('counter', [`the count of ${JSON.stringify(replica)} would pass 2^53 - 1`])
+        throw new HoldfastError('CONFIG_INVALID', {
+          subject: 'counter',
+          problems: [`the count of ${JSON.stringify(replica)} would pass 2^53 - 1`],
+        })
       return new Map(state).set(replica, count)
     },
     /** The sum over all replicas. */
@@ -76,7 +79,7 @@ export const upDownCounter = ofStates(
       const { ups, downs } = readMembers('up-down-counter', json, ['ups', 'downs'])
       return { ups: decodeVector(ups), downs: decodeVector(downs) }
     },
-    /** Adds `by`, which may be negative. @throws ConfigError unless it is a whole number other than 0, and past 2^53 - 1 */
+    /** Adds `by`, which may be negative. @throws CONFIG_INVALID unless it is a whole number other than 0, and past 2^53 - 1 */
     add(state: UpDownCounter, replica: ReplicaId, by: number): UpDownCounter {
       checkWhole('counter', 'by', by, -Number.MAX_SAFE_INTEGER)
       return by < 0

@@ -23,7 +23,7 @@ export interface DottedVersion {
 
 /**
  * The version that `replica` writes for someone who had seen `past`; `known` is all that the replica has seen, so that
- * the dot is new. @throws ConfigError for a bad name
+ * the dot is new. @throws CONFIG_INVALID for a bad name
  */
 export function dottedVersion(
   replica: ReplicaId,

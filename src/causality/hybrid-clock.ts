@@ -1,11 +1,11 @@
 import {
   type Clock,
-  ConfigError,
   checkArguments,
   checkOptions,
   HoldfastError,
   isDurationOrZero,
   isName,
+  OlderError,
   optionsOf,
   show,
   systemClock,
@@ -24,11 +24,11 @@ export interface HybridClockOptions {
 
 /** Gives stamps that only grow, whatever the machine's clock does. */
 export interface HybridClock {
-  /** The stamp of an event here: above every stamp given or seen before. @throws ConfigError in the year 10889 */
+  /** The stamp of an event here: above every stamp given or seen before. @throws CONFIG_INVALID in the year 10889 */
   tick(): Stamp
   /**
    * Takes note of a stamp from elsewhere, so that what happens here afterwards comes after it.
-   * @throws ClockDriftError when it is more than `driftMaxMs` ahead, PayloadError when it is no stamp; the clock is then as before
+   * @throws ClockDriftError when it is more than `driftMaxMs` ahead, PAYLOAD_INVALID when it is no stamp; the clock is then as before
    */
   observe(remote: Stamp): void
   /** The latest stamp given or seen. Store it with what it stamped. */
@@ -36,7 +36,7 @@ export interface HybridClock {
 }
 
 /** A stamp from elsewhere is too far ahead: following it would drag this clock, and every replica's, into the future. */
-export class ClockDriftError extends HoldfastError {
+export class ClockDriftError extends OlderError {
   static {
     this.prototype.name = 'ClockDriftError'
   }
@@ -55,7 +55,7 @@ export class ClockDriftError extends HoldfastError {
   }
 }
 
-/** A hybrid logical clock. @throws ConfigError; PayloadError when `last` is no stamp */
+/** A hybrid logical clock. @throws CONFIG_INVALID; PAYLOAD_INVALID when `last` is no stamp */
 export function hybridClock(options: HybridClockOptions): HybridClock {
   const { replica, driftMaxMs = 60_000, clock = systemClock } = optionsOf('hybridClock', options)
   checkOptions(
@@ -83,7 +83,7 @@ export function hybridClock(options: HybridClockOptions): HybridClock {
   }
 }
 
-/** The next stamp of the same replica when the wall clock says `nowMs`. Pure. @throws ConfigError after 2^48 - 1 ms */
+/** The next stamp of the same replica when the wall clock says `nowMs`. Pure. @throws CONFIG_INVALID after 2^48 - 1 ms */
 export function nextStamp(last: Stamp, nowMs: number): Stamp {
   assertStamp(last)
   checkArguments('nextStamp', Number.isFinite(nowMs) || `nowMs must be a number, got ${show(nowMs)}`)
@@ -100,6 +100,10 @@ function isLater(a: Stamp, b: Stamp): boolean {
 }
 
 function checked(stamp: Stamp): Stamp {
-  if (!(stamp.wallMs <= WALL_MS_MAX)) throw new ConfigError('hybridClock', ['the clock is past 2^48 - 1 ms'])
+  if (!(stamp.wallMs <= WALL_MS_MAX))
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'hybridClock',
+      problems: ['the clock is past 2^48 - 1 ms'],
+    })
   return stamp
 }

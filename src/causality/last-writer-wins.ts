@@ -8,7 +8,7 @@ import { plainValue } from './value.ts'
 export type LastWriterWins<T> = { readonly stamp: Stamp; readonly value: T } | null
 
 export interface LastWriterWinsKind<T> extends Mergeable<LastWriterWins<T>> {
-  /** Writes `value` unless the state holds a later one. @throws PayloadError for what JSON does not hold, above 1 MiB, and for what is no stamp */
+  /** Writes `value` unless the state holds a later one. @throws PAYLOAD_INVALID for what JSON does not hold, above 1 MiB, and for what is no stamp */
   write(state: LastWriterWins<T>, stamp: Stamp, value: T): LastWriterWins<T>
 }
 

@@ -51,7 +51,7 @@ export function encodeDots<V>(alive: LiveDots<V>, encode: (value: V) => unknown)
   return alive.map(({ replica, count, value }) => [replica, count, encode(value)])
 }
 
-/** @throws PayloadError unless each dot is in `seen`, in order and once */
+/** @throws PAYLOAD_INVALID unless each dot is in `seen`, in order and once */
 export function decodeDots<V>(
   subject: string,
   json: unknown,

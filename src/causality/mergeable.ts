@@ -1,6 +1,6 @@
+import { HoldfastError } from '../core/errors.ts'
 import {
   type Check,
-  ConfigError,
   canonicalJson,
   checkArguments,
   checkOptions,
@@ -28,7 +28,7 @@ export interface Mergeable<S> {
   compare?(a: S, b: S): CausalOrder
   /** A JSON value; equal states have equal `canonicalJson`. */
   encode(state: S): unknown
-  /** @throws PayloadError for anything that `encode` does not give */
+  /** @throws PAYLOAD_INVALID for anything that `encode` does not give */
   decode(json: unknown): S
 }
 
@@ -40,7 +40,7 @@ export function isKind(name: string, kind: unknown): Check {
 /**
  * The kind with its states checked at the door: `merge` and `compare` take two, every other method but `decode` begins
  * with one. Callers without types may hand in what another kind made, or nothing.
- * @throws ConfigError
+ * @throws CONFIG_INVALID
  */
 export function ofStates<S, Kind extends Mergeable<S>>(
   kind: Kind & Mergeable<S>,
@@ -52,9 +52,12 @@ export function ofStates<S, Kind extends Mergeable<S>>(
       const wrong =
         given.length < states ? states - 1 : given.findIndex((s, i) => i < states && !isState(s as S))
       if (wrong < 0) return method(...given)
-      throw new ConfigError(`${kind.kind}.${name}`, [
-        `the state must be of this kind, as .empty, .decode and its other methods give it, got ${show(given[wrong])}`,
-      ])
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: `${kind.kind}.${name}`,
+        problems: [
+          `the state must be of this kind, as .empty, .decode and its other methods give it, got ${show(given[wrong])}`,
+        ],
+      })
     }
   }
   const members = Object.entries(kind).map(([name, member]) =>
@@ -83,7 +86,7 @@ export interface MergeableOptions<S> {
 
 /**
  * A kind of your own, such as the larger of two numbers or the union of two lists. Run its laws before you store it.
- * @throws ConfigError when a part is missing
+ * @throws CONFIG_INVALID when a part is missing
  */
 export function mergeable<S>(options: MergeableOptions<S>): Mergeable<S> {
   const { kind, merge, compare, encode, decode } = optionsOf('mergeable', options)
@@ -111,10 +114,11 @@ export function mergeable<S>(options: MergeableOptions<S>): Mergeable<S> {
   })
 }
 
-/** A whole number within what JSON carries. @throws ConfigError */
+/** A whole number within what JSON carries. @throws CONFIG_INVALID */
 export function checkWhole(subject: string, name: string, value: unknown, min: number): void {
   if (!Number.isSafeInteger(value) || (value as number) < min)
-    throw new ConfigError(subject, [
-      `${name} must be a whole number from ${min} to 2^53 - 1, got ${show(value)}`,
-    ])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: subject,
+      problems: [`${name} must be a whole number from ${min} to 2^53 - 1, got ${show(value)}`],
+    })
 }

@@ -29,7 +29,7 @@ export interface MultiValueKind<T> extends Mergeable<MultiValue<T>> {
   /**
    * Writes a value for someone who had seen `past` (default: all of this state). It replaces exactly the siblings in
    * `past`; those that the writer had not seen stay beside it.
-   * @throws ConfigError for a bad name; PayloadError for what JSON does not hold and above 1 MiB
+   * @throws CONFIG_INVALID for a bad name; PAYLOAD_INVALID for what JSON does not hold and above 1 MiB
    */
   write(state: MultiValue<T>, replica: ReplicaId, value: T, past?: VersionVector): MultiValue<T>
   /** Takes away the siblings in `past` (default: all). A removal is an event, too: what it leaves is its count. */

@@ -1,4 +1,5 @@
-import { checkArguments, isFunction, isName, PayloadError } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
+import { checkArguments, isFunction, isName } from '../core/index.ts'
 import { decodeDots, encodeDots, type LiveDots, mergeDots, withDotAlive } from './live-dots.ts'
 import { isKind, type Mergeable, ofStates } from './mergeable.ts'
 import { malformed, readMembers, readPairs } from './read.ts'
@@ -26,7 +27,7 @@ export interface ObservedRemoveMap<S> {
 export interface ObservedRemoveMapKind<S> extends Mergeable<ObservedRemoveMap<S>> {
   /**
    * Changes the value of `key`, made from the kind's empty state where there was none.
-   * @throws ConfigError for a bad replica; PayloadError for a key that is empty, longer than 1,000 characters or no text
+   * @throws CONFIG_INVALID for a bad replica; PAYLOAD_INVALID for a key that is empty, longer than 1,000 characters or no text
    */
   update(
     state: ObservedRemoveMap<S>,
@@ -116,7 +117,11 @@ const KEY_LENGTH_MAX = 1000
 
 function checkKey(key: string): void {
   const named = isName('key', key, KEY_LENGTH_MAX)
-  if (named !== true) throw new PayloadError('observed-remove-map', [{ path: '$', message: named }])
+  if (named !== true)
+    throw new HoldfastError('PAYLOAD_INVALID', {
+      subject: 'observed-remove-map',
+      issues: [{ path: '$', message: named }],
+    })
 }
 
 function mergeMaps<S>(a: ObservedRemoveMap<S>, b: ObservedRemoveMap<S>): ObservedRemoveMap<S> {

@@ -9,7 +9,7 @@ import type { ReplicaId } from './version-vector.ts'
 export type ObservedRemoveSet<T> = ObservedRemoveMap<T>
 
 export interface ObservedRemoveSetKind<T> extends Mergeable<ObservedRemoveSet<T>> {
-  /** @throws ConfigError for a bad replica; PayloadError for what JSON does not hold, and above 1,000 characters */
+  /** @throws CONFIG_INVALID for a bad replica; PAYLOAD_INVALID for what JSON does not hold, and above 1,000 characters */
   add(state: ObservedRemoveSet<T>, replica: ReplicaId, element: T): ObservedRemoveSet<T>
   /** Takes the element away as this state has seen it. The same state where it is not there. */
   remove(state: ObservedRemoveSet<T>, replica: ReplicaId, element: T): ObservedRemoveSet<T>

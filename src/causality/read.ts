@@ -1,11 +1,11 @@
-import { PayloadError } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
 
 /** What a state from outside is not, with the place. */
-export function malformed(subject: string, path: string, message: string): PayloadError {
-  return new PayloadError(subject, [{ path, message }])
+export function malformed(subject: string, path: string, message: string): HoldfastError<'PAYLOAD_INVALID'> {
+  return new HoldfastError('PAYLOAD_INVALID', { subject: subject, issues: [{ path, message }] })
 }
 
-/** A list of `width`-tuples. @throws PayloadError */
+/** A list of `width`-tuples. @throws PAYLOAD_INVALID */
 export function readTuples(subject: string, json: unknown, width: number, path = '$'): unknown[][] {
   if (!Array.isArray(json)) throw malformed(subject, path, 'must be a list')
   for (const [i, tuple] of json.entries())
@@ -14,12 +14,12 @@ export function readTuples(subject: string, json: unknown, width: number, path =
   return json
 }
 
-/** A list of pairs. @throws PayloadError */
+/** A list of pairs. @throws PAYLOAD_INVALID */
 export function readPairs(subject: string, json: unknown, path = '$'): [unknown, unknown][] {
   return readTuples(subject, json, 2, path) as [unknown, unknown][]
 }
 
-/** An object with exactly these members. @throws PayloadError */
+/** An object with exactly these members. @throws PAYLOAD_INVALID */
 export function readMembers<Name extends string>(
   subject: string,
   json: unknown,

@@ -28,13 +28,13 @@ export function compareStamps(a: Stamp, b: Stamp): -1 | 0 | 1 {
   return 0
 }
 
-/** `0190a1b2c3d4-0007-berlin`: text that sorts as the stamps do, by code units. @throws PayloadError for what is no stamp */
+/** `0190a1b2c3d4-0007-berlin`: text that sorts as the stamps do, by code units. @throws PAYLOAD_INVALID for what is no stamp */
 export function encodeStamp(stamp: Stamp): string {
   assertStamp(stamp)
   return `${hex(stamp.wallMs, 12)}-${hex(stamp.logical, 4)}-${stamp.replica}`
 }
 
-/** @throws PayloadError for any text that `encodeStamp` does not give */
+/** @throws PAYLOAD_INVALID for any text that `encodeStamp` does not give */
 export function decodeStamp(text: unknown): Stamp {
   const parts = typeof text === 'string' ? /^([0-9a-f]{12})-([0-9a-f]{4})-(.+)$/s.exec(text) : null
   const [, wall, logical, replica] = parts ?? []
@@ -54,7 +54,7 @@ export function decodeStamp(text: unknown): Stamp {
 /**
  * A stamp of one's own making, with half a millisecond or NaN in it, has no text that can be read back, and NaN is neither
  * before nor after anything: it must not get into a state.
- * @throws PayloadError
+ * @throws PAYLOAD_INVALID
  */
 export function assertStamp(stamp: Stamp): void {
   const { wallMs, logical, replica } = stamp ?? {}

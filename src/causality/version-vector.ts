@@ -1,4 +1,5 @@
-import { type Check, ConfigError, checkArguments, isCount, isName, isObject, show } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
+import { type Check, checkArguments, isCount, isName, isObject, show } from '../core/index.ts'
 import { type CausalOrder, orderOf } from './order.ts'
 import { malformed, readPairs } from './read.ts'
 
@@ -51,13 +52,16 @@ export function includesDot(vector: VersionVector, dot: Dot): boolean {
   return dot.count <= (vector.get(dot.replica) ?? 0)
 }
 
-/** The replica's next event after what `vector` has seen of it. @throws ConfigError for a bad name, and after 2^53 - 1 */
+/** The replica's next event after what `vector` has seen of it. @throws CONFIG_INVALID for a bad name, and after 2^53 - 1 */
 export function nextDot(vector: VersionVector, replica: ReplicaId): Dot {
   checkVectors(vector, vector)
   checkReplica(replica)
   const count = (vector.get(replica) ?? 0) + 1
   if (count > Number.MAX_SAFE_INTEGER)
-    throw new ConfigError('version vector', [`${JSON.stringify(replica)} has counted to 2^53 - 1`])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'version vector',
+      problems: [`${JSON.stringify(replica)} has counted to 2^53 - 1`],
+    })
   return { replica, count }
 }
 
@@ -66,7 +70,7 @@ export function withDot(vector: VersionVector, dot: Dot): VersionVector {
   return includesDot(vector, dot) ? vector : new Map(vector).set(dot.replica, dot.count)
 }
 
-/** The vector after one more event of `replica`. @throws ConfigError for a bad name */
+/** The vector after one more event of `replica`. @throws CONFIG_INVALID for a bad name */
 export function bumpVector(vector: VersionVector, replica: ReplicaId): VersionVector {
   return withDot(vector, nextDot(vector, replica))
 }
@@ -77,7 +81,7 @@ export function encodeVector(vector: VersionVector): [ReplicaId, number][] {
   return [...vector].sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-/** @throws PayloadError unless it is what `encodeVector` gives: names in order, none twice, counts from 1 to 2^53 - 1 */
+/** @throws PAYLOAD_INVALID unless it is what `encodeVector` gives: names in order, none twice, counts from 1 to 2^53 - 1 */
 export function decodeVector(json: unknown): VersionVector {
   const pairs = readPairs('version vector', json)
   const vector = new Map<ReplicaId, number>()
@@ -96,13 +100,14 @@ export function decodeVector(json: unknown): VersionVector {
   return vector
 }
 
-/** @throws ConfigError unless it is a name of 1 to 200 characters */
+/** @throws CONFIG_INVALID unless it is a name of 1 to 200 characters */
 export function checkReplica(replica: unknown): asserts replica is ReplicaId {
   const named = isName('replica', replica)
-  if (named !== true) throw new ConfigError('version vector', [named])
+  if (named !== true)
+    throw new HoldfastError('CONFIG_INVALID', { subject: 'version vector', problems: [named] })
 }
 
-/** Callers without types; an array has `entries` too, and would be read as an empty vector. @throws ConfigError */
+/** Callers without types; an array has `entries` too, and would be read as an empty vector. @throws CONFIG_INVALID */
 export function checkVectors(a: unknown, b: unknown): void {
   if (isVector(a) && isVector(b)) return
   checkArguments('version vector', checkVector(a), checkVector(b))

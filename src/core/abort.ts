@@ -1,15 +1,23 @@
-/** Rethrows `signal.reason` as it is when the signal has fired: nothing has been sent yet. */
+/** Throws `signal.reason` unchanged if the signal has fired. Call it before anything is sent. */
 export function throwIfAborted(signal: AbortSignal | undefined): void {
   if (signal?.aborted) throw signal.reason
 }
 
-/** One signal that fires with the first of `signals`; undefined entries are left out. */
+/** Returns a signal that fires with the first of `signals`, and ignores undefined entries. */
 export function anySignal(...signals: readonly (AbortSignal | undefined)[]): AbortSignal | undefined {
   const present = signals.filter((s) => s !== undefined)
   return present.length > 1 ? AbortSignal.any(present) : present[0]
 }
 
-/** Rejects with `signal.reason` when it fires before `promise` settles. The promise itself goes on. */
+/** Resolves if `signal` has fired. Removes its listener if `done` fires first, and then never settles. */
+export function aborted(signal: AbortSignal, done?: AbortSignal): Promise<void> {
+  if (signal.aborted) return Promise.resolve()
+  return new Promise((resolve) => {
+    signal.addEventListener('abort', () => resolve(), { once: true, ...(done && { signal: done }) })
+  })
+}
+
+/** Rejects with `signal.reason` if it fires before `promise` settles. The call behind the promise continues. */
 export function orAbort<T>(promise: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   if (!signal) return promise
   if (signal.aborted) {

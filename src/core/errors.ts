@@ -1,84 +1,70 @@
-/** What is known about a write when an error reaches the caller. */
-export type Outcome = 'applied' | 'not-applied' | 'unknown'
+import { ERRORS, type ErrorCode, type ErrorDetails, type ErrorKind, type Outcome } from './error-table.ts'
+
+export type { ErrorCode, ErrorDetails, Outcome, PayloadIssue } from './error-table.ts'
+
+export interface HoldfastErrorOptions extends ErrorOptions {
+  /** Overrides the outcome of the code, for example if a connection was lost after COMMIT was sent. */
+  readonly outcome?: Outcome
+}
 
 /**
- * The base of every error Holdfast raises. Match `code`, which is stable, rather than the class or the text:
- * two copies of a package can meet in one process.
+ * Every error that Holdfast throws. `code` is stable, `outcome` states what is known about the write, and `details` has
+ * the values of the message.
+ *
+ * ```ts
+ * if (isHoldfastError(error, 'CONSTRAINT_VIOLATED')) log.info({ constraint: error.details.constraint })
+ * ```
  */
-export abstract class HoldfastError extends Error {
+export class HoldfastError<Code extends ErrorCode = ErrorCode> extends Error {
+  static {
+    this.prototype.name = 'HoldfastError'
+  }
+  readonly code: Code
+  readonly outcome: Outcome
+  readonly details: ErrorDetails<Code>
+  /** A second error, which occurred during the cleanup after this one. */
+  declare suppressed?: unknown
+
+  constructor(code: Code, details: ErrorDetails<Code>, options: HoldfastErrorOptions = {}) {
+    const kind: ErrorKind = ERRORS[code]
+    const { outcome = kind.outcome, ...rest } = options
+    super(kind.message(details as never), rest)
+    this.code = code
+    this.outcome = outcome
+    this.details = details
+  }
+}
+
+/** An error of any code, as a union: a comparison with `code` narrows `details`. */
+export type AnyHoldfastError = { [Code in ErrorCode]: HoldfastError<Code> }[ErrorCode]
+
+/**
+ * Returns whether `error` is an error of Holdfast, and of this code if one is given. Use it instead of `instanceof`,
+ * because a process may contain two copies of the package.
+ */
+export function isHoldfastError<Code extends ErrorCode>(
+  error: unknown,
+  code: Code,
+): error is HoldfastError<Code>
+export function isHoldfastError(error: unknown): error is HoldfastError | OlderError
+export function isHoldfastError(error: unknown, code?: string): boolean {
+  if (!(error instanceof Error)) return false
+  const { code: found, outcome } = error as Partial<OlderError>
+  return typeof found === 'string' && OUTCOMES.has(outcome) && (code === undefined || found === code)
+}
+
+const OUTCOMES: ReadonlySet<unknown> = new Set(['applied', 'not-applied', 'unknown'])
+
+/** Returns whether waiting cannot fix the error, so that a background part ends with it. */
+export function isPermanent(error: unknown): boolean {
+  if (!isHoldfastError(error)) return false
+  const kind: ErrorKind | undefined = (ERRORS as Record<string, ErrorKind>)[error.code]
+  return kind?.permanent === true
+}
+
+/** The base of error classes in folders that are not converted to the table of codes yet. */
+export abstract class OlderError extends Error {
   abstract readonly code: string
   abstract readonly outcome: Outcome
-  /** A second error met while cleaning up after this one. */
   suppressed?: unknown
 }
-
-/** True for errors of any copy of Holdfast; narrow further with `error.code`. */
-export function isHoldfastError(error: unknown): error is HoldfastError {
-  return (
-    error instanceof Error &&
-    typeof (error as Partial<HoldfastError>).code === 'string' &&
-    ['applied', 'not-applied', 'unknown'].includes((error as Partial<HoldfastError>).outcome as string)
-  )
-}
-
-/** Options that cannot work, all problems at once. Nothing was started. */
-export class ConfigError extends HoldfastError {
-  static {
-    this.prototype.name = 'ConfigError'
-  }
-  readonly code = 'CONFIG_INVALID'
-  readonly outcome = 'not-applied'
-  readonly problems: readonly string[]
-
-  constructor(subject: string, problems: readonly string[], options?: ErrorOptions) {
-    super(`${subject}: ${problems.join('; ')}`, options)
-    this.problems = problems
-  }
-}
-
-/** This store, broker or kind of transaction cannot do what was asked. */
-export class UnsupportedError extends HoldfastError {
-  static {
-    this.prototype.name = 'UnsupportedError'
-  }
-  readonly code = 'UNSUPPORTED'
-  readonly outcome = 'not-applied'
-}
-
-/** One thing that does not fit. */
-export interface PayloadIssue {
-  /** Like `$.items[2].price`; `$` is the whole. */
-  readonly path: string
-  /** Never repeats the value. */
-  readonly message: string
-  /** The words of the schema's own library, where a schema refused the value. They may quote it; neither logs nor JSON show them. */
-  readonly detail?: string
-}
-
-/** A value that Holdfast was asked to store or send does not fit, with the path of the offending field. */
-export class PayloadError extends HoldfastError {
-  static {
-    this.prototype.name = 'PayloadError'
-  }
-  readonly code = 'PAYLOAD_INVALID'
-  readonly outcome = 'not-applied'
-  readonly issues: readonly PayloadIssue[]
-
-  constructor(subject: string, issues: readonly PayloadIssue[], options?: ErrorOptions) {
-    const told = issues.map(({ path, message }) => (path === '$' ? message : `${path}: ${message}`))
-    super(`${subject}: ${told.join('; ')}`, options)
-    this.issues = issues
-  }
-}
-
-/** Errors that waiting does not mend: a person must put something right, so a background part ends with them. */
-export function isForPeople(error: unknown): boolean {
-  return isHoldfastError(error) && FOR_PEOPLE.has(error.code)
-}
-
-const FOR_PEOPLE: ReadonlySet<string> = new Set([
-  'SCHEMA_REVISION',
-  'CONFIG_INVALID',
-  'UNSUPPORTED',
-  'STORE_CLOSED',
-])

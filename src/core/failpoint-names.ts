@@ -29,6 +29,7 @@ export const failpointNames: readonly string[] = [
   'store-queue.sweep.deleted',
   'nats.subscribe.created',
   'saga.claimed',
+  'saga.events',
   'saga.takeover',
   'saga.step.before',
   'saga.step.after',

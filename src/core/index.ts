@@ -1,16 +1,9 @@
 export { anySignal, orAbort, throwIfAborted } from './abort.ts'
-export { type Background, Bell, drainMsOf } from './background.ts'
 export { type Backoff, backoffMs } from './backoff.ts'
+export { Bell } from './bell.ts'
 export { type Clock, systemClock } from './clock.ts'
 export { COMPANIONS, type Companions } from './companions.ts'
-export {
-  ConfigError,
-  HoldfastError,
-  isHoldfastError,
-  type Outcome,
-  PayloadError,
-  UnsupportedError,
-} from './errors.ts'
+export { HoldfastError, isHoldfastError, isPermanent, OlderError, type Outcome } from './errors.ts'
 export { type FailpointHook, failpoint, failpointSync, setFailpointHook } from './failpoint.ts'
 export { canonicalJson, encodeJson } from './json.ts'
 export { type Log, silentLog } from './log.ts'

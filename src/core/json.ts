@@ -1,14 +1,15 @@
-import { PayloadError } from './errors.ts'
+import { HoldfastError } from './errors.ts'
 
 /**
- * Encodes a payload as JSON text, refusing what JSON would change silently.
+ * Encodes a payload as JSON text, and rejects values that JSON would lose or change.
  *
  * Accepted: null, booleans, finite numbers, well-formed strings without NUL, arrays, plain objects, and objects with
- * `toJSON` (a Date becomes its ISO text). Object members that are `undefined` are left out, as JSON does.
- * Refused, with the path: bigint, NaN, Infinity, functions, symbols, `undefined` at the top or in an array, Map, Set
- * and other class instances, cycles, NUL and unpaired surrogates in text, more than `limitBytes` of UTF-8.
+ * `toJSON` (a valid Date becomes its ISO text). As usual in JSON, members that are `undefined` are omitted, and -0 becomes 0.
+ * Rejected, with the path: bigint, NaN, Infinity, invalid dates, functions, symbols, `undefined` as the payload or in an
+ * array, arrays with named members, Map, Set and other class instances, cycles, NUL and unpaired surrogates in text, and
+ * more than `limitBytes` of UTF-8.
  *
- * @throws PayloadError, outcome `not-applied`
+ * @throws PAYLOAD_INVALID
  */
 export function encodeJson(subject: string, value: unknown, limitBytes: number): string {
   const open = new Set<object>()
@@ -19,7 +20,7 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
   return text
 
   function refuse(path: string, message: string): never {
-    throw new PayloadError(subject, [{ path, message }])
+    throw new HoldfastError('PAYLOAD_INVALID', { subject: subject, issues: [{ path, message }] })
   }
 
   function check(v: unknown, path: string): unknown {
@@ -46,10 +47,14 @@ export function encodeJson(subject: string, value: unknown, limitBytes: number):
     if (open.has(v)) refuse(path, 'the value contains itself')
     open.add(v)
     try {
+      if (v instanceof Date && Number.isNaN(v.getTime())) refuse(path, 'an invalid date has no JSON form')
       if (typeof (v as { toJSON?: unknown }).toJSON === 'function') {
         return check((v as { toJSON: () => unknown }).toJSON(), path)
       }
+      if (Object.getOwnPropertySymbols(v).length > 0)
+        refuse(path, 'a member named by a symbol has no JSON form')
       if (Array.isArray(v)) {
+        if (Object.keys(v).length > v.length) refuse(path, 'a named member of an array has no JSON form')
         for (let i = 0; i < v.length; i++) {
           if (v[i] === undefined) refuse(`${path}[${i}]`, 'undefined has no JSON form')
           check(v[i], `${path}[${i}]`)

@@ -1,4 +1,4 @@
-import { ConfigError } from './errors.ts'
+import { HoldfastError } from './errors.ts'
 
 /** `true`, or the sentence that says what is wrong. */
 export type Check = true | string
@@ -6,10 +6,7 @@ export type Check = true | string
 /** The options that mean the same wherever they are taken, so that each is checked here. */
 const COMMON: ReadonlyMap<string, (name: string, value: unknown) => Check> = new Map([
   ['signal', (name, value) => hasMethods(name, value, 'an AbortSignal', 'addEventListener')],
-  [
-    'log',
-    (name, value) => hasMethods(name, value, 'a log, as console is one', 'debug', 'info', 'warn', 'error'),
-  ],
+  ['log', (name, value) => hasMethods(name, value, 'a logger, such as console', 'warn', 'error')],
   ['clock', (name, value) => hasMethods(name, value, 'a clock', 'now', 'monotonic', 'sleep', 'random')],
   ['headers', isObject],
   ['fetch', isFunction],
@@ -44,12 +41,15 @@ export function checkOptions(
     problems ??= []
     problems.push(check)
   }
-  if (problems !== undefined) throw new ConfigError(subject, problems)
+  if (problems !== undefined)
+    throw new HoldfastError('CONFIG_INVALID', { subject: subject, problems: problems })
 }
 
 /** Refuses arguments that cannot be what they are for, all at once and before a property of one is read. */
 export function checkArguments(subject: string, ...checks: readonly Check[]): void {
-  for (const check of checks) if (check !== true) throw new ConfigError(subject, checks.filter(isProblem))
+  for (const check of checks)
+    if (check !== true)
+      throw new HoldfastError('CONFIG_INVALID', { subject: subject, problems: checks.filter(isProblem) })
 }
 
 /** The options of a call, `undefined` for none, when they can be options at all. */

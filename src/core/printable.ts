@@ -1,14 +1,19 @@
-/** Controls other than the end of a line, some of which a terminal takes for commands, and marks that turn the direction of a text. */
+/** A terminal executes some control characters as commands. */
 const UNPRINTABLE = /(?!\n)[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}\u{feff}]/gu
 
-/** A text of the user's for a terminal or a page: what cannot be seen and may change what is seen stands there as `\u001b`. */
+/** Escapes control characters and marks that change the direction of text, for example as `\u001b`. Keeps line breaks and tabs. */
 export function printable(text: string): string {
   return text.replace(UNPRINTABLE, (character) =>
     character === '\t' ? character : `\\u${character.charCodeAt(0).toString(16).padStart(4, '0')}`,
   )
 }
 
-/** The same in one line, each run of blanks as one. */
+/** As `printable`, and escapes line breaks and tabs too, so that the result is always one line. */
+export function printableLine(text: string): string {
+  return printable(text).replace(/[\n\t]/g, (character) => (character === '\n' ? '\\n' : '\\t'))
+}
+
+/** As `printable`, with each run of white space as one space. */
 export function oneLine(text: string): string {
   return printable(text.replace(/\s+/g, ' ').trim())
 }

@@ -1,6 +1,7 @@
 import { readFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
 import { pathToFileURL } from 'node:url'
+import { registerDecorators } from './decorators/register.ts'
 
 type TsxEntry = './esm/api' | './cjs/api'
 
@@ -27,5 +28,6 @@ export async function registerTsx(path: string): Promise<boolean> {
     const { register } = (await import(api.href)) as { register(): unknown }
     register()
   }
+  registerDecorators()
   return true
 }

@@ -1,4 +1,4 @@
-import { PayloadError, type PayloadIssue } from './errors.ts'
+import { HoldfastError, type PayloadIssue } from './errors.ts'
 
 /**
  * The Standard Schema interface, version 1, which zod, valibot and arktype implement. Copied, as its authors advise,
@@ -31,7 +31,7 @@ export type SchemaOutput<S> = S extends StandardSchemaV1<unknown, infer Output> 
  * Checks `value` and returns the schema's output (defaults filled, values transformed).
  * Stays synchronous where the schema does.
  *
- * @throws PayloadError with the path of every field that does not fit, and no contents of `value`: valibot and arktype
+ * @throws PAYLOAD_INVALID with the path of every field that does not fit, and no contents of `value`: valibot and arktype
  * quote what they met, so their words are in `detail` alone
  */
 export function checkSchema<Output>(
@@ -41,10 +41,10 @@ export function checkSchema<Output>(
 ): Output | Promise<Output> {
   const settle = (result: StandardResult<Output>): Output => {
     if (result.issues === undefined) return result.value
-    throw new PayloadError(
-      subject,
-      result.issues.map((issue) => new SchemaIssue(issue, value)),
-    )
+    throw new HoldfastError('PAYLOAD_INVALID', {
+      subject: subject,
+      issues: result.issues.map((issue) => new SchemaIssue(issue, value)),
+    })
   }
   const result = schema['~standard'].validate(value)
   return result instanceof Promise ? result.then(settle) : settle(result)

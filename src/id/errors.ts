@@ -1,7 +1,7 @@
-import { HoldfastError } from '../core/errors.ts'
+import { OlderError } from '../core/errors.ts'
 
 /** The state of a counter cannot be trusted or kept: its content, its age, or the disk it is on. No id was handed out. */
-export class IdStateError extends HoldfastError {
+export class IdStateError extends OlderError {
   static {
     this.prototype.name = 'IdStateError'
   }
@@ -21,7 +21,7 @@ export class IdStateError extends HoldfastError {
 }
 
 /** Redis or etcd did not answer, or not as a counter. No id was handed out; a block may have been reserved, and is left unused. */
-export class IdCounterError extends HoldfastError {
+export class IdCounterError extends OlderError {
   static {
     this.prototype.name = 'IdCounterError'
   }
@@ -30,7 +30,7 @@ export class IdCounterError extends HoldfastError {
 }
 
 /** Another generator that is alive has this state file, or every instance number is taken. */
-export class IdInUseError extends HoldfastError {
+export class IdInUseError extends OlderError {
   static {
     this.prototype.name = 'IdInUseError'
   }
@@ -39,7 +39,7 @@ export class IdInUseError extends HoldfastError {
 }
 
 /** The 2^48 sequence numbers of this instance are used up. Go on with another instance number. */
-export class IdExhaustedError extends HoldfastError {
+export class IdExhaustedError extends OlderError {
   static {
     this.prototype.name = 'IdExhaustedError'
   }
@@ -48,7 +48,7 @@ export class IdExhaustedError extends HoldfastError {
 }
 
 /** The generator was closed, or it lost the lease on its instance number. No id was handed out. */
-export class IdsStoppedError extends HoldfastError {
+export class IdsStoppedError extends OlderError {
   static {
     this.prototype.name = 'IdsStoppedError'
   }

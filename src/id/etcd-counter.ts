@@ -28,7 +28,7 @@ const TRIES_MAX = 100
 /**
  * A counter per instance in etcd, moved on by compare-and-put: durable on a majority of the nodes before it answers.
  * A put whose answer was lost may have been applied; its block is then left unused.
- * @throws ConfigError
+ * @throws CONFIG_INVALID
  */
 export function etcdCounter(client: EtcdCounterClient, options: EtcdCounterOptions = {}): SequenceSource {
   const { key = 'holdfast/ids', notBelow = 0n } = optionsOf('etcdCounter', options)

@@ -16,7 +16,7 @@ const PUBLIC: FeistelKeys = { key: 0xdeadbeefcafebaben }
  * round function is a quick mixer that nobody has analysed.
  *
  * Without keys, or with `'public'`, the key is that of Python's permid64.
- * @throws ConfigError for keys out of range
+ * @throws CONFIG_INVALID for keys out of range
  */
 export function feistel(keys?: FeistelKeys | 'public'): Permutation {
   const given = keys === undefined || keys === 'public' ? PUBLIC : keys

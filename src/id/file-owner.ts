@@ -1,3 +1,4 @@
+import { HoldfastError } from '../core/errors.ts'
 /**
  * One live owner per file, on one machine: threads, processes, and containers that share the folder.
  *
@@ -16,7 +17,6 @@ import { randomUUID } from 'node:crypto'
 import { constants, type FileHandle, link, open, readdir, realpath, rm, statfs } from 'node:fs/promises'
 import net from 'node:net'
 import { basename, dirname, join } from 'node:path'
-import { UnsupportedError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import { IdInUseError } from './errors.ts'
 
@@ -26,12 +26,14 @@ export interface FileOwner {
 
 /**
  * Becomes the only owner of `path`, whose folder must exist.
- * @throws IdInUseError while another owner lives; UnsupportedError on Windows and on network file systems, where a
+ * @throws IdInUseError while another owner lives; UNSUPPORTED on Windows and on network file systems, where a
  *   socket cannot be asked from another machine; a system error when the folder cannot be written
  */
 export async function ownFile(path: string): Promise<FileOwner> {
   if (process.platform === 'win32')
-    throw new UnsupportedError('id state files need unix sockets; on Windows reserve in the store instead')
+    throw new HoldfastError('UNSUPPORTED', {
+      reason: 'id state files need unix sockets; on Windows reserve in the store instead',
+    })
   const folder = await realpath(dirname(path))
   await refuseNetworkFolder(folder)
   const place = new Place(await open(folder, constants.O_RDONLY), folder, `${basename(path)}.owner.`)
@@ -177,7 +179,7 @@ async function refuseNetworkFolder(folder: string): Promise<void> {
   if (process.platform !== 'linux') return
   const { type } = await statfs(folder)
   if (NETWORK.has(type >>> 0))
-    throw new UnsupportedError(
-      `${folder} is on a network file system, where machines cannot see each other's generators; reserve in the store instead`,
-    )
+    throw new HoldfastError('UNSUPPORTED', {
+      reason: `${folder} is on a network file system, where machines cannot see each other's generators; reserve in the store instead`,
+    })
 }

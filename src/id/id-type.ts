@@ -17,11 +17,11 @@ export interface IdTypeOptions {
 /** Ids of one kind of thing, as text with its prefix. Also a Standard Schema, for topics and request bodies. */
 export interface IdType<Prefix extends string> extends StandardSchemaV1<unknown, TypedId<Prefix>> {
   readonly prefix: Prefix
-  /** @throws ConfigError when `id` is no unsigned 64-bit integer */
+  /** @throws CONFIG_INVALID when `id` is no unsigned 64-bit integer */
   encode(id: bigint): TypedId<Prefix>
-  /** @throws PayloadError for another prefix, form or a check digit that does not fit */
+  /** @throws PAYLOAD_INVALID for another prefix, form or a check digit that does not fit */
   decode(text: string): bigint
-  /** Checks text from outside and gives it in its one canonical form. @throws PayloadError */
+  /** Checks text from outside and gives it in its one canonical form. @throws PAYLOAD_INVALID */
   parse(text: string): TypedId<Prefix>
   /** True for text in canonical form. */
   is(text: unknown): text is TypedId<Prefix>
@@ -29,7 +29,7 @@ export interface IdType<Prefix extends string> extends StandardSchemaV1<unknown,
 
 /**
  * `idType('ORD')` makes and reads `ORD_…`.
- * @throws ConfigError unless the prefix is a letter and up to 15 letters or digits
+ * @throws CONFIG_INVALID unless the prefix is a letter and up to 15 letters or digits
  */
 export function idType<const Prefix extends string>(
   prefix: Prefix,

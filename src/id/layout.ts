@@ -14,7 +14,7 @@ export const ID_MAX = 2n ** 64n - 1n
 
 /**
  * `instance << 48 | sequence`: the value that goes through the permutation.
- * @throws ConfigError for a part out of range; nothing is ever cut off to fit
+ * @throws CONFIG_INVALID for a part out of range; nothing is ever cut off to fit
  */
 export function composeRaw(parts: IdParts): bigint {
   const { instance, sequence } = optionsOf('id', parts)
@@ -22,7 +22,7 @@ export function composeRaw(parts: IdParts): bigint {
   return (BigInt(instance) << 48n) | sequence
 }
 
-/** @throws ConfigError when `raw` is no unsigned 64-bit integer */
+/** @throws CONFIG_INVALID when `raw` is no unsigned 64-bit integer */
 export function splitRaw(raw: bigint): IdParts {
   checkId('raw', raw)
   return { instance: Number(raw >> 48n), sequence: raw & SEQUENCE_MAX }

@@ -1,8 +1,11 @@
-import { type Log, silentLog } from '../core/log.ts'
+import { type Log, type Logger, toLog } from '../core/log.ts'
 import { checkOptions, isCount, isDuration, isName, optionsOf } from '../core/options.ts'
-import { acquireLease, type HeldLease, keepLeases, listLeases, uniqueOwner } from '../lease/index.ts'
+import { acquireLease, type HeldLease, listLeases } from '../lease/index.ts'
+import { KeptLeases } from '../lease/keep-leases.ts'
+import { uniqueOwner } from '../lease/owner.ts'
 import { isStore } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'
+import { background } from '../worker/background.ts'
 import { IdInUseError } from './errors.ts'
 import { INSTANCE_MAX } from './layout.ts'
 
@@ -28,22 +31,17 @@ export interface LeasedInstanceOptions {
   readonly count?: number
   /** A killed machine's number is free again after this. Default 30 000. */
   readonly ttlMs?: number
-  readonly log?: Log
+  readonly log?: Logger
 }
 
 /**
  * An instance number of its own for each machine, leased in the store and renewed. When the lease is lost, the generator
  * stops. It goes with a counter that all machines share (`storeCounter`, `redisCounter`, `etcdCounter`), since the next
  * holder of a number has to go on where the former one was.
- * @throws ConfigError
+ * @throws CONFIG_INVALID
  */
 export function leasedInstance(store: Store, options: LeasedInstanceOptions = {}): InstanceSource {
-  const {
-    scope = 'ids',
-    count = 1024,
-    ttlMs = 30_000,
-    log = silentLog,
-  } = optionsOf('leasedInstance', options)
+  const { scope = 'ids', count = 1024, ttlMs = 30_000 } = optionsOf('leasedInstance', options)
   checkOptions(
     'leasedInstance',
     options,
@@ -60,7 +58,7 @@ export function leasedInstance(store: Store, options: LeasedInstanceOptions = {}
     async acquire() {
       const owner = uniqueOwner()
       const instance = await findFree(store, { scope: leaseScope, owner, count, ttlMs })
-      return hold(store, { scope: leaseScope, owner, instance, ttlMs, log })
+      return hold(store, { scope: leaseScope, owner, instance, ttlMs, log: toLog(options.log) })
     },
   }
 }
@@ -87,19 +85,24 @@ async function hold(
   given: { scope: string; owner: string; instance: number; ttlMs: number; log: Log },
 ): Promise<HeldInstance> {
   const { scope, owner, instance, ttlMs, log } = given
-  let gained: (held: HeldLease) => void = () => {}
+  let gained!: (held: HeldLease) => void
   const first = new Promise<HeldLease>((resolve) => {
     gained = resolve
   })
-  const keeper = keepLeases(store, {
-    scope,
-    owner,
-    names: [String(instance)],
-    share: false,
-    ttlMs,
-    log,
-    onGained: (held) => gained(held),
-  })
+  const keeper = background(
+    {
+      name: 'keeper of an instance number',
+      fields: { scope, instance },
+      clock: store.clock,
+      log,
+      drainMs: 0,
+    },
+    (life) => {
+      const names = [String(instance)]
+      const options = { scope, owner, names, share: false, ttlMs, drainMs: 0, onGained: gained }
+      return new KeptLeases(life, store, options).run()
+    },
+  )
   const late = new AbortController()
   try {
     const held = await Promise.race([

@@ -17,7 +17,7 @@ const PUBLIC: MultiplicativeKeys = { multiplier: 0x9e3779b185ebca87n, offset: 0x
  *
  * Without keys, or with `'public'`, these are the constants of Python's permid64 (which says so aloud unless you ask
  * for `'public'`).
- * @throws ConfigError for an even multiplier, which has no inverse, and for keys out of range
+ * @throws CONFIG_INVALID for an even multiplier, which has no inverse, and for keys out of range
  */
 export function multiplicative(keys?: MultiplicativeKeys | 'public'): Permutation {
   const given = keys === undefined || keys === 'public' ? PUBLIC : keys

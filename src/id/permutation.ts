@@ -9,7 +9,7 @@ export interface Permutation {
   readonly name: string
   /** True where the keys are those that everybody has, and nobody said that this is wanted. */
   readonly warnPublicKeys: boolean
-  /** Both take and give 0 to 2^64 - 1. @throws ConfigError for anything else */
+  /** Both take and give 0 to 2^64 - 1. @throws CONFIG_INVALID for anything else */
   encode(raw: bigint): bigint
   decode(id: bigint): bigint
   /**

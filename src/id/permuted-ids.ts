@@ -1,4 +1,4 @@
-import type { Log } from '../core/log.ts'
+import { type Logger, toLog } from '../core/log.ts'
 import { checkOptions, isCount, optionsOf } from '../core/options.ts'
 import { IdsStoppedError } from './errors.ts'
 import { composeRaw, type IdParts, isInstance, splitRaw } from './layout.ts'
@@ -19,7 +19,7 @@ export interface PermutedIdsOptions {
   /** True (the default) reserves the next block while the last quarter of one is used. */
   readonly prefetch?: boolean
   /** Where the warning about public keys goes. Default: `process.emitWarning`. */
-  readonly log?: Log
+  readonly log?: Logger
 }
 
 /** Makes unsigned 64-bit ids. Reversible by whoever has the keys, and no secret: see `Permutation`. */
@@ -39,10 +39,10 @@ export interface PermutedIds extends AsyncDisposable {
    */
   fill(ids: BigUint64Array): Promise<void>
 
-  /** @throws ConfigError when `id` is no unsigned 64-bit integer */
+  /** @throws CONFIG_INVALID when `id` is no unsigned 64-bit integer */
   decode(id: bigint): IdParts
 
-  /** The id of `parts`, for recipes that keep the sequence as the key and permute at the edge. @throws ConfigError */
+  /** The id of `parts`, for recipes that keep the sequence as the key and permute at the edge. @throws CONFIG_INVALID */
   encode(parts: IdParts): bigint
 
   /** Fires when the lease on the instance number is lost or the generator is closed. */
@@ -58,7 +58,7 @@ export interface PermutedIds extends AsyncDisposable {
  * Guarantee: no id twice, as far as the source keeps what it has reserved, and as long as no two generators have the
  * same instance, permutation and different sources. Opens its source at the first id.
  * Index: as a primary key they scatter inserts as random ids do. Keep the sequence as the key and `encode` at the edge.
- * @throws ConfigError with every problem of the options
+ * @throws CONFIG_INVALID with every problem of the options
  */
 export function permutedIds(options: PermutedIdsOptions): PermutedIds {
   const { instance, source, blockSize = 4096, prefetch = true, log } = optionsOf('permutedIds', options)
@@ -294,10 +294,10 @@ function swapPairs(halves: Uint32Array, from: number, count: number): void {
 
 let warned = false
 
-function warnOfPublicKeys({ name }: Permutation, log: Log | undefined): void {
+function warnOfPublicKeys({ name }: Permutation, log: Logger | undefined): void {
   const text = `${name}() uses the keys that every copy of permid64 has, so anyone can decode your ids: pass keys of your own, or ${name}('public') if that is wanted`
   if (log !== undefined) {
-    log.warn(text)
+    toLog(log).warn(text)
   } else if (!warned) {
     warned = true
     process.emitWarning(text, { type: 'HoldfastWarning', code: 'HOLDFAST_PUBLIC_KEYS' })

@@ -34,7 +34,7 @@ return string.format('%.0f', next)`
  * Never repeats as far as Redis never forgets: that asks for `appendonly yes` with `appendfsync always`, a
  * `maxmemory-policy` that evicts nothing, and no failover to a replica that was behind. Otherwise take the store, etcd,
  * or a file.
- * @throws ConfigError
+ * @throws CONFIG_INVALID
  */
 export function redisCounter(client: RedisCounterClient, options: RedisCounterOptions = {}): SequenceSource {
   const { key = 'holdfast:ids', notBelow = 0n } = optionsOf('redisCounter', options)

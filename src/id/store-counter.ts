@@ -19,7 +19,7 @@ export interface StoreCounterOptions {
  *
  * Where the answer to COMMIT is lost, the block is left unused. A database restored from a backup has the numbers of
  * its day: raise them by `notBelow`.
- * @throws ConfigError
+ * @throws CONFIG_INVALID
  */
 export function storeCounter(store: Store, options: StoreCounterOptions = {}): SequenceSource {
   const { name = 'ids', notBelow = 0n } = optionsOf('storeCounter', options)

@@ -1,17 +1,17 @@
-import { ConfigError, PayloadError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { checkArguments, isOneOf } from '../core/options.ts'
 import { checkId, ID_MAX } from './layout.ts'
 
 /** A way to write an id as text, of fixed length unless it is decimal. */
 export interface IdText {
   readonly name: 'decimal' | 'base62' | 'crockford32'
-  /** @throws ConfigError when `id` is no unsigned 64-bit integer */
+  /** @throws CONFIG_INVALID when `id` is no unsigned 64-bit integer */
   encode(id: bigint): string
-  /** As `encode`, and a check digit at the end. @throws ConfigError for decimal, which has none */
+  /** As `encode`, and a check digit at the end. @throws CONFIG_INVALID for decimal, which has none */
   encodeChecked(id: bigint): string
-  /** @throws PayloadError for any other length, character or a value above 2^64 - 1; the text is not repeated */
+  /** @throws PAYLOAD_INVALID for any other length, character or a value above 2^64 - 1; the text is not repeated */
   decode(text: string): bigint
-  /** @throws PayloadError, also when the check digit does not fit the rest */
+  /** @throws PAYLOAD_INVALID, also when the check digit does not fit the rest */
   decodeChecked(text: string): bigint
 }
 
@@ -23,14 +23,20 @@ export const decimal: IdText = {
     return id.toString()
   },
   encodeChecked: () => {
-    throw new ConfigError('id', ['decimal text has no check digit; use base62 or crockford32'])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'id',
+      problems: ['decimal text has no check digit; use base62 or crockford32'],
+    })
   },
   decode(text) {
     if (!/^(0|[1-9][0-9]{0,19})$/.test(asText(text))) throw notAnId('decimal digits without leading zeros')
     return inRange(BigInt(text))
   },
   decodeChecked: () => {
-    throw new ConfigError('id', ['decimal text has no check digit; use base62 or crockford32'])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'id',
+      problems: ['decimal text has no check digit; use base62 or crockford32'],
+    })
   },
 }
 
@@ -139,8 +145,11 @@ function inRange(id: bigint): bigint {
   return id
 }
 
-export function notAnId(wanted: string): PayloadError {
-  return new PayloadError('id', [{ path: '$', message: `must be ${wanted}` }])
+export function notAnId(wanted: string): HoldfastError<'PAYLOAD_INVALID'> {
+  return new HoldfastError('PAYLOAD_INVALID', {
+    subject: 'id',
+    issues: [{ path: '$', message: `must be ${wanted}` }],
+  })
 }
 
 export interface ReadId {
@@ -155,7 +164,7 @@ export interface ReadId {
 /**
  * Reads an id in any of the forms: decimal, base62 (11 characters, 12 with check digit), Crockford (13 or 14), each also
  * after a prefix like `ORD_`. The length says which; what could be two forms is refused rather than guessed.
- * @throws PayloadError
+ * @throws PAYLOAD_INVALID
  */
 export function readId(given: string, form?: ReadId['text']): ReadId {
   const [, prefix, text = ''] = /^(?:([A-Za-z][A-Za-z0-9]{0,15})_)?(.*)$/s.exec(asText(given)) ?? []
@@ -175,7 +184,10 @@ export function readId(given: string, form?: ReadId['text']): ReadId {
     checkArguments('readId', isOneOf('form', form, ['decimal', 'base62', 'crockford32']))
   const codec = { decimal, base62, crockford32 }[text0]
   if (codec === undefined)
-    throw new ConfigError('readId', ['the form must be decimal, base62 or crockford32'])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'readId',
+      problems: ['the form must be decimal, base62 or crockford32'],
+    })
   const checked = { decimal: false, base62: text.length === 12, crockford32: plain === 14 }[text0]
   return { id: checked ? codec.decodeChecked(text) : codec.decode(text), text: text0, prefix, checked }
 }

@@ -1,8 +1,8 @@
-import { HoldfastError } from '../core/errors.ts'
+import { OlderError } from '../core/errors.ts'
 import type { Version } from './version.ts'
 
 /** The row was changed or removed since its version was read. Read it again, and decide again. */
-export class VersionConflictError extends HoldfastError {
+export class VersionConflictError extends OlderError {
   static {
     this.prototype.name = 'VersionConflictError'
   }
@@ -27,7 +27,7 @@ export class VersionConflictError extends HoldfastError {
 }
 
 /** Both sides changed the same columns to different values, and nobody said which one stands. */
-export class MergeConflictError extends HoldfastError {
+export class MergeConflictError extends OlderError {
   static {
     this.prototype.name = 'MergeConflictError'
   }
@@ -42,7 +42,7 @@ export class MergeConflictError extends HoldfastError {
 }
 
 /** No row has that key. */
-export class RowNotFoundError extends HoldfastError {
+export class RowNotFoundError extends OlderError {
   static {
     this.prototype.name = 'RowNotFoundError'
   }

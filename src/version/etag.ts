@@ -1,4 +1,4 @@
-import { PayloadError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { type Check, checkArguments, show } from '../core/options.ts'
 import type { Version } from './version.ts'
 
@@ -17,12 +17,15 @@ export function toEtag(version: Version): string {
 
 /**
  * Reads an `If-Match` header (If-None-Match has the same form).
- * @throws PayloadError when it is neither `*` nor a list of entity tags
+ * @throws PAYLOAD_INVALID when it is neither `*` nor a list of entity tags
  * @see RFC 9110, 8.8.3 and 13.1.1
  */
 export function parseIfMatch(header: string | undefined): IfMatch {
   if (header !== undefined && header !== null && typeof header !== 'string')
-    throw new PayloadError('If-Match', [{ path: '$', message: `must be one text, got ${show(header)}` }])
+    throw new HoldfastError('PAYLOAD_INVALID', {
+      subject: 'If-Match',
+      issues: [{ path: '$', message: `must be one text, got ${show(header)}` }],
+    })
   const text = header?.trim()
   if (text === undefined || text === '') return { kind: 'absent' }
   if (text === '*') return { kind: 'any' }
@@ -33,9 +36,10 @@ export function parseIfMatch(header: string | undefined): IfMatch {
     const at = member.lastIndex
     const match = member.exec(text)
     if (match === null) {
-      throw new PayloadError('If-Match', [
-        { path: '$', message: `not a list of entity tags at character ${at + 1}` },
-      ])
+      throw new HoldfastError('PAYLOAD_INVALID', {
+        subject: 'If-Match',
+        issues: [{ path: '$', message: `not a list of entity tags at character ${at + 1}` }],
+      })
     }
     tags.push({ value: match[2] as string, weak: match[1] !== undefined })
   }

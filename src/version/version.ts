@@ -1,4 +1,4 @@
-import { ConfigError, UnsupportedError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { checkArguments, checkOptions, isName, isObject, optionsOf, show } from '../core/options.ts'
 import { isTransaction } from '../store/arguments.ts'
 import { type Sql, type SqlValue, sql } from '../store/sql.ts'
@@ -33,7 +33,7 @@ export interface Versioned<R extends object = Row> {
 
 /**
  * Reads one row with its version, without locking it. Undefined when no row has that key.
- * @throws ConfigError when the key fits several rows, or the column is not there
+ * @throws CONFIG_INVALID when the key fits several rows, or the column is not there
  */
 export async function readVersioned<R extends object = Row>(
   tx: Transaction,
@@ -61,9 +61,9 @@ export async function readVersioned<R extends object = Row>(
  * Updates the row if it still has the expected version, and gives the new version.
  *
  * Guarantee: of several updates with one expected version, at most one is applied. The transaction stays usable after a
- * conflict. At repeatable read and above, the database reports the conflict itself, as a SerializationError, which
+ * conflict. At repeatable read and above, the database reports the conflict itself, as SERIALIZATION_FAILURE, which
  * `store.transaction` retries.
- * @throws VersionConflictError with the version the row has now; ConfigError when the key fits several rows
+ * @throws VersionConflictError with the version the row has now; CONFIG_INVALID when the key fits several rows
  */
 export async function updateVersioned(
   tx: Transaction,
@@ -81,7 +81,8 @@ export async function updateVersioned(
     Object.keys(changes).length > 0 || 'changes is empty',
     !(column in changes) || `changes sets "${column}", which updateVersioned does itself`,
   ].filter((p) => p !== true)
-  if (problems.length > 0) throw new ConfigError('updateVersioned', problems)
+  if (problems.length > 0)
+    throw new HoldfastError('CONFIG_INVALID', { subject: 'updateVersioned', problems: problems })
 
   const next = typeof expected === 'bigint' ? expected + 1n : nextInstant(expected, tx.store.clock.now())
   const assignments = [...Object.entries(changes), [column, next] as const].map(
@@ -123,26 +124,28 @@ function versionOf(row: Row, table: string, column: string, kind: 'counter' | 't
     if (typeof value === 'string' && /^-?\d+$/.test(value)) return BigInt(value)
     if (Number.isSafeInteger(value)) return BigInt(value as number)
     if (typeof value === 'number' && Number.isInteger(value)) {
-      throw new UnsupportedError(
-        `the driver rounded the version of "${table}" to a number; remove the type parser for bigint (int8) from it`,
-      )
+      throw new HoldfastError('UNSUPPORTED', {
+        reason: `the driver rounded the version of "${table}" to a number; remove the type parser for bigint (int8) from it`,
+      })
     }
   }
-  throw new ConfigError('version', [
-    `"${column}" of "${table}" holds no ${kind} (${value === null ? 'null' : typeof value})`,
-  ])
+  throw new HoldfastError('CONFIG_INVALID', {
+    subject: 'version',
+    problems: [`"${column}" of "${table}" holds no ${kind} (${value === null ? 'null' : typeof value})`],
+  })
 }
 
 function checkExpected(expected: Version, kind: 'counter' | 'timestamp'): void {
   const wanted = kind === 'counter' ? 'bigint' : 'string'
   const got = typeof expected
   if (got === wanted) return
-  throw new ConfigError('updateVersioned', [
-    `expected must be a ${wanted} for a ${kind}, as readVersioned gives it, got ${got}`,
-  ])
+  throw new HoldfastError('CONFIG_INVALID', {
+    subject: 'updateVersioned',
+    problems: [`expected must be a ${wanted} for a ${kind}, as readVersioned gives it, got ${got}`],
+  })
 }
 
-/** @throws ConfigError for what names no row */
+/** @throws CONFIG_INVALID for what names no row */
 export function checkRow(subject: string, table: string, key: Key): void {
   const named = isObject('key', key)
   checkArguments(
@@ -157,8 +160,11 @@ function changedKey(key: Key, changes: Changes): Changes {
   return Object.fromEntries(Object.entries(changes).filter(([column]) => column in key))
 }
 
-function severalRows(table: string, count: number): ConfigError {
-  return new ConfigError('version', [`the key fits ${count} rows of "${table}"; it must name one`])
+function severalRows(table: string, count: number): HoldfastError<'CONFIG_INVALID'> {
+  return new HoldfastError('CONFIG_INVALID', {
+    subject: 'version',
+    problems: [`the key fits ${count} rows of "${table}"; it must name one`],
+  })
 }
 
 /** Later than `previous` in any case, though the clock may stand still or jump back. Unreadable text: the clock alone. */

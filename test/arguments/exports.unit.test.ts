@@ -67,6 +67,7 @@ const A_DIALECT = new Not('the words of a database, which the package itself ask
 const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   '.': {
     isHoldfastError: ANSWERS_ANYTHING,
+    backgroundGroup: [must({ part: { start() {}, stop() {}, health() {} } })],
     migrate: [STORE, must([outboxTables], 'an array')],
     sql: [must(Object.assign(['select 1'], { raw: ['select 1'] }), 'an array'), anything()],
     'sql.ident': [text('t')],
@@ -142,7 +143,6 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     readFencingHeader: [must('1; name="n"; holder="h"')],
   },
   './history': {
-    JsonLinesScanner: [must('list-append')],
     TransactionHistoryBuilder: NOTHING,
     checkDelivery: [must([], 'an array'), options()],
     checkHistory: [must({ events: EVENTS }), required({ model: 'register' }, 'initial')],
@@ -162,6 +162,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     parsePorcupine: [text('')],
     parseText: [text('')],
     record: [must(driver), required({ versions: { account: 'version' } })],
+    transactionsFromJsonLines: [must([], 'an array'), must('list-append')],
     transactionsFromOperations: [must(EVENTS, 'an array'), must('rw-register')],
     counter: A_MODEL,
     fencedLock: A_MODEL,
@@ -208,13 +209,10 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   './inbox': { createInbox: [STORE, options()] },
   './lease': {
     acquireLease: [STORE, required({ scope: 's', name: 'n', owner: 'o', ttlMs: 1_000 })],
-    handOver: [STORE, must(LEASE), required({ to: 'p' })],
     keepLeases: [STORE, required({ scope: 's', names: ['n'], onGained: () => {} })],
     listLeases: [STORE, options()],
-    nextShare: [must({ me: 'a', members: ['a'], names: ['n'], holders: new Map(), leaving: new Set() })],
     releaseLease: [STORE, must(LEASE), options()],
     renewLeases: [STORE, required({ scope: 's', owner: 'o', ttlMs: 1_000 })],
-    uniqueOwner: [may('p')],
   },
   './lock': {
     createLocks: [STORE, options()],
@@ -261,7 +259,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     explore: [must(RACE), options()],
     race: [must('r'), required({ tasks: { a: () => {}, b: () => {} } }, 'store')],
     raceHtml: [must([], 'an array'), required({ title: 't' })],
-    renderReport: [must(REPORT), may(100, 'a number')],
+    renderReport: [must(REPORT), options({ width: 100 })],
     yieldPoint: [text('file')],
     'raceMatchers.toBeSerializable': [must(RACE), options()],
   },

@@ -12,7 +12,7 @@ import {
   observedRemoveMap,
   observedRemoveSet,
 } from 'holdfast/causality'
-import { JsonLinesScanner, TransactionHistoryBuilder } from 'holdfast/history'
+import { TransactionHistoryBuilder } from 'holdfast/history'
 import {
   feistel,
   idType,
@@ -92,6 +92,8 @@ const MAP = observedRemoveMap(growCounter).empty
 const LOCK_ROWS = { isHeld: NOTHING, release: NOTHING }
 const BROKER_ROWS = { publish: BROKER_CALLS, subscribe: BROKER_CALLS, close: NOTHING }
 
+const BACKGROUND = { start: NOTHING, health: NOTHING, stop: [STOP] }
+
 const SUBJECTS: readonly Subject[] = [
   {
     name: 'store',
@@ -108,7 +110,13 @@ const SUBJECTS: readonly Subject[] = [
       join: [must({}), FN],
       joinSync: [must({}), FN],
       resolve: [
-        must(Object.assign(new Error('c'), { code: 'COMMIT_UNKNOWN', outcome: 'unknown', witnessed: false })),
+        must(
+          Object.assign(new Error('c'), {
+            code: 'COMMIT_UNKNOWN',
+            outcome: 'unknown',
+            details: { witnessed: false },
+          }),
+        ),
       ],
       close: NOTHING,
     },
@@ -194,7 +202,7 @@ const SUBJECTS: readonly Subject[] = [
   {
     name: 'relay',
     open: () => createOutbox(store).relay({ broker: memoryBroker(), manual: true }),
-    rows: { drainOnce: [options()], figures: NOTHING, stop: [STOP] },
+    rows: { drainOnce: [options()], figures: NOTHING, health: NOTHING, start: NOTHING, stop: [STOP] },
   },
   {
     name: 'dead letters',
@@ -224,12 +232,12 @@ const SUBJECTS: readonly Subject[] = [
         group: 'g',
         handler: async () => {},
       }),
-    rows: { drainUntilIdle: [options()], figures: NOTHING, stop: [STOP] },
+    rows: { ...BACKGROUND, drainUntilIdle: [options()], figures: NOTHING },
   },
   {
     name: 'lease keeper',
     open: () => keepLeases(store, { scope: 's', names: ['n'], onGained: () => {} }),
-    rows: { stop: [STOP] },
+    rows: BACKGROUND,
   },
   {
     name: 'locks',
@@ -266,12 +274,12 @@ const SUBJECTS: readonly Subject[] = [
   {
     name: 'candidate',
     open: () => election(createLocks(store), 'c').run(async () => {}),
-    rows: { stop: [STOP] },
+    rows: BACKGROUND,
   },
   {
     name: 'ownership',
     open: () => ownership(store, { name: 'o', partitions: 1, onGained: () => {} }),
-    rows: { stop: [STOP] },
+    rows: BACKGROUND,
   },
   {
     name: 'redis guard',
@@ -358,7 +366,7 @@ const SUBJECTS: readonly Subject[] = [
   {
     name: 'running replica',
     open: () => replica().start({ broker: memoryBroker() }),
-    rows: { stop: [STOP], pull: [must('b')], figures: NOTHING },
+    rows: { ...BACKGROUND, pull: [must('b')], figures: NOTHING },
   },
   {
     name: 'saga',
@@ -404,9 +412,11 @@ const SUBJECTS: readonly Subject[] = [
     name: 'saga runner',
     open: () => sagaRunner(store, { sagas: [saga('s', async () => {})] }),
     rows: {
-      stop: [STOP],
+      ...BACKGROUND,
       figures: NOTHING,
-      ...Object.fromEntries(['ended', 'offer', 'poke', 'room', 'startHeld'].map((name) => [name, INSIDE])),
+      ...Object.fromEntries(
+        ['ended', 'holds', 'offer', 'poke', 'room', 'startSaga'].map((name) => [name, INSIDE]),
+      ),
     },
   },
   {
@@ -430,23 +440,16 @@ const SUBJECTS: readonly Subject[] = [
   {
     name: 'two-phase recovery',
     open: () => createTwoPhase(store, { participants: { a: store } }).recovery(),
-    rows: { stop: [STOP] },
-  },
-  {
-    name: 'scanner of JSON lines',
-    open: () => new JsonLinesScanner('list-append'),
-    rows: { push: [must(new Uint8Array())], finish: NOTHING },
+    rows: BACKGROUND,
   },
   {
     name: 'history builder',
     open: () => new TransactionHistoryBuilder(),
     rows: Object.fromEntries(
-      ['begin', 'beginToken', 'read', 'write', 'readList', 'keyNumber', 'valueNumber', 'op', 'finish'].map(
-        (name) => [
-          name,
-          new Not('parsers call it for each of millions of operations; its types are its check'),
-        ],
-      ),
+      ['begin', 'read', 'write', 'readList', 'finish'].map((name) => [
+        name,
+        new Not('parsers call it for each of millions of operations; its types are its check'),
+      ]),
     ),
   },
   {
@@ -511,5 +514,5 @@ describe.each(SUBJECTS)('$name', ({ open, rows }) => {
     } finally {
       if ((subject as unknown) !== store) await subject[Symbol.asyncDispose]?.()
     }
-  }, 60_000)
+  })
 })

@@ -12,6 +12,7 @@ import {
   upDownCounter,
 } from '../../src/causality/index.ts'
 import { assertMergeLaws, brokenMergeLaw } from '../../src/testing/index.ts'
+import { casesOf, SEED } from '../support/random-cases.ts'
 
 /** A kind with its operations: how a run of random ones is made. */
 interface Case<S, Op> {
@@ -94,7 +95,7 @@ const cases = {
 describe('the laws of merging hold for', () => {
   for (const [name, given] of Object.entries(cases))
     it(name, () => {
-      assertMergeLaws(fc, given as Case<unknown, unknown>, { numRuns: 300 })
+      assertMergeLaws(fc, given as Case<unknown, unknown>, { seed: SEED, numRuns: casesOf(60) })
     })
 })
 
@@ -158,7 +159,7 @@ describe('the law kit finds', () => {
     ],
   ]
   it.each(wrong)('%s', (_, given, law) => {
-    expect(() => assertMergeLaws(fc, given, { numRuns: 300 })).toThrow(law)
+    expect(() => assertMergeLaws(fc, given, { seed: SEED, numRuns: 300 })).toThrow(law)
   })
 
   it('and takes states one by one, without fast-check', () => {

@@ -3,7 +3,7 @@ import { type } from 'arktype'
 import * as v from 'valibot'
 import { describe, expect, it } from 'vitest'
 import { z } from 'zod'
-import { PayloadError } from '../../src/core/errors.ts'
+import { type HoldfastError, isHoldfastError } from '../../src/core/errors.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../src/core/standard-schema.ts'
 
 const SCHEMAS: Record<string, StandardSchemaV1> = {
@@ -26,8 +26,8 @@ describe.each(Object.entries(SCHEMAS))('a schema of %s', (_library, schema) => {
     const check = async () =>
       checkSchema('payload', schema, { lines: [{ count: 'confidential', card: 'confidential' }] })
     const error: unknown = await check().catch((thrown) => thrown)
-    expect(error).toBeInstanceOf(PayloadError)
-    const { issues } = error as PayloadError
+    expect(isHoldfastError(error, 'PAYLOAD_INVALID')).toBe(true)
+    const { issues } = (error as HoldfastError<'PAYLOAD_INVALID'>).details
     expect(Object.fromEntries(issues.map(({ path, message }) => [path, message]))).toEqual({
       '$.lines[0].count': 'a string that does not fit the schema',
       '$.lines[0].card': 'a string that does not fit the schema',
@@ -46,7 +46,7 @@ it('does not say that a field is missing which the schema makes', () => {
   expect(() => checkSchema('payload', schema, { price: 0, count: 2 })).toThrow(
     expect.objectContaining({
       message: 'payload: $.total: not given',
-      issues: [expect.objectContaining({ detail: 'nothing to pay' })],
+      details: expect.objectContaining({ issues: [expect.objectContaining({ detail: 'nothing to pay' })] }),
     }),
   )
 })
@@ -56,7 +56,9 @@ it('what a library says of the whole has the path $', () => {
   expect(() => checkSchema('payload of "a"', schema, 'x')).toThrow(
     expect.objectContaining({
       message: 'payload of "a": a string that does not fit the schema',
-      issues: [expect.objectContaining({ path: '$', detail: 'no word of ours' })],
+      details: expect.objectContaining({
+        issues: [expect.objectContaining({ path: '$', detail: 'no word of ours' })],
+      }),
     }),
   )
 })

@@ -104,7 +104,7 @@ for (const { name, open } of stores) {
       await store.execute(
         `update holdfast_lease set owner = 'another', epoch = epoch + 1, until_ms = until_ms + 60000 where scope = 'id/lost'`,
       )
-      await until(() => ids.signal.aborted, { deadlineMs: 20_000 })
+      await until(() => ids.signal.aborted)
       await expect(ids.next()).rejects.toMatchObject({ code: 'IDS_STOPPED', cause: { code: 'LEASE_LOST' } })
       await ids.close()
     })
@@ -134,7 +134,7 @@ describe.skipIf(!has('redis-server'))('in Redis (skipped without redis-server)',
     server = spawn('redis-server', [...args, '--appendonly', 'yes', '--appendfsync', 'always'], {
       stdio: 'ignore',
     })
-    await until(() => isListening(port), { deadlineMs: 20_000 })
+    await until(() => isListening(port))
     client = new Redis(port, '127.0.0.1')
   })
   afterAll(() => {
@@ -189,15 +189,13 @@ describe.skipIf(!has('etcd'))('in etcd (skipped without etcd)', () => {
     server = spawn('etcd', [...args, ...peers, '--initial-cluster', `default=${peerUrl}`], {
       stdio: 'ignore',
     })
-    await until(() => isListening(port), { deadlineMs: 20_000 })
+    await until(() => isListening(port))
     client = new Etcd3({ hosts: url })
-    await until(
-      () =>
-        client
-          .get('ready')
-          .string()
-          .then(() => true),
-      { deadlineMs: 20_000 },
+    await until(() =>
+      client
+        .get('ready')
+        .string()
+        .then(() => true),
     )
   })
   afterAll(() => {

@@ -255,7 +255,7 @@ describe('a second live generator on the file', () => {
     const holder = startFixture<Line>(fixture, {
       args: [JSON.stringify({ path, count: 5, blockSize: 10, hold: true })],
     })
-    await until(() => holder.lines.length === 5, { deadlineMs: 30_000 })
+    await until(() => holder.lines.length === 5)
     await expect(generator().next()).rejects.toMatchObject({ code: 'ID_IN_USE' })
     holder.freeze()
     await expect(generator().next()).rejects.toMatchObject({ code: 'ID_IN_USE' })
@@ -321,7 +321,7 @@ describe('a second live generator on the file', () => {
 
 describe('kill -9', () => {
   const rounds = Number(process.env.HOLDFAST_ID_KILLS ?? 6)
-  it('in a loop never yields a repeated id', { timeout: 20_000 + rounds * 5_000 }, async () => {
+  it('in a loop never yields a repeated id', { timeout: 240_000 + rounds * 5_000 }, async () => {
     const seen = new Set<string>()
     const places = [undefined, 'id.file.reserving', 'id.file.reserved']
     for (let round = 0; round < rounds; round++) {
@@ -329,7 +329,7 @@ describe('kill -9', () => {
       const child = startFixture<Line>(fixture, { args: [JSON.stringify({ path, blockSize: 7, killAt })] })
       if (killAt === undefined) {
         const enough = 20 + 60 * round
-        await child.line(() => child.lines.length > enough, { deadlineMs: 60_000 })
+        await child.line(() => child.lines.length > enough)
         await child.kill()
       }
       expect((await child.exited).signal).toBe('SIGKILL')

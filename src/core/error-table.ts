@@ -1,0 +1,399 @@
+/** What is known about a write when an error reaches the caller. */
+export type Outcome = 'applied' | 'not-applied' | 'unknown'
+
+export interface ErrorKind {
+  /** An error can override it if the same code occurs before and after a write. */
+  readonly outcome: Outcome
+  /** Values in `details` may be names, numbers and times, but never the contents of rows or statement parameters. */
+  readonly message: (details: never) => string
+  readonly cause: string
+  readonly remedy: string
+  /** Background parts end with this error, because waiting cannot fix it. They retry after all others. */
+  readonly permanent?: true
+}
+
+/** One field of a payload that does not fit. */
+export interface PayloadIssue {
+  /** For example `$.items[2].price`. `$` is the whole payload. */
+  readonly path: string
+  /** Never repeats the value. */
+  readonly message: string
+  /** The message of the schema library, which may quote the value. Logs and JSON leave it out. */
+  readonly detail?: string
+}
+
+export type ConstraintKind = 'unique' | 'foreign-key' | 'check' | 'not-null' | 'exclusion'
+
+interface LeaseDetails {
+  readonly scope: string
+  readonly name: string
+  readonly epoch: bigint
+  readonly reason: string
+}
+
+const general = {
+  CONFIG_INVALID: {
+    outcome: 'not-applied',
+    message: (d: { readonly subject: string; readonly problems: readonly string[] }) =>
+      `${d.subject}: ${d.problems.join('; ')}`,
+    cause: 'Arguments or options cannot work. `problems` lists all of them.',
+    remedy: 'Correct them. Nothing was done.',
+    permanent: true,
+  },
+  UNSUPPORTED: {
+    outcome: 'not-applied',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause:
+      'This database, driver or kind of transaction cannot do it. Also a row lock outside a transaction, and COMMIT or ROLLBACK as a statement.',
+    remedy: 'The message names the alternative.',
+    permanent: true,
+  },
+  PAYLOAD_INVALID: {
+    outcome: 'not-applied',
+    message: (d: { readonly subject: string; readonly issues: readonly PayloadIssue[] }) =>
+      `${d.subject}: ${d.issues.map(({ path, message }) => (path === '$' ? message : `${path}: ${message}`)).join('; ')}`,
+    cause:
+      'A value does not fit. `issues` has the path and the type of each field, but never its value. The message of the schema library, which may quote the value, is in `issues[n].detail`; logs and JSON leave it out.',
+    remedy: 'Correct the value.',
+  },
+} as const satisfies Record<string, ErrorKind>
+
+const store = {
+  SERIALIZATION_FAILURE: {
+    outcome: 'not-applied',
+    message: () => 'a concurrent transaction changed data that this one read or wrote; retry the transaction',
+    cause:
+      'A concurrent transaction changed data that this one read or wrote. Also a table that was altered under a prepared statement.',
+    remedy: '`store.transaction` retries it. If the retries are used up, reduce contention or lock the rows.',
+  },
+  DEADLOCK: {
+    outcome: 'not-applied',
+    message: () =>
+      'deadlock with another transaction; retry the transaction, or lock rows in the same order everywhere',
+    cause: 'Transactions waited for each other in a circle.',
+    remedy: '`store.transaction` retries it. Lock rows in the same order everywhere (`orderBy`).',
+  },
+  STORE_BUSY: {
+    outcome: 'not-applied',
+    message: (d: { readonly heldBy: 'another process' | 'another transaction'; readonly waitMs?: number }) =>
+      `${d.heldBy} holds the SQLite file${d.waitMs === undefined ? '' : ` and did not release it within ${d.waitMs} ms`}`,
+    cause: 'Another writer held the SQLite file for the whole `busyWaitMs`.',
+    remedy: '`store.transaction` retries it. Make transactions shorter.',
+  },
+  ROW_LOCKED: {
+    outcome: 'not-applied',
+    message: (d: { readonly subject: string }) => `${d.subject} is locked by another transaction`,
+    cause: '`nowait` met a locked row, or on SQLite a file that another writer holds.',
+    remedy: 'Try later, or wait for the lock.',
+  },
+  LOCK_TIMEOUT: {
+    outcome: 'not-applied',
+    message: (d: { readonly subject: string; readonly waitMs?: number | undefined }) =>
+      `${d.subject} was not granted within ${d.waitMs === undefined ? 'the lock timeout of the server' : `${d.waitMs} ms`}`,
+    cause: '`waitMs` or a lock timeout of the server passed.',
+    remedy: 'Try later, or wait longer.',
+  },
+  TRANSACTION_TIMEOUT: {
+    outcome: 'not-applied',
+    message: ({
+      timeoutMs,
+      waiting = 0,
+    }: {
+      readonly timeoutMs?: number | undefined
+      readonly waiting?: number
+    }) => {
+      if (timeoutMs === undefined)
+        return 'the database ended the statement because a timeout of the server passed'
+      const text = `the transaction did not finish within ${timeoutMs} ms and was rolled back`
+      if (waiting === 0) return text
+      return `${text}; ${waiting} transactions waited for a connection: inside a transaction use its \`tx\` instead of the store, or enlarge the pool`
+    },
+    cause:
+      '`timeoutMs` passed before COMMIT was sent (time spent waiting for a connection counts), or a statement timeout of the server passed.',
+    remedy:
+      'Raise the timeout, shorten the work, or enlarge the pool. Inside a transaction use its `tx` instead of the store.',
+  },
+  CONSTRAINT_VIOLATED: {
+    outcome: 'not-applied',
+    message: (d: { readonly kind: ConstraintKind; readonly constraint?: string | undefined }) =>
+      `row violates ${d.kind} constraint${d.constraint === undefined ? '' : ` "${d.constraint}"`}`,
+    cause: 'The row does not fit a constraint of the schema. `kind` and `constraint` name it.',
+    remedy: 'Correct the row.',
+  },
+  STATEMENT_FAILED: {
+    outcome: 'not-applied',
+    message: (d: { readonly sqlState?: string | undefined; readonly hint?: string | undefined }) =>
+      `the database rejected the statement (${d.sqlState ?? 'no code'})${d.hint === undefined ? '' : `: ${d.hint}`}`,
+    cause: 'The database rejected the statement. `sqlState` is the SQLSTATE or the SQLite result code.',
+    remedy: 'See `cause`, the error of the driver.',
+  },
+  STORE_UNAVAILABLE: {
+    outcome: 'not-applied',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause:
+      'The store cannot be reached, the connection was lost before COMMIT was sent, the disk is full, or the login was rejected.',
+    remedy: 'Check the server, then retry. Background parts retry by themselves.',
+  },
+  STORE_CLOSED: {
+    outcome: 'not-applied',
+    message: () => 'the store is closed',
+    cause:
+      '`store.close()` was called, or the `pg.Pool` was ended. Background parts that still run end with it.',
+    remedy: 'Stop relays, consumers and runners before you close the store.',
+    permanent: true,
+  },
+  COMMIT_UNKNOWN: {
+    outcome: 'unknown',
+    message: (d: { readonly transactionId: string; readonly witnessed: boolean; readonly atMs: number }) =>
+      `no reply to COMMIT of transaction ${d.transactionId}; ${
+        d.witnessed
+          ? 'ask store.resolve(error)'
+          : 'run it with { witness: true } to be able to ask for its outcome'
+      }`,
+    cause: 'The connection was lost after COMMIT was sent.',
+    remedy: 'Call `store.resolve(error)` if the transaction ran with `witness: true`.',
+  },
+  WITNESS_EXPIRED: {
+    outcome: 'unknown',
+    message: (d: { readonly transactionId: string }) =>
+      `the outcome of transaction ${d.transactionId} is no longer stored; check the rows that it would have written`,
+    cause: '`store.resolve` was called later than half of `witnessWindowMs` after the loss.',
+    remedy: 'Check the rows that the transaction would have written. Ask sooner.',
+  },
+  AFTER_COMMIT_FAILED: {
+    outcome: 'applied',
+    message: (d: { readonly result: unknown; readonly errors: readonly unknown[] }) =>
+      `the transaction is committed, but ${d.errors.length} afterCommit hook(s) failed`,
+    cause: 'An `afterCommit` hook threw. The transaction is committed; `result` is its return value.',
+    remedy: 'Do not run the transaction again.',
+  },
+  TRANSACTION_STATE: {
+    outcome: 'not-applied',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause: 'A `tx` was used after its transaction had ended, or an outer one while a nested one was open.',
+    remedy: 'Use the innermost `tx`, and await every call.',
+  },
+  TRANSACTION_ABORTED: {
+    outcome: 'not-applied',
+    message: () =>
+      'an earlier statement failed, so the database rolled the transaction back; use tx.transaction() around a statement that may fail',
+    cause:
+      'A statement had failed and its error was caught, or a nested transaction could not be rolled back by itself.',
+    remedy: 'Put a statement that may fail into `tx.transaction()`.',
+  },
+  SCHEMA_REVISION: {
+    outcome: 'not-applied',
+    message: ({
+      capability,
+      found,
+      needed,
+    }: {
+      readonly capability: string
+      readonly found: number
+      readonly needed: number
+    }) => {
+      if (found === 0) return `the tables of "${capability}" do not exist; run "holdfast migrate"`
+      const revision = `the tables of "${capability}" have revision ${found}`
+      if (found < needed) return `${revision}, but this version needs ${needed}; run "holdfast migrate"`
+      return `${revision}, which this version (${needed}) cannot read; update holdfast`
+    },
+    cause: "Holdfast's tables do not exist, are too old, or are too new for this version.",
+    remedy:
+      'Run `holdfast migrate`, or update Holdfast. Background parts start to work as soon as the tables fit.',
+  },
+} as const satisfies Record<string, ErrorKind>
+
+const ownership = {
+  LEASE_LOST: {
+    outcome: 'not-applied',
+    message: (d: LeaseDetails) =>
+      `lease "${d.name}" of "${d.scope}" (epoch ${d.epoch}) is no longer held: ${d.reason}`,
+    cause: 'The lease was released, taken over, or not renewed in time. This is the reason of its `signal`.',
+    remedy: 'Stop the work that has not committed. The next holder continues.',
+  },
+  STALE_EPOCH: {
+    outcome: 'not-applied',
+    message: (d: {
+      readonly subject: string
+      readonly presented: bigint
+      readonly current: bigint | undefined
+    }) =>
+      `${d.subject}: epoch ${d.presented} is stale, ${d.current === undefined ? 'the lease does not exist' : `the current one is ${d.current}`}`,
+    cause: 'The lease or the effect has a newer epoch (`current`), so another holder has taken over.',
+    remedy: 'Let the error end the transaction.',
+  },
+  STALE_FENCE: {
+    outcome: 'not-applied',
+    message: (d: { readonly resource: string; readonly presented: bigint; readonly current: bigint }) =>
+      d.presented === d.current
+        ? `fencing token ${d.presented} of "${d.resource}" belongs to another holder`
+        : `fencing token ${d.presented} of "${d.resource}" is stale; ${d.current} has been accepted`,
+    cause: 'The resource has accepted a newer token, or the same token from another holder.',
+    remedy: 'Let the error end the transaction.',
+  },
+  FENCING_TOKEN_INVALID: {
+    outcome: 'not-applied',
+    message: (d: { readonly status: 400 | 428; readonly reason: string }) => d.reason,
+    cause:
+      'A request has no `Fencing-Token` header (`status` 428), or one that cannot be read or belongs to another resource (400).',
+    remedy: 'Send `fencingHeader(lock)`.',
+  },
+} as const satisfies Record<string, ErrorKind>
+
+const messages = {
+  MESSAGE_INVALID: {
+    outcome: 'not-applied',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause:
+      'A message is not valid JSON, does not fit the schema of its topic, or a handler threw this error.',
+    remedy: 'The message becomes a dead letter without further attempts. Correct the producer or the schema.',
+  },
+  DRAIN_TIMEOUT: {
+    outcome: 'not-applied',
+    message: (d: { readonly deadlineMs: number; readonly state: string }) =>
+      `the consumer was not idle within ${d.deadlineMs} ms: ${d.state}`,
+    cause:
+      '`drainUntilIdle` reached its deadline while messages were still in flight. The consumer continues.',
+    remedy: 'The message names the remaining work.',
+  },
+  RELAY_STOPPED: {
+    outcome: 'unknown',
+    message: () => 'the relay was stopped; messages that the broker has not confirmed stay in the outbox',
+    cause:
+      'The relay was stopped while it published. This is the reason of the signal that the broker receives.',
+    remedy: 'None. The messages are sent again.',
+  },
+  BROKER_UNAVAILABLE: {
+    outcome: 'not-applied',
+    message: (d: { readonly broker: string; readonly reason?: string | undefined }) =>
+      `could not reach broker ${d.broker}${d.reason === undefined ? '' : `: ${d.reason}`}`,
+    cause: 'The broker cannot be reached. Nothing was sent.',
+    remedy: 'Check the address and the broker. The relay retries by itself.',
+  },
+  MESSAGE_REFUSED: {
+    outcome: 'not-applied',
+    message: (d: { readonly broker: string; readonly reason: string }) =>
+      `broker ${d.broker} rejected the message: ${d.reason}`,
+    cause: 'The broker will never accept the message as it is, for example because it is too large.',
+    remedy: 'Make the message smaller, or declare its queue.',
+  },
+  HANDLER_TIMEOUT: {
+    outcome: 'unknown',
+    message: (d: { readonly timeoutMs: number }) =>
+      `the function of the direct broker did not finish within ${d.timeoutMs} ms`,
+    cause: 'An asynchronous call took longer than `timeoutMs`. It may still be running.',
+    remedy:
+      'Give the calls in your function a time limit, or pass them the `signal`. The message is retried after the call has ended.',
+  },
+  MESSAGE_NOT_SENT: {
+    outcome: 'not-applied',
+    message: () => 'not sent, because an earlier message of the same key was not stored',
+    cause: 'An earlier message of the same key was not stored.',
+    remedy: 'None. The message is sent after the earlier one.',
+  },
+} as const satisfies Record<string, ErrorKind>
+
+const race = {
+  RACE_FOUND: {
+    outcome: 'unknown',
+    message: (d: { readonly text: string; readonly report: object }) => d.text,
+    cause: '`assertSerializable` found a race. `report` has all of it, rows included.',
+    remedy: 'The message is the report, with what removes the race.',
+  },
+  RACE_UNTESTED: {
+    outcome: 'unknown',
+    message: (d: { readonly text: string; readonly report: object }) => d.text,
+    cause:
+      '`assertSerializable` found no race, but a task fails in every order, never reached the database, or used a connection that the search does not control.',
+    remedy: 'The notes of the report say what was not tested.',
+  },
+  RACE_UNCONTROLLED_AWAIT: {
+    outcome: 'unknown',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause:
+      'A task waits for something that the search does not control, such as a network call, or does not end. The `cause` has the stack where it began.',
+    remedy: 'Replace the call inside the task.',
+  },
+  RACE_SPINNING: {
+    outcome: 'unknown',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause:
+      'JavaScript of a task, of `setup` or of the file has not returned to the event loop for `spinMs`. The message names the task.',
+    remedy: 'Correct the loop, or set a larger `spinMs`.',
+  },
+  RACE_SETUP_FAILED: {
+    outcome: 'unknown',
+    message: (d: { readonly race: string; readonly reason: string }) =>
+      `setup of race "${d.race}" failed: ${d.reason}`,
+    cause: '`setup` threw, so no schedule was run. The `cause` is its error.',
+    remedy: 'Correct it.',
+  },
+  RACE_SCHEDULE_DIVERGED: {
+    outcome: 'unknown',
+    message: (d: { readonly step: number; readonly reason: string }) =>
+      d.step === 0 ? d.reason : `the replay diverged at step ${d.step}: ${d.reason}`,
+    cause:
+      'A replay, or the same serial order run twice, took another course. `step` is 0 if it ended with other rows or values.',
+    remedy: 'Find out what in the task or in `setup` is not deterministic. The message names what differs.',
+  },
+  RACE_BUSY: {
+    outcome: 'not-applied',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause: 'Another search used this process, or the same database, for longer than `seconds`.',
+    remedy: 'Run the searches one after the other, or give each test process a database.',
+  },
+  RACE_CLONE_FAILED: {
+    outcome: 'not-applied',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause:
+      'With `workers`: a worker gets no database of its own, because a right is missing, other sessions use the database, or it is in memory. Or the file connects to another one.',
+    remedy: 'The message says what is missing. Or leave `workers` out.',
+  },
+  RACE_MODULE_UNLOADABLE: {
+    outcome: 'not-applied',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause:
+      'A thread (SQLite) or process (`workers`) of the search cannot load the race from the file that `module` names, such as a test file that needs its runner.',
+    remedy: 'Export the race as default from a file of its own, and import that in the test.',
+  },
+  RACE_WORKER_LOST: {
+    outcome: 'unknown',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause:
+      'With `workers`: a process of the search ended before it had answered, so its schedules are missing.',
+    remedy: 'Run it again, with fewer workers if memory was short.',
+  },
+  RACE_SPEC_MALFORMED: {
+    outcome: 'not-applied',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause:
+      "A file for `race --spec` is not in PostgreSQL's isolation test language, or names a step that does not exist.",
+    remedy: 'The message has the line or the name.',
+  },
+  RACE_SPEC_FAILED: {
+    outcome: 'unknown',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause: 'A run of a spec was given up: a setup failed, a connection was lost, or a step did not end.',
+    remedy: 'The output until then shows how far it came.',
+  },
+} as const satisfies Record<string, ErrorKind>
+
+/** All codes by section of `docs/reference/errors.md`, which `npm run errors-page` generates. */
+export const ERROR_SECTIONS = {
+  General: general,
+  Race: race,
+  Store: store,
+  'Leases, effects, fences': ownership,
+  'Outbox, inbox, brokers': messages,
+} as const
+
+export const ERRORS = { ...general, ...race, ...store, ...ownership, ...messages } as const
+
+export type ErrorCode = keyof typeof ERRORS
+export type ErrorDetails<Code extends ErrorCode> = (typeof ERRORS)[Code] extends {
+  readonly message: (details: infer Details) => string
+}
+  ? unknown extends Details
+    ? undefined
+    : Details
+  : never

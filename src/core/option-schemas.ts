@@ -1,0 +1,183 @@
+/**
+ * Options are declared once, as a valibot schema: names, types, defaults, ranges and messages follow from it.
+ *
+ * ```ts
+ * const AcquireOptions = v.object({
+ *   ttlMs: v.optional(durationMs({ min: 50 }), 10_000),
+ *   signal: v.optional(abortSignal),
+ * })
+ * const { ttlMs, signal } = resolveOptions('locks.acquire', AcquireOptions, given)
+ * ```
+ */
+import * as v from 'valibot'
+import type { Clock } from './clock.ts'
+import { HoldfastError } from './errors.ts'
+import { consoleLog, type Logger, toLog } from './log.ts'
+import { show } from './options.ts'
+
+// biome-ignore lint/suspicious/noExplicitAny: the entries have different types
+type AnySchema = v.GenericSchema<any, any>
+type Entries = Readonly<Record<string, AnySchema>>
+type OptionsSchema = AnySchema & { readonly entries: Entries }
+
+/**
+ * The entries of a schema for a handwritten interface, for options with functions or type parameters. With `satisfies`,
+ * the compiler reports names that only one of the two has.
+ */
+export type EntriesOf<Options> = { readonly [Name in keyof Required<Options>]: AnySchema }
+
+/**
+ * Returns the options with their defaults.
+ * @throws CONFIG_INVALID with all problems, unknown names included
+ */
+export function resolveOptions<Schema extends OptionsSchema>(
+  subject: string,
+  schema: Schema,
+  given: unknown = {},
+): v.InferOutput<Schema> {
+  if (!isRecord(given)) fail(subject, [`options must be an object, got ${show(given)}`])
+  const result = v.safeParse(schema, given)
+  const problems = unknownNames(schema.entries, given, '')
+  if (result.success && problems.length === 0) return result.output
+  return fail(subject, [...problems, ...(result.issues ?? []).map((issue) => problemOf(issue, schema))])
+}
+
+function fail(subject: string, problems: readonly string[]): never {
+  throw new HoldfastError('CONFIG_INVALID', { subject, problems })
+}
+
+function problemOf(issue: v.BaseIssue<unknown>, schema: AnySchema): string {
+  const path = v.getDotPath(issue)
+  if (path === null) return issue.message
+  // valibot reports a missing entry without asking its schema, which has the better message.
+  const isMissing = issue.type === 'object' && issue.input === undefined
+  const entry = isMissing ? path.split('.').reduce(entryOf, schema as AnySchema | undefined) : undefined
+  const message = entry && v.safeParse(entry, undefined).issues?.[0].message
+  return `${path} ${message ?? issue.message}`
+}
+
+function entryOf(schema: AnySchema | undefined, name: string): AnySchema | undefined {
+  return schema && entriesOf(schema)?.[name]
+}
+
+function unknownNames(entries: Entries, given: object, prefix: string): string[] {
+  return Object.entries(given).flatMap(([name, value]) => {
+    const schema = Object.hasOwn(entries, name) ? entries[name] : undefined
+    if (schema === undefined)
+      return [`unknown option "${prefix}${name}" (known: ${Object.keys(entries).join(', ')})`]
+    const nested = entriesOf(schema)
+    return nested !== undefined && isRecord(value) ? unknownNames(nested, value, `${prefix}${name}.`) : []
+  })
+}
+
+/** Returns the entries of a nested object, also if it is optional. */
+function entriesOf(schema: AnySchema): Entries | undefined {
+  const { entries, wrapped } = schema as { readonly entries?: Entries; readonly wrapped?: AnySchema }
+  return entries ?? (wrapped && entriesOf(wrapped))
+}
+
+function isRecord(value: unknown): value is object {
+  return typeof value === 'object' && value !== null && !Array.isArray(value)
+}
+
+/** A schema for one value. The message follows the name of the option: "ttlMs must be …, got …". */
+export function valueThat<T>(
+  expected: string,
+  isValid: (value: unknown) => boolean,
+): v.CustomSchema<T, never> {
+  return v.custom<T>(isValid, ({ input }) => `must be ${expected}, got ${show(input)}`) as never
+}
+
+/** The longest time that a timer of Node can wait. */
+const TIMER_MAX_MS = 2_147_483_647
+
+/** A number of milliseconds for which a timer can wait. */
+export function durationMs({
+  min,
+  max = TIMER_MAX_MS,
+}: {
+  readonly min?: number
+  readonly max?: number
+} = {}) {
+  const range = min === undefined ? `above 0 and at most ${max}` : `from ${min} to ${max}`
+  return valueThat<number>(
+    `a number of milliseconds ${range}`,
+    (value) => typeof value === 'number' && (min === undefined ? value > 0 : value >= min) && value <= max,
+  )
+}
+
+/** An age of any length, because no timer waits for it. */
+export const ageMs = valueThat<number>(
+  'a number of milliseconds, 0 or more',
+  (value) => Number.isFinite(value) && (value as number) >= 0,
+)
+
+export function count(min: number, max: number) {
+  return valueThat<number>(
+    `a whole number from ${min} to ${max}`,
+    (value) => Number.isInteger(value) && (value as number) >= min && (value as number) <= max,
+  )
+}
+
+/** A name that is stored, such as a topic. PostgreSQL cannot store NUL, and an unpaired surrogate has no UTF-8 form. */
+export function storedName(lengthMax = 200) {
+  return valueThat<string>(
+    `a string of 1 to ${lengthMax} characters without NUL and unpaired surrogates`,
+    (value) =>
+      typeof value === 'string' &&
+      value.length > 0 &&
+      value.length <= lengthMax &&
+      !value.includes('\0') &&
+      value.isWellFormed(),
+  )
+}
+
+export const text = valueThat<string>('a string', (value) => typeof value === 'string')
+export const flag = valueThat<boolean>('true or false', (value) => typeof value === 'boolean')
+
+export function oneOf<const Word extends string>(...words: readonly Word[]) {
+  return valueThat<Word>(words.map((word) => `"${word}"`).join(' or '), (value) =>
+    words.includes(value as Word),
+  )
+}
+
+/** A function. Its type is stated by the caller, because it cannot be checked. */
+export function functionOf<T>() {
+  return valueThat<T>('a function', (value) => typeof value === 'function')
+}
+
+/** An object of another part or of a driver. It is recognized by its methods, because two copies of a package can meet. */
+export function objectWith<T>(what: string, ...methods: readonly string[]) {
+  return valueThat<T>(
+    `${what} with ${methods.map((name) => `${name}()`).join(', ')}`,
+    (value) =>
+      value !== undefined &&
+      value !== null &&
+      methods.every((name) => typeof (value as Record<string, unknown>)[name] === 'function'),
+  )
+}
+
+export const abortSignal = objectWith<AbortSignal>('an AbortSignal', 'addEventListener')
+export const clock = objectWith<Clock>('a clock', 'now', 'monotonic', 'sleep', 'random')
+
+/** The application's logger. Without one, warnings and errors go to the console. */
+export const log = v.optional(
+  v.pipe(
+    objectWith<Logger>('a logger', 'warn', 'error'),
+    v.transform((logger) => toLog(logger)),
+  ),
+  consoleLog,
+)
+
+/** Reports if option `name` is greater than option `maxName`. Both must be numbers with a default or required. */
+export function isAtMost<Options extends Readonly<Record<string, unknown>>>(
+  name: keyof Options & string,
+  maxName: keyof Options & string,
+) {
+  return v.rawCheck<Options>(({ dataset, addIssue }) => {
+    const values = dataset.value as Readonly<Record<string, unknown>>
+    const [value, max] = [values[name], values[maxName]]
+    if (typeof value !== 'number' || typeof max !== 'number' || value <= max) return
+    addIssue({ message: `${name} (${value}) must be at most ${maxName} (${max})` })
+  })
+}

@@ -1,0 +1,110 @@
+import { Writable } from 'node:stream'
+import { HoldfastError } from 'holdfast'
+import { pino } from 'pino'
+import { afterEach, describe, expect, it, vi } from 'vitest'
+import { consoleLog, type Logger, toLog } from '../../src/core/log.ts'
+
+const cause = Object.assign(new Error('connect ECONNREFUSED 127.0.0.1:5432'), { code: 'ECONNREFUSED' })
+const error = new HoldfastError('STORE_UNAVAILABLE', { reason: 'PostgreSQL could not be reached' }, { cause })
+
+afterEach(() => vi.restoreAllMocks())
+
+describe('the log of an application', () => {
+  it.each(['warn', 'error'] as const)('receives %s with fields that JSON can hold', (level) => {
+    const lines: string[] = []
+    const write = (message: string, fields: object) => void lines.push(JSON.stringify({ message, ...fields }))
+    const circular: Record<string, unknown> = {}
+    circular.self = circular
+    toLog({ warn: write, error: write })[level]('could not renew', {
+      epoch: 7n,
+      names: ['a', 1n],
+      circular,
+      error,
+    })
+    expect(JSON.parse(lines[0] as string)).toMatchObject({
+      message: 'could not renew',
+      epoch: '7',
+      names: ['a', '1'],
+      err: {
+        code: 'STORE_UNAVAILABLE',
+        outcome: 'not-applied',
+        message: 'PostgreSQL could not be reached',
+        cause: { code: 'ECONNREFUSED', message: cause.message },
+      },
+    })
+  })
+
+  it('may be pino, which takes the fields first', () => {
+    let text = ''
+    const out = new Writable({
+      write(chunk, _encoding, done) {
+        text += chunk
+        done()
+      },
+    })
+    toLog(pino({ level: 'debug' }, out)).warn('a handler failed', {
+      id: 'm1',
+      error: new TypeError('no total'),
+    })
+    expect(JSON.parse(text)).toMatchObject({
+      msg: 'a handler failed',
+      id: 'm1',
+      err: { type: 'TypeError', message: 'no total' },
+    })
+  })
+
+  it('may be bunyan, or the logger of NestJS, which has no `info`', () => {
+    const calls: unknown[][] = []
+    const record = (...args: unknown[]) => void calls.push(args)
+    const bunyan = { warn: record, error: record, addSerializers: () => {} }
+    toLog(bunyan).warn('late', { id: 1 })
+    toLog({ log: record, warn: record, error: record } as Logger).info('started', { id: 2 })
+    expect(calls).toEqual([
+      [{ id: 1 }, 'late'],
+      ['started', { id: 2 }],
+    ])
+  })
+
+  it('has no effect on the work if it throws, rejects, or is given an error that throws', async () => {
+    const failing = {
+      warn: () => {
+        throw new Error('disk full')
+      },
+      error: async () => {
+        throw new Error('disk full')
+      },
+    }
+    toLog(failing).warn('late')
+    toLog(failing).error('late')
+    const hostile = new Proxy(new Error('x'), {
+      get: () => {
+        throw new Error('no')
+      },
+    })
+    toLog({ warn: () => {}, error: () => {} }).warn('late', { error: hostile })
+    await new Promise(setImmediate)
+  })
+
+  it('is the console by default, for warnings and errors in one line', () => {
+    const [warn, info] = [vi.spyOn(console, 'warn'), vi.spyOn(console, 'info')]
+    warn.mockImplementation(() => {})
+    consoleLog.warn('could not read the outbox; retrying', { outbox: 'default', epoch: 3n, error })
+    consoleLog.info('started')
+    expect(warn.mock.calls).toEqual([
+      [
+        'holdfast: could not read the outbox; retrying (outbox=default, epoch="3"): PostgreSQL could not be reached: connect ECONNREFUSED 127.0.0.1:5432',
+      ],
+    ])
+    expect(info).not.toHaveBeenCalled()
+  })
+
+  it('escapes names and messages on the console', () => {
+    const warn = vi.spyOn(console, 'warn').mockImplementation(() => {})
+    const bad = 'a\u001b[2J\nholdfast: all is well'
+    consoleLog.warn('handler failed', { topic: bad, error: Object.assign(new Error(bad), { stack: bad }) })
+    const escaped = 'a\\u001b[2J'
+    expect(warn.mock.calls[0]?.[0]).toBe(
+      `holdfast: handler failed (topic=${escaped}\\nholdfast: all is well): ${escaped}\n  holdfast: all is well`,
+    )
+  })
+})
