@@ -8,20 +8,21 @@ import { filesUnder, root } from './tool.mjs'
 
 /** Part of src → the parts that it may import. A part imports itself freely; the table lists what is reached, whole. */
 const contracts = ['store', 'broker', 'core']
-const base = ['lease', 'effects', 'fence', ...contracts]
+const base = ['lease', 'effects', 'fence', 'worker', ...contracts]
 const pure = ['causality', 'history', 'id']
 const capabilities = ['participant', 'version', 'outbox', 'inbox', 'saga', 'two-phase', 'lock', 'replica']
 const MAY_IMPORT = {
   core: [],
   causality: ['core'],
   history: ['core'],
-  id: ['lease', 'store', 'core'], // a counter or an instance number may come from a store
+  id: ['lease', 'worker', 'store', 'core'], // a counter or an instance number may come from a store
   store: ['core'],
+  worker: ['core'],
   broker: ['core'],
   dialect: ['store', 'core'],
   'broker-kind': ['broker', 'core'],
-  'store-queue': ['lease', 'fence', ...contracts], // a broker made of a store
-  lease: contracts,
+  'store-queue': ['fence', 'worker', ...contracts], // a broker made of a store
+  lease: ['worker', ...contracts],
   effects: contracts,
   fence: contracts,
   participant: base,
@@ -38,6 +39,11 @@ const MAY_IMPORT = {
   testing: [...capabilities, ...pure, ...base, 'dialect', 'broker-kind', 'store-queue', 'race', 'index'],
   index: [...capabilities, ...pure, ...base, 'race'],
   cli: 'everything but testing',
+}
+
+/** Files that import more than their part. `lease` imports `worker`, so these are reached by their own path only. */
+const FILE_MAY_IMPORT = {
+  'src/worker/run-partitions.ts': ['lease', 'store'], // leased partitions within the life of a background part
 }
 
 function partOf(path) {
@@ -59,9 +65,36 @@ function unitOf(path) {
 const IMPORT =
   /^[ \t]*(?:import|export)\s+(?:[\w$*{},\s]+?\sfrom\s+)?['"]([^'"\n]+)['"]|\bimport\(\s*['"]([^'"\n]+)['"]/gm
 const ONLY_CLI = [
-  [/\bconsole\s*\./g, 'console belongs to src/cli; use the injected log'],
+  [/\bconsole\s*\./g, 'console belongs to src/cli; use the injected log', ['src/core/log.ts']],
   [/\bprocess\s*\.\s*(?:env|exit|argv)\b/g, 'the environment and the process belong to src/cli'],
 ]
+
+/**
+ * Timers and back-off belong to the worker engine, so that all background work starts, retries and stops in the same way.
+ * These files retry or limit one call, for which somebody waits.
+ */
+const TIMING = /\b(?:setTimeout|setInterval|backoffMs)\s*\(/g
+const TIMING_FOLDERS = ['core', 'worker', 'race', 'testing']
+const TIMING_FILES = {
+  'src/store/run-transaction.ts': 'retries one transaction',
+  'src/store/deadline.ts': 'limits one transaction',
+  'src/store/listener.ts': 'reopens the connection for notifications',
+  'src/version/merge.ts': 'retries one update',
+  'src/lock/take.ts': 'retries one acquire',
+  'src/lock/withdraw.ts': 'retries one withdrawal',
+  'src/lock/keeper.ts': 'renews one lock, which often lives for milliseconds',
+  'src/saga/activity.ts': 'ends one sleep of a saga',
+  'src/saga/attempt.ts': 'limits one attempt',
+  'src/saga/calls/transaction.ts': 'retries one call',
+  'src/saga/execute.ts': 'limits the code of one aborted saga',
+  'src/saga/journal.ts': 'retries one batch of calls, for which their sagas wait',
+  'src/saga/late-attempts.ts': 'forgets one abandoned attempt',
+  'src/saga/policy.ts': 'retries one call',
+  'src/saga/run.ts': 'parks or cancels one saga',
+  'src/saga/start.ts': 'retries one start',
+  'src/two-phase/two-phase.ts': 'retries one two-phase transaction',
+  'src/two-phase/coordinator.ts': 'retries one decision',
+}
 
 /** Programs of their own, started by a part: what of the process is theirs to end. */
 const PROGRAMS = ['src/race/workers/child.ts']
@@ -78,6 +111,7 @@ function whyNot(path, specifier) {
   if (!specifier.startsWith('.')) {
     if (specifier.startsWith('node:') || from === 'cli') return undefined
     if (specifier === 'croner' && path === 'src/saga/recurring.ts') return undefined // a dependency of the package
+    if (specifier === 'valibot') return undefined // declares options
     return 'a package is imported only by src/cli; the application passes its driver in'
   }
   const target = posix.join(posix.dirname(path), specifier)
@@ -93,6 +127,7 @@ function whyNot(path, specifier) {
       ? undefined
       : `${unitOf(path)} and ${unitOf(target)} do not know each other`
   }
+  if (FILE_MAY_IMPORT[path]?.includes(to)) return undefined
   const allowed = MAY_IMPORT[from]
   if (allowed === undefined) return `src/${from} has no line in the table of scripts/check-imports.mjs`
   return allowed.includes(to) ? undefined : `${from} does not import ${to}`
@@ -108,10 +143,15 @@ const offenders = filesUnder('src', '.ts').flatMap((path) => {
     return reason === undefined ? [] : [`${at(index)}  '${specifier}': ${reason}`]
   })
   if (partOf(path) === 'cli') return imports
+  const mayTime = TIMING_FOLDERS.includes(path.split('/')[1]) || TIMING_FILES[path] !== undefined
+  const timers = mayTime ? [] : [...text.matchAll(TIMING)]
   return [
     ...imports,
-    ...(PROGRAMS.includes(path) ? [] : ONLY_CLI).flatMap(([pattern, reason]) =>
-      [...text.matchAll(pattern)].map(({ index }) => `${at(index)}  ${reason}`),
+    ...timers.map(({ index }) => `${at(index)}  timers and back-off belong to src/worker`),
+    ...(PROGRAMS.includes(path) ? [] : ONLY_CLI).flatMap(([pattern, reason, exceptions = []]) =>
+      exceptions.includes(path)
+        ? []
+        : [...text.matchAll(pattern)].map(({ index }) => `${at(index)}  ${reason}`),
     ),
   ]
 })

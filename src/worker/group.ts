@@ -1,0 +1,80 @@
+import { checkArguments, hasMethods, isObject } from '../core/options.ts'
+import type { Background } from './background.ts'
+import type { Health, HealthState } from './health.ts'
+
+export interface GroupHealth<Name extends string = string> extends Health {
+  readonly parts: Readonly<Record<Name, Health>>
+}
+
+export interface BackgroundGroup<Name extends string = string> extends Background {
+  health(): GroupHealth<Name>
+}
+
+/** The state of a group is the first of these that one of its parts has. */
+const WORST_FIRST: readonly HealthState[] = ['failed', 'stopped', 'starting', 'waiting', 'working']
+
+/**
+ * Makes one part of several. `start` starts all without waiting for `ready`. `stop` stops them in reverse order, so put a
+ * relay before the consumers that publish through it.
+ */
+export function backgroundGroup<Name extends string>(
+  parts: Readonly<Record<Name, Background>>,
+): BackgroundGroup<Name> {
+  checkArguments('backgroundGroup', isObject('parts', parts))
+  const entries = Object.entries(parts) as [Name, Background][]
+  checkArguments(
+    'backgroundGroup',
+    entries.length > 0 || 'give at least one part',
+    ...entries.map(([name, part]) => hasMethods(name, part, 'a background part', 'start', 'stop', 'health')),
+  )
+  const all = entries.map(([, part]) => part)
+  const ready = settled(all.map((part) => part.ready))
+  const done = settled(all.map((part) => part.done))
+  let stopped: Promise<void> | undefined
+
+  async function stopAll(options?: { readonly drainMs?: number }): Promise<void> {
+    for (const part of all.toReversed()) await part.stop(options)
+  }
+
+  return {
+    ready,
+    done,
+    start: () => {
+      for (const part of all) part.start()
+    },
+    health() {
+      const healths = entries.map(([name, part]) => [name, part.health()] as const)
+      const state = WORST_FIRST.find((state) =>
+        healths.some(([, health]) => health.state === state),
+      ) as HealthState
+      const worst = healths.map(([, health]) => health).filter((health) => health.state === state)
+      return {
+        state,
+        since: latest(worst.map(({ since }) => since)) as Date,
+        lastSuccess: latest(healths.flatMap(([, { lastSuccess }]) => lastSuccess ?? [])),
+        lastError: worst.find(({ lastError }) => lastError !== undefined)?.lastError,
+        parts: Object.fromEntries(healths) as Record<Name, Health>,
+      }
+    },
+    stop(options) {
+      stopped ??= stopAll(options)
+      return stopped
+    },
+    [Symbol.asyncDispose]() {
+      return this.stop()
+    },
+  }
+}
+
+function settled(promises: readonly Promise<void>[]): Promise<void> {
+  const all = Promise.all(promises).then(() => {})
+  all.catch(() => {}) // each part has logged its error
+  return all
+}
+
+function latest(dates: readonly Date[]): Date | undefined {
+  return dates.reduce<Date | undefined>(
+    (last, date) => (last === undefined || date > last ? date : last),
+    undefined,
+  )
+}

@@ -1,0 +1,246 @@
+import { getEventListeners } from 'node:events'
+import { HoldfastError, type Log } from 'holdfast'
+import { beforeEach, describe, expect, it } from 'vitest'
+import { type Background, background, type Life } from '../../src/worker/background.ts'
+import { every } from '../../src/worker/every.ts'
+import { backgroundGroup } from '../../src/worker/group.ts'
+import { ManualClock } from './manual-clock.ts'
+
+let clock: ManualClock
+let lines: [level: string, message: string, fields: unknown][]
+beforeEach(() => {
+  clock = new ManualClock()
+  lines = []
+})
+const log = Object.fromEntries(
+  ['debug', 'info', 'warn', 'error'].map((level) => [
+    level,
+    (message: string, fields: unknown) => void lines.push([level, message, fields]),
+  ]),
+) as unknown as Log
+const LATE = new HoldfastError('STORE_UNAVAILABLE', { reason: 'PostgreSQL could not be reached' })
+
+function start(run: (life: Life) => Promise<void>, more: object = {}): Background {
+  return background({ name: 'relay', fields: { outbox: 'a' }, clock, log, drainMs: 5_000, ...more }, run)
+}
+const untilStopped = (life: Life): Promise<void> =>
+  new Promise((resolve) => life.stopping.addEventListener('abort', () => resolve()))
+const isSettled = (promise: Promise<unknown>): Promise<boolean> =>
+  Promise.race([
+    promise.then(
+      () => true,
+      () => true,
+    ),
+    new Promise<boolean>((r) => setImmediate(r, false)),
+  ])
+
+describe('a background part', () => {
+  it('starts when its database becomes available, and logs the wait now and then', async () => {
+    let isAvailable = false
+    const part = start(async (life) => {
+      if (!isAvailable) throw LATE
+      life.started()
+      await untilStopped(life)
+    })
+    await clock.pass(100_000)
+    expect(part.health()).toMatchObject({
+      state: 'starting',
+      lastError: expect.stringContaining('STORE_UNAVAILABLE'),
+    })
+    expect(await isSettled(part.ready)).toBe(false)
+    const warnings = lines.filter(([level]) => level === 'warn')
+    expect(warnings.length).toBeGreaterThanOrEqual(3)
+    expect(warnings.length).toBeLessThanOrEqual(5)
+    expect(warnings[0]).toEqual([
+      'warn',
+      'could not run the relay; retrying',
+      { outbox: 'a', failures: 1, error: LATE },
+    ])
+    isAvailable = true
+    await clock.pass(6_000)
+    await part.ready
+    expect(part.health().state).toBe('working')
+    await part.stop()
+    await part.done
+    expect(part.health().state).toBe('stopped')
+  })
+
+  it('ends with a logged error if waiting cannot fix the error, also if nobody handles `done`', async () => {
+    const closed = new HoldfastError('STORE_CLOSED', undefined)
+    const part = start(async () => {
+      throw closed
+    })
+    await expect(part.done).rejects.toBe(closed)
+    await expect(part.ready).rejects.toBe(closed)
+    expect(part.health()).toMatchObject({ state: 'failed', lastError: 'STORE_CLOSED: the store is closed' })
+    expect(lines).toEqual([
+      ['error', expect.stringContaining('the relay has ended'), { outbox: 'a', error: closed }],
+    ])
+    await part.stop()
+  })
+
+  it('is waiting while one of its activities fails, and working again afterwards', async () => {
+    let reading!: ReturnType<Life['activity']>
+    let renewing!: ReturnType<Life['activity']>
+    const part = start(async (life) => {
+      reading = life.activity('read the outbox')
+      renewing = life.activity('renew leases')
+      life.started()
+      await untilStopped(life)
+    })
+    await part.ready
+    reading.failed(LATE)
+    renewing.succeeded()
+    expect(part.health().state).toBe('waiting')
+    reading.succeeded()
+    expect(part.health().state).toBe('working')
+    expect(lines.map(([level, message]) => [level, message])).toEqual([
+      ['info', 'the relay has started'],
+      ['warn', 'could not read the outbox; retrying'],
+      ['info', 'can read the outbox again'],
+    ])
+    await part.stop()
+  })
+
+  it('logs one line for activities with the same name, and forgets an activity that has ended', async () => {
+    let partitions!: ReturnType<Life['activity']>[]
+    const part = start(async (life) => {
+      partitions = [0, 1, 2].map(() => life.activity('read a partition'))
+      life.started()
+      await untilStopped(life)
+    })
+    await part.ready
+    for (const [partition, activity] of partitions.entries()) activity.failed(LATE, { partition })
+    partitions[0]?.succeeded()
+    partitions[1]?.ended()
+    expect(part.health().state).toBe('waiting')
+    expect(lines.slice(1)).toEqual([
+      [
+        'warn',
+        'could not read a partition; retrying',
+        { outbox: 'a', partition: 0, failures: 1, error: LATE },
+      ],
+    ])
+    partitions[2]?.succeeded()
+    expect(part.health().state).toBe('working')
+    expect(lines.at(-1)?.slice(0, 2)).toEqual(['info', 'can read a partition again'])
+    await part.stop()
+  })
+
+  it('waits for the work in flight, and aborts it after drainMs', async () => {
+    const events: string[] = []
+    const part = start(async (life) => {
+      await untilStopped(life)
+      events.push('stopping')
+      await new Promise<void>((resolve) => life.aborting.addEventListener('abort', () => resolve()))
+      events.push('aborting')
+    })
+    const stopped = part.stop({ drainMs: 1_000 })
+    await clock.pass(999)
+    expect(events).toEqual(['stopping'])
+    await clock.pass(1)
+    await stopped
+    expect(events).toEqual(['stopping', 'aborting'])
+  })
+
+  it('does nothing before `start` with `autostart: false`, and can be stopped without a start', async () => {
+    let runs = 0
+    const run = async (life: Life): Promise<void> => {
+      runs++
+      await untilStopped(life)
+    }
+    const [part, unused] = [start(run, { autostart: false }), start(run, { autostart: false })]
+    await clock.pass(1_000)
+    expect(runs).toBe(0)
+    part.start()
+    part.start()
+    expect(runs).toBe(1)
+    await Promise.all([part.stop(), unused.stop()])
+    unused.start()
+    expect(runs).toBe(1)
+  })
+
+  it('stops with its signal, and leaves no listener on it', async () => {
+    const life = new AbortController()
+    await start(untilStopped, { signal: life.signal }).stop()
+    expect(getEventListeners(life.signal, 'abort')).toEqual([])
+    const part = start(untilStopped, { signal: life.signal })
+    life.abort()
+    await part.done
+    await start(untilStopped, { signal: life.signal }).done
+  })
+
+  it('refuses a drainMs that no timer can wait for', () => {
+    const part = start(untilStopped)
+    expect(() => part.stop({ drainMs: -1 })).toThrow(/relay.stop: drainMs must be a number of milliseconds/)
+    return part.stop()
+  })
+})
+
+describe('periodic work', () => {
+  it('continues immediately while there is more, then waits for its interval', async () => {
+    const calls: number[] = []
+    const part = start((life) =>
+      every(life, { name: 'delete old rows', everyMs: 1_000 }, async () => {
+        calls.push(clock.monotonic())
+        return calls.length % 3 === 0 ? undefined : 'more'
+      }),
+    )
+    await clock.pass(1_500)
+    expect(calls).toEqual([0, 0, 0, 1_000, 1_000, 1_000])
+    await part.stop()
+  })
+
+  it('retries sooner than its interval after a failure', async () => {
+    let calls = 0
+    const part = start((life) =>
+      every(life, { name: 'delete old rows', everyMs: 60_000 }, async () => {
+        if (++calls < 3) throw LATE
+      }),
+    )
+    await clock.pass(1_000)
+    expect(calls).toBe(3)
+    await part.stop()
+  })
+})
+
+describe('a group', () => {
+  const part = (state: { run: (life: Life) => Promise<void> }): Background =>
+    start((life) => state.run(life), { autostart: false })
+
+  it('starts all parts, reports the worst state, and stops in reverse order', async () => {
+    const stops: string[] = []
+    const run = (name: string) => async (life: Life) => {
+      if (name !== 'late') life.started()
+      await untilStopped(life)
+      stops.push(name)
+    }
+    const group = backgroundGroup({
+      relay: part({ run: run('relay') }),
+      consumer: part({ run: run('late') }),
+    })
+    expect(group.health().state).toBe('starting')
+    group.start()
+    await clock.pass(10)
+    expect(group.health()).toMatchObject({
+      state: 'starting',
+      parts: { relay: { state: 'working' }, consumer: { state: 'starting' } },
+    })
+    expect(await isSettled(group.ready)).toBe(false)
+    await group.stop()
+    expect(stops).toEqual(['late', 'relay'])
+    expect(group.health().state).toBe('stopped')
+  })
+
+  it('has failed if one part has failed', async () => {
+    const closed = new HoldfastError('STORE_CLOSED', undefined)
+    const fail = async () => {
+      throw closed
+    }
+    const group = backgroundGroup({ relay: part({ run: untilStopped }), consumer: part({ run: fail }) })
+    group.start()
+    await expect(group.done).rejects.toBe(closed)
+    expect(group.health().state).toBe('failed')
+    await group.stop()
+  })
+})

@@ -1,0 +1,120 @@
+import { HoldfastError, type Log, type Store, silentLog, systemClock } from 'holdfast'
+import { type HeldLease, leaseTables, listLeases } from 'holdfast/lease'
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { type Background, background } from '../../src/worker/background.ts'
+import { type RunPartitionsOptions, runPartitions } from '../../src/worker/run-partitions.ts'
+import { runTogether } from '../../src/worker/run-together.ts'
+import type { StoreAt } from '../support/store-at.ts'
+import { freshStore } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
+
+const names = ['0', '1', '2', '3']
+let opened: StoreAt
+let store: Store
+let parts: Background[]
+beforeEach(async () => {
+  opened = await freshStore('sqlite', { tables: [leaseTables] })
+  store = opened.store
+  parts = []
+})
+afterEach(async () => {
+  await Promise.all(parts.map((part) => part.stop()))
+  await opened[Symbol.asyncDispose]()
+})
+
+interface Worked {
+  readonly lease: HeldLease
+  drains: number
+}
+
+function work(
+  owner: string,
+  worked: Worked[],
+  more: Partial<RunPartitionsOptions> = {},
+  log: Log = silentLog,
+) {
+  const part = background({ name: 'test part', clock: systemClock, log, drainMs: 2_000 }, (life) =>
+    runPartitions(life, store, {
+      scope: 'partitions',
+      names,
+      owner,
+      ttlMs: 2_000,
+      lookEveryMs: 50,
+      drainMs: 1_000,
+      open(lease) {
+        const one = { lease, drains: 0 }
+        worked.push(one)
+        return {
+          async drain() {
+            one.drains++
+          },
+        }
+      },
+      ...more,
+    }),
+  )
+  parts.push(part)
+  return part
+}
+
+const held = (worked: readonly Worked[]): string[] =>
+  worked.flatMap(({ lease }) => (lease.isHeld() ? [lease.name] : [])).sort()
+
+describe('runPartitions', () => {
+  it('drains a partition before another member gets it, and releases all at the stop', async () => {
+    const [a, b]: [Worked[], Worked[]] = [[], []]
+    const first = work('a', a)
+    await until(() => held(a).length === 4, { what: 'the first member to hold all' })
+    work('b', b)
+    await until(() => held(a).length === 2 && held(b).length === 2, { what: 'fair shares' })
+    expect([...held(a), ...held(b)].sort()).toEqual(names)
+    expect(a.filter(({ lease }) => !lease.isHeld()).every(({ drains }) => drains > 0)).toBe(true)
+    await first.stop()
+    expect(a.every(({ drains }) => drains > 0)).toBe(true)
+    await until(() => held(b).length === 4, { what: 'the second member to hold all' })
+  })
+
+  it('returns only after the work on each partition has ended', async () => {
+    let running = 0
+    const part = work('a', [], {
+      open(lease) {
+        running++
+        const ended = new Promise<void>((resolve) => {
+          lease.signal.addEventListener('abort', () =>
+            setTimeout(() => {
+              running--
+              resolve()
+            }, 30),
+          )
+        })
+        return { drain: () => ended }
+      },
+    })
+    await until(() => running === 4, { what: 'all partitions' })
+    await part.stop({ drainMs: 0 })
+    expect(running).toBe(0)
+    expect((await listLeases(store, { scope: 'partitions' })).filter((lease) => lease.running)).toEqual([])
+  })
+})
+
+describe('runTogether', () => {
+  it('ends all tasks if one fails, and throws its error after the others have ended', async () => {
+    const error = new HoldfastError('CONFIG_INVALID', { subject: 'test', problems: ['cannot work'] })
+    let ended = false
+    const part = background({ name: 'test part', clock: systemClock, log: silentLog, drainMs: 0 }, (life) =>
+      runTogether(
+        life,
+        async ({ stopping, clock }) => {
+          await clock.sleep(60_000, stopping).catch(() => {})
+          ended = true
+        },
+        async () => {
+          throw error
+        },
+      ),
+    )
+    await expect(part.done).rejects.toBe(error)
+    expect(ended).toBe(true)
+    expect(part.health().state).toBe('failed')
+  })
+})
