@@ -1,7 +1,6 @@
-export { StaleEpochError } from './errors.ts'
+export type { EffectKey } from './effect-key.ts'
 export { type PruneOptions, pruneEffects } from './prune.ts'
 export {
-  type EffectKey,
   type EffectOptions,
   type EffectsOptions,
   type LeaseEpoch,

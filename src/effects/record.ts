@@ -1,25 +1,10 @@
-import {
-  type Check,
-  checkArguments,
-  checkOptions,
-  isList,
-  isName,
-  isObject,
-  isToken,
-} from '../core/options.ts'
+import { HoldfastError } from '../core/errors.ts'
+import { type Check, checkArguments, checkOptions, isList, isObject, isToken } from '../core/options.ts'
 import { isTransaction } from '../store/arguments.ts'
-import { SerializationError } from '../store/errors.ts'
 import { Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
-import { StaleEpochError } from './errors.ts'
-
-/** Names an effect: what was done (`id`) for whom (`scope`), and which part of it (`phase`, empty for the whole). */
-export interface EffectKey {
-  readonly scope: string
-  readonly id: string
-  readonly phase?: string
-}
+import { type EffectKey, isEffectId, isEffectPhase, isEffectScope } from './effect-key.ts'
 
 export interface EffectOptions extends EffectKey {
   /**
@@ -53,12 +38,12 @@ export type Recorded = { readonly kind: 'first' } | ({ readonly kind: 'repeated'
  * it and is then told `repeated`, or becomes the first when that one rolled back. With `lease`, the row is inserted
  * only if the lease has that epoch, and no take-over can finish before this transaction has ended.
  * Bounds: one statement; two when it was done before.
- * @throws StaleEpochError, outcome `not-applied`: let it end the transaction
+ * @throws STALE_EPOCH, outcome `not-applied`: let it end the transaction
  */
 export async function recordEffect(tx: Transaction, options: EffectOptions): Promise<Recorded> {
   checkArguments('recordEffect', isTransaction(tx), isObject('options', options))
   const { id, lease } = options
-  checkOptions('recordEffect', options, OPTION_NAMES, [isName('id', id, 500), ...effectChecks(options)])
+  checkOptions('recordEffect', options, OPTION_NAMES, [isEffectId('id', id), ...effectChecks(options)])
   for (let tries = 1; tries <= 2; tries++) {
     if ((await insertEffects(tx, options, [id])).length === 1) return { kind: 'first' }
     const [found] = await findEffects(tx, options, [id])
@@ -66,7 +51,9 @@ export async function recordEffect(tx: Transaction, options: EffectOptions): Pro
     if (lease !== undefined) await assertEpoch(tx, lease)
     // Pruned between the two statements: it is free again.
   }
-  throw new SerializationError({ cause: new Error('the effect came and went twice') })
+  throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
+    cause: new Error('the effect came and went twice'),
+  })
 }
 
 export interface EffectsOptions extends Omit<EffectOptions, 'id'> {
@@ -84,7 +71,7 @@ export interface RecordedEffects {
 /**
  * Records many effects at once: the same guarantee for each, one statement for all, a second one only when some were
  * done before.
- * @throws StaleEpochError when the lease, or one of the effects, has a newer epoch
+ * @throws STALE_EPOCH when the lease, or one of the effects, has a newer epoch
  */
 export async function recordEffects(tx: Transaction, options: EffectsOptions): Promise<RecordedEffects> {
   checkArguments('recordEffects', isTransaction(tx), isObject('options', options))
@@ -95,7 +82,7 @@ export async function recordEffects(tx: Transaction, options: EffectsOptions): P
     options,
     [...OPTION_NAMES.filter((name) => name !== 'id'), 'ids'],
     [
-      ...ids.map((id) => isName('each id', id, 500)),
+      ...ids.map((id) => isEffectId('each id', id)),
       new Set(ids).size === ids.length || 'ids must be without duplicates',
       ...effectChecks(options),
     ],
@@ -112,7 +99,10 @@ export async function recordEffects(tx: Transaction, options: EffectsOptions): P
     if (open.length > 0 && lease !== undefined) await assertEpoch(tx, lease)
     // Pruned between the two statements: they are free again.
   }
-  if (open.length > 0) throw new SerializationError({ cause: new Error('effects came and went twice') })
+  if (open.length > 0)
+    throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
+      cause: new Error('effects came and went twice'),
+    })
   return { first, repeated }
 }
 
@@ -184,7 +174,8 @@ async function findEffects(
     if (lease !== undefined) refuseStale(lease, row.lease_epoch)
     const stored = { result: row.result, epoch: BigInt(row.epoch) }
     if (epoch !== undefined && stored.epoch > epoch) {
-      throw new StaleEpochError(`effect "${row.id}" of "${scope}"`, {
+      throw new HoldfastError('STALE_EPOCH', {
+        subject: `effect "${row.id}" of "${scope}"`,
         presented: epoch,
         current: stored.epoch,
       })
@@ -214,13 +205,17 @@ function currentEpoch(store: Store, { scope, name }: LeaseEpoch): Sql {
 function refuseStale({ scope, name, epoch }: LeaseEpoch, found: DatabaseInteger | null): void {
   const current = found === null ? undefined : BigInt(found)
   if (current !== epoch)
-    throw new StaleEpochError(`lease "${name}" of "${scope}"`, { presented: epoch, current })
+    throw new HoldfastError('STALE_EPOCH', {
+      subject: `lease "${name}" of "${scope}"`,
+      presented: epoch,
+      current,
+    })
 }
 
 function effectChecks({ scope, phase, epoch, lease }: Omit<EffectOptions, 'id'>): Check[] {
   return [
-    isName('scope', scope),
-    phase === undefined || phase === '' || isName('phase', phase),
+    isEffectScope(scope),
+    isEffectPhase(phase),
     epoch === undefined || isToken('epoch', epoch),
     lease === undefined || isToken('lease.epoch', lease.epoch),
   ]

@@ -1,17 +1,18 @@
-import { ConfigError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { encodeJson } from '../core/json.ts'
-import { checkArguments, isFunction, isName, isObject, isText } from '../core/options.ts'
+import { checkArguments, isFunction, isObject, isText } from '../core/options.ts'
 import { isTransaction } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Transaction } from '../store/transaction.ts'
-import { type EffectKey, type EffectOptions, recordEffect } from './record.ts'
+import { type EffectKey, isEffectId, isEffectPhase, isEffectScope } from './effect-key.ts'
+import { type EffectOptions, recordEffect } from './record.ts'
 
 /** The largest result that is stored with an effect, as JSON. */
 const RESULT_LIMIT_BYTES = 1_000_000
 
 /**
  * Stores what a repetition of the effect will be told. Only in the transaction that recorded it first.
- * @throws ConfigError when no such effect is recorded
+ * @throws CONFIG_INVALID when no such effect is recorded
  */
 export async function storeEffectResult(
   tx: Transaction,
@@ -25,13 +26,16 @@ export async function storeEffectResult(
     result === null || isText('result', result),
   )
   const { scope, id, phase = '' } = effect
-  checkArguments('storeEffectResult', isName('scope', scope), isName('id', id, 500), isText('phase', phase))
+  checkArguments('storeEffectResult', isEffectScope(scope), isEffectId('id', id), isEffectPhase(phase))
   const changed = await tx.execute(
     sql`update ${tx.store.table('effect')} set result = ${result}
       where scope = ${scope} and id = ${id} and phase = ${phase}`,
   )
   if (changed === 0)
-    throw new ConfigError('storeEffectResult', ['no such effect is recorded; record it first'])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'storeEffectResult',
+      problems: ['no such effect is recorded; record it first'],
+    })
 }
 
 /**
@@ -40,7 +44,7 @@ export async function storeEffectResult(
  *
  * Guarantee: the effect, the writes of `work` and the result commit together or not at all.
  * Shape: both ways the result has been through JSON (a Date becomes text, `undefined` becomes null).
- * @throws StaleEpochError; PayloadError for a result that JSON cannot hold
+ * @throws STALE_EPOCH; PAYLOAD_INVALID for a result that JSON cannot hold
  */
 export async function once<T>(
   tx: Transaction,

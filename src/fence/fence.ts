@@ -1,9 +1,8 @@
-import { ConfigError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { checkArguments, checkOptions, isName, isObject, isToken } from '../core/options.ts'
 import { isTransaction } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Transaction } from '../store/transaction.ts'
-import { StaleFenceError } from './errors.ts'
 
 export interface FenceOptions {
   /** What the token protects, in the words of whoever writes to it: `account/42`. */
@@ -34,7 +33,7 @@ export interface FencedLock {
  * transaction, older ones are refused. An equal token is accepted from the same holder only. The fence row stays
  * locked until COMMIT, so whoever presents another token waits until this transaction has ended. What it cannot do:
  * stop a stale holder before the newer one has presented its token here.
- * @throws StaleFenceError, outcome `not-applied`; let it end the transaction. ConfigError
+ * @throws STALE_FENCE, outcome `not-applied`; let it end the transaction. CONFIG_INVALID
  */
 export async function fence(
   tx: Transaction,
@@ -57,7 +56,7 @@ export async function fence(
   const [row] = await tx.query<{ token: string | number | bigint }>(
     sql`select token from ${tx.store.table('fence')} where resource = ${resource}`,
   )
-  throw new StaleFenceError({ resource, presented: token, current: BigInt(row?.token ?? token) })
+  throw new HoldfastError('STALE_FENCE', { resource, presented: token, current: BigInt(row?.token ?? token) })
 }
 
 function isList(given: object): given is readonly FencedLock[] {
@@ -67,11 +66,14 @@ function isList(given: object): given is readonly FencedLock[] {
 /**
  * What is shown to a guard, wherever it stands: in a store, in Redis, behind HTTP. Callers without types may hand in what
  * the types refuse, and a reader's token, or one that is no number, would shut out the holders of the lock.
- * @throws ConfigError
+ * @throws CONFIG_INVALID
  */
 export function toPresent(subject: string, given: FenceOptions | FencedLock): FenceOptions {
   if (typeof given !== 'object' || given === null) {
-    throw new ConfigError(subject, ['give a lock, or { resource, token, holder }'])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: subject,
+      problems: ['give a lock, or { resource, token, holder }'],
+    })
   }
   const options = 'mode' in given ? ofLock(subject, given) : given
   const { resource, token, holder } = options
@@ -86,9 +88,12 @@ export function toPresent(subject: string, given: FenceOptions | FencedLock): Fe
 
 function ofLock(subject: string, { mode, name, token, holder }: FencedLock): FenceOptions {
   if (mode !== 'exclusive') {
-    throw new ConfigError(subject, [
-      `the token of a lock that is held as "${mode}" orders nothing; only exclusive locks can be presented`,
-    ])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: subject,
+      problems: [
+        `the token of a lock that is held as "${mode}" orders nothing; only exclusive locks can be presented`,
+      ],
+    })
   }
   return { resource: name, token, holder }
 }

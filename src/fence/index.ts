@@ -1,11 +1,9 @@
-export { StaleFenceError } from './errors.ts'
 export { type FencedLock, type FenceOptions, fence } from './fence.ts'
 export {
   FENCING_HEADER,
   type FencingOptions,
   type FencingRequest,
   type FencingResponse,
-  FencingTokenError,
   fencingHeader,
   fencingMiddleware,
   readFencingHeader,

@@ -1,4 +1,4 @@
-import { AfterCommitError } from './errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import type { OwnScope } from './scope.ts'
 
 /** Runs what waits for the commit, and reports all that failed. */
@@ -11,5 +11,6 @@ export async function runHooks(scope: OwnScope, result: unknown): Promise<void> 
       errors.push(error)
     }
   }
-  if (errors.length > 0) throw new AfterCommitError(result, errors)
+  if (errors.length > 0)
+    throw new HoldfastError('AFTER_COMMIT_FAILED', { result: result, errors: errors }, { cause: errors[0] })
 }

@@ -1,8 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'
-import { isHoldfastError } from '../core/errors.ts'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { optionsOf } from '../core/options.ts'
-import { CommitUnknownError } from './errors.ts'
 import type { Ground } from './open-transaction.ts'
 import { runTransaction } from './run-transaction.ts'
 import type { OwnScope } from './scope.ts'
@@ -25,7 +24,11 @@ export async function autocommit<R extends object>(
     return await runTransaction(ground, send, given, true)
   } catch (error) {
     if (!scope?.mayStand || !isUnanswered(error, given)) throw error
-    throw new CommitUnknownError(randomUUID(), false, ground.store.clock.now(), { cause: error })
+    throw new HoldfastError(
+      'COMMIT_UNKNOWN',
+      { transactionId: randomUUID(), witnessed: false, atMs: ground.store.clock.now() },
+      { cause: error },
+    )
   }
 }
 

@@ -1,15 +1,8 @@
+import * as v from 'valibot'
 import { type Clock, systemClock } from '../core/clock.ts'
-import { ConfigError } from '../core/errors.ts'
-import {
-  type Check,
-  checkArguments,
-  hasMethods,
-  isAge,
-  isFunction,
-  isName,
-  isObject,
-  show,
-} from '../core/options.ts'
+import { HoldfastError } from '../core/errors.ts'
+import { clock, type EntriesOf, storedName, valueThat } from '../core/option-schemas.ts'
+import { checkArguments, hasMethods, isFunction, isObject } from '../core/options.ts'
 import { autocommit } from './autocommit.ts'
 import type { Engine } from './engine.ts'
 import { noTransactionToLockIn, refuseLoneLock } from './lock-clause.ts'
@@ -23,41 +16,48 @@ import { DEFAULTS, READ_ONLY } from './transaction-options.ts'
 import { resolveWitness } from './witness.ts'
 import { witnessPruner } from './witness-pruner.ts'
 
-/** Options that every adapter takes. */
+/** Options that every adapter accepts. */
 export interface StoreOptions {
-  /** Put before the name of each of Holdfast's tables. Default `holdfast_`. */
-  readonly prefix?: string
+  /** The beginning of the names of Holdfast's tables. Default `holdfast_`. */
+  readonly prefix?: string | undefined
   /** The schema that holds Holdfast's tables. Default: none, which means the connection's search path. */
-  readonly schema?: string
-  readonly clock?: Clock
+  readonly schema?: string | undefined
+  readonly clock?: Clock | undefined
   /**
-   * How long the witness of a transaction is kept, in milliseconds; `resolve` answers within half of it. Old ones are
-   * removed beside the transactions that write new ones. Default 604 800 000 (7 days).
+   * How long the witness of a transaction is kept, in milliseconds. `resolve` works within half of this time. Later
+   * transactions with a witness delete old witnesses. Default 604,800,000 (7 days).
    */
-  readonly witnessWindowMs?: number
+  readonly witnessWindowMs?: number | undefined
 }
-
-export const STORE_OPTION_NAMES = ['prefix', 'schema', 'clock', 'witnessWindowMs'] as const
 
 const WITNESS_WINDOW_MS = 7 * 86_400_000
 
-/** PostgreSQL cuts names at 63 bytes, which would make one of two of ours; the longest has 21 without the prefix. */
+/** PostgreSQL cuts names after 63 bytes, so that two of our names could become equal. The longest has 21 without the prefix. */
 const PREFIX_MAX_BYTES = 32
 
-export function storeChecks({ prefix, schema, witnessWindowMs }: StoreOptions): Check[] {
-  return [
-    witnessWindowMs === undefined ||
-      (isAge('witnessWindowMs', witnessWindowMs) === true && witnessWindowMs >= 1_000) ||
-      `witnessWindowMs must be a number of milliseconds from 1000, got ${show(witnessWindowMs)}`,
-    prefix === undefined || prefix === '' || isName('prefix', prefix, PREFIX_MAX_BYTES),
-    typeof prefix !== 'string' ||
-      Buffer.byteLength(prefix) <= PREFIX_MAX_BYTES ||
-      `prefix must have at most ${PREFIX_MAX_BYTES} bytes`,
-    schema === undefined || isName('schema', schema, 63),
-  ]
-}
+/** The schema of the options that every adapter accepts. */
+export const storeEntries = {
+  prefix: v.optional(
+    valueThat<string>(
+      `a string of at most ${PREFIX_MAX_BYTES} bytes without NUL`,
+      (value) =>
+        value === '' ||
+        (v.is(storedName(PREFIX_MAX_BYTES), value) && Buffer.byteLength(value) <= PREFIX_MAX_BYTES),
+    ),
+    'holdfast_',
+  ),
+  schema: v.optional(storedName(63)),
+  clock: v.optional(clock, systemClock),
+  witnessWindowMs: v.optional(
+    valueThat<number>(
+      'a number of milliseconds from 1000',
+      (value) => Number.isFinite(value) && (value as number) >= 1_000,
+    ),
+    WITNESS_WINDOW_MS,
+  ),
+} satisfies EntriesOf<StoreOptions>
 
-/** Makes a Store of an adapter's engine: the rules of transactions, written once for all databases. */
+/** Returns a store on the engine of an adapter. It has the rules of transactions, which are the same for all databases. */
 export function createStore(engine: Engine, options: StoreOptions): Store {
   checkArguments(
     'createStore',
@@ -125,9 +125,10 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
         const result = work(scope)
         if (result instanceof Promise) {
           result.catch(() => {})
-          throw new ConfigError('joinSync', [
-            'the callback must be synchronous; use join for an asynchronous one',
-          ])
+          throw new HoldfastError('CONFIG_INVALID', {
+            subject: 'joinSync',
+            problems: ['the callback must be synchronous; use join for an asynchronous one'],
+          })
         }
         return result
       } finally {

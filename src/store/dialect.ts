@@ -28,7 +28,7 @@ export interface Dialect {
 
   /** What each isolation level really gives here, in words (docs/reference/isolation.md says more). */
   readonly isolation: Readonly<Record<Isolation, string>>
-  /** Lock strengths that exist here. Asking for another is an UnsupportedError. */
+  /** Lock strengths that exist here. Asking for another is UNSUPPORTED. */
   readonly lockStrengths: readonly LockStrength[]
   readonly skipLocked: boolean
   /** False where a CREATE TABLE commits the transaction it stands in (MariaDB): a migration is then not atomic. */
@@ -48,14 +48,13 @@ export interface Dialect {
   readonly greatest: Sql
 
   /**
-   * One statement that inserts all rows, in their order. `onConflict: 'ignore'` leaves existing rows alone. `returning`:
-   * expressions over each row, which then are the statement's rows.
+   * One statement that inserts all rows, in their order. `onConflict: 'ignore'` leaves existing rows unchanged.
    */
   insertRows(
     table: Sql,
     columns: readonly InsertColumn[],
     rows: readonly (readonly SqlValue[])[],
-    options?: { onConflict?: 'ignore'; returning?: Sql },
+    options?: { onConflict?: 'ignore' },
   ): Sql
 
   /** A table for a FROM clause, made of parameters: `rows` under the name `alias` with `columns`. The text never changes. */
@@ -85,12 +84,6 @@ export interface Dialect {
 
   /** `column in (values)` whose text does not change with the number of values, where the database allows it. */
   isOneOf(column: Sql, type: InsertColumn['type'], values: readonly SqlValue[]): Sql
-
-  /**
-   * An expression that is true where the statement it stands in sees all that was committed before that began, and not
-   * an older snapshot of its transaction. Undefined where a statement cannot both insert and look.
-   */
-  readonly seesLatest: Sql | undefined
 
   /** The suffix that locks the selected rows to the end of the transaction; empty where the whole store is locked. */
   forUpdate(options?: { skipLocked?: boolean }): Sql

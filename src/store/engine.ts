@@ -17,7 +17,7 @@ export interface Engine {
   begin(options: BeginOptions): Session | Promise<Session>
   /** How many transactions wait for a connection, or for their turn to write. */
   readonly waiting: number
-  /** Lends an open transaction of the user's own library. Throws ConfigError for an unknown shape. */
+  /** Lends an open transaction of the user's own library. Throws CONFIG_INVALID for an unknown shape. */
   adopt(handle: unknown): Statements
   adoptSync(handle: unknown): SyncStatements
   /** Undefined where the database has no prepared transactions; sessions then lack `prepare` too. */

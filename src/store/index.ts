@@ -10,25 +10,7 @@ export type {
   Statements,
   SyncStatements,
 } from './engine.ts'
-export {
-  AfterCommitError,
-  CommitUnknownError,
-  ConstraintError,
-  DeadlockError,
-  isRetriable,
-  LockTimeoutError,
-  RowLockedError,
-  SchemaRevisionError,
-  SerializationError,
-  StatementError,
-  StoreBusyError,
-  StoreClosedError,
-  StoreUnavailableError,
-  TransactionAbortedError,
-  TransactionStateError,
-  TransactionTimeoutError,
-  WitnessExpiredError,
-} from './errors.ts'
+export { isRetriable } from './is-retriable.ts'
 export {
   type Migration,
   type MigrationNames,
@@ -55,7 +37,6 @@ export { storeTables } from './tables.ts'
 export type {
   Flush,
   JoinedTransaction,
-  LastStatement,
   LockRowsOptions,
   OwnTransaction,
   Row,

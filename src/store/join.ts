@@ -1,4 +1,4 @@
-import { ConfigError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 
 /** The part of Kysely's `Transaction` that joining calls. */
 export interface KyselyTransactionLike {
@@ -37,7 +37,7 @@ export async function runOnKysely(
 
 /**
  * The driver's client inside a Drizzle transaction, or undefined when `handle` is not Drizzle's.
- * @throws ConfigError when it is Drizzle's `db` itself, outside a transaction
+ * @throws CONFIG_INVALID when it is Drizzle's `db` itself, outside a transaction
  */
 export function drizzleClient(handle: unknown): unknown {
   const session = (handle as Partial<DrizzleTransactionLike> | null)?.session
@@ -47,8 +47,11 @@ export function drizzleClient(handle: unknown): unknown {
   return session.client
 }
 
-export function noTransaction(library: string): ConfigError {
-  return new ConfigError('join', [
-    `no transaction is open on the ${library} handle; pass the \`tx\` that its transaction function gives you`,
-  ])
+export function noTransaction(library: string): HoldfastError<'CONFIG_INVALID'> {
+  return new HoldfastError('CONFIG_INVALID', {
+    subject: 'join',
+    problems: [
+      `no transaction is open on the ${library} handle; pass the \`tx\` that its transaction function gives you`,
+    ],
+  })
 }

@@ -1,4 +1,4 @@
-import { UnsupportedError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import type { DialectName } from './dialect.ts'
 import { ownWords } from './own-words.ts'
 
@@ -13,7 +13,7 @@ const WRITE = /\b(?:insert|update|delete|merge)\b/i
  *
  * A plain check of the text: `select … for update` (and its kin), LOCK TABLE, and transaction-level advisory locks. A
  * statement that locks and writes at once (`with t as (select … for update skip locked) delete …`) is fine.
- * @throws UnsupportedError
+ * @throws UNSUPPORTED
  */
 export function refuseLoneLock(text: string, dialect: DialectName): void {
   if (!/\b(?:for|lock|pg_\w*lock)\b/i.test(text)) return
@@ -23,9 +23,10 @@ export function refuseLoneLock(text: string, dialect: DialectName): void {
   throw noTransactionToLockIn()
 }
 
-export function noTransactionToLockIn(): UnsupportedError {
-  return new UnsupportedError(
-    'a lock lasts as long as its transaction, and here no transaction is open: it would be gone before the next ' +
+export function noTransactionToLockIn(): HoldfastError<'UNSUPPORTED'> {
+  return new HoldfastError('UNSUPPORTED', {
+    reason:
+      'a lock lasts as long as its transaction, and here no transaction is open: it would be gone before the next ' +
       'statement; lock inside store.transaction((tx) => tx.lockRows(…))',
-  )
+  })
 }

@@ -1,35 +1,51 @@
-import { checkOptions, isCount, isDuration, optionsOf, show } from '../core/options.ts'
-import type { LockStrength } from './dialect.ts'
+import * as v from 'valibot'
+import {
+  count,
+  durationMs,
+  type EntriesOf,
+  oneOf,
+  resolveOptions,
+  valueThat,
+} from '../core/option-schemas.ts'
+import { checkArguments } from '../core/options.ts'
 import type { LockRequest } from './engine.ts'
 import { Sql, sql } from './sql.ts'
 import type { LockRowsOptions, Where } from './transaction.ts'
 import { equalTo } from './where.ts'
 
-const STRENGTHS: readonly LockStrength[] = ['update', 'no-key-update', 'share', 'key-share']
+const wait = valueThat<NonNullable<LockRowsOptions['wait']>>(
+  '"block", "nowait", "skip-locked" or { waitMs } with a number of milliseconds',
+  (value) =>
+    value === 'block' ||
+    value === 'nowait' ||
+    value === 'skip-locked' ||
+    v.is(v.strictObject({ waitMs: durationMs() }), value),
+)
 
-/** What `lockRows` asks of an engine. @throws ConfigError */
+const columns = valueThat<readonly string[]>(
+  'an array of column names',
+  (value) => Array.isArray(value) && value.length > 0 && value.every((column) => typeof column === 'string'),
+)
+
+const Options = v.object({
+  // The strength becomes part of the statement, so only these words may pass.
+  strength: v.optional(oneOf('update', 'no-key-update', 'share', 'key-share'), 'update'),
+  wait: v.optional(wait, 'block'),
+  orderBy: v.optional(columns),
+  limit: v.optional(count(1, Number.MAX_SAFE_INTEGER)),
+} satisfies EntriesOf<LockRowsOptions>)
+
+/** Returns the request of a `lockRows` call to the engine. @throws CONFIG_INVALID */
 export function lockRequest(table: string, where: Where, options: LockRowsOptions): LockRequest {
-  const { strength = 'update', wait = 'block', orderBy, limit } = optionsOf('lockRows', options)
-  checkOptions(
+  checkArguments(
     'lockRows',
-    options,
-    ['strength', 'wait', 'orderBy', 'limit'],
-    [
-      (typeof table === 'string' && table !== '') || 'the table must be named by a non-empty string',
-      orderBy === undefined ||
-        (Array.isArray(orderBy) && orderBy.every((column) => typeof column === 'string')) ||
-        'orderBy must be an array of names of columns',
-      limit === undefined || isCount('limit', limit, 1, Number.MAX_SAFE_INTEGER),
-      // The strength becomes part of the statement's text, so nothing but these words may pass.
-      STRENGTHS.includes(strength) ||
-        `strength must be one of ${STRENGTHS.join(', ')}, got ${show(strength)}`,
-      checkWait(wait),
-      where instanceof Sql ||
-        Object.keys(where ?? {}).length > 0 ||
-        'where is empty; to lock every row, pass sql`true`',
-      where instanceof Sql || undefinedColumns(where ?? {}),
-    ],
+    (typeof table === 'string' && table !== '') || 'the table must be a non-empty string',
+    where instanceof Sql ||
+      Object.keys(where ?? {}).length > 0 ||
+      'where is empty; to lock every row, pass sql`true`',
+    where instanceof Sql || undefinedColumns(where ?? {}),
   )
+  const { strength, wait, orderBy, limit } = resolveOptions('lockRows', Options, options)
   return {
     table,
     from: sql.ident(...table.split('.')),
@@ -39,13 +55,6 @@ export function lockRequest(table: string, where: Where, options: LockRowsOption
     strength,
     wait,
   }
-}
-
-function checkWait(wait: LockRequest['wait']): true | string {
-  if (wait === 'block' || wait === 'nowait' || wait === 'skip-locked') return true
-  if (typeof wait === 'object' && wait !== null && Object.keys(wait).join() === 'waitMs')
-    return isDuration('waitMs', wait.waitMs)
-  return 'wait must be block, nowait, skip-locked or { waitMs }'
 }
 
 function undefinedColumns(where: Readonly<Record<string, unknown>>): true | string {

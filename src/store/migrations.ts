@@ -1,7 +1,7 @@
+import { HoldfastError } from '../core/errors.ts'
 import { type Check, checkArguments, hasMethods, isCount, isList, isName, show } from '../core/options.ts'
 import { isStore, isTransaction } from './arguments.ts'
 import type { DialectName } from './dialect.ts'
-import { SchemaRevisionError } from './errors.ts'
 import { type Sql, sql } from './sql.ts'
 import type { Store } from './store.ts'
 import type { Transaction } from './transaction.ts'
@@ -45,7 +45,7 @@ export interface MigrationStep {
  *
  * Guarantee: safe to run from many processes at once; one does the work and the others find it done. Needs the right
  * to create tables; nothing else in Holdfast does. Tables newer than this code are left alone when it can read them.
- * @throws SchemaRevisionError when the tables are newer than this code can read
+ * @throws SCHEMA_REVISION when the tables are newer than this code can read
  */
 export async function migrate(store: Store, sets: readonly TableSet[]): Promise<MigrationStep[]> {
   checkArguments('migrate', isStore(store), areTableSets(sets))
@@ -120,13 +120,14 @@ export function printMigrations(store: Store, sets: readonly TableSet[]): string
 
 /**
  * Checks that this code can work with the tables of `set`.
- * @throws SchemaRevisionError with the remedy: missing, too old, or newer than this code can read
+ * @throws SCHEMA_REVISION with the remedy: missing, too old, or newer than this code can read
  */
 export async function requireRevision(tx: Transaction, set: TableSet): Promise<void> {
   checkArguments('requireRevision', isTransaction(tx), isTableSet('set', set))
   const { found, readableFrom } = await readRevision(tx, set.capability)
   const needed = newest(set).revision
-  if (found < needed) throw new SchemaRevisionError(set.capability, { found, needed })
+  if (found < needed)
+    throw new HoldfastError('SCHEMA_REVISION', { capability: set.capability, found, needed })
   assertReadable(set, found, readableFrom)
 }
 
@@ -143,7 +144,11 @@ export async function readRevision(
     )
     .catch((error: unknown) => {
       if ((error as { code?: string }).code === 'SCHEMA_REVISION') {
-        throw new SchemaRevisionError(capability, { found: 0, needed: 1 }, { cause: error })
+        throw new HoldfastError(
+          'SCHEMA_REVISION',
+          { capability: capability, found: 0, needed: 1 },
+          { cause: error },
+        )
       }
       throw error
     })
@@ -153,7 +158,7 @@ export async function readRevision(
 function assertReadable(set: TableSet, found: number, readableFrom: number): void {
   const needed = newest(set).revision
   if (found > needed && readableFrom > needed)
-    throw new SchemaRevisionError(set.capability, { found, needed })
+    throw new HoldfastError('SCHEMA_REVISION', { capability: set.capability, found, needed })
 }
 
 function newest(set: TableSet): Migration {

@@ -3,7 +3,7 @@ import type { Deadline } from './deadline.ts'
 import type { Engine, Session } from './engine.ts'
 import { OwnScope } from './scope.ts'
 import type { Store, TransactionOptions } from './store.ts'
-import { Late, within } from './within.ts'
+import { isLateReply, within } from './within.ts'
 
 /** The longest that ROLLBACK may take before the connection is thrown away instead. */
 export const UNDO_WAIT_MS = 2_000
@@ -86,7 +86,7 @@ async function rollBack(session: Session, scope: OwnScope): Promise<void> {
     try {
       return await within(waitMs, rolledBack)
     } catch (error) {
-      if (!(error instanceof Late) || waitMs > UNDO_WAIT_MS / 4) throw error
+      if (!isLateReply(error) || waitMs > UNDO_WAIT_MS / 4) throw error
       await session.cancel()
     }
   }

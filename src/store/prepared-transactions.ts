@@ -1,11 +1,10 @@
 import { throwIfAborted } from '../core/abort.ts'
-import { ConfigError, UnsupportedError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import { checkArguments, isFunction } from '../core/options.ts'
 import { runHooks } from './after-commit.ts'
 import { Deadline } from './deadline.ts'
 import type { Session } from './engine.ts'
-import { TransactionTimeoutError } from './errors.ts'
 import { type Ground, openTransaction } from './open-transaction.ts'
 import {
   type EndOptions,
@@ -27,7 +26,12 @@ const END_WAIT_MS = 10_000
 export function preparedTransactions(ground: Ground, prepared: PreparedEngine): PreparedTransactions {
   const end = (gid: string, how: 'commit' | 'rollback', options: EndOptions): Promise<PreparedEnd> => {
     if (!isGid(gid))
-      return Promise.reject(new ConfigError(how, [`"${gid}" is no name of a prepared transaction`]))
+      return Promise.reject(
+        new HoldfastError('CONFIG_INVALID', {
+          subject: how,
+          problems: [`"${gid}" is no name of a prepared transaction`],
+        }),
+      )
     return withDeadline(options, (signal) => prepared.end(gid, how, signal))
   }
   return {
@@ -48,9 +52,17 @@ async function runPrepared<T>(
 ): Promise<PreparedWork<T>> {
   checkArguments('prepare', isFunction('the work', work))
   const { timeoutMs, signal } = resolveTransactionOptions(given)
-  if (!isGid(gid)) throw new ConfigError('prepare', [`"${gid}" cannot be the name of a prepared transaction`])
+  if (!isGid(gid))
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'prepare',
+      problems: [`"${gid}" cannot be the name of a prepared transaction`],
+    })
   throwIfAborted(signal)
-  const deadline = new Deadline(timeoutMs, () => new TransactionTimeoutError(timeoutMs), signal)
+  const deadline = new Deadline(
+    timeoutMs,
+    () => new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs }),
+    signal,
+  )
   try {
     const { session, scope, result } = await openTransaction(
       ground,
@@ -74,7 +86,7 @@ async function runPrepared<T>(
   async function prepare(session: Session): Promise<boolean> {
     await failpoint('store.prepare.before')
     const kept = await deadline.race(
-      session.prepare?.(gid) ?? Promise.reject(new UnsupportedError('no prepare')),
+      session.prepare?.(gid) ?? Promise.reject(new HoldfastError('UNSUPPORTED', { reason: 'no prepare' })),
     )
     await failpoint('store.prepare.after')
     return kept
@@ -83,7 +95,11 @@ async function runPrepared<T>(
 
 function withDeadline<T>(options: EndOptions, run: (signal: AbortSignal) => Promise<T>) {
   const { timeoutMs, signal } = resolveTransactionOptions(options)
-  const deadline = new Deadline(timeoutMs, () => new TransactionTimeoutError(timeoutMs), signal)
+  const deadline = new Deadline(
+    timeoutMs,
+    () => new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs }),
+    signal,
+  )
   return deadline.race(run(deadline.signal)).finally(() => deadline.clear())
 }
 

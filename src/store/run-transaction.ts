@@ -1,14 +1,14 @@
 import { randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'
 import { type Backoff, backoffMs } from '../core/backoff.ts'
-import { ConfigError, type HoldfastError, isHoldfastError } from '../core/errors.ts'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import { runHooks } from './after-commit.ts'
 import { Deadline } from './deadline.ts'
-import type { Session, StatementResult } from './engine.ts'
-import { CommitUnknownError, isRetriable, TransactionTimeoutError } from './errors.ts'
+import type { Session, Statement, StatementResult } from './engine.ts'
+import { isRetriable } from './is-retriable.ts'
 import { type Ground, openTransaction, UNDO_WAIT_MS } from './open-transaction.ts'
-import type { Last, OwnScope } from './scope.ts'
+import type { OwnScope } from './scope.ts'
 import type { TransactionOptions } from './store.ts'
 import { resolveTransactionOptions } from './transaction-options.ts'
 import { within } from './within.ts'
@@ -18,7 +18,7 @@ const RETRY_BACKOFF: Backoff = { baseMs: 4, capMs: 250 }
 
 /**
  * Runs `work` in a transaction, and again in a new one as long as the database says that it may be retried.
- * @throws what `work` threw, CommitUnknownError, AfterCommitError, TransactionTimeoutError, ConfigError
+ * @throws what `work` threw, COMMIT_UNKNOWN, AFTER_COMMIT_FAILED, TRANSACTION_TIMEOUT, CONFIG_INVALID
  */
 export async function runTransaction<T>(
   ground: Ground,
@@ -26,10 +26,15 @@ export async function runTransaction<T>(
   given: TransactionOptions,
   alone = false,
 ): Promise<T> {
-  if (typeof work !== 'function') throw new ConfigError('transaction', ['the work must be a function'])
+  if (typeof work !== 'function')
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'transaction',
+      problems: ['the work must be a function'],
+    })
   const { timeoutMs, retries, signal } = resolveTransactionOptions(given)
   throwIfAborted(signal)
-  const timedOut = () => new TransactionTimeoutError(timeoutMs, { waiting: ground.engine.waiting })
+  const timedOut = () =>
+    new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs, waiting: ground.engine.waiting })
   const deadline = new Deadline(timeoutMs, timedOut, signal)
   try {
     for (let attempt = 1; ; attempt++) {
@@ -56,7 +61,7 @@ async function runOnce<T>(
 ): Promise<T> {
   const { witness = false } = options
   const transactionId = witness ? randomUUID() : undefined
-  let last: Last | undefined
+  let last: Statement | undefined
   const { session, scope, result } = await openTransaction(
     ground,
     { mode: options, attempt, alone, deadline },
@@ -83,9 +88,9 @@ async function runOnce<T>(
     let found: 'applied' | 'not-applied' | undefined
     try {
       if (!alone) await failpoint('store.commit.before')
-      const sent = last && session.commitWith?.(last.statement)
+      const sent = last && session.commitWith?.(last)
       try {
-        if (sent !== undefined) last?.onRows((await deadline.race(sent)).rows)
+        if (sent !== undefined) await deadline.race(sent)
         else {
           const committing = session.commit()
           if (committing !== undefined) await deadline.race(committing)
@@ -102,7 +107,11 @@ async function runOnce<T>(
       session.release(!answered || lost)
       if (answered) throw error
       const atMs = ground.store.clock.now()
-      throw new CommitUnknownError(transactionId ?? randomUUID(), witness, atMs, { cause: error })
+      throw new HoldfastError(
+        'COMMIT_UNKNOWN',
+        { transactionId: transactionId ?? randomUUID(), witnessed: witness, atMs },
+        { cause: error },
+      )
     }
     session.release(false)
   }

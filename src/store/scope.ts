@@ -1,16 +1,14 @@
-import { ConfigError, UnsupportedError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import type { Deadline } from './deadline.ts'
 import type { Session, Statement, Statements, SyncStatements } from './engine.ts'
-import { TransactionAbortedError, TransactionStateError } from './errors.ts'
 import { lockRequest } from './lock-request.ts'
-import { Sql, type SqlValue } from './sql.ts'
+import type { Sql, SqlValue } from './sql.ts'
 import { StatementPromise } from './statement-promise.ts'
 import type { Store } from './store.ts'
 import { toStatement } from './to-statement.ts'
 import type {
   Flush,
   JoinedTransaction,
-  LastStatement,
   LockRowsOptions,
   OwnTransaction,
   Row,
@@ -29,16 +27,6 @@ import type {
  * ended: every use is refused; what the work function still had in the air cannot reach the next transaction.
  */
 type State = 'open' | 'nested' | 'doomed' | 'ended'
-
-/** A transaction's last statement, as it goes to the driver. */
-export interface Last extends Pick<LastStatement, 'onRows'> {
-  readonly statement: Statement
-}
-
-// biome-ignore lint/suspicious/noConfusingVoidType: what a flush gives
-function toLast(given: Sql | LastStatement | void): LastStatement | undefined {
-  return given instanceof Sql ? { statement: given, onRows: nothing } : (given ?? undefined)
-}
 
 abstract class Scope implements TransactionBase {
   readonly store: Store
@@ -87,29 +75,29 @@ abstract class Scope implements TransactionBase {
   }
 
   /**
-   * Waits for statements that nobody awaited, then runs what was queued; a flush may queue more. Gives the statement that
-   * is left to be the transaction's last.
+   * Waits for statements that were not awaited, then runs all queued functions, which may queue more. Returns the last
+   * statement, which the caller runs or sends together with COMMIT.
    */
-  async flush(): Promise<Last | undefined> {
+  async flush(): Promise<Statement | undefined> {
     if (this.#inFlight.size > 0 || this.#failed.length > 0) await this.settleInFlight()
     else this.assertOpen()
-    let last: LastStatement | undefined
+    let last: Sql | undefined
     while (this.#flushes !== undefined) {
       const flushes = this.#flushes
       this.#flushes = undefined
       for (const [flush, items] of flushes) {
-        if (last !== undefined) last.onRows(await this.query(last.statement))
-        last = toLast(await flush(this as unknown as Transaction, items))
+        if (last !== undefined) await this.execute(last)
+        last = (await flush(this as unknown as Transaction, items)) ?? undefined
       }
     }
-    return last && { statement: toStatement(this.store, last.statement, undefined), onRows: last.onRows }
+    return last && toStatement(this.store, last, undefined)
   }
 
-  /** Runs a statement that `flush` left. */
-  async runLast({ statement, onRows }: Last): Promise<void> {
+  /** Runs the statement that `flush` returned. */
+  async runLast(statement: Statement): Promise<void> {
     await this.#start(
       () => this.#statements.run(statement),
-      ({ rows }) => onRows(rows),
+      () => undefined,
     )
   }
 
@@ -153,13 +141,15 @@ abstract class Scope implements TransactionBase {
       case 'open':
         return
       case 'ended':
-        throw new TransactionStateError('the transaction is over; its `tx` cannot be used any more')
+        throw new HoldfastError('TRANSACTION_STATE', {
+          reason: 'the transaction is over; its `tx` cannot be used any more',
+        })
       case 'doomed':
-        throw new TransactionAbortedError({ cause: this.#doom })
+        throw new HoldfastError('TRANSACTION_ABORTED', undefined, { cause: this.#doom })
       case 'nested':
-        throw new TransactionStateError(
-          'a nested transaction is open; use its own `tx`, one nested transaction at a time',
-        )
+        throw new HoldfastError('TRANSACTION_STATE', {
+          reason: 'a nested transaction is open; use its own `tx`, one nested transaction at a time',
+        })
     }
   }
 
@@ -259,7 +249,11 @@ export class OwnScope extends Scope implements OwnTransaction {
 
   afterCommit(hook: () => void | Promise<void>): void {
     this.assertOpen()
-    if (typeof hook !== 'function') throw new ConfigError('afterCommit', ['the hook must be a function'])
+    if (typeof hook !== 'function')
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: 'afterCommit',
+        problems: ['the hook must be a function'],
+      })
     this.hooks.push(hook)
   }
 
@@ -285,16 +279,17 @@ export class JoinedScope extends Scope implements JoinedTransaction {
 
   /** Not in the type: for who writes JavaScript. */
   transaction(): never {
-    throw new UnsupportedError(
-      'a joined transaction has no nested ones: use the savepoints of the library it is from',
-    )
+    throw new HoldfastError('UNSUPPORTED', {
+      reason: 'a joined transaction has no nested ones: use the savepoints of the library it is from',
+    })
   }
 
   /** Not in the type, as above. */
   afterCommit(): never {
-    throw new UnsupportedError(
-      'a joined transaction does not see its COMMIT, so it has no afterCommit: call what is to follow after your own',
-    )
+    throw new HoldfastError('UNSUPPORTED', {
+      reason:
+        'a joined transaction does not see its COMMIT, so it has no afterCommit: call what is to follow after your own',
+    })
   }
 
   /** Of this transaction alone: listeners on one signal for all would pile up. */
@@ -329,9 +324,9 @@ export class SyncScope implements SyncTransaction {
 
   #run(statement: Sql | string, values?: readonly SqlValue[]): { rows: Row[]; changes: number } {
     if (this.#ended)
-      throw new TransactionStateError('the transaction is over; its `tx` cannot be used any more')
+      throw new HoldfastError('TRANSACTION_STATE', {
+        reason: 'the transaction is over; its `tx` cannot be used any more',
+      })
     return this.#statements.runSync(toStatement(this.store, statement, values))
   }
 }
-
-function nothing(): void {}

@@ -1,4 +1,4 @@
-import { ConfigError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { type Check, checkArguments, hasMethods, isList, isText, show } from '../core/options.ts'
 /**
  * A statement under construction: text with values and names kept apart, so that values always travel as parameters
@@ -13,7 +13,7 @@ export class Sql {
   constructor(from: readonly SqlPart[] | Template) {
     if (Array.isArray(from)) this.#parts = from
     else if (Array.isArray((from as Partial<Template> | undefined)?.strings)) this.template = from as Template
-    else throw new ConfigError('sql', [NOT_A_TEMPLATE])
+    else throw new HoldfastError('CONFIG_INVALID', { subject: 'sql', problems: [NOT_A_TEMPLATE] })
   }
 
   get parts(): readonly SqlPart[] {
@@ -141,9 +141,10 @@ export interface CompiledSql {
 
 export function compileSql(statement: Sql, spelling: Spelling): CompiledSql {
   if (!isStatement(statement))
-    throw new ConfigError('the statement', [
-      `it must be a string, or made by sql\`…\`, got ${show(statement)}`,
-    ])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'the statement',
+      problems: [`it must be a string, or made by sql\`…\`, got ${show(statement)}`],
+    })
   if (typeof spelling?.quoteName !== 'function')
     checkArguments('compileSql', hasMethods('spelling', spelling, 'a dialect', 'quoteName', 'placeholder'))
   const { template } = statement

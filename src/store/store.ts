@@ -1,6 +1,6 @@
 import type { Clock } from '../core/clock.ts'
+import type { HoldfastError } from '../core/errors.ts'
 import type { Dialect, Isolation } from './dialect.ts'
-import type { CommitUnknownError } from './errors.ts'
 import type { PreparedTransactions } from './prepared.ts'
 import type { Sql, SqlValue } from './sql.ts'
 import type {
@@ -13,24 +13,24 @@ import type {
 
 export interface TransactionOptions {
   /** The least isolation accepted. Default: the database's own default (PostgreSQL: read committed; SQLite: serializable). */
-  readonly isolation?: Isolation
-  readonly readOnly?: boolean
+  readonly isolation?: Isolation | undefined
+  readonly readOnly?: boolean | undefined
   /**
    * Bound of all attempts together, waiting for a connection included. Default 30 000. A server that answers neither
    * the cancel request nor ROLLBACK costs up to two seconds more.
    */
-  readonly timeoutMs?: number
+  readonly timeoutMs?: number | undefined
   /** Attempts after the first, made only for what the database calls retriable. Default 10; 0 switches retrying off. */
-  readonly retries?: number
-  readonly signal?: AbortSignal
+  readonly retries?: number | undefined
+  readonly signal?: AbortSignal | undefined
   /** Writes one witness row in the transaction, so that `resolve` can tell whether an unknown COMMIT happened. */
-  readonly witness?: boolean
+  readonly witness?: boolean | undefined
   /**
    * Does not queue behind the store's other transactions: the last connection of a pool of four or more is kept back for
    * these, and the next turn to write SQLite is theirs. For short ones that are worth nothing late, as the renewal of a
    * lease is: were it to wait behind the work that the lease protects, much work would end the lease.
    */
-  readonly urgent?: boolean
+  readonly urgent?: boolean | undefined
 }
 
 /** A database that runs transactions. Made by `postgres(pool)` or `sqlite({ open })`; the application owns the driver. */
@@ -49,7 +49,7 @@ export interface Store extends AsyncDisposable {
    * errors thrown by `work` itself pass through unchanged after the rollback.
    * Bounds: at most `1 + retries` runs within `timeoutMs`; between them a jittered wait. `work` must keep its effects
    * inside the transaction, since it may run more than once.
-   * @throws CommitUnknownError, outcome `unknown`: no reply to COMMIT. @throws AfterCommitError, outcome `applied`.
+   * @throws COMMIT_UNKNOWN, outcome `unknown`: no reply to COMMIT. @throws AFTER_COMMIT_FAILED, outcome `applied`.
    */
   transaction<T>(
     work: (tx: OwnTransaction, attempt: number) => Promise<T>,
@@ -65,7 +65,7 @@ export interface Store extends AsyncDisposable {
   /**
    * One statement that is a transaction by itself, in one round trip where the database can: without BEGIN, so at the
    * connection's own isolation level. Run again when the database asks for it.
-   * @throws CommitUnknownError, outcome `unknown`: it was sent and no answer came, for whatever reason
+   * @throws COMMIT_UNKNOWN, outcome `unknown`: it was sent and no answer came, for whatever reason
    */
   autocommit<R extends object = Row>(
     statement: Sql,
@@ -74,21 +74,21 @@ export interface Store extends AsyncDisposable {
 
   /**
    * One statement in a transaction of its own.
-   * @throws UnsupportedError when all it does is lock (`select … for update`): the lock would end with the statement
+   * @throws UNSUPPORTED when all it does is lock (`select … for update`): the lock would end with the statement
    */
   query<R extends object = Row>(statement: Sql | string, values?: readonly SqlValue[]): Promise<R[]>
   execute(statement: Sql | string, values?: readonly SqlValue[]): Promise<number>
 
   /**
    * Always refused: a row lock ends with its transaction, and here none is open. Use `tx.lockRows`.
-   * @throws UnsupportedError
+   * @throws UNSUPPORTED
    */
   lockRows(...lock: Parameters<TransactionBase['lockRows']>): Promise<never>
 
   /**
    * Lends the open transaction of your own library (a `pg` client, Kysely's or Drizzle's `tx`, an SQLite handle) to
    * Holdfast for the length of `work`. What was published is written when `work` ends; your library commits.
-   * @throws ConfigError when the handle is of no known shape, or shows that no transaction is open
+   * @throws CONFIG_INVALID when the handle is of no known shape, or shows that no transaction is open
    */
   join<T>(handle: unknown, work: (tx: JoinedTransaction) => Promise<T>): Promise<T>
 
@@ -97,15 +97,15 @@ export interface Store extends AsyncDisposable {
 
   /**
    * Finds out whether the COMMIT that got no reply happened, and if not, makes sure that it never will.
-   * @throws ConfigError when the transaction had no witness row
+   * @throws CONFIG_INVALID when the transaction had no witness row
    */
-  resolve(error: CommitUnknownError): Promise<'applied' | 'not-applied'>
+  resolve(error: HoldfastError<'COMMIT_UNKNOWN'>): Promise<'applied' | 'not-applied'>
 
   /** Prepared transactions, for a coordinator of two-phase commit. Undefined where the database has none (SQLite). */
   readonly prepared: PreparedTransactions | undefined
 
   /**
-   * Refuses what begins later, with StoreClosedError, and ends what the store opened itself; a pool that the application
+   * Refuses what begins later, with STORE_CLOSED, and ends what the store opened itself; a pool that the application
    * passed in stays open. Stop relays, consumers and the like first: those that still run end with that error.
    */
   close(): Promise<void>

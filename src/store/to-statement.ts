@@ -1,4 +1,4 @@
-import { PayloadError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { checkArguments, isList } from '../core/options.ts'
 import type { DialectName } from './dialect.ts'
 import type { Statement } from './engine.ts'
@@ -6,7 +6,7 @@ import { compileSql, type Sql, type SqlValue } from './sql.ts'
 import type { Store } from './store.ts'
 import { refuseTransactionControl } from './transaction-control.ts'
 
-/** A statement as an engine takes it. @throws PayloadError for a parameter that is undefined; UnsupportedError for COMMIT and its kin */
+/** A statement as an engine takes it. @throws PAYLOAD_INVALID for a parameter that is undefined; UNSUPPORTED for COMMIT and its kin */
 export function toStatement(
   store: Store,
   statement: Sql | string,
@@ -24,7 +24,8 @@ function checked(statement: Statement, dialect: DialectName): Statement {
   refuseTransactionControl(statement.text, dialect)
   const missing = statement.values.indexOf(undefined as never)
   if (missing < 0) return statement
-  throw new PayloadError('parameters of a statement', [
-    { path: `$[${missing}]`, message: 'undefined is no value; write null' },
-  ])
+  throw new HoldfastError('PAYLOAD_INVALID', {
+    subject: 'parameters of a statement',
+    issues: [{ path: `$[${missing}]`, message: 'undefined is no value; write null' }],
+  })
 }

@@ -1,4 +1,4 @@
-import { UnsupportedError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import type { DialectName } from './dialect.ts'
 import { ownWords } from './own-words.ts'
 
@@ -19,7 +19,7 @@ const WITH_BODY = /^\s*create\b.*\b(?:trigger|function|procedure)\b/is
  *
  * Refuses several statements in one text for SQLite, whose drivers run the first and say nothing of the rest. PostgreSQL
  * runs them all.
- * @throws UnsupportedError
+ * @throws UNSUPPORTED
  */
 export function refuseTransactionControl(text: string, dialect: DialectName): void {
   const passed = dialect === 'sqlite' ? passedOnSqlite : passedElsewhere
@@ -58,13 +58,13 @@ function hasMore(text: string): boolean {
 function refuseControl(statement: string): void {
   const [, words] = CONTROL.exec(statement) ?? []
   if (words === undefined) return
-  throw new UnsupportedError(
-    `${words.toUpperCase().replaceAll(/\s+/g, ' ')} is not for statements of your own: store.transaction begins and commits, a throw in its function rolls back, and tx.transaction is a savepoint`,
-  )
+  throw new HoldfastError('UNSUPPORTED', {
+    reason: `${words.toUpperCase().replaceAll(/\s+/g, ' ')} is not for statements of your own: store.transaction begins and commits, a throw in its function rolls back, and tx.transaction is a savepoint`,
+  })
 }
 
-function onlyTheFirst(): UnsupportedError {
-  return new UnsupportedError(
-    'the text holds several statements, and SQLite would run only the first: send each by itself',
-  )
+function onlyTheFirst(): HoldfastError<'UNSUPPORTED'> {
+  return new HoldfastError('UNSUPPORTED', {
+    reason: 'the text holds several statements, and SQLite would run only the first: send each by itself',
+  })
 }

@@ -1,57 +1,54 @@
+import * as v from 'valibot'
 import {
-  type Check,
-  checkOptions,
-  isBoolean,
-  isCount,
-  isDuration,
-  isOneOf,
-  optionsOf,
-} from '../core/options.ts'
+  abortSignal,
+  count,
+  durationMs,
+  type EntriesOf,
+  flag,
+  oneOf,
+  resolveOptions,
+} from '../core/option-schemas.ts'
+import { type Check, isOneOf } from '../core/options.ts'
 import type { TransactionOptions } from './store.ts'
 
-/** What bounds one call: its time over all attempts, and how often it may run again. */
+/** The limits of one call: its duration over all attempts, and the number of retries. */
 export interface Limits {
   readonly timeoutMs: number
   readonly retries: number
-  readonly signal: AbortSignal | undefined
+  readonly signal?: AbortSignal | undefined
 }
 
-/** What most calls give: nothing to check. */
+/** The options of most calls. They need no check. */
 export const DEFAULTS: TransactionOptions = {}
 export const READ_ONLY: TransactionOptions = { readOnly: true }
-const DEFAULT_LIMITS: Limits = { timeoutMs: 30_000, retries: 10, signal: undefined }
+const DEFAULT_LIMITS: Limits = { timeoutMs: 30_000, retries: 10 }
 
-/** @throws ConfigError with every problem */
+const LEVELS = ['read-committed', 'repeatable-read', 'serializable'] as const
+export const isolation = oneOf(...LEVELS)
+
+/** For callers whose options are not declared as a schema yet. */
+export function isIsolation(value: unknown): Check {
+  return isOneOf('isolation', value, LEVELS)
+}
+
+const Options = v.pipe(
+  v.object({
+    isolation: v.optional(isolation),
+    readOnly: v.optional(flag),
+    timeoutMs: v.optional(durationMs(), DEFAULT_LIMITS.timeoutMs),
+    retries: v.optional(count(0, 1000), DEFAULT_LIMITS.retries),
+    signal: v.optional(abortSignal),
+    witness: v.optional(flag),
+    urgent: v.optional(flag),
+  } satisfies EntriesOf<TransactionOptions>),
+  v.check(
+    ({ readOnly, witness }) => !(readOnly && witness),
+    'witness needs a transaction that can write, but readOnly is set',
+  ),
+)
+
+/** @throws CONFIG_INVALID with all problems */
 export function resolveTransactionOptions(given: TransactionOptions): Limits {
   if (given === DEFAULTS || given === READ_ONLY) return DEFAULT_LIMITS
-  const { timeoutMs = DEFAULT_LIMITS.timeoutMs, retries = DEFAULT_LIMITS.retries } = optionsOf(
-    'transaction',
-    given,
-  )
-  const { isolation, readOnly, witness, urgent, signal } = given
-  checkOptions('transaction', given, TRANSACTION_OPTION_NAMES, [
-    isDuration('timeoutMs', timeoutMs),
-    isCount('retries', retries, 0, 1000),
-    isolation === undefined || isIsolation(isolation),
-    readOnly === undefined || isBoolean('readOnly', readOnly),
-    witness === undefined || isBoolean('witness', witness),
-    urgent === undefined || isBoolean('urgent', urgent),
-    !(readOnly && witness) || 'witness needs a transaction that may write, not readOnly',
-  ])
-  return { timeoutMs, retries, signal }
+  return resolveOptions('transaction', Options, given)
 }
-
-/** An isolation level by its name. */
-export function isIsolation(value: unknown): Check {
-  return isOneOf('isolation', value, ['read-committed', 'repeatable-read', 'serializable'])
-}
-
-const TRANSACTION_OPTION_NAMES = [
-  'isolation',
-  'readOnly',
-  'timeoutMs',
-  'retries',
-  'signal',
-  'witness',
-  'urgent',
-]

@@ -9,12 +9,12 @@ export type Where = Readonly<Record<string, SqlValue>> | Sql
 
 export interface LockRowsOptions {
   /** Default `update`. */
-  readonly strength?: LockStrength
-  /** Default `block`, bounded by the transaction's `timeoutMs`. */
-  readonly wait?: LockWait
-  /** Columns to order by before locking; lock several rows in one order everywhere and they cannot deadlock. */
-  readonly orderBy?: readonly string[]
-  readonly limit?: number
+  readonly strength?: LockStrength | undefined
+  /** Default `block`: waits until the `timeoutMs` of the transaction. */
+  readonly wait?: LockWait | undefined
+  /** The rows are locked in the order of these columns. Transactions that use the same order cannot deadlock. */
+  readonly orderBy?: readonly string[] | undefined
+  readonly limit?: number | undefined
 }
 
 /** What every transaction can do, whether Holdfast began it or joined it. */
@@ -37,7 +37,7 @@ export interface TransactionBase {
    * Locks the rows of `table` that match, until the end of the transaction, and gives them as they are now.
    *
    * Bounds: one deadline for the whole statement, however many rows it waits for.
-   * @throws RowLockedError with `nowait`; LockTimeoutError with `waitMs`; UnsupportedError for what the database lacks
+   * @throws ROW_LOCKED with `nowait`; LOCK_TIMEOUT with `waitMs`; UNSUPPORTED for what the database lacks
    */
   lockRows<R extends object = Row>(table: string, where: Where, options?: LockRowsOptions): Promise<R[]>
 
@@ -49,18 +49,11 @@ export interface TransactionBase {
 }
 
 /**
- * Runs its statements in `tx`. It may give its last one instead of running it: the store then sends it together with
- * COMMIT, which spares a round trip.
+ * Runs its statements in `tx`. It may return its last statement instead of running it: the store then sends it together
+ * with COMMIT, which saves a round trip.
  */
-// biome-ignore lint/suspicious/noConfusingVoidType: most have nothing to give
-export type Flush<Item> = (tx: Transaction, items: readonly Item[]) => Promise<Sql | LastStatement | void>
-
-/** A statement whose rows somebody wants, though it travels with COMMIT. */
-export interface LastStatement {
-  readonly statement: Sql
-  /** Called before the `afterCommit` hooks; not at all where the answer was lost. */
-  readonly onRows: (rows: readonly Row[]) => void
-}
+// biome-ignore lint/suspicious/noConfusingVoidType: most functions return nothing
+export type Flush<Item> = (tx: Transaction, items: readonly Item[]) => Promise<Sql | void>
 
 /** A transaction that Holdfast began: it sees the commit and may be run again. */
 export interface OwnTransaction extends TransactionBase {

@@ -1,8 +1,9 @@
+import * as v from 'valibot'
 import { throwIfAborted } from '../core/abort.ts'
-import { ConfigError, isHoldfastError } from '../core/errors.ts'
-import { type Check, checkArguments, checkOptions, isAge, isObject, show } from '../core/options.ts'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
+import { abortSignal, ageMs, resolveOptions } from '../core/option-schemas.ts'
+import { type Check, checkArguments, show } from '../core/options.ts'
 import { isStore } from './arguments.ts'
-import { type CommitUnknownError, StoreUnavailableError, WitnessExpiredError } from './errors.ts'
 import { sql } from './sql.ts'
 import type { Store } from './store.ts'
 import type { Flush } from './transaction.ts'
@@ -30,30 +31,38 @@ export const writeWitness: Flush<string> = async (tx, transactionIds) =>
  */
 export async function resolveWitness(
   store: Store,
-  error: CommitUnknownError,
+  error: HoldfastError<'COMMIT_UNKNOWN'>,
   windowMs: number,
 ): Promise<'applied' | 'not-applied'> {
   checkArguments('resolve', isUnknownCommit(error))
-  if (!error.witnessed) {
-    throw new ConfigError('resolve', ['the transaction wrote no witness row; run it with { witness: true }'])
+  const { transactionId, witnessed, atMs } = error.details
+  if (!witnessed) {
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'resolve',
+      problems: ['the transaction wrote no witness row; run it with { witness: true }'],
+    })
   }
   // Half of the window, since clocks of processes differ.
-  if (store.clock.now() - error.atMs > windowMs / 2) throw new WitnessExpiredError(error.transactionId)
+  if (store.clock.now() - atMs > windowMs / 2) throw new HoldfastError('WITNESS_EXPIRED', { transactionId })
   return store.transaction(async (tx) => {
     const inserted = await tx.execute(
       store.dialect.insertRows(
         store.table('witness'),
         COLUMNS,
-        [[error.transactionId, 'not-applied', store.clock.now()]],
+        [[transactionId, 'not-applied', store.clock.now()]],
         { onConflict: 'ignore' },
       ),
     )
     if (inserted === 1) return 'not-applied'
     const [row] = await tx.query<{ decision: 'applied' | 'not-applied' }>(
-      sql`select decision from ${store.table('witness')} where id = ${error.transactionId}`,
+      sql`select decision from ${store.table('witness')} where id = ${transactionId}`,
     )
     if (row === undefined)
-      throw new StoreUnavailableError('the witness row was removed while it was read', 'unknown')
+      throw new HoldfastError(
+        'STORE_UNAVAILABLE',
+        { reason: 'the witness row was removed while it was read' },
+        { outcome: 'unknown' },
+      )
     return row.decision
   })
 }
@@ -61,27 +70,24 @@ export async function resolveWitness(
 function isUnknownCommit(error: unknown): Check {
   return (
     (isHoldfastError(error) && error.code === 'COMMIT_UNKNOWN') ||
-    `the error must be the CommitUnknownError that the transaction was rejected with, got ${show(error)}`
+    `the error must be the COMMIT_UNKNOWN error of the transaction, got ${show(error)}`
   )
 }
 
-export interface PruneWitnessesOptions {
-  readonly olderThanMs: number
-  readonly signal?: AbortSignal
-}
+const PruneWitnessesOptions = v.object({ olderThanMs: ageMs, signal: v.optional(abortSignal) })
+export type PruneWitnessesOptions = v.InferInput<typeof PruneWitnessesOptions>
 
 /**
- * Removes witnesses older than `olderThanMs`, on this process's clock, and gives their number. A store that writes
- * witnesses does this by itself, with its `witnessWindowMs`; this is for processes that end too soon for that.
+ * Deletes witnesses older than `olderThanMs` by the clock of this process, in transactions of 1,000 rows. Returns the
+ * number of deleted rows. Stores that write witnesses do this themselves with their `witnessWindowMs`; call it for
+ * processes that end too soon for that.
  *
- * `resolve` of a transaction whose witness is gone would answer `not-applied`, so leave no less than twice the time that
- * anyone takes to ask. Bounds: transactions of 1 000 rows each.
+ * Without its witness a committed transaction looks like one that was not applied. Therefore keep witnesses at least
+ * twice as long as it may take until `resolve` is called.
  */
 export async function pruneWitnesses(store: Store, options: PruneWitnessesOptions): Promise<number> {
-  checkArguments('pruneWitnesses', isStore(store), isObject('options', options))
-  const { olderThanMs, signal } = options
-  const names = ['olderThanMs', 'signal']
-  checkOptions('pruneWitnesses', options, names, [isAge('olderThanMs', olderThanMs)])
+  checkArguments('pruneWitnesses', isStore(store))
+  const { olderThanMs, signal } = resolveOptions('pruneWitnesses', PruneWitnessesOptions, options)
   const before = Math.floor(store.clock.now() - olderThanMs)
   for (let removed = 0; ; ) {
     throwIfAborted(signal)

@@ -1,4 +1,4 @@
-import { ConfigError, HoldfastError } from '../core/errors.ts'
+import { HoldfastError, OlderError } from '../core/errors.ts'
 import { setFailpointHook } from '../core/failpoint.ts'
 import { type Check, checkArguments, checkOptions, isName, isObject, isText, show } from '../core/options.ts'
 
@@ -31,7 +31,7 @@ export interface ArmedFailpoint {
 }
 
 /** Thrown at a place armed with `throw`. Its outcome is `unknown`, since it may stand after a write as well as before. */
-export class FailpointError extends HoldfastError {
+export class FailpointError extends OlderError {
   static {
     this.prototype.name = 'FailpointError'
   }
@@ -170,7 +170,7 @@ const ENTRY = /^(?<name>[^=,@*\s]+)=(?<action>kill|stop|throw)(?:@(?<at>[1-9]\d*
  * Arms what a parent process asked for, usually in `HOLDFAST_FAILPOINTS`: names with an action each, separated by
  * commas. `outbox.relay.published=kill@3` acts at the third hit only, `store.commit.after=throw*2` at the first two,
  * `store.commit.after=throw` at every one. Undefined and empty text arm nothing.
- * @throws ConfigError naming every entry that cannot be read; nothing is armed then
+ * @throws CONFIG_INVALID naming every entry that cannot be read; nothing is armed then
  */
 export function armFailpointsFromEnv(text: string | undefined): ArmedFailpoint[] {
   checkArguments('armFailpointsFromEnv', text === undefined || isText('text', text))
@@ -182,7 +182,8 @@ export function armFailpointsFromEnv(text: string | undefined): ArmedFailpoint[]
   const problems = entries
     .filter(({ groups }) => groups === undefined)
     .map(({ entry }) => `cannot read "${entry}"; write name=kill, name=stop@3 or name=throw*2`)
-  if (problems.length > 0) throw new ConfigError('failpoints', problems)
+  if (problems.length > 0)
+    throw new HoldfastError('CONFIG_INVALID', { subject: 'failpoints', problems: problems })
   return entries.map(({ groups }) => {
     const { name, action, at, times } = groups as {
       name: string

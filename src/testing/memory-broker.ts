@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import type { Broker, Delivery, Message, SubscribeOptions, Subscription } from '../broker/index.ts'
-import { BrokerUnavailableError, partitionOf } from '../broker/index.ts'
+import { partitionOf } from '../broker/index.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { checkArguments, checkOptions, isCount, isName, isObject, optionsOf } from '../core/options.ts'
 
 /** A broker in the memory of this process, for tests: nothing survives the process. */
@@ -50,7 +51,7 @@ export function memoryBroker(
 
     async publish(batch, { signal }) {
       if (signal.aborted) throw signal.reason
-      if (closed) throw new BrokerUnavailableError(name)
+      if (closed) throw new HoldfastError('BROKER_UNAVAILABLE', { broker: name })
       const touched = new Set<string>()
       for (const message of batch) {
         const partition = partitionOf(message.key ?? message.id, partitions)
@@ -66,7 +67,7 @@ export function memoryBroker(
     },
 
     async subscribe(subscription, deliver) {
-      if (closed) throw new BrokerUnavailableError(name)
+      if (closed) throw new HoldfastError('BROKER_UNAVAILABLE', { broker: name })
       return serve(subscription, deliver)
     },
 

@@ -44,7 +44,10 @@ describe('effects under a lease on PostgreSQL', () => {
           },
           { isolation },
         )
-        await expect(failed).rejects.toMatchObject({ code: 'STALE_EPOCH', presented: 1n, current: 2n })
+        await expect(failed).rejects.toMatchObject({
+          code: 'STALE_EPOCH',
+          details: { presented: 1n, current: 2n },
+        })
         expect(attempts).toBe(isolation === 'read-committed' ? 1 : 2)
         expect(await effects()).toBe(0)
       })

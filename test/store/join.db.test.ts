@@ -104,7 +104,7 @@ describe('join on PostgreSQL', () => {
       const failed = open((handle) =>
         store.join(handle, (tx) => tx.execute(sql`insert into mine (id) values (${1})`)).then(() => {}),
       )
-      await expect(failed).rejects.toMatchObject({ code: 'CONSTRAINT_VIOLATED', kind: 'unique' })
+      await expect(failed).rejects.toMatchObject({ code: 'CONSTRAINT_VIOLATED', details: { kind: 'unique' } })
     })
 
     it('a callback that throws queues nothing, and its tx is over afterwards', async () => {

@@ -90,12 +90,12 @@ const CASES: readonly Case[] = [
         client.release()
       })
     },
-    { code: 'LOCK_TIMEOUT', waitMs: undefined },
+    { code: 'LOCK_TIMEOUT', details: { waitMs: undefined } },
   ],
   [
     '57014',
     () => inTransaction("set local statement_timeout = '20ms'", 'select pg_sleep(5)'),
-    { code: 'TRANSACTION_TIMEOUT', timeoutMs: undefined },
+    { code: 'TRANSACTION_TIMEOUT', details: { timeoutMs: undefined } },
   ],
   [
     '25P02',
@@ -131,38 +131,38 @@ const CASES: readonly Case[] = [
   [
     '23505',
     () => inTransaction('insert into child (id, n) values (1, 1)'),
-    { code: 'CONSTRAINT_VIOLATED', kind: 'unique', constraint: 'child_pkey' },
+    { code: 'CONSTRAINT_VIOLATED', details: { kind: 'unique', constraint: 'child_pkey' } },
   ],
   [
     '23503',
     () => inTransaction('insert into child (id, n, parent) values (2, 1, 99)'),
-    { code: 'CONSTRAINT_VIOLATED', kind: 'foreign-key', constraint: 'child_parent_fkey' },
+    { code: 'CONSTRAINT_VIOLATED', details: { kind: 'foreign-key', constraint: 'child_parent_fkey' } },
   ],
   [
     '23503 at COMMIT',
     () =>
       inTransaction('set constraints all deferred', 'insert into child (id, n, parent) values (2, 1, 99)'),
-    { code: 'CONSTRAINT_VIOLATED', kind: 'foreign-key', outcome: 'not-applied' },
+    { code: 'CONSTRAINT_VIOLATED', outcome: 'not-applied', details: { kind: 'foreign-key' } },
   ],
   [
     '23514',
     () => inTransaction('insert into child (id, n) values (2, 0)'),
-    { code: 'CONSTRAINT_VIOLATED', kind: 'check', constraint: 'child_n_check' },
+    { code: 'CONSTRAINT_VIOLATED', details: { kind: 'check', constraint: 'child_n_check' } },
   ],
   [
     '23502',
     () => inTransaction('insert into child (id, n) values (2, null)'),
-    { code: 'CONSTRAINT_VIOLATED', kind: 'not-null' },
+    { code: 'CONSTRAINT_VIOLATED', details: { kind: 'not-null' } },
   ],
   [
     '23P01',
     () => inTransaction('insert into child (id, n, span) values (2, 1, int4range(2, 3))'),
-    { code: 'CONSTRAINT_VIOLATED', kind: 'exclusion' },
+    { code: 'CONSTRAINT_VIOLATED', details: { kind: 'exclusion' } },
   ],
   [
     '25006',
     () => store.transaction((tx) => tx.execute('insert into parent values (7)'), { ...once, readOnly: true }),
-    { code: 'STATEMENT_FAILED', sqlState: '25006' },
+    { code: 'STATEMENT_FAILED', details: { sqlState: '25006' } },
   ],
   [
     '42501',
@@ -172,22 +172,34 @@ const CASES: readonly Case[] = [
         'set local role holdfast_no_rights',
         'select * from parent',
       ),
-    { code: 'STATEMENT_FAILED', sqlState: '42501' },
+    { code: 'STATEMENT_FAILED', details: { sqlState: '42501' } },
   ],
-  ['26000', () => inTransaction('execute nothing_prepared'), { code: 'STATEMENT_FAILED', sqlState: '26000' }],
+  [
+    '26000',
+    () => inTransaction('execute nothing_prepared'),
+    { code: 'STATEMENT_FAILED', details: { sqlState: '26000' } },
+  ],
   [
     '42P05',
     () => inTransaction('prepare twice as select 1', 'prepare twice as select 1'),
-    { code: 'STATEMENT_FAILED', sqlState: '42P05' },
+    { code: 'STATEMENT_FAILED', details: { sqlState: '42P05' } },
   ],
-  ['0A000', raise('0A000'), { code: 'STATEMENT_FAILED', sqlState: '0A000' }],
+  ['0A000', raise('0A000'), { code: 'STATEMENT_FAILED', details: { sqlState: '0A000' } }],
   [
     '42P01 of our table',
     () => store.query(sql`select * from ${store.table('outbox')}`),
-    { code: 'SCHEMA_REVISION', capability: 'outbox', found: 0 },
+    { code: 'SCHEMA_REVISION', details: { capability: 'outbox', found: 0 } },
   ],
-  ['42P01', () => inTransaction('select * from nothing'), { code: 'STATEMENT_FAILED', sqlState: '42P01' }],
-  ['22P02', () => inTransaction(`select 'secret'::int`), { code: 'STATEMENT_FAILED', sqlState: '22P02' }],
+  [
+    '42P01',
+    () => inTransaction('select * from nothing'),
+    { code: 'STATEMENT_FAILED', details: { sqlState: '42P01' } },
+  ],
+  [
+    '22P02',
+    () => inTransaction(`select 'secret'::int`),
+    { code: 'STATEMENT_FAILED', details: { sqlState: '22P02' } },
+  ],
 ]
 
 describe('the error table of PostgreSQL', () => {
@@ -244,7 +256,7 @@ describe('the error table of PostgreSQL', () => {
         'statement',
         prefix,
       )
-    const ours = { code: 'SCHEMA_REVISION', capability: 'outbox' }
+    const ours = { code: 'SCHEMA_REVISION', details: { capability: 'outbox' } }
     expect(missing('relation "holdfast_outbox" does not exist', 'holdfast_')).toMatchObject(ours)
     expect(missing('relation "my.holdfast_outbox" does not exist', 'holdfast_')).toMatchObject(ours)
     expect(missing('Relation »holdfast_outbox« existiert nicht', 'holdfast_')).toMatchObject(ours)

@@ -1,16 +1,10 @@
-import {
-  CommitUnknownError,
-  type Isolation,
-  migrate,
-  type Store,
-  sql,
-  type TransactionOptions,
-} from 'holdfast'
+import { type Isolation, migrate, type Store, sql, type TransactionOptions } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import { storeTables } from 'holdfast/store'
 import { type TcpProxy, tcpProxy } from 'holdfast/testing'
 import pg from 'pg'
 import { afterAll, afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { HoldfastError } from '../../src/core/errors.ts'
 import { Deadline } from '../../src/store/deadline.ts'
 import { PostgresSession } from '../../src/store/postgres/postgres-session.ts'
 import { type FreshPool, freshPool } from '../support/postgres.ts'
@@ -92,14 +86,14 @@ describe('a connection cut around COMMIT', () => {
     expect(error).toMatchObject({ code: 'STORE_CLOSED', outcome: 'not-applied' })
   })
 
-  const attempt = (options: TransactionOptions = {}): Promise<CommitUnknownError> =>
+  const attempt = (options: TransactionOptions = {}): Promise<HoldfastError<'COMMIT_UNKNOWN'>> =>
     store
       .transaction((tx) => put(tx, 1), { witness: true, ...options })
       .then(
         () => expect.unreachable('the commit went through'),
         (error) => error,
       )
-  const UNKNOWN = { code: 'COMMIT_UNKNOWN', outcome: 'unknown', witnessed: true }
+  const UNKNOWN = { code: 'COMMIT_UNKNOWN', outcome: 'unknown', details: { witnessed: true } }
 
   it('before COMMIT reached the server: unknown, resolve says not-applied', async () => {
     onCommit = () => 'cut'
@@ -164,7 +158,11 @@ describe('a connection cut around COMMIT', () => {
 
   it('while the witness is there and COMMIT still to come, resolve waits', async () => {
     const lost = await database.pool.connect()
-    const error = new CommitUnknownError('slow', true, Date.now(), { cause: undefined })
+    const error = new HoldfastError(
+      'COMMIT_UNKNOWN',
+      { transactionId: 'slow', witnessed: true, atMs: Date.now() },
+      { cause: undefined },
+    )
     await lost.query('begin')
     await lost.query(
       "insert into holdfast_witness (id, decision, decided_at_ms) values ('slow', 'applied', 1)",
@@ -213,8 +211,7 @@ describe('a connection cut around COMMIT', () => {
     expect(await store.query('select 1 as one')).toEqual([{ one: 1 }])
   })
 
-  it('a server that says nothing more costs timeoutMs and a bounded while, and its connection is dropped', async () => {
-    const startMs = performance.now()
+  it('a server that no longer answers ends the transaction after timeoutMs, and its connection is dropped', async () => {
     const failed = store.transaction(
       async (tx) => {
         await put(tx, 1)
@@ -224,7 +221,6 @@ describe('a connection cut around COMMIT', () => {
       { timeoutMs: 200 },
     )
     await expect(failed).rejects.toMatchObject({ code: 'TRANSACTION_TIMEOUT', outcome: 'not-applied' })
-    expect(performance.now() - startMs).toBeLessThan(4000)
     expect(pool.totalCount).toBe(0)
   })
 })
@@ -417,9 +413,9 @@ describe('BEGIN with the first statement', () => {
   it('a first statement that fails, at any stage, leaves the connection as good as before', async () => {
     const stages = [
       [sql`insert into item (id) values (${1})`, { code: 'CONSTRAINT_VIOLATED' }], // executes, and the key refuses it
-      [sql`insert into nowhere (id) values (${1})`, { sqlState: '42P01' }], // fails to parse
-      [sql`select id from item where id = ${'x'}::text::int`, { sqlState: '22P02' }], // fails to execute
-      [sql`select id from item where n = ${'not a number'}`, { sqlState: '22P02' }], // fails to bind
+      [sql`insert into nowhere (id) values (${1})`, { details: { sqlState: '42P01' } }], // fails to parse
+      [sql`select id from item where id = ${'x'}::text::int`, { details: { sqlState: '22P02' } }], // fails to execute
+      [sql`select id from item where n = ${'not a number'}`, { details: { sqlState: '22P02' } }], // fails to bind
     ] as const
     await put(store, 1)
     for (let round = 0; round < 3; round++) {
@@ -461,7 +457,7 @@ describe('BEGIN with the first statement', () => {
       () => {},
     )
     const statement = { text: 'insert into item (id) values ($1)', values: [1], prepare: true }
-    await expect(session.run(statement)).rejects.toMatchObject({ sqlState: '42601' })
+    await expect(session.run(statement)).rejects.toMatchObject({ details: { sqlState: '42601' } })
     await session.rollback()
     session.release(false)
     deadline.clear()

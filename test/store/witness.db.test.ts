@@ -1,15 +1,9 @@
 import { postgres } from 'holdfast/postgres'
 import { sqlite } from 'holdfast/sqlite'
-import {
-  type CommitUnknownError,
-  migrate,
-  type Store,
-  type StoreOptions,
-  sql,
-  storeTables,
-} from 'holdfast/store'
+import { migrate, type Store, type StoreOptions, sql, storeTables } from 'holdfast/store'
 import { failpoints, type ManualClock, manualClock } from 'holdfast/testing'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import type { HoldfastError } from '../../src/core/errors.ts'
 import { tempFolder } from '../support/files.ts'
 import { freshPool } from '../support/postgres.ts'
 import { openSqlite } from '../support/sqlite.ts'
@@ -96,12 +90,12 @@ describe.each(Object.entries(stores))('witnesses on %s', (_, open) => {
     failpoints.arm('store.commit.after', () => {
       throw new Error('the answer is lost')
     })
-    const error = await write().catch((e) => e as CommitUnknownError)
+    const error = await write().catch((e) => e as HoldfastError<'COMMIT_UNKNOWN'>)
     failpoints.reset()
-    expect(error).toMatchObject({ code: 'COMMIT_UNKNOWN', atMs: clock.now() })
-    expect(await store.resolve(error as CommitUnknownError)).toBe('applied')
+    expect(error).toMatchObject({ code: 'COMMIT_UNKNOWN', details: { atMs: clock.now() } })
+    expect(await store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe('applied')
     await clock.advance(DAY_MS / 2 + 1)
-    await expect(store.resolve(error as CommitUnknownError)).rejects.toMatchObject({
+    await expect(store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).rejects.toMatchObject({
       code: 'WITNESS_EXPIRED',
       outcome: 'unknown',
     })

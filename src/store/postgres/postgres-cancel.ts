@@ -1,6 +1,7 @@
 import { connect, isIP, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
-import { StoreUnavailableError } from '../errors.ts'
+import { HoldfastError } from '../../core/errors.ts'
+import { within } from '../within.ts'
 import type { PgClientLike } from './postgres-client.ts'
 
 const CANCEL_CODE = 80_877_102
@@ -15,13 +16,17 @@ const CANCEL_WAIT_MS = 1_000
  *
  * Guarantee: when this fulfils, the request has been dealt with and can hit no later statement of the connection (the
  * server closes the connection of the request after it has signalled the backend). Bounds: one second.
- * @throws StoreUnavailableError when the request may be under way still, or could not be made
+ * @throws STORE_UNAVAILABLE when the request may be under way still, or could not be made
  * @see PostgreSQL manual, Message Flow, "Canceling Requests in Progress"
  */
 export async function cancelStatement(client: PgClientLike): Promise<void> {
   const { processID, secretKey, host, port, ssl } = client
   if (typeof processID !== 'number' || typeof secretKey !== 'number' || !host || !port) {
-    throw new StoreUnavailableError('the driver gives no key to cancel a statement with', 'not-applied')
+    throw new HoldfastError(
+      'STORE_UNAVAILABLE',
+      { reason: 'the driver gives no key to cancel a statement with' },
+      { outcome: 'not-applied' },
+    )
   }
   const request = Buffer.alloc(16)
   request.writeInt32BE(16, 0)
@@ -31,10 +36,8 @@ export async function cancelStatement(client: PgClientLike): Promise<void> {
 
   const plain = host.startsWith('/') ? connect(`${host}/.s.PGSQL.${port}`) : connect({ host, port })
   let wire: Socket = plain
-  let timer: NodeJS.Timeout | undefined
   try {
-    await new Promise<void>((resolve, reject) => {
-      timer = setTimeout(() => reject(new Error(`no answer within ${CANCEL_WAIT_MS} ms`)), CANCEL_WAIT_MS)
+    const cancelled = new Promise<void>((resolve, reject) => {
       plain.on('error', reject)
       plain.once('connect', () => {
         if (!ssl) return send(plain)
@@ -59,12 +62,14 @@ export async function cancelStatement(client: PgClientLike): Promise<void> {
         socket.write(request)
       }
     })
+    await within(CANCEL_WAIT_MS, cancelled)
   } catch (cause) {
-    throw new StoreUnavailableError('the request to cancel a statement got no answer', 'not-applied', {
-      cause,
-    })
+    throw new HoldfastError(
+      'STORE_UNAVAILABLE',
+      { reason: 'the server did not reply to the request to cancel a statement' },
+      { outcome: 'not-applied', cause },
+    )
   } finally {
-    clearTimeout(timer)
     wire.destroy()
     plain.destroy()
   }

@@ -5,7 +5,8 @@
  */
 export interface PgPoolLike {
   connect(): Promise<PgClientLike>
-  on?(event: 'error', listener: (error: Error) => void): unknown
+  // biome-ignore lint/suspicious/noExplicitAny: the events have different values
+  on?(event: 'error' | 'acquire', listener: (value: any) => void): unknown
   listenerCount?(event: 'error'): number
   /** `max` is the most connections that the pool opens. */
   readonly options?: { readonly max?: number | undefined }

@@ -1,16 +1,5 @@
-import { isHoldfastError } from '../../core/errors.ts'
-import {
-  ConstraintError,
-  DeadlockError,
-  LockTimeoutError,
-  SchemaRevisionError,
-  SerializationError,
-  StatementError,
-  StoreClosedError,
-  StoreUnavailableError,
-  TransactionAbortedError,
-  TransactionTimeoutError,
-} from '../errors.ts'
+import type { ConstraintKind } from '../../core/error-table.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
 
 interface PgErrorLike extends Error {
   readonly code?: string
@@ -27,17 +16,24 @@ type Make = (error: PgErrorLike, phase: Phase) => Error
 const unavailable =
   (what: string): Make =>
   (cause, phase) =>
-    new StoreUnavailableError(`PostgreSQL ${what}`, phase === 'commit' ? 'unknown' : 'not-applied', { cause })
+    new HoldfastError(
+      'STORE_UNAVAILABLE',
+      { reason: `PostgreSQL ${what}` },
+      { outcome: phase === 'commit' ? 'unknown' : 'not-applied', cause },
+    )
 
 const constraint =
-  (kind: ConstraintError['kind']): Make =>
+  (kind: ConstraintKind): Make =>
   (cause) =>
-    new ConstraintError(kind, cause.constraint, { cause })
+    new HoldfastError('CONSTRAINT_VIOLATED', { kind, constraint: cause.constraint }, { cause })
 
 const unprepared: Make = (cause) =>
-  new StatementError(
-    cause.code,
-    'a proxy does not keep prepared statements; use postgres(pool, { prepare: false })',
+  new HoldfastError(
+    'STATEMENT_FAILED',
+    {
+      sqlState: cause.code,
+      hint: 'a proxy does not keep prepared statements; use postgres(pool, { prepare: false })',
+    },
     { cause },
   )
 
@@ -47,12 +43,12 @@ const unprepared: Make = (cause) =>
  * @see PostgreSQL manual, Appendix A, Error Codes
  */
 const TABLE: Readonly<Record<string, Make>> = {
-  '40001': (cause) => new SerializationError({ cause }),
-  '40P01': (cause) => new DeadlockError({ cause }),
+  '40001': (cause) => new HoldfastError('SERIALIZATION_FAILURE', undefined, { cause }),
+  '40P01': (cause) => new HoldfastError('DEADLOCK', undefined, { cause }),
   '40003': unavailable('does not know whether the statement was completed'),
-  '55P03': (cause) => new LockTimeoutError('a lock', undefined, { cause }),
-  '57014': (cause) => new TransactionTimeoutError(undefined, { cause }),
-  '25P02': (cause) => new TransactionAbortedError({ cause }),
+  '55P03': (cause) => new HoldfastError('LOCK_TIMEOUT', { subject: 'a lock', waitMs: undefined }, { cause }),
+  '57014': (cause) => new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs: undefined }, { cause }),
+  '25P02': (cause) => new HoldfastError('TRANSACTION_ABORTED', undefined, { cause }),
   '25P03': unavailable('ended the connection: idle in a transaction for too long'),
   '25P04': unavailable('ended the connection: the transaction took too long'),
   '57P01': unavailable('is shutting down, or an administrator ended the connection'),
@@ -75,13 +71,25 @@ const TABLE: Readonly<Record<string, Make>> = {
   // A prepared statement whose table changed under it. A new connection prepares it anew, hence worth another run.
   '0A000': (cause) =>
     /cached plan/.test(cause.message)
-      ? new SerializationError({ cause })
-      : new StatementError('0A000', 'PostgreSQL does not support it', { cause }),
-  '25006': (cause) => new StatementError('25006', 'the transaction is read-only', { cause }),
+      ? new HoldfastError('SERIALIZATION_FAILURE', undefined, { cause })
+      : new HoldfastError(
+          'STATEMENT_FAILED',
+          { sqlState: '0A000', hint: 'PostgreSQL does not support it' },
+          { cause },
+        ),
+  '25006': (cause) =>
+    new HoldfastError(
+      'STATEMENT_FAILED',
+      { sqlState: '25006', hint: 'the transaction is read-only' },
+      { cause },
+    ),
   '42501': (cause) =>
-    new StatementError(
-      '42501',
-      'the role lacks a right; docs/reference/rights.md lists what Holdfast needs',
+    new HoldfastError(
+      'STATEMENT_FAILED',
+      {
+        sqlState: '42501',
+        hint: 'the role lacks a right; docs/reference/rights.md lists what Holdfast needs',
+      },
       { cause },
     ),
 }
@@ -109,7 +117,7 @@ export function translatePostgresError(error: unknown, phase: Phase, prefix: str
   const pgError = error as PgErrorLike
   const { code } = pgError
   if (pgError.severity === undefined) {
-    if (ENDED_TEXT.test(error.message)) return new StoreClosedError({ cause: error })
+    if (ENDED_TEXT.test(error.message)) return new HoldfastError('STORE_CLOSED', undefined, { cause: error })
     // Whatever keeps the driver from connecting (TLS, a password that is no text) leaves no connection.
     if (phase === 'connect' || (code !== undefined && LOST.has(code)) || LOST_TEXT.test(error.message)) {
       return unavailable(phase === 'connect' ? 'could not be reached' : 'lost the connection')(pgError, phase)
@@ -120,10 +128,17 @@ export function translatePostgresError(error: unknown, phase: Phase, prefix: str
     // Quotes differ with the language of the server's messages.
     const missing = new RegExp(`[^\\w$]${escapeRegExp(prefix)}(\\w+)[^\\w\\s.]`).exec(error.message)?.[1]
     if (missing !== undefined)
-      return new SchemaRevisionError(missing, { found: 0, needed: 1 }, { cause: error })
+      return new HoldfastError(
+        'SCHEMA_REVISION',
+        { capability: missing, found: 0, needed: 1 },
+        { cause: error },
+      )
   }
   const make = code === undefined ? undefined : (TABLE[code] ?? TABLE[code.slice(0, 2)])
-  return make?.(pgError, phase) ?? new StatementError(code, undefined, { cause: error })
+  return (
+    make?.(pgError, phase) ??
+    new HoldfastError('STATEMENT_FAILED', { sqlState: code, hint: undefined }, { cause: error })
+  )
 }
 
 function escapeRegExp(text: string): string {

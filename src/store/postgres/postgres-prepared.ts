@@ -1,5 +1,5 @@
 import type { PreparedEnd, PreparedEngine, PreparedTransaction } from '../prepared.ts'
-import { Late, within } from '../within.ts'
+import { isLateReply, within } from '../within.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { translatePostgresError } from './postgres-errors.ts'
 
@@ -130,7 +130,7 @@ async function proxyObstacles(client: PgClientLike, pool: PgPoolLike): Promise<s
   if (client.processID === undefined || client.processID === first) return []
   const connecting = pool.connect()
   const other = await within(SECOND_CONNECTION_MS, connecting).catch((error: unknown) => {
-    if (!(error instanceof Late)) throw error
+    if (!isLateReply(error)) throw error
   })
   if (other === undefined) {
     connecting.then((late) => late.release()).catch(() => {})

@@ -1,5 +1,5 @@
+import { HoldfastError } from '../../core/errors.ts'
 import type { BeginOptions, Session, Statement, StatementResult } from '../engine.ts'
-import { StoreUnavailableError, TransactionAbortedError } from '../errors.ts'
 import type { PreparedEnd } from '../prepared.ts'
 import { cancelStatement } from './postgres-cancel.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
@@ -22,6 +22,7 @@ export class PostgresSession extends PostgresStatements implements Session {
   readonly #client: PgClientLike
   readonly #pool: PgPoolLike
   readonly #beginText: string
+  readonly #readOnly: boolean
   readonly #health: Health
   readonly #leave: () => void
   #begun = false
@@ -45,6 +46,7 @@ export class PostgresSession extends PostgresStatements implements Session {
     this.#client = client
     this.#pool = pool
     this.#beginText = textOfBegin(begin)
+    this.#readOnly = begin.readOnly === true
     this.#health = healthOf(client)
     this.#leave = leave
   }
@@ -95,20 +97,24 @@ export class PostgresSession extends PostgresStatements implements Session {
       command = await this.#send('commit', 'commit')
     } catch (error) {
       if ((error as { code?: string }).code !== undefined) throw error
-      throw new StoreUnavailableError('the driver failed while COMMIT was under way', 'unknown', {
-        cause: error,
-      })
+      throw new HoldfastError(
+        'STORE_UNAVAILABLE',
+        { reason: 'the driver failed while COMMIT was under way' },
+        { outcome: 'unknown', cause: error },
+      )
     }
     // After a failed statement PostgreSQL answers COMMIT with ROLLBACK, without an error.
-    if (command === 'ROLLBACK') throw new TransactionAbortedError()
+    if (command === 'ROLLBACK') throw new HoldfastError('TRANSACTION_ABORTED', undefined)
   }
 
   #refuseLost(): void {
     const { error: cause } = this.#health
     if (cause === undefined) return
-    throw new StoreUnavailableError('PostgreSQL lost the connection before COMMIT was sent', 'not-applied', {
-      cause,
-    })
+    throw new HoldfastError(
+      'STORE_UNAVAILABLE',
+      { reason: 'PostgreSQL lost the connection before COMMIT was sent' },
+      { outcome: 'not-applied', cause },
+    )
   }
 
   async rollback(): Promise<void> {
@@ -120,7 +126,7 @@ export class PostgresSession extends PostgresStatements implements Session {
     if (!this.#begun) return false
     // After a failed statement PostgreSQL answers PREPARE TRANSACTION with ROLLBACK, without an error.
     const command = await this.#send(`prepare transaction '${gid}'`, 'commit')
-    if (command === 'ROLLBACK') throw new TransactionAbortedError()
+    if (command === 'ROLLBACK') throw new HoldfastError('TRANSACTION_ABORTED', undefined)
     return true
   }
 
@@ -144,9 +150,16 @@ export class PostgresSession extends PostgresStatements implements Session {
     }
   }
 
-  /** A connection whose prepared statements no longer fit their tables is not handed out again. */
+  /** Returns connections to the pool only if their prepared statements fit the tables and their server accepts writes. */
   protected override translate(error: unknown, phase: Phase): unknown {
-    this.#stale ||= (error as { code?: string }).code === '0A000'
+    const { code } = error as { code?: string }
+    this.#stale ||= code === '0A000'
+    if (code === '25006' && !this.#readOnly)
+      return new HoldfastError(
+        'STORE_UNAVAILABLE',
+        { reason: 'PostgreSQL rejects writes: the server is a standby, or read-only by default' },
+        { cause: error },
+      )
     return super.translate(error, phase)
   }
 
@@ -174,8 +187,8 @@ interface Health {
 
 const healths = new WeakMap<object, Health>()
 
-/** Listens once to each connection: one that breaks while it is checked out would otherwise end the process. */
-function healthOf(client: PgClientLike): Health {
+/** Returns the health of a connection, and listens to its errors from the first call on. */
+export function healthOf(client: PgClientLike): Health {
   let health = healths.get(client)
   if (health === undefined) {
     const made: Health = { error: undefined }

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
+import { HoldfastError } from '../../core/errors.ts'
 import type { LockRequest, Statement, StatementResult, Statements } from '../engine.ts'
-import { LockTimeoutError, RowLockedError, TransactionStateError } from '../errors.ts'
 import { compileSql, type Sql, type SqlValue, sql } from '../sql.ts'
 import type { Row } from '../transaction.ts'
 import type { PgResultLike } from './postgres-client.ts'
@@ -75,7 +75,9 @@ export class PostgresStatements implements Statements {
     const sendOpen = (): Promise<T> => {
       if (!this.#closed || last) return send()
       return Promise.reject(
-        new TransactionStateError('the transaction was rolled back before this statement'),
+        new HoldfastError('TRANSACTION_STATE', {
+          reason: 'the transaction was rolled back before this statement',
+        }),
       )
     }
     const sent = this.#tail === undefined ? sendOpen() : this.#tail.then(sendOpen)
@@ -131,9 +133,9 @@ function lockStatement({ from, where, orderBy, limit, strength, wait }: LockRequ
 function lockError(error: unknown, { table, wait }: LockRequest, waitMs: number | undefined): unknown {
   const { code, cause } = error as { code?: string; cause?: unknown }
   if (code === 'LOCK_TIMEOUT' && wait === 'nowait')
-    return new RowLockedError(`a row of "${table}"`, { cause })
+    return new HoldfastError('ROW_LOCKED', { subject: `a row of "${table}"` }, { cause })
   if (code === 'TRANSACTION_TIMEOUT' && waitMs !== undefined)
-    return new LockTimeoutError(`the lock on rows of "${table}"`, waitMs, { cause })
+    return new HoldfastError('LOCK_TIMEOUT', { subject: `the lock on rows of "${table}"`, waitMs }, { cause })
   return error
 }
 

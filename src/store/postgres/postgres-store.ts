@@ -1,8 +1,9 @@
-import { ConfigError, UnsupportedError } from '../../core/errors.ts'
-import { checkOptions, isBoolean, optionsOf } from '../../core/options.ts'
-import { createStore, STORE_OPTION_NAMES, type StoreOptions, storeChecks } from '../create-store.ts'
+import * as v from 'valibot'
+import { HoldfastError } from '../../core/errors.ts'
+import { type EntriesOf, flag, resolveOptions } from '../../core/option-schemas.ts'
+import { checkArguments } from '../../core/options.ts'
+import { createStore, type StoreOptions, storeEntries } from '../create-store.ts'
 import type { BeginOptions, Engine, Session, Statements } from '../engine.ts'
-import { StoreClosedError } from '../errors.ts'
 import { drizzleClient, isKysely, noTransaction, runOnKysely } from '../join.ts'
 import { poolOfStore } from '../pool-of.ts'
 import type { PreparedEngine } from '../prepared.ts'
@@ -12,35 +13,34 @@ import type { PgClientLike, PgPoolLike } from './postgres-client.ts'
 import { postgresDialect } from './postgres-dialect.ts'
 import { translatePostgresError } from './postgres-errors.ts'
 import { postgresPrepared } from './postgres-prepared.ts'
-import { PostgresSession } from './postgres-session.ts'
+import { healthOf, PostgresSession } from './postgres-session.ts'
 import { PostgresStatements, type StatementOptions } from './postgres-statements.ts'
 
 export interface PostgresOptions extends StoreOptions {
   /**
-   * Prepares Holdfast's own statements by name on each connection. Default true. Set false behind a
+   * Prepares Holdfast's own statements by name on each connection. Default true. Set it to false behind a
    * transaction-pooling proxy that does not keep prepared statements.
    */
-  readonly prepare?: boolean
+  readonly prepare?: boolean | undefined
 }
 
+const Options = v.object({
+  ...storeEntries,
+  prepare: v.optional(flag, true),
+} satisfies EntriesOf<PostgresOptions>)
+
 /**
- * A store on PostgreSQL, over the application's own `pg.Pool`. The pool stays the application's: `close` leaves it open.
- * @throws ConfigError for unknown options
+ * Returns a store on PostgreSQL that uses the application's `pg.Pool`. `close` does not end the pool.
+ * @throws CONFIG_INVALID
  */
-export function postgres(pool: PgPoolLike, options: PostgresOptions = {}): Store {
-  checkOptions(
+export function postgres(pool: PgPoolLike, given: PostgresOptions = {}): Store {
+  checkArguments(
     'postgres',
-    optionsOf('postgres', options),
-    [...STORE_OPTION_NAMES, 'prepare'],
-    [
-      (typeof pool === 'object' && typeof pool?.connect === 'function' && !('processID' in pool)) ||
-        'the first argument must be a pg.Pool (a pg.Client is one connection)',
-      options.prepare === undefined || isBoolean('prepare', options.prepare),
-      ...storeChecks(options),
-    ],
+    (typeof pool === 'object' && typeof pool?.connect === 'function' && !('processID' in pool)) ||
+      'the first argument must be a pg.Pool (a pg.Client is one connection)',
   )
-  const { prefix = 'holdfast_', prepare = true } = options
-  const store = createStore(new PostgresEngine(pool, { prefix, prepare }), options)
+  const options = resolveOptions('postgres', Options, given)
+  const store = createStore(new PostgresEngine(pool, options), options)
   poolOfStore.set(store, pool)
   return store
 }
@@ -50,6 +50,20 @@ export function postgres(pool: PgPoolLike, options: PostgresOptions = {}): Store
  * spare, and a transaction inside another one needs two.
  */
 const POOL_WITH_RESERVE = 4
+
+const watched = new WeakSet<PgPoolLike>()
+
+/**
+ * An 'error' event without a listener ends the process. The pool emits it for idle connections, and a connection emits it
+ * while it is checked out. The pool stops listening to a connection right after its 'acquire' event, before the caller of
+ * `connect` has it, so Holdfast listens from this event on.
+ */
+function survivePoolErrors(pool: PgPoolLike): void {
+  if (watched.has(pool)) return
+  watched.add(pool)
+  if (pool.listenerCount?.('error') === 0) pool.on?.('error', () => {})
+  pool.on?.('acquire', (client: PgClientLike) => void healthOf(client))
+}
 
 class PostgresEngine implements Engine {
   readonly dialect = postgresDialect
@@ -66,12 +80,11 @@ class PostgresEngine implements Engine {
     this.prepared = postgresPrepared(pool, options.prefix)
     const max = pool.options?.max ?? 0
     this.#turns = max >= POOL_WITH_RESERVE ? new Turnstile(max - 1) : undefined
-    // An idle connection that breaks makes the pool emit 'error', which ends the process when nobody listens.
-    if (pool.listenerCount?.('error') === 0) pool.on?.('error', () => {})
+    survivePoolErrors(pool)
   }
 
   async begin(options: BeginOptions): Promise<Session> {
-    if (this.#closed) throw new StoreClosedError()
+    if (this.#closed) throw new HoldfastError('STORE_CLOSED', undefined)
     const turns = options.urgent ? undefined : this.#turns
     const leave = turns === undefined ? () => {} : (turns.tryEnter() ?? (await turns.enter(options.deadline)))
     try {
@@ -96,9 +109,10 @@ class PostgresEngine implements Engine {
     }
     const client = (drizzleClient(handle) ?? handle) as PgClientLike
     if (typeof client?.query !== 'function') {
-      throw new ConfigError('join', [
-        'the handle is neither a pg client nor a transaction of Kysely or Drizzle',
-      ])
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: 'join',
+        problems: ['the handle is neither a pg client nor a transaction of Kysely or Drizzle'],
+      })
     }
     if (isPool(client) || client.getTransactionStatus?.() === 'I') throw noTransaction('pg')
     if (client.getTransactionStatus !== undefined)
@@ -112,7 +126,7 @@ class PostgresEngine implements Engine {
   }
 
   adoptSync(): never {
-    throw new UnsupportedError('pg has no synchronous transactions; use join')
+    throw new HoldfastError('UNSUPPORTED', { reason: 'pg has no synchronous transactions; use join' })
   }
 
   /** The pool is the application's; transactions that have begun go on. */

@@ -1,6 +1,5 @@
-import { isHoldfastError, PayloadError } from '../../core/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
 import type { Statement, StatementResult } from '../engine.ts'
-import { StatementError } from '../errors.ts'
 import { ownWords } from '../own-words.ts'
 import type { SqlValue } from '../sql.ts'
 import type { Row } from '../transaction.ts'
@@ -33,9 +32,12 @@ export class SqliteConnection {
       const known = translateSqliteError(error, this.#prefix)
       // Drivers refuse values and texts that they cannot take before SQLite sees them.
       if (known !== error || isHoldfastError(error)) throw known
-      throw new StatementError(
-        'SQLITE_MISUSE',
-        'the driver refuses its text or one of its values; see the cause',
+      throw new HoldfastError(
+        'STATEMENT_FAILED',
+        {
+          sqlState: 'SQLITE_MISUSE',
+          hint: 'the driver refuses its text or one of its values; see the cause',
+        },
         { cause: error },
       )
     }
@@ -97,7 +99,7 @@ function toArguments(statement: SqliteStatementLike, values: readonly unknown[])
 
 /**
  * The drivers take neither booleans nor dates.
- * @throws PayloadError for what a driver would change silently: NaN to null, a text to what stands before its NUL, an
+ * @throws PAYLOAD_INVALID for what a driver would change silently: NaN to null, a text to what stands before its NUL, an
  * array to its first member
  */
 export function toSqlite(value: SqlValue, position: number): unknown {
@@ -117,7 +119,10 @@ export function toSqlite(value: SqlValue, position: number): unknown {
 }
 
 function refuse(position: number, message: string): never {
-  throw new PayloadError('parameters of a statement', [{ path: `$[${position}]`, message }])
+  throw new HoldfastError('PAYLOAD_INVALID', {
+    subject: 'parameters of a statement',
+    issues: [{ path: `$[${position}]`, message }],
+  })
 }
 
 /** Integers come back as `number` where that is exact and as `bigint` beyond; driver extras beside the columns go. */

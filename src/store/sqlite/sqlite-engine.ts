@@ -1,7 +1,6 @@
 import type { Clock } from '../../core/clock.ts'
-import { ConfigError, isHoldfastError } from '../../core/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
 import type { BeginOptions, Engine, Session, Statements, SyncStatements } from '../engine.ts'
-import { StoreClosedError, StoreUnavailableError } from '../errors.ts'
 import { Turnstile } from '../turnstile.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
 import { SqliteConnection } from './sqlite-connection.ts'
@@ -42,7 +41,7 @@ export class SqliteEngine implements Engine {
   }
 
   begin(options: BeginOptions): Session {
-    if (this.#closing !== undefined) throw new StoreClosedError()
+    if (this.#closing !== undefined) throw new HoldfastError('STORE_CLOSED', undefined)
     return new SqliteSession(this, options)
   }
 
@@ -65,7 +64,7 @@ export class SqliteEngine implements Engine {
 
   /** The connection that writes, opened when it is first needed and after it was dropped; by one caller for all. */
   async writer(): Promise<SqliteConnection> {
-    if (this.#closed) throw new StoreClosedError()
+    if (this.#closed) throw new HoldfastError('STORE_CLOSED', undefined)
     if (this.#writer !== undefined) return this.#writer
     this.#opening ??= this.#openWriter()
     return this.#opening
@@ -85,7 +84,7 @@ export class SqliteEngine implements Engine {
   }
 
   async takeReader(): Promise<SqliteConnection> {
-    if (this.#closed) throw new StoreClosedError()
+    if (this.#closed) throw new HoldfastError('STORE_CLOSED', undefined)
     const idle = this.#idleReaders.pop()
     if (idle !== undefined) return idle
     const reader = await this.#open()
@@ -132,7 +131,7 @@ export class SqliteEngine implements Engine {
       const writer = await this.#open()
       if (this.#closed) {
         discard(writer)
-        throw new StoreClosedError()
+        throw new HoldfastError('STORE_CLOSED', undefined)
       }
       this.#writer = writer
       return writer
@@ -171,9 +170,12 @@ export class SqliteEngine implements Engine {
           journal_mode: string
         }[]
         if (answer?.journal_mode === 'wal' || answer?.journal_mode === 'memory') return
-        throw new ConfigError('sqlite', [
-          `the file stays in journal mode ${answer?.journal_mode}, and Holdfast needs WAL; is it on a network drive?`,
-        ])
+        throw new HoldfastError('CONFIG_INVALID', {
+          subject: 'sqlite',
+          problems: [
+            `the file stays in journal mode ${answer?.journal_mode}, and Holdfast needs WAL; is it on a network drive?`,
+          ],
+        })
       } catch (error) {
         if (!isBusy(error) || clock.monotonic() >= deadline) throw error
         await clock.sleep(1 + clock.random() * 4)
@@ -193,7 +195,7 @@ function endTransaction({ db }: SqliteConnection): boolean {
   }
 }
 
-/** @throws StoreUnavailableError with what the application's function threw as its cause, ConfigError for what is no connection */
+/** @throws STORE_UNAVAILABLE with what the application's function threw as its cause, CONFIG_INVALID for what is no connection */
 function openHandle(open: () => SqliteDatabaseLike, prefix: string): SqliteDatabaseLike {
   let handle: SqliteDatabaseLike | undefined
   try {
@@ -201,10 +203,17 @@ function openHandle(open: () => SqliteDatabaseLike, prefix: string): SqliteDatab
   } catch (error) {
     const known = translateSqliteError(error, prefix)
     if (isHoldfastError(known)) throw known
-    throw new StoreUnavailableError('SQLite could not open the file', 'not-applied', { cause: error })
+    throw new HoldfastError(
+      'STORE_UNAVAILABLE',
+      { reason: 'SQLite could not open the file' },
+      { outcome: 'not-applied', cause: error },
+    )
   }
   if (typeof handle?.exec === 'function' && typeof handle.prepare === 'function') return handle
-  throw new ConfigError('sqlite', ['open must give a connection of node:sqlite, libsql or better-sqlite3'])
+  throw new HoldfastError('CONFIG_INVALID', {
+    subject: 'sqlite',
+    problems: ['open must give a connection of node:sqlite, libsql or better-sqlite3'],
+  })
 }
 
 /** libsql's close leaves the file locked until its statements are collected, so the transaction is ended first. */

@@ -1,12 +1,5 @@
-import { isHoldfastError } from '../../core/errors.ts'
-import {
-  ConstraintError,
-  SchemaRevisionError,
-  SerializationError,
-  StatementError,
-  StoreBusyError,
-  StoreUnavailableError,
-} from '../errors.ts'
+import type { ConstraintKind } from '../../core/error-table.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
 
 /** better-sqlite3 and libsql give `code` (and `rawCode`); node:sqlite gives `errcode`. */
 interface SqliteErrorLike extends Error {
@@ -18,16 +11,20 @@ interface SqliteErrorLike extends Error {
 type Make = (error: SqliteErrorLike) => Error
 
 const constraint =
-  (kind: ConstraintError['kind']): Make =>
+  (kind: ConstraintKind): Make =>
   (cause) =>
-    new ConstraintError(kind, /constraint failed: (.+)$/.exec(cause.message)?.[1], { cause })
+    new HoldfastError(
+      'CONSTRAINT_VIOLATED',
+      { kind, constraint: /constraint failed: (.+)$/.exec(cause.message)?.[1] },
+      { cause },
+    )
 
-const BUSY: Make = (cause) => new StoreBusyError('another process holds the SQLite file', { cause })
+const BUSY: Make = (cause) => new HoldfastError('STORE_BUSY', { heldBy: 'another process' }, { cause })
 
 const unavailable =
   (what: string): Make =>
   (cause) =>
-    new StoreUnavailableError(`SQLite ${what}`, 'not-applied', { cause })
+    new HoldfastError('STORE_UNAVAILABLE', { reason: `SQLite ${what}` }, { outcome: 'not-applied', cause })
 
 /**
  * Extended result codes to our errors, with the primary code (the low byte) as the fallback.
@@ -36,8 +33,13 @@ const unavailable =
 const TABLE: Readonly<Record<number, Make>> = {
   5: BUSY, // SQLITE_BUSY
   6: BUSY, // SQLITE_LOCKED
-  517: (cause) => new SerializationError({ cause }), // SQLITE_BUSY_SNAPSHOT
-  8: (cause) => new StatementError('SQLITE_READONLY', 'the transaction or the file is read-only', { cause }),
+  517: (cause) => new HoldfastError('SERIALIZATION_FAILURE', undefined, { cause }), // SQLITE_BUSY_SNAPSHOT
+  8: (cause) =>
+    new HoldfastError(
+      'STATEMENT_FAILED',
+      { sqlState: 'SQLITE_READONLY', hint: 'the transaction or the file is read-only' },
+      { cause },
+    ),
   10: unavailable('met an I/O error'),
   11: unavailable('found the file damaged'),
   13: unavailable('found the disk full'),
@@ -107,8 +109,19 @@ export function translateSqliteError(error: unknown, prefix: string): unknown {
   const cause = error as SqliteErrorLike
   const missing = /no such table: (?:main\.)?(.+)$/.exec(cause.message)?.[1]
   if (missing?.startsWith(prefix)) {
-    return new SchemaRevisionError(missing.slice(prefix.length), { found: 0, needed: 1 }, { cause })
+    return new HoldfastError(
+      'SCHEMA_REVISION',
+      { capability: missing.slice(prefix.length), found: 0, needed: 1 },
+      { cause },
+    )
   }
   const make = TABLE[code] ?? TABLE[code & 0xff]
-  return make?.(cause) ?? new StatementError(cause.code ?? `SQLITE_${code}`, undefined, { cause })
+  return (
+    make?.(cause) ??
+    new HoldfastError(
+      'STATEMENT_FAILED',
+      { sqlState: cause.code ?? `SQLITE_${code}`, hint: undefined },
+      { cause },
+    )
+  )
 }

@@ -1,4 +1,4 @@
-import { ConfigError } from '../../core/errors.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import type { LockRequest, Statement, StatementResult, Statements, SyncStatements } from '../engine.ts'
 import { drizzleClient, isKysely, noTransaction, runOnKysely } from '../join.ts'
 import type { Row } from '../transaction.ts'
@@ -24,9 +24,10 @@ export function adoptSqliteSync(handle: unknown, prefix: string): SyncStatements
 function adoptHandle(handle: unknown, prefix: string): SqliteConnection {
   const db = (drizzleClient(handle) ?? handle) as SqliteDatabaseLike
   if (typeof db?.prepare !== 'function' || typeof db.exec !== 'function') {
-    throw new ConfigError('join', [
-      'the handle is neither an SQLite connection nor a transaction of Kysely or Drizzle',
-    ])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'join',
+      problems: ['the handle is neither an SQLite connection nor a transaction of Kysely or Drizzle'],
+    })
   }
   if (!inTransaction(db)) throw noTransaction('SQLite')
   return new SqliteConnection(db, prefix)

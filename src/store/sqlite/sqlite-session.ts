@@ -1,14 +1,6 @@
-import { UnsupportedError } from '../../core/errors.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import { expiryOf } from '../deadline.ts'
 import type { BeginOptions, LockRequest, Session, Statement, StatementResult } from '../engine.ts'
-import {
-  LockTimeoutError,
-  RowLockedError,
-  StoreBusyError,
-  StoreUnavailableError,
-  TransactionAbortedError,
-  TransactionStateError,
-} from '../errors.ts'
 import type { Row } from '../transaction.ts'
 import { inTransaction } from './sqlite-client.ts'
 import type { SqliteConnection } from './sqlite-connection.ts'
@@ -38,7 +30,7 @@ export class SqliteSession implements Session {
   #behind = 0
   #released = false
   /** Set once no statement may run any more: what reached the connection now would be committed on its own. */
-  #ended: TransactionStateError | TransactionAbortedError | undefined
+  #ended: HoldfastError<'TRANSACTION_STATE'> | HoldfastError<'TRANSACTION_ABORTED'> | undefined
 
   constructor(engine: SqliteEngine, options: BeginOptions) {
     this.#engine = engine
@@ -52,7 +44,8 @@ export class SqliteSession implements Session {
 
   async lockRows(request: LockRequest): Promise<Row[]> {
     const statement = toLockStatement(request)
-    if (this.#options.readOnly) throw new UnsupportedError('a read-only transaction cannot lock rows')
+    if (this.#options.readOnly)
+      throw new HoldfastError('UNSUPPORTED', { reason: 'a read-only transaction cannot lock rows' })
     const { wait, table } = request
     const waitMs = wait === 'nowait' ? 0 : typeof wait === 'object' ? wait.waitMs : undefined
     try {
@@ -60,8 +53,12 @@ export class SqliteSession implements Session {
     } catch (error) {
       if ((error as { code?: string }).code !== 'STORE_BUSY' || waitMs === undefined) throw error
       throw waitMs === 0
-        ? new RowLockedError(`the SQLite file of "${table}"`, { cause: error })
-        : new LockTimeoutError(`the SQLite file of "${table}"`, waitMs, { cause: error })
+        ? new HoldfastError('ROW_LOCKED', { subject: `the SQLite file of "${table}"` }, { cause: error })
+        : new HoldfastError(
+            'LOCK_TIMEOUT',
+            { subject: `the SQLite file of "${table}"`, waitMs },
+            { cause: error },
+          )
     }
     return this.#runOpen(statement).rows
   }
@@ -89,9 +86,11 @@ export class SqliteSession implements Session {
     }
     if (stillOpen) connection.exec('rollback')
     if (stillOpen || isFull(error)) throw translateSqliteError(error, prefix)
-    throw new StoreUnavailableError('SQLite met an error while COMMIT was under way', 'unknown', {
-      cause: error,
-    })
+    throw new HoldfastError(
+      'STORE_UNAVAILABLE',
+      { reason: 'SQLite met an error while COMMIT was under way' },
+      { outcome: 'unknown', cause: error },
+    )
   }
 
   async rollback(): Promise<void> {
@@ -119,7 +118,8 @@ export class SqliteSession implements Session {
     try {
       return connection.run(statement)
     } catch (error) {
-      if (!inTransaction(connection.db)) this.#ended = new TransactionAbortedError({ cause: error })
+      if (!inTransaction(connection.db))
+        this.#ended = new HoldfastError('TRANSACTION_ABORTED', undefined, { cause: error })
       throw error
     }
   }
@@ -210,8 +210,11 @@ export class SqliteSession implements Session {
         } catch (error) {
           if (!isBusy(error)) throw translateSqliteError(error, prefix)
           if (clock.monotonic() >= deadline) {
-            const ms = waitMs ?? busyWaitMs
-            throw new StoreBusyError(`another process held the SQLite file for ${ms} ms`, { cause: error })
+            throw new HoldfastError(
+              'STORE_BUSY',
+              { heldBy: 'another process', waitMs: waitMs ?? busyWaitMs },
+              { cause: error },
+            )
           }
           // Short and random, so that processes which write in turn find each other's gaps.
           await clock.sleep(0.5 + clock.random() * Math.min(2 ** tries, 8), this.#options.deadline.signal)
@@ -244,7 +247,7 @@ export class SqliteSession implements Session {
     const { writers } = this.#engine
     const { urgent, deadline } = this.#options
     if (waitMs === undefined) return writers.enter(deadline, { urgent })
-    const busy = new StoreBusyError(`a transaction of this process held the SQLite file for ${waitMs} ms`)
+    const busy = new HoldfastError('STORE_BUSY', { heldBy: 'another transaction', waitMs })
     if (waitMs === 0) throw busy
     const timeout = new AbortController()
     const entered = new AbortController()
@@ -261,6 +264,8 @@ export class SqliteSession implements Session {
   }
 }
 
-function over(): TransactionStateError {
-  return new TransactionStateError('the transaction was over before the statement could begin')
+function over(): HoldfastError<'TRANSACTION_STATE'> {
+  return new HoldfastError('TRANSACTION_STATE', {
+    reason: 'the transaction was over before the statement could begin',
+  })
 }

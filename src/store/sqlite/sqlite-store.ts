@@ -1,56 +1,51 @@
-import { systemClock } from '../../core/clock.ts'
-import { checkOptions, isCount, isDuration, isOneOf, optionsOf, show } from '../../core/options.ts'
-import { createStore, type StoreOptions, storeChecks } from '../create-store.ts'
+import * as v from 'valibot'
+import {
+  count,
+  durationMs,
+  type EntriesOf,
+  functionOf,
+  oneOf,
+  resolveOptions,
+} from '../../core/option-schemas.ts'
+import { createStore, type StoreOptions, storeEntries } from '../create-store.ts'
 import { poolOfStore } from '../pool-of.ts'
 import type { Store } from '../store.ts'
 import type { SqliteDatabaseLike } from './sqlite-client.ts'
 import { SqliteEngine } from './sqlite-engine.ts'
 
 export interface SqliteOptions extends Omit<StoreOptions, 'schema'> {
-  /** Opens one more connection to the file, of `node:sqlite`, `libsql` or `better-sqlite3`. Called again after a failure. */
+  /** Opens another connection to the file with `node:sqlite`, `libsql` or `better-sqlite3`. Called again after a failure. */
   readonly open: () => SqliteDatabaseLike
   /**
-   * How long a writer waits for a writer of another process before StoreBusyError. Default 5 000. Waiting never blocks
-   * the event loop.
+   * How long a writer waits for a writer of another process before STORE_BUSY. Default 5,000. The wait does not block the
+   * event loop.
    */
-  readonly busyWaitMs?: number
-  /** Connections for read-only transactions, and so the number of those at one time. Default 4. */
-  readonly readersMax?: number
+  readonly busyWaitMs?: number | undefined
+  /** The number of connections for read-only transactions, and so of concurrent ones. Default 4. */
+  readonly readersMax?: number | undefined
   /**
-   * `full` (the default) makes each commit survive a power loss. With `normal`, power loss may undo the last commits,
-   * whose messages may already be out; a killed process loses nothing either way.
+   * `full` (default): each commit survives a power failure. `normal`: a power failure may undo the last commits, although
+   * their messages may have been sent. A killed process loses nothing in either mode.
    */
-  readonly synchronous?: 'full' | 'normal'
+  readonly synchronous?: 'full' | 'normal' | undefined
 }
 
+const { schema: _, ...entries } = storeEntries
+const Options = v.object({
+  ...entries,
+  open: functionOf<SqliteOptions['open']>(),
+  busyWaitMs: v.optional(durationMs(), 5_000),
+  readersMax: v.optional(count(1, 64), 4),
+  synchronous: v.optional(oneOf('full', 'normal'), 'full'),
+} satisfies EntriesOf<SqliteOptions>)
+
 /**
- * A store on one SQLite file, safe across processes. Writers of this process queue in memory in order of arrival.
- * @throws ConfigError for unknown options
+ * Returns a store on one SQLite file, which several processes can use. Writers of one process queue in memory.
+ * @throws CONFIG_INVALID
  */
 export function sqlite(given: SqliteOptions): Store {
-  const options = optionsOf('sqlite', given ?? {}) // who writes JavaScript may forget them
-  const { open, busyWaitMs = 5_000, readersMax = 4, synchronous = 'full', prefix, clock } = options
-  checkOptions(
-    'sqlite',
-    options,
-    ['prefix', 'clock', 'witnessWindowMs', 'open', 'busyWaitMs', 'readersMax', 'synchronous'],
-    [
-      typeof open === 'function' || `open must be a function that opens a connection, got ${show(open)}`,
-      ...storeChecks(options),
-      isDuration('busyWaitMs', busyWaitMs),
-      isCount('readersMax', readersMax, 1, 64),
-      isOneOf('synchronous', synchronous, ['full', 'normal']),
-    ],
-  )
-  const engine = new SqliteEngine({
-    open,
-    busyWaitMs,
-    readersMax,
-    synchronous,
-    prefix: prefix ?? 'holdfast_',
-    clock: clock ?? systemClock,
-  })
-  const store = createStore(engine, options)
-  poolOfStore.set(store, { open })
+  const options = resolveOptions('sqlite', Options, given)
+  const store = createStore(new SqliteEngine(options), options)
+  poolOfStore.set(store, { open: options.open })
   return store
 }

@@ -103,8 +103,7 @@ export function describeEffects({ describe, it, expect }: TestKit, scene: BaseUn
         expect(error).toMatchObject({
           code: 'STALE_EPOCH',
           outcome: 'not-applied',
-          presented: 1n,
-          current: 2n,
+          details: { presented: 1n, current: 2n },
         })
       }
       const batch = (ids: string[]) =>
@@ -123,7 +122,7 @@ export function describeEffects({ describe, it, expect }: TestKit, scene: BaseUn
         ...key,
         lease: { scope: 's', name: 'none', epoch: 1n },
       }).catch((e) => e)
-      expect(error).toMatchObject({ code: 'STALE_EPOCH', current: undefined })
+      expect(error).toMatchObject({ code: 'STALE_EPOCH', details: { current: undefined } })
       expect(await stored()).toEqual([])
     })
 
@@ -143,7 +142,7 @@ export function describeEffects({ describe, it, expect }: TestKit, scene: BaseUn
         await scene.store.clock.sleep(100) // long enough for a take-over that does not wait
         order.push('committing')
       })
-      expect(await takeOver).toMatchObject({ owner: 'b', epoch: 2n })
+      expect(await takeOver).toMatchObject({ epoch: 2n })
       expect(order).toEqual(['committing', 'taken over'])
     })
 

@@ -17,9 +17,7 @@ export function describeFence({ describe, it, expect }: TestKit, scene: BaseUnde
       expect(error).toMatchObject({
         code: 'STALE_FENCE',
         outcome: 'not-applied',
-        resource: 'account/1',
-        presented: 6n,
-        current: 7n,
+        details: { resource: 'account/1', presented: 6n, current: 7n },
       })
       await present(scene.store, 1n, 'a', 'account/2')
     })

@@ -1,12 +1,5 @@
 import type { Clock } from '../../core/clock.ts'
-import {
-  acquireLease,
-  handOver,
-  type Lease,
-  listLeases,
-  releaseLease,
-  renewLeases,
-} from '../../lease/index.ts'
+import { acquireLease, type Lease, listLeases, releaseLease, renewLeases } from '../../lease/index.ts'
 import { sql } from '../../store/index.ts'
 import type { TestKit } from '../test-kit.ts'
 import { acquire, type BaseUnderTest, pass } from './scene.ts'
@@ -16,7 +9,13 @@ export function describeLease({ describe, it, expect }: TestKit, scene: BaseUnde
     it('the first to ask holds it under epoch 1, and nobody else while it runs', async () => {
       const before = scene.store.clock.monotonic()
       const lease = await acquire(scene.store, 'a')
-      expect(lease).toMatchObject({ scope: 's', name: 'n', owner: 'a', epoch: 1n, ttlMs: 60_000 })
+      expect(lease).toMatchObject({
+        scope: 's',
+        name: 'n',
+        owner: expect.stringMatching(/^a:/),
+        epoch: 1n,
+        ttlMs: 60_000,
+      })
       expect(lease?.validUntilMs).toBeGreaterThan(before + 59_000)
       expect(lease?.validUntilMs).toBeLessThanOrEqual(scene.store.clock.monotonic() + 60_000)
       expect(await acquire(scene.other, 'b')).toBeUndefined()
@@ -31,9 +30,15 @@ export function describeLease({ describe, it, expect }: TestKit, scene: BaseUnde
     it('taking over an ended lease raises the epoch, also for its own former owner', async () => {
       await acquire(scene.store, 'a')
       await pass(scene.store, 60_001)
-      expect(await acquire(scene.other, 'b')).toMatchObject({ owner: 'b', epoch: 2n })
+      expect(await acquire(scene.other, 'b')).toMatchObject({
+        owner: expect.stringMatching(/^b:/),
+        epoch: 2n,
+      })
       await pass(scene.store, 60_001)
-      expect(await acquire(scene.other, 'b')).toMatchObject({ owner: 'b', epoch: 3n })
+      expect(await acquire(scene.other, 'b')).toMatchObject({
+        owner: expect.stringMatching(/^b:/),
+        epoch: 3n,
+      })
     })
 
     it('a renewal renews all that run, keeps epochs, and revives nothing that has ended', async () => {
@@ -63,17 +68,14 @@ export function describeLease({ describe, it, expect }: TestKit, scene: BaseUnde
       expect(await acquire(scene.store, 'a')).toBeUndefined()
     })
 
-    it('handed over, it belongs to the next owner under the next epoch, and to anyone after the grace', async () => {
+    it('owners with the same label in two processes are different owners', async () => {
       const lease = (await acquire(scene.store, 'a')) as Lease
-      expect(await handOver(scene.store, lease, { to: 'heir', graceMs: 30_000 })).toBe(true)
-      expect(await handOver(scene.store, lease, { to: 'c', graceMs: 30_000 })).toBe(false)
-      expect(await renewLeases(scene.store, { scope: 's', owner: 'a', ttlMs: 60_000 })).toEqual([])
+      const { owner } = lease
+      await scene.store.execute(
+        sql`update ${scene.store.table('lease')} set owner = ${owner.replace(/.$/, (last) => (last === '0' ? '1' : '0'))}`,
+      )
       expect(await acquire(scene.store, 'a')).toBeUndefined()
-      expect(await acquire(scene.other, 'c')).toBeUndefined()
-      expect(await acquire(scene.other, 'heir')).toMatchObject({ owner: 'heir', epoch: 2n })
-      await handOver(scene.other, { ...lease, owner: 'heir', epoch: 2n }, { to: 'gone', graceMs: 1_000 })
-      await pass(scene.store, 1_001)
-      expect(await acquire(scene.other, 'c')).toMatchObject({ owner: 'c', epoch: 4n })
+      expect(await renewLeases(scene.store, { scope: 's', owner: 'a', ttlMs: 60_000 })).toEqual([])
     })
 
     it('of two that ask at once exactly one gets it, in 100 rounds, and epochs only rise', async () => {
@@ -122,7 +124,7 @@ export function describeLease({ describe, it, expect }: TestKit, scene: BaseUnde
       ).toMatchObject({
         scope: name,
         name,
-        owner: name,
+        owner: expect.stringContaining(name),
       })
       expect(await renewLeases(scene.store, { scope: name, owner: name, ttlMs: 60_000 })).toHaveLength(1)
     })
@@ -131,7 +133,7 @@ export function describeLease({ describe, it, expect }: TestKit, scene: BaseUnde
       const bad = { scope: '', name: 'a\0b', owner: 'x', ttlMs: -1, ttl: 3 }
       const error = await acquireLease(scene.store, bad).catch((e) => e)
       expect(error).toMatchObject({ code: 'CONFIG_INVALID' })
-      expect(error.problems.length).toBeGreaterThanOrEqual(4)
+      expect(error.details.problems.length).toBeGreaterThanOrEqual(4)
       expect(await listLeases(scene.store)).toEqual([])
     })
   })

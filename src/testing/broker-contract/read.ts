@@ -1,8 +1,9 @@
 import type { Broker, Delivery, Message, Subscription } from '../../broker/index.ts'
 import { range } from './messages.ts'
-import { waitUntil } from './wait.ts'
+import { sleep, WAIT_MS, waitUntil } from './wait.ts'
 
 export interface Reader {
+  /** The first subscription of each partition. */
   readonly subscriptions: readonly Subscription[]
   readonly deliveries: readonly Delivery[]
   readonly messages: readonly Message[]
@@ -35,13 +36,15 @@ async function read(
   { settle = true, prefetch = 50 }: { settle?: boolean; prefetch?: number },
 ): Promise<Reader> {
   const deliveries: Delivery[] = []
-  const subscriptions = await Promise.all(
-    partitions.map((partition) =>
-      broker.subscribe({ topic, group, partition, prefetch }, (delivery) => {
-        deliveries.push(delivery)
-        if (settle) delivery.ack()
-      }),
-    ),
+  const stop = new AbortController()
+  const subscribe = (partition: number): Promise<Subscription> =>
+    broker.subscribe({ topic, group, partition, prefetch }, (delivery) => {
+      deliveries.push(delivery)
+      if (settle) delivery.ack()
+    })
+  const subscriptions = await Promise.all(partitions.map(subscribe))
+  const reading = subscriptions.map((first, i) =>
+    keepSubscribed(first, () => subscribe(partitions[i] as number), stop.signal),
   )
   return {
     subscriptions,
@@ -65,7 +68,35 @@ async function read(
       )
     },
     close: async () => {
-      await Promise.all(subscriptions.map((s) => s.close()))
+      stop.abort()
+      await Promise.all(reading)
     },
+  }
+}
+
+/** Subscribes again after a lost subscription, as a consumer does. Resolves when `signal` has fired and all is closed. */
+async function keepSubscribed(
+  first: Subscription,
+  subscribe: () => Promise<Subscription>,
+  signal: AbortSignal,
+): Promise<void> {
+  let subscription: Subscription | undefined = first
+  const stopped = new Promise<void>((resolve) => signal.addEventListener('abort', () => resolve()))
+  while (subscription !== undefined) {
+    const isLost = await Promise.race([
+      subscription.done.then(
+        () => false,
+        () => true,
+      ),
+      stopped.then(() => false),
+    ])
+    await subscription.close()
+    if (!isLost) return
+    subscription = undefined
+    for (const endMs = performance.now() + WAIT_MS; subscription === undefined && !signal.aborted; ) {
+      subscription = await subscribe().catch(() => undefined)
+      if (subscription === undefined && performance.now() > endMs) return
+      if (subscription === undefined) await sleep(50)
+    }
   }
 }

@@ -43,6 +43,7 @@ export function describeRefusals({ it, expect }: TestKit, scene: BrokerScene): v
       results.map((r) => r.kind),
       ['stored', 'stored', 'refused', 'unknown', 'stored'],
     )
+    equal((results[2] as { readonly isFinal?: boolean }).isFinal, true)
     await reader.until(3)
     equal(byKey(reader.messages), byKey([batch[0], batch[1], batch[4]] as Message[]))
   })

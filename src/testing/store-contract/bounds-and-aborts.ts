@@ -1,4 +1,5 @@
-import { DeadlockError, type Isolation } from '../../store/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
+import type { Isolation } from '../../store/index.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreScene } from './scene.ts'
@@ -18,7 +19,7 @@ export function describeBoundsAndAborts({ describe, it, expect }: TestKit, scene
       expect(await failed.catch((e) => e)).toMatchObject({
         code: 'TRANSACTION_TIMEOUT',
         outcome: 'not-applied',
-        timeoutMs: 50,
+        details: { timeoutMs: 50 },
       })
       await put(scene.store, 'b')
       expect(await ids()).toEqual(['b'])
@@ -62,7 +63,7 @@ export function describeBoundsAndAborts({ describe, it, expect }: TestKit, scene
       const failed = scene.store.transaction(
         async () => {
           if (++runs === 2) queueMicrotask(() => abort.abort(reason))
-          throw new DeadlockError({})
+          throw new HoldfastError('DEADLOCK', undefined, {})
         },
         { signal: abort.signal, retries: 1000 },
       )
@@ -87,7 +88,7 @@ export function describeBoundsAndAborts({ describe, it, expect }: TestKit, scene
       const options = { timeoutMs: -1, retries: 1.5, isolation: 'chaos' as Isolation, timeout: 5 }
       const error = await scene.store.transaction(async () => {}, options).catch((e) => e)
       expect(error).toMatchObject({ code: 'CONFIG_INVALID', outcome: 'not-applied' })
-      expect(error.problems).toHaveLength(4)
+      expect(error.details.problems).toHaveLength(4)
       const both = scene.store.transaction(async () => {}, { readOnly: true, witness: true })
       expect(await codeOf(both)).toBe('CONFIG_INVALID')
     })

@@ -171,12 +171,16 @@ export function describeCommitAndRollback({ describe, it, expect }: TestKit, sce
     it('a broken rule of the schema has a kind and no value of the row in its message', async () => {
       await put(scene.store, 'secret-id')
       const error = await put(scene.store, 'secret-id').catch((e) => e)
-      expect(error).toMatchObject({ code: 'CONSTRAINT_VIOLATED', kind: 'unique', outcome: 'not-applied' })
+      expect(error).toMatchObject({
+        code: 'CONSTRAINT_VIOLATED',
+        outcome: 'not-applied',
+        details: { kind: 'unique' },
+      })
       expect(error.message).not.toContain('secret-id')
       const empty = await scene.store
         .execute(sql`insert into item (id, amount) values (${'x'}, ${null})`)
         .catch((e) => e)
-      expect(empty).toMatchObject({ code: 'CONSTRAINT_VIOLATED', kind: 'not-null' })
+      expect(empty).toMatchObject({ code: 'CONSTRAINT_VIOLATED', details: { kind: 'not-null' } })
     })
 
     it('a statement that makes no sense is refused with the code of the database', async () => {

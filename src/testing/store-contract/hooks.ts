@@ -1,4 +1,5 @@
-import { DeadlockError, type Store } from '../../store/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
+import type { Store } from '../../store/index.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreScene } from './scene.ts'
@@ -21,7 +22,7 @@ export function describeHooks({ describe, it, expect }: TestKit, scene: StoreSce
       const seen: number[] = []
       await scene.store.transaction(async (tx, attempt) => {
         tx.afterCommit(() => void seen.push(attempt))
-        if (attempt === 1) throw new DeadlockError({})
+        if (attempt === 1) throw new HoldfastError('DEADLOCK', undefined, {})
       })
       await scene.store
         .transaction(async (tx) => {
@@ -46,7 +47,7 @@ export function describeHooks({ describe, it, expect }: TestKit, scene: StoreSce
           return 7
         })
         .catch((e) => e)
-      expect(error).toMatchObject({ code: 'AFTER_COMMIT_FAILED', outcome: 'applied', result: 7 })
+      expect(error).toMatchObject({ code: 'AFTER_COMMIT_FAILED', outcome: 'applied', details: { result: 7 } })
       expect(ran).toBe(true)
       expect(await ids()).toEqual(['a'])
     })

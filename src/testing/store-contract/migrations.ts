@@ -34,15 +34,18 @@ export function describeMigrations({ describe, it, expect }: TestKit, scene: Sto
 
     it('tables that are missing, too old, or newer than can be read are told apart', async () => {
       const need = (set: TableSet): Promise<void> => scene.store.transaction((tx) => requireRevision(tx, set))
-      expect(await need(make(1)).catch((e) => e)).toMatchObject({ code: 'SCHEMA_REVISION', found: 0 })
+      expect(await need(make(1)).catch((e) => e)).toMatchObject({
+        code: 'SCHEMA_REVISION',
+        details: { found: 0 },
+      })
       await migrate(scene.store, [make(2)])
       await need(make(2))
       await need(make(1)) // revision 2 says that code of revision 1 can read it
       const old = await need(make(3)).catch((e) => e)
-      expect(old).toMatchObject({ code: 'SCHEMA_REVISION', found: 2, needed: 3 })
+      expect(old).toMatchObject({ code: 'SCHEMA_REVISION', details: { found: 2, needed: 3 } })
       await migrate(scene.store, [make(4, 4)])
       const newer = await need(make(2)).catch((e) => e)
-      expect(newer).toMatchObject({ code: 'SCHEMA_REVISION', found: 4, needed: 2 })
+      expect(newer).toMatchObject({ code: 'SCHEMA_REVISION', details: { found: 4, needed: 2 } })
       expect(await codeOf(migrate(scene.store, [make(2)]))).toBe('SCHEMA_REVISION')
     })
 

@@ -1,4 +1,5 @@
-import { DeadlockError, type OwnTransaction, type Store, StoreBusyError, sql } from '../../store/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
+import { type OwnTransaction, type Store, sql } from '../../store/index.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreScene } from './scene.ts'
@@ -13,8 +14,11 @@ export function describeRetries({ describe, it, expect }: TestKit, scene: StoreS
         attempts.push(attempt)
         expect(tx.attempt).toBe(attempt)
         await put(tx, 'a')
-        if (attempt === 1) throw new DeadlockError({})
-        if (attempt === 2) throw new Error('wrapped', { cause: new StoreBusyError('busy') })
+        if (attempt === 1) throw new HoldfastError('DEADLOCK', undefined, {})
+        if (attempt === 2)
+          throw new Error('wrapped', {
+            cause: new HoldfastError('STORE_BUSY', { heldBy: 'another process' }),
+          })
       })
       expect(attempts).toEqual([1, 2, 3])
       expect(await ids()).toEqual(['a'])
@@ -25,7 +29,7 @@ export function describeRetries({ describe, it, expect }: TestKit, scene: StoreS
       const failed = scene.store.transaction(
         async () => {
           runs++
-          throw new DeadlockError({})
+          throw new HoldfastError('DEADLOCK', undefined, {})
         },
         { retries: 2 },
       )

@@ -64,7 +64,7 @@ export function describeRowLocks({ describe, it, expect }: TestKit, scene: Store
           .transaction((tx) => tx.lockRows('item', { id: 'a' }, { wait: { waitMs: 80 } }))
           .catch((e) => e),
       )
-      expect(error).toMatchObject({ code: 'LOCK_TIMEOUT', waitMs: 80, outcome: 'not-applied' })
+      expect(error).toMatchObject({ code: 'LOCK_TIMEOUT', outcome: 'not-applied', details: { waitMs: 80 } })
     })
 
     it('block waits until the holder is done, and sees what it wrote', async () => {

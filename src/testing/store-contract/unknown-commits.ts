@@ -1,5 +1,6 @@
+import type { HoldfastError } from '../../core/errors.ts'
 import { setFailpointHook } from '../../core/failpoint.ts'
-import { type CommitUnknownError, pruneWitnesses, sql } from '../../store/index.ts'
+import { pruneWitnesses, sql } from '../../store/index.ts'
 import { codeOf } from '../code-of.ts'
 import type { TestKit } from '../test-kit.ts'
 import { put, type StoreScene } from './scene.ts'
@@ -17,11 +18,15 @@ export function describeUnknownCommits({ describe, it, expect }: TestKit, scene:
       failAt('store.commit.after')
       const error = await scene.store
         .transaction((tx) => put(tx, 'a'), { witness: true })
-        .catch((e) => e as CommitUnknownError)
+        .catch((e) => e as HoldfastError<'COMMIT_UNKNOWN'>)
       setFailpointHook(undefined)
-      expect(error).toMatchObject({ code: 'COMMIT_UNKNOWN', outcome: 'unknown', witnessed: true })
-      expect(await scene.store.resolve(error as CommitUnknownError)).toBe('applied')
-      expect(await scene.other.resolve(error as CommitUnknownError)).toBe('applied')
+      expect(error).toMatchObject({
+        code: 'COMMIT_UNKNOWN',
+        outcome: 'unknown',
+        details: { witnessed: true },
+      })
+      expect(await scene.store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe('applied')
+      expect(await scene.other.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe('applied')
       expect(await ids()).toEqual(['a'])
     })
 
@@ -29,11 +34,11 @@ export function describeUnknownCommits({ describe, it, expect }: TestKit, scene:
       failAt('store.commit.before')
       const error = await scene.store
         .transaction((tx) => put(tx, 'a'), { witness: true })
-        .catch((e) => e as CommitUnknownError)
+        .catch((e) => e as HoldfastError<'COMMIT_UNKNOWN'>)
       setFailpointHook(undefined)
       expect(error).toMatchObject({ code: 'COMMIT_UNKNOWN' })
-      expect(await scene.store.resolve(error as CommitUnknownError)).toBe('not-applied')
-      expect(await scene.store.resolve(error as CommitUnknownError)).toBe('not-applied')
+      expect(await scene.store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe('not-applied')
+      expect(await scene.store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe('not-applied')
       expect(await ids()).toEqual([])
     })
 
@@ -65,9 +70,13 @@ export function describeUnknownCommits({ describe, it, expect }: TestKit, scene:
 
     it('resolve without a witness is refused', async () => {
       failAt('store.commit.after')
-      const error = await scene.store.transaction((tx) => put(tx, 'a')).catch((e) => e as CommitUnknownError)
+      const error = await scene.store
+        .transaction((tx) => put(tx, 'a'))
+        .catch((e) => e as HoldfastError<'COMMIT_UNKNOWN'>)
       setFailpointHook(undefined)
-      expect(await codeOf(scene.store.resolve(error as CommitUnknownError))).toBe('CONFIG_INVALID')
+      expect(await codeOf(scene.store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>))).toBe(
+        'CONFIG_INVALID',
+      )
     })
   })
 }
