@@ -1,61 +1,57 @@
-import {
-  type Check,
-  checkArguments,
-  checkOptions,
-  isDuration,
-  isName,
-  isObject,
-  show,
-} from '../core/options.ts'
+import * as v from 'valibot'
+import { abortSignal, durationMs, resolveOptions, storedName } from '../core/option-schemas.ts'
+import { checkArguments } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
 import { type GrantedRow, type Lease, toLease } from './lease.ts'
+import { OWNER_LABEL_MAX, ownerInProcess } from './owner.ts'
 
-export interface AcquireOptions {
-  readonly scope: string
-  readonly name: string
-  /** Unique per process start; see `uniqueOwner`. */
-  readonly owner: string
-  readonly ttlMs: number
-  /** Bound of the call, waiting for the former holder's open transactions included. Default: `ttlMs`. */
-  readonly timeoutMs?: number
-  readonly signal?: AbortSignal
-}
+/** Below 50 ms the rounding of the store's clock is no longer small compared with the lease. */
+export const leaseTtlMs = durationMs({ min: 50 })
+
+const AcquireOptions = v.object({
+  scope: storedName(),
+  name: storedName(),
+  /** A label. Another process with the same label is another owner. */
+  owner: storedName(OWNER_LABEL_MAX),
+  ttlMs: leaseTtlMs,
+  /** Limit of the call, including the wait for open transactions of the former holder. Default: `ttlMs`. */
+  timeoutMs: v.optional(durationMs()),
+  signal: v.optional(abortSignal),
+})
+export type AcquireOptions = v.InferInput<typeof AcquireOptions>
 
 /**
- * Acquires the lease, or gives `undefined` while another owner's lease runs.
+ * Acquires the lease. Returns undefined while another owner holds it.
  *
- * Guarantee: at most one owner holds a running lease, judged by the store's clock, never by this process's. Taking over
- * an ended or released lease, also one's own, raises the epoch. An owner whose lease still runs gets it renewed with
- * the epoch it has, so an acquire whose answer was lost can simply be repeated.
- * Bounds: on PostgreSQL a take-over waits for transactions that recorded effects under the old epoch, for at most
- * `timeoutMs`.
- * @throws TransactionTimeoutError when such a transaction stayed open; CommitUnknownError: the lease may stand
+ * Guarantee: at most one owner holds a lease that has not expired, according to the store's clock. Each takeover of an
+ * expired or released lease raises the epoch, also if the owner is the same. If the owner still holds the lease, the call
+ * renews it under the same epoch, so a call without a reply can be repeated.
+ *
+ * On PostgreSQL a takeover waits for transactions that recorded effects under the old epoch, for at most `timeoutMs`.
+ * @throws TRANSACTION_TIMEOUT if such a transaction stayed open; COMMIT_UNKNOWN: the lease may be held until it expires
  */
 export async function acquireLease(store: Store, options: AcquireOptions): Promise<Lease | undefined> {
-  checkArguments('acquireLease', isStore(store), isObject('options', options))
-  const { name, timeoutMs = options.ttlMs, ...rest } = options
-  checkOptions('acquireLease', options, OPTION_NAMES, [
-    ...leaseChecks(options),
-    isName('name', name),
-    isDuration('timeoutMs', timeoutMs),
-  ])
-  const [lease] = await acquireAll(store, { ...rest, names: [name], timeoutMs, skipLocked: false })
+  checkArguments('acquireLease', isStore(store))
+  const {
+    name,
+    owner,
+    ttlMs,
+    timeoutMs = ttlMs,
+    ...rest
+  } = resolveOptions('acquireLease', AcquireOptions, options)
+  const names = [name]
+  const [lease] = await acquireAll(store, {
+    ...rest,
+    names,
+    owner: ownerInProcess(owner),
+    ttlMs,
+    timeoutMs,
+    skipLocked: false,
+  })
   return lease
-}
-
-const OPTION_NAMES = ['scope', 'name', 'owner', 'ttlMs', 'timeoutMs', 'signal']
-
-export function leaseChecks(given: { scope: string; owner: string; ttlMs: number }): Check[] {
-  return [
-    isName('scope', given.scope),
-    isName('owner', given.owner),
-    // Below this, the rounding of the store's clock is no longer small beside the lease.
-    (isDuration('ttlMs', given.ttlMs) === true && given.ttlMs >= 50) ||
-      `ttlMs must be from 50 to 2147483647 milliseconds, got ${show(given.ttlMs)}`,
-  ]
 }
 
 export interface AcquireAllOptions {
@@ -64,16 +60,16 @@ export interface AcquireAllOptions {
   readonly owner: string
   readonly ttlMs: number
   readonly timeoutMs: number
-  /** Leaves a lease alone whose former holder still has a transaction open, instead of waiting for that. */
+  /** Skips a lease whose former holder still has a transaction open, instead of waiting for its end. */
   readonly skipLocked: boolean
   readonly signal?: AbortSignal | undefined
 }
 
-/** Acquires those of `names` that are free, in one transaction. Options are taken as they are. */
+/** Acquires all free leases of `names` in one transaction. */
 export async function acquireAll(store: Store, options: AcquireAllOptions): Promise<Lease[]> {
   const { scope, owner, timeoutMs, skipLocked, signal } = options
   const ttlMs = Math.floor(options.ttlMs)
-  // One order everywhere, so that two that acquire the same names cannot wait for each other in a circle.
+  // All processes lock the names in the same order, so that they cannot deadlock.
   const names = [...options.names].sort()
   return store.transaction(
     async (tx) => {
@@ -100,7 +96,7 @@ interface Grant extends Names {
   readonly ttlMs: number
 }
 
-/** An ordinary update, which passes the KEY SHARE locks of the owner's own transactions in flight. */
+/** An ordinary update does not conflict with the KEY SHARE locks of the owner's open transactions. */
 function renewOwn(tx: Transaction, { scope, names, owner, ttlMs }: Grant): Promise<number> {
   const { store } = tx
   return tx.execute(
@@ -110,14 +106,14 @@ function renewOwn(tx: Transaction, { scope, names, owner, ttlMs }: Grant): Promi
 }
 
 /**
- * Locks the ended leases before they change hands.
+ * Locks the expired leases before their takeover, and returns their names.
  *
- * PostgreSQL: it must be FOR UPDATE and in the transaction itself, not in a savepoint. A transaction that records an
- * effect under the old epoch holds the row FOR KEY SHARE; the UPDATE below alone would take FOR NO KEY UPDATE, which
- * does not conflict with that, and the former holder could commit beside its successor. Since one transaction's lock
- * and update of a row merge into the stronger of the two, the update then counts as a change of the key: whoever later
- * asks for KEY SHARE with an older snapshot is sent on to the new version and finds the new epoch there (read
- * committed) or fails with 40001 (stricter levels). After a wait, the WHERE is looked at again on the newest version.
+ * On PostgreSQL the lock must be FOR UPDATE, and must belong to the transaction itself instead of a savepoint. A
+ * transaction that records an effect under the old epoch holds the row FOR KEY SHARE. The UPDATE alone would only lock
+ * FOR NO KEY UPDATE, which does not conflict, so the former holder could commit concurrently with the next one. If one
+ * transaction locks and updates a row, PostgreSQL keeps the stronger lock and treats the update as a change of the key. A
+ * later KEY SHARE with an older snapshot then finds the new epoch (read committed) or fails with 40001 (stricter levels).
+ * After a wait, PostgreSQL evaluates the WHERE clause again on the newest version.
  * @see PostgreSQL manual, Explicit Locking, Row-Level Locks; access/heap/README.tuplock
  */
 async function lockEnded(tx: Transaction, { scope, names }: Names, skipLocked: boolean): Promise<string[]> {
@@ -138,7 +134,7 @@ async function takeOver(tx: Transaction, { scope, names, owner, ttlMs }: Grant):
   )
 }
 
-/** The unique key decides between two that insert at once: the second waits for the first and then inserts nothing. */
+/** If two processes insert concurrently, the second waits for the first at the unique key and then inserts nothing. */
 async function insertMissing(tx: Transaction, { scope, names, owner, ttlMs }: Grant): Promise<void> {
   const { store } = tx
   const { dialect } = store
@@ -157,7 +153,7 @@ async function insertMissing(tx: Transaction, { scope, names, owner, ttlMs }: Gr
   )
 }
 
-/** What this owner now holds of `names`, in the order of the names: that of the rows on disk changes by itself. */
+/** Returns the leases of `names` that this owner now holds, sorted by name. */
 async function readOwn(
   tx: Transaction,
   { scope, names, owner, ttlMs }: Grant,

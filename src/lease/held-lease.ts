@@ -1,34 +1,34 @@
 import type { Clock } from '../core/clock.ts'
-import { LeaseLostError } from './errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import type { Lease, LeaseRef } from './lease.ts'
 
-/** A lease that a keeper holds and renews. */
+/** A lease that `keepLeases` holds and renews. */
 export interface HeldLease extends LeaseRef {
   readonly owner: string
   /**
-   * Fires, with a LeaseLostError, when the lease is given up or lost, and in any case a tenth of the lease before it
-   * can have ended at the store. Timers of a process that was stopped fire late; `isHeld` does not.
+   * Fires with LEASE_LOST if the lease is released or lost, and always a tenth of its duration before it can expire at
+   * the store. Timers of a process that was paused fire late; `isHeld` does not.
    */
   readonly signal: AbortSignal
-  /** The deadline on `store.clock.monotonic()` up to which the lease is used; moves with each renewal. */
+  /** Until this time on `store.clock.monotonic()` the lease is used. Each renewal extends it. */
   readonly usableUntilMs: number
   /**
-   * Looks at the clock: false from the deadline on, even if no timer has fired yet. A process can be stopped between
-   * this answer and what it then does, so it spares work and proves nothing; the epoch in the write does.
+   * Returns false after the deadline, even if no timer has fired yet. The process can be paused directly afterwards, so
+   * this saves work but proves nothing. Only the epoch in the write does.
    */
   isHeld(): boolean
 }
 
-/** The keeper's side of a held lease. */
-export class Holding implements HeldLease {
+/** The lease as its keeper sees it. */
+export class KeptLease implements HeldLease {
   readonly scope: string
   readonly name: string
   readonly owner: string
   readonly epoch: bigint
   readonly #clock: Clock
   readonly #lost = new AbortController()
-  /** Ends the watch when the lease ends otherwise. */
-  readonly #over = new AbortController()
+  /** Ends the watch if the lease ends before its deadline. */
+  readonly #ended = new AbortController()
   #usableUntilMs: number
 
   constructor(lease: Lease, clock: Clock) {
@@ -56,30 +56,35 @@ export class Holding implements HeldLease {
     return !this.signal.aborted
   }
 
-  /** Takes in a renewal. One that comes after the deadline is not relied on. */
+  /** Extends the deadline. A renewal that arrives after the deadline is ignored. */
   renewed(lease: Lease): void {
     if (this.isHeld()) this.#usableUntilMs = Math.max(this.#usableUntilMs, usableUntil(lease))
   }
 
-  end(why: string, cause?: unknown): void {
+  end(reason: string, cause?: unknown): void {
     if (this.signal.aborted) return
-    this.#over.abort()
-    this.#lost.abort(new LeaseLostError(this, why, cause === undefined ? undefined : { cause }))
+    const { scope, name, epoch } = this
+    const options = cause === undefined ? {} : { cause }
+    this.#ended.abort()
+    this.#lost.abort(new HoldfastError('LEASE_LOST', { scope, name, epoch, reason }, options))
   }
 
-  /** One sleep at a time up to the deadline as it is then known, so that a renewal costs no timer. */
+  /** Sleeps until the deadline that is known at the time, so that a renewal needs no timer. */
   async #watch(): Promise<void> {
     try {
       while (this.isHeld()) {
-        await this.#clock.sleep(Math.max(1, this.#usableUntilMs - this.#clock.monotonic()), this.#over.signal)
+        await this.#clock.sleep(
+          Math.max(1, this.#usableUntilMs - this.#clock.monotonic()),
+          this.#ended.signal,
+        )
       }
     } catch {
-      // The lease ended otherwise.
+      // The lease ended before its deadline.
     }
   }
 }
 
-/** A tenth of the lease is left for timers that fire late and for handlers to notice the signal. */
+/** The last tenth of the lease is left for late timers and for handlers that have to notice the signal. */
 function usableUntil({ validUntilMs, ttlMs }: Lease): number {
   return validUntilMs - ttlMs / 10
 }

@@ -1,123 +1,239 @@
-import type { Background } from '../core/background.ts'
-import { drainMsOf } from '../core/background.ts'
-import { backoffMs } from '../core/backoff.ts'
-import type { Clock } from '../core/clock.ts'
-import { deferred } from '../core/deferred.ts'
-import { isForPeople } from '../core/errors.ts'
+/**
+ * Holds a fair share of named leases and renews them.
+ *
+ * Each member of a scope also holds a lease under its own name in `SCOPE/members`, so that all members see who takes part.
+ * One round reads members and holders, renews if that is due, and follows the plan of `nextShare`: it acquires what this
+ * member is owed and gives up what others are owed. A lease that is given up is drained first, and renewed until then.
+ *
+ * Invariants: `onGained` is called only while the store confirms the lease. An epoch is announced at most once: if the
+ * store still has a lease that was announced and ended here, work under that epoch may still run, so the lease is released
+ * and acquired again under the next epoch.
+ */
+import * as v from 'valibot'
+import { aborted } from '../core/abort.ts'
+import { isPermanent } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
-import { checkArguments, isObject } from '../core/options.ts'
+import type { Logger } from '../core/log.ts'
+import {
+  abortSignal,
+  durationMs,
+  type EntriesOf,
+  flag,
+  functionOf,
+  log,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../core/option-schemas.ts'
+import { checkArguments } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { OwnTransaction } from '../store/transaction.ts'
-import { acquireAll } from './acquire.ts'
-import { type HeldLease, Holding } from './held-lease.ts'
-import {
-  type KeepLeasesOptions,
-  type ResolvedKeepLeasesOptions,
-  resolveKeepLeasesOptions,
-} from './keep-leases-options.ts'
+import { type Background, background, type Life } from '../worker/background.ts'
+import { acquireAll, leaseTtlMs } from './acquire.ts'
+import { type HeldLease, KeptLease } from './held-lease.ts'
 import { type GrantedRow, type Lease, toLease } from './lease.ts'
+import { OWNER_LABEL_MAX, uniqueOwner } from './owner.ts'
 import { releaseLease, releaseOwned } from './release.ts'
 import { readLeases, renewOwned } from './renew.ts'
 import { nextShare, type ShareStep } from './share.ts'
 
+export interface KeepLeasesOptions {
+  readonly scope: string
+  /** The leases to hold: `['0', '1', … '15']` for partitions, one name for a leader. At most 4,096. */
+  readonly names: readonly string[]
+  /** A label, shown in `holdfast status`. Two keepers with the same label are different owners. Default: host and process id. */
+  readonly owner?: string | undefined
+  /** Default 10,000. The leases of a killed holder are taken over within `ttlMs` and one round. */
+  readonly ttlMs?: number | undefined
+  /** Default: a third of `ttlMs`. At most half of it, so that one renewal may fail. */
+  readonly renewEveryMs?: number | undefined
+  /** Interval between two rounds. Default 1,000, or `renewEveryMs` if that is less. */
+  readonly lookEveryMs?: number | undefined
+  /** True (default) shares the names fairly among the members of the scope. False acquires all that are free. */
+  readonly share?: boolean | undefined
+  /** Called for each lease that this member gains. Start the work here, but do not wait for its end. */
+  readonly onGained: (held: HeldLease) => void
+  /**
+   * Called before a lease is given up, for another member or by `stop`. Accept no new work under it, and resolve when the
+   * work in flight has ended. The lease is renewed until then, for at most `drainMs`.
+   */
+  readonly onDrain?: ((held: HeldLease) => void | Promise<void>) | undefined
+  /** Called once for each gained lease when it was given up, taken over, or not renewed in time. */
+  readonly onLost?: ((held: HeldLease) => void) | undefined
+  /** Limit of `onDrain`. With 0 it is not called. Default 5,000. */
+  readonly drainMs?: number | undefined
+  readonly autostart?: boolean | undefined
+  readonly log?: Logger | undefined
+  /** Calls `stop()` if it fires. */
+  readonly signal?: AbortSignal | undefined
+}
+
 export interface LeaseKeeper extends Background {
   readonly owner: string
-  /** What is held at this moment, in no order; those being drained included. */
+  /** The leases that are held now, in no particular order. */
   readonly held: readonly HeldLease[]
 }
 
+const leaseNames = valueThat<readonly string[]>(
+  'an array of 1 to 4096 different names',
+  (names) =>
+    Array.isArray(names) &&
+    names.length >= 1 &&
+    names.length <= 4_096 &&
+    names.every((name) => v.is(storedName(), name)) &&
+    new Set(names).size === names.length,
+)
+
+const Options = v.object({
+  scope: storedName(),
+  names: leaseNames,
+  owner: v.optional(storedName(OWNER_LABEL_MAX)),
+  ttlMs: v.optional(leaseTtlMs, 10_000),
+  renewEveryMs: v.optional(durationMs()),
+  lookEveryMs: v.optional(durationMs()),
+  share: v.optional(flag, true),
+  onGained: functionOf<KeepLeasesOptions['onGained']>(),
+  onDrain: v.optional(functionOf<NonNullable<KeepLeasesOptions['onDrain']>>()),
+  onLost: v.optional(functionOf<NonNullable<KeepLeasesOptions['onLost']>>()),
+  drainMs: v.optional(durationMs({ min: 0 }), 5_000),
+  autostart: v.optional(flag, true),
+  log,
+  signal: v.optional(abortSignal),
+} satisfies EntriesOf<KeepLeasesOptions>)
+
 /**
- * Holds a share of the named leases for as long as it runs, and renews them all with one statement.
+ * Holds a share of the named leases until `stop`.
  *
- * Guarantee: a lease is announced only while the store says that it runs, and its `signal` fires a tenth of `ttlMs`
- * before it can have ended there. A lease that was ever announced under an epoch is announced again only under a
- * higher one. Members that join or leave are noticed within one look (a leaver) or one look and the drain (a joiner);
- * a killed one within `ttlMs` and one look. Bounds: one round at a time, each call to the store bounded by
- * `renewEveryMs`; errors are logged and tried again with back-off.
- * @throws ConfigError; `done` rejects when the tables are missing or the store is closed
+ * Guarantee: two keepers never hold the same lease, according to the store's clock, and the `signal` of a lease fires a
+ * tenth of `ttlMs` before it can expire there. A member that leaves is noticed within one round, a new member within one
+ * round and the drain, and a killed member within `ttlMs` and one round.
+ * @throws CONFIG_INVALID
  */
 export function keepLeases(store: Store, options: KeepLeasesOptions): LeaseKeeper {
-  checkArguments('keepLeases', isStore(store), isObject('options', options))
-  return new Keeper(store, resolveKeepLeasesOptions(options))
+  checkArguments('keepLeases', isStore(store))
+  const { owner: label, signal, autostart, log, ...given } = resolveOptions('keepLeases', Options, options)
+  const { ttlMs, renewEveryMs = Math.floor(ttlMs / 3) } = given
+  if (renewEveryMs * 2 > ttlMs)
+    checkArguments('keepLeases', `renewEveryMs (${renewEveryMs}) must be at most half of ttlMs (${ttlMs})`)
+  const owner = uniqueOwner(label)
+  let kept: KeptLeases | undefined
+  const part = background(
+    {
+      name: 'lease keeper',
+      fields: { scope: given.scope },
+      clock: store.clock,
+      log,
+      drainMs: given.drainMs,
+      autostart,
+      signal,
+    },
+    (life) => {
+      kept = new KeptLeases(life, store, { ...given, owner, renewEveryMs })
+      return kept.run()
+    },
+  )
+  return Object.defineProperties(part, {
+    owner: { value: owner, enumerable: true },
+    held: { get: () => kept?.held ?? [], enumerable: true },
+  }) as LeaseKeeper
 }
 
-class Keeper implements LeaseKeeper {
-  readonly #done = deferred<void>()
-  readonly done = this.#done.promise
+export interface KeptLeasesOptions extends Pick<KeepLeasesOptions, 'onGained' | 'onDrain' | 'onLost'> {
+  readonly scope: string
+  readonly names: readonly string[]
+  /** Used as it is, so it must be unique. */
+  readonly owner: string
+  readonly ttlMs: number
+  readonly renewEveryMs?: number | undefined
+  readonly lookEveryMs?: number | undefined
+  readonly share?: boolean | undefined
+  readonly drainMs: number
+}
+
+/** Holds leases within the life of another part. */
+export class KeptLeases {
+  readonly #life: Life
   readonly #store: Store
-  readonly #clock: Clock
-  readonly #options: ResolvedKeepLeasesOptions
+  readonly #options: KeptLeasesOptions & { readonly renewEveryMs: number; readonly lookEveryMs: number }
   readonly #membersScope: string
-  readonly #holdings = new Map<string, Holding>()
+  readonly #leases = new Map<string, KeptLease>()
   readonly #leaving = new Map<string, Promise<void>>()
   /** The epoch under which each name was last announced. */
   readonly #announced = new Map<string, bigint>()
-  readonly #halt = new AbortController()
-  readonly #loop: Promise<void>
-  #stopping: Promise<void> | undefined
+  /** Fires after the drain: nothing more is renewed. */
+  readonly #ended = new AbortController()
   #renewAtMs = 0
   #renewals = 0
 
-  constructor(store: Store, options: ResolvedKeepLeasesOptions) {
+  constructor(life: Life, store: Store, options: KeptLeasesOptions) {
+    const ttlMs = Math.floor(options.ttlMs)
+    const { renewEveryMs = Math.floor(ttlMs / 3) } = options
+    const { lookEveryMs = Math.min(1_000, renewEveryMs) } = options
+    this.#life = life
     this.#store = store
-    this.#clock = store.clock
-    this.#options = options
+    this.#options = { ...options, ttlMs, renewEveryMs, lookEveryMs }
     this.#membersScope = `${options.scope}/members`
-    this.#loop = this.#run()
-    const { signal } = options
-    if (signal?.aborted) void this.stop()
-    else signal?.addEventListener('abort', () => void this.stop(), { once: true, signal: this.#halt.signal })
-  }
-
-  get owner(): string {
-    return this.#options.owner
   }
 
   get held(): readonly HeldLease[] {
-    return [...this.#holdings.values()].filter((holding) => holding.isHeld())
+    return [...this.#leases.values()].filter((lease) => lease.isHeld())
   }
 
-  stop(options: { drainMs?: number } = {}): Promise<void> {
-    const drainMs = drainMsOf('keeper.stop', options, this.#options.drainMs)
-    this.#stopping ??= this.#shutDown(drainMs)
-    return this.#stopping
+  /** Works until the part stops, then drains and releases all leases. @throws errors that waiting cannot fix */
+  async run(): Promise<void> {
+    const { stopping } = this.#life
+    let failure: { readonly error: unknown } | undefined
+    const renewing = this.#runRounds().catch((error: unknown) => {
+      failure = { error }
+    })
+    await Promise.race([renewing, aborted(stopping)])
+    if (failure === undefined) await this.#leave()
+    this.#ended.abort()
+    await renewing
+    for (const lease of [...this.#leases.values()]) lease.end('its keeper has ended', failure?.error)
+    await this.#release([this.#options.scope, this.#membersScope])
+    if (failure !== undefined) throw failure.error
   }
 
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.stop()
-  }
-
-  async #run(): Promise<void> {
-    const { lookEveryMs, renewEveryMs, log, scope } = this.#options
-    for (let failures = 0; !this.#halt.signal.aborted; ) {
+  async #runRounds(): Promise<void> {
+    const { lookEveryMs, renewEveryMs } = this.#options
+    const { clock } = this.#life
+    const { signal } = this.#ended
+    const activity = this.#life.activity('renew leases', {
+      baseMs: Math.min(50, renewEveryMs),
+      capMs: lookEveryMs,
+    })
+    while (!signal.aborted) {
       let waitMs: number
       try {
         const { waiting } = await this.#round()
-        failures = 0
-        // Sooner while another member is about to give something up, and never in step with the others.
-        waitMs = (waiting ? Math.min(lookEveryMs, 100) : lookEveryMs) * (0.9 + 0.2 * this.#clock.random())
-        waitMs = Math.min(waitMs, this.#renewAtMs - this.#clock.monotonic())
+        activity.succeeded()
+        this.#life.started()
+        // Sooner if another member is about to give up a lease. Random, so that members do not stay in step.
+        waitMs = (waiting ? Math.min(lookEveryMs, 100) : lookEveryMs) * (0.9 + 0.2 * clock.random())
+        waitMs = Math.min(waitMs, this.#renewAtMs - clock.monotonic())
       } catch (error) {
-        if (this.#halt.signal.aborted) return
-        if (isForPeople(error)) return this.#fail(error)
-        failures += 1
-        waitMs = backoffMs(failures, { baseMs: Math.min(50, renewEveryMs), capMs: lookEveryMs }, this.#clock)
-        log.warn('leases could not be looked after; trying again', { scope, error, failures })
+        if (signal.aborted) return
+        if (isPermanent(error)) throw error
+        waitMs = activity.failed(error)
       }
-      await this.#clock.sleep(Math.max(1, waitMs), this.#halt.signal).catch(() => {})
+      await clock.sleep(Math.max(1, waitMs), signal).catch(() => {})
     }
   }
 
-  /** Renews when it is time, looks, and acts on what `nextShare` decides. */
+  get #isStopping(): boolean {
+    return this.#life.stopping.aborted
+  }
+
+  /** Reads members and holders, renews if that is due, and follows the plan of `nextShare`. */
   async #round(): Promise<{ waiting: boolean }> {
-    const { names, owner, share, scope } = this.#options
-    const seen = await this.#look(this.#clock.monotonic() >= this.#renewAtMs)
+    const { names, owner, share = true, scope } = this.#options
+    const seen = await this.#look(this.#life.clock.monotonic() >= this.#renewAtMs)
     const unclaimed = this.#reconcile(seen)
-    if (this.#stopping !== undefined) return { waiting: false }
+    if (this.#isStopping) return { waiting: false }
     for (const lease of unclaimed.filter((lease) => this.#announced.get(lease.name) === lease.epoch)) {
-      // Work under this epoch may still be under way, so it can only come back under another.
       await releaseLease(this.#store, lease, this.#bounded())
       seen.holders.delete(lease.name)
     }
@@ -134,27 +250,30 @@ class Keeper implements LeaseKeeper {
           leaving: new Set(this.#leaving.keys()),
         })
       : { take: names.filter((name) => !seen.holders.has(name)), giveUp: [], waiting: false }
-    const given = unclaimed.filter((lease) => seen.holders.has(lease.name)).map((lease) => lease.name)
-    const wanted = [...step.take, ...given]
+    const granted = unclaimed.filter((lease) => seen.holders.has(lease.name)).map((lease) => lease.name)
+    const wanted = [...step.take, ...granted]
     const gained = wanted.length > 0 ? await this.#acquire(scope, wanted) : []
     await failpoint('lease.keeper.acquired')
+    const before = this.#leases.size
     for (const lease of gained) this.#gain(lease)
-    for (const name of step.giveUp) this.#giveUp(name, this.#options.drainMs)
+    for (const name of step.giveUp) this.#giveUp(name)
+    if (this.#leases.size !== before) this.#life.log.debug('leases gained', { held: this.#leases.size })
     return { waiting: step.waiting || gained.length < wanted.length }
   }
 
   async #look(renew: boolean): Promise<Seen> {
     const { scope, owner, ttlMs, names, renewEveryMs } = this.#options
+    const { clock } = this.#life
     const { dialect } = this.#store
     const scopes = [scope, this.#membersScope]
-    const sentAtMs = this.#clock.monotonic()
+    const sentAtMs = clock.monotonic()
     let askedAtMs = sentAtMs
     const work = async (tx: OwnTransaction): Promise<GrantedRow[]> => {
       if (renew) {
         await renewOwned(tx, { scopes, owner, ttlMs })
-        if (this.#renewals % 100 === 0) await this.#forgetMembers(tx)
+        if (this.#renewals % 100 === 0) await this.#deleteOldMembers(tx)
       }
-      askedAtMs = this.#clock.monotonic()
+      askedAtMs = clock.monotonic()
       const running = sql`${dialect.isOneOf(sql.ident('scope'), 'text', scopes)} and until_ms > ${dialect.nowMs}`
       return readLeases(tx, running, names.length + MEMBERS_MAX)
     }
@@ -176,23 +295,23 @@ class Keeper implements LeaseKeeper {
     }
   }
 
-  /** Members have names of their own, so a row of one that is long gone means nothing any more. */
-  async #forgetMembers(tx: OwnTransaction): Promise<void> {
+  /** The name of a member is never used again, so its row is useless after its lease has expired. */
+  async #deleteOldMembers(tx: OwnTransaction): Promise<void> {
     const ageMs = Math.max(10 * this.#options.ttlMs, 600_000)
     await tx.execute(
       sql`delete from ${this.#store.table('lease')} where scope = ${this.#membersScope} and until_ms < ${this.#store.dialect.nowMs} - ${ageMs}`,
     )
   }
 
-  /** Brings the holdings in line with what the store says, and gives what is ours there and held by none of them. */
+  /** Extends or ends the leases as the store states. Returns the leases of this owner that are not held here. */
   #reconcile({ mine }: Seen): Lease[] {
     const stored = new Map(mine.map((lease) => [lease.name, lease]))
-    for (const holding of [...this.#holdings.values()]) {
-      const lease = stored.get(holding.name)
-      if (lease?.epoch === holding.epoch) holding.renewed(lease)
-      else holding.end('it had ended at the store, or another owner has taken it')
+    for (const held of [...this.#leases.values()]) {
+      const lease = stored.get(held.name)
+      if (lease?.epoch === held.epoch) held.renewed(lease)
+      else held.end('it has expired at the store, or another owner has taken it over')
     }
-    return mine.filter(({ name }) => !this.#holdings.has(name) && !this.#leaving.has(name))
+    return mine.filter(({ name }) => !this.#leases.has(name) && !this.#leaving.has(name))
   }
 
   #acquire(scope: string, names: readonly string[]): Promise<Lease[]> {
@@ -201,111 +320,97 @@ class Keeper implements LeaseKeeper {
   }
 
   #gain(lease: Lease): void {
-    if (this.#stopping !== undefined || this.#holdings.has(lease.name)) return
-    const { log, onGained, onLost, scope } = this.#options
-    const holding = new Holding(lease, this.#clock)
-    // Granted so late that it is over again; the next round releases it and tries anew.
+    if (this.#isStopping || this.#leases.has(lease.name)) return
+    const { onGained, onLost } = this.#options
+    const held = new KeptLease(lease, this.#life.clock)
     this.#announced.set(lease.name, lease.epoch)
-    if (!holding.isHeld()) return
-    this.#holdings.set(lease.name, holding)
-    const fields = { scope, name: lease.name, epoch: lease.epoch, owner: lease.owner }
-    holding.signal.addEventListener(
+    // The reply came so late that the lease has expired. The next round releases it and tries again.
+    if (!held.isHeld()) return
+    this.#leases.set(lease.name, held)
+    held.signal.addEventListener(
       'abort',
       () => {
-        this.#holdings.delete(lease.name)
-        log.info('lease is over', { ...fields, reason: holding.signal.reason })
-        this.#call('onLost', () => onLost?.(holding))
+        this.#leases.delete(lease.name)
+        this.#call('onLost', () => onLost?.(held))
       },
       { once: true },
     )
-    log.info('lease gained', fields)
-    this.#call('onGained', () => onGained(holding))
+    this.#call('onGained', () => onGained(held))
   }
 
-  /** Drains and releases one lease; meanwhile it is renewed with the others. */
-  #giveUp(name: string, drainMs: number): void {
-    const holding = this.#holdings.get(name)
-    if (holding === undefined || this.#leaving.has(name)) return
+  /** Drains and releases one lease. It is renewed with the others until then. */
+  #giveUp(name: string): void {
+    const held = this.#leases.get(name)
+    if (held === undefined || this.#leaving.has(name)) return
     const leave = async (): Promise<void> => {
-      await this.#drain(holding, drainMs)
+      await this.#drain(held)
       await failpoint('lease.keeper.drained')
-      holding.end('it was given up')
-      // When this fails, the next round finds the lease without a holding and releases it.
-      await releaseLease(this.#store, holding, this.#bounded()).catch((error: unknown) =>
-        this.#options.log.warn('a lease could not be released', { name, error }),
-      )
+      held.end('it was given up')
+      // If this fails, the next round finds the lease without a holder here and releases it.
+      await releaseLease(this.#store, held, this.#bounded()).catch((error: unknown) => {
+        if (!this.#isStopping)
+          this.#life.log.warn('could not release a lease; it expires by itself', { lease: name, error })
+      })
       this.#leaving.delete(name)
     }
     this.#leaving.set(name, leave())
   }
 
-  async #drain(holding: Holding, drainMs: number): Promise<void> {
-    const { onDrain, log } = this.#options
-    if (onDrain === undefined || drainMs === 0) return
-    const over = new AbortController()
-    const lost = new Promise<void>((resolve) => {
-      holding.signal.addEventListener('abort', () => resolve(), { once: true, signal: over.signal })
-    })
-    const late = this.#clock.sleep(drainMs, over.signal).catch(() => {})
+  async #drain(held: KeptLease): Promise<void> {
+    const { onDrain, drainMs } = this.#options
+    const { aborting, clock, log } = this.#life
+    if (onDrain === undefined || drainMs === 0 || aborting.aborted) return
+    const drained = new AbortController()
+    // A stopping part has a limit of its own, after which `aborting` fires.
+    const late = this.#isStopping ? undefined : clock.sleep(drainMs, drained.signal).catch(() => {})
     try {
-      await Promise.race([Promise.resolve(onDrain(holding)), lost, late])
+      const ends = [
+        Promise.resolve(onDrain(held)),
+        aborted(held.signal, drained.signal),
+        aborted(aborting, drained.signal),
+      ]
+      await Promise.race(late === undefined ? ends : [...ends, late])
     } catch (error) {
-      log.error('onDrain failed', { name: holding.name, error })
+      log.error('onDrain has thrown', { lease: held.name, error })
     } finally {
-      over.abort()
+      drained.abort()
     }
   }
 
-  async #shutDown(drainMs: number): Promise<void> {
-    // A turn of its own, so that `stop` is known to have been called before anything here runs.
-    await Promise.resolve()
-    // First out of the membership: the others then take what becomes free instead of keeping it for this one.
-    if (this.#options.share) await this.#release([this.#membersScope])
-    for (const name of [...this.#holdings.keys()]) this.#giveUp(name, drainMs)
+  /** Leaves the members first, so that the others take over immediately what becomes free. */
+  async #leave(): Promise<void> {
+    if (this.#options.share !== false) await this.#release([this.#membersScope])
+    for (const name of [...this.#leases.keys()]) this.#giveUp(name)
     await Promise.all(this.#leaving.values())
-    this.#halt.abort()
-    await this.#loop
-    for (const holding of [...this.#holdings.values()]) holding.end('its keeper was stopped')
-    await this.#release([this.#options.scope, this.#membersScope])
-    this.#done.resolve()
   }
 
   async #release(scopes: readonly string[]): Promise<void> {
-    const { owner, renewEveryMs, log } = this.#options
+    const { owner, renewEveryMs } = this.#options
     await this.#store
       .transaction((tx) => releaseOwned(tx, { scopes, owner }), {
         isolation: 'read-committed',
         timeoutMs: renewEveryMs,
         urgent: true,
       })
-      .catch((error: unknown) =>
-        log.warn('leases could not be released; they will end by themselves', { scopes, error }),
-      )
+      .catch((error: unknown) => {
+        if (!isPermanent(error))
+          this.#life.log.warn('could not release leases; they expire by themselves', { error })
+      })
   }
 
-  /** Nothing that waiting would mend: the tables are missing, or the store is closed. */
-  #fail(error: unknown): void {
-    this.#options.log.error('the lease keeper has ended', { scope: this.#options.scope, error })
-    this.#done.reject(error)
-    this.#halt.abort()
-    for (const holding of [...this.#holdings.values()]) holding.end('its keeper has ended', error)
-  }
-
-  #call(what: string, callback: () => void): void {
+  /** A callback of the application must not interrupt the change of a state. */
+  #call(what: string, callback: () => unknown): void {
+    const report = (error: unknown): void => this.#life.log.error(`${what} has thrown`, { error })
     try {
-      const answer: unknown = callback()
-      if (answer instanceof Promise) answer.catch((error) => this.#failed(what, error))
+      const result = callback()
+      if (result instanceof Promise) result.catch(report)
     } catch (error) {
-      this.#failed(what, error)
+      report(error)
     }
   }
 
-  #failed(what: string, error: unknown): void {
-    this.#options.log.error(`${what} failed`, { scope: this.#options.scope, error })
-  }
-
   #bounded(): { timeoutMs: number; signal: AbortSignal } {
-    return { timeoutMs: this.#options.renewEveryMs, signal: this.#halt.signal }
+    return { timeoutMs: this.#options.renewEveryMs, signal: this.#ended.signal }
   }
 }
 

@@ -1,4 +1,6 @@
-import { checkArguments, checkOptions, isCount, isName, isObject } from '../core/options.ts'
+import * as v from 'valibot'
+import { abortSignal, count, resolveOptions, storedName } from '../core/option-schemas.ts'
+import { checkArguments } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
@@ -8,27 +10,25 @@ import { readLeases } from './renew.ts'
 export interface LeaseInfo {
   readonly scope: string
   readonly name: string
-  /** The owner, or of a lease that has ended: the last one. */
+  /** The owner, or the last owner of an expired lease. */
   readonly owner: string
   readonly epoch: bigint
   readonly running: boolean
-  /** What is left of it by the store's clock; 0 when it has ended or was released. */
+  /** Time until it expires, by the store's clock; 0 if it has expired or was released. */
   readonly leftMs: number
 }
 
-/** The leases of one scope, or of all, ascending by scope and name; at most `limit`, 1 000 unless told. */
-export async function listLeases(
-  store: Store,
-  options: { scope?: string; limit?: number; signal?: AbortSignal } = {},
-): Promise<LeaseInfo[]> {
-  checkArguments('listLeases', isStore(store), isObject('options', options))
-  const { scope, limit = 1_000, signal } = options
-  checkOptions(
-    'listLeases',
-    options,
-    ['scope', 'limit', 'signal'],
-    [scope === undefined || isName('scope', scope), isCount('limit', limit, 1, 1_000_000)],
-  )
+const ListOptions = v.object({
+  scope: v.optional(storedName()),
+  limit: v.optional(count(1, 1_000_000), 1_000),
+  signal: v.optional(abortSignal),
+})
+export type ListLeasesOptions = v.InferInput<typeof ListOptions>
+
+/** Returns the leases of one scope, or of all scopes, sorted by scope and name: at most `limit` (default 1,000). */
+export async function listLeases(store: Store, options: ListLeasesOptions = {}): Promise<LeaseInfo[]> {
+  checkArguments('listLeases', isStore(store))
+  const { scope, limit, signal } = resolveOptions('listLeases', ListOptions, options)
   const rows = await store.transaction(
     (tx) => readLeases(tx, scope === undefined ? sql`1 = 1` : sql`scope = ${scope}`, limit),
     { readOnly: true, isolation: 'read-committed', ...(signal && { signal }) },

@@ -1,16 +1,27 @@
 import { randomUUID } from 'node:crypto'
 import { hostname } from 'node:os'
-import { checkArguments, isName } from '../core/options.ts'
+
+/** Differs for each start of a process. */
+const PROCESS = randomUUID().slice(0, 13)
+let owners = 0
+
+/** The longest label of an owner; the stored name is longer. */
+export const OWNER_LABEL_MAX = 150
 
 /**
- * A name for an owner of leases that no other process start has: host, process number and a random part, so that a
- * person reading the table knows where to look.
- *
- * Owners must be unique per process start. Acquiring a lease that the same owner still holds keeps its epoch; under a
- * reused name, a restarted process would share the epoch of its former self, and nothing could tell the two apart.
+ * Returns a new owner that no other part or process has, even if all of them are configured with the same label. The
+ * default label is host and process id, so that an operator who reads the table knows where to look.
  */
-export function uniqueOwner(prefix?: string): string {
-  checkArguments('uniqueOwner', prefix === undefined || isName('prefix', prefix, 180))
-  const place = prefix ?? `${hostname().slice(0, 60)}:${process.pid}`
-  return `${place}:${randomUUID().slice(0, 13)}`
+export function uniqueOwner(label = `${hostname().slice(0, 60)}:${process.pid}`): string {
+  if (label.endsWith(`:${PROCESS}`)) return label // made by an earlier call
+  owners++
+  return `${label}:${owners}:${PROCESS}`
+}
+
+/**
+ * Returns the owner with this label in this process. Calls in one process mean the same owner, so that a call without a
+ * reply can be repeated. Another process with the same label is another owner. Stored owners are returned unchanged.
+ */
+export function ownerInProcess(label: string): string {
+  return label.endsWith(`:${PROCESS}`) ? label : `${label}:${PROCESS}`
 }

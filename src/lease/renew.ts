@@ -1,37 +1,36 @@
-import { checkArguments, checkOptions, isDuration, isObject } from '../core/options.ts'
+import * as v from 'valibot'
+import { abortSignal, durationMs, resolveOptions, storedName } from '../core/option-schemas.ts'
+import { checkArguments } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
-import { leaseChecks } from './acquire.ts'
+import { leaseTtlMs } from './acquire.ts'
 import { type GrantedRow, type Lease, toLease } from './lease.ts'
+import { OWNER_LABEL_MAX, ownerInProcess } from './owner.ts'
 
-export interface RenewOptions {
-  readonly scope: string
-  readonly owner: string
-  readonly ttlMs: number
-  /** Default: a third of `ttlMs`, so that a second try can still be in time. */
-  readonly timeoutMs?: number
-  readonly signal?: AbortSignal
-}
+const RenewOptions = v.object({
+  scope: storedName(),
+  /** The label that was passed to `acquireLease`. */
+  owner: storedName(OWNER_LABEL_MAX),
+  ttlMs: leaseTtlMs,
+  /** Default: a third of `ttlMs`, so that a second attempt can still be in time. */
+  timeoutMs: v.optional(durationMs()),
+  signal: v.optional(abortSignal),
+})
+export type RenewOptions = v.InferInput<typeof RenewOptions>
 
 /**
- * Renews every lease of this owner in the scope, with one statement, and gives those that now run.
+ * Renews all leases of this owner in the scope and returns them.
  *
- * Guarantee: a lease that has ended, by the store's clock, is not revived, even if nobody took it: what is missing from
- * the answer is lost. Renewing passes the locks of transactions in flight under these leases.
+ * An expired lease is not revived, even if no other owner has acquired it: a lease that is not in the result is lost. The
+ * renewal does not wait for transactions that are open under these leases.
  */
 export async function renewLeases(store: Store, options: RenewOptions): Promise<Lease[]> {
-  checkArguments('renewLeases', isStore(store), isObject('options', options))
-  checkArguments('renewLeases', isDuration('ttlMs', options.ttlMs))
-  const { scope, owner, timeoutMs = options.ttlMs / 3, signal } = options
-  checkOptions(
-    'renewLeases',
-    options,
-    ['scope', 'owner', 'ttlMs', 'timeoutMs', 'signal'],
-    [...leaseChecks(options), isDuration('timeoutMs', timeoutMs)],
-  )
-  const ttlMs = Math.floor(options.ttlMs)
+  checkArguments('renewLeases', isStore(store))
+  const given = resolveOptions('renewLeases', RenewOptions, options)
+  const { scope, timeoutMs = given.ttlMs / 3, signal } = given
+  const [owner, ttlMs] = [ownerInProcess(given.owner), Math.floor(given.ttlMs)]
   return store.transaction(
     async (tx) => {
       const sentAtMs = store.clock.monotonic()
@@ -46,7 +45,7 @@ export async function renewLeases(store: Store, options: RenewOptions): Promise<
   )
 }
 
-/** Renews all that `owner` still holds in the scopes. */
+/** Renews all leases that `owner` still holds in these scopes. Returns their number. */
 export function renewOwned(
   tx: Transaction,
   { scopes, owner, ttlMs }: { scopes: readonly string[]; owner: string; ttlMs: number },
@@ -59,7 +58,7 @@ export function renewOwned(
   )
 }
 
-/** The leases that match, ended ones included (`left_ms` is then 0 or less), ascending by scope and name. */
+/** Returns the matching leases, sorted by scope and name. `left_ms` of an expired lease is 0 or less. */
 export function readLeases(tx: Transaction, where: Sql, limit = 10_000): Promise<GrantedRow[]> {
   const { store } = tx
   return tx.query<GrantedRow>(

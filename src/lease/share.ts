@@ -1,4 +1,3 @@
-import { checkArguments, hasMethods, isList, isObject, isText } from '../core/options.ts'
 /** What one member of a group sees: who is alive, and who holds what. Read in one statement, so all of one moment. */
 export interface ShareView {
   readonly me: string
@@ -29,16 +28,7 @@ export interface ShareStep {
  * What is in balance is left alone.
  */
 export function nextShare(view: ShareView): ShareStep {
-  checkArguments('nextShare', isObject('view', view))
   const { me, members, names, holders, leaving } = view
-  checkArguments(
-    'nextShare',
-    isText('me', me),
-    isList('members', members),
-    isList('names', names),
-    hasMethods('holders', holders, 'a Map', 'get', 'has'),
-    hasMethods('leaving', leaving, 'a Set', 'has'),
-  )
   const order = [...new Set(members)].sort()
   const free = names.filter((name) => !holders.has(name)).sort()
   const mine = names.filter((name) => holders.get(name) === me && !leaving.has(name)).sort()

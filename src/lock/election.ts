@@ -1,37 +1,45 @@
-import type { Background } from '../core/background.ts'
-import { drainMsOf } from '../core/background.ts'
-import { backoffMs } from '../core/backoff.ts'
-import { isForPeople } from '../core/errors.ts'
-import { type Log, silentLog } from '../core/log.ts'
+/**
+ * Elects one leader among the processes that campaign for a name: an exclusive lock that is kept.
+ *
+ * following ── lock granted ──► leading ── work ended, resigned, lost, stopped ──► winding up ── released ──► pause ──► following
+ *
+ * Invariant: the lock is released only after the work has ended or `drainMs` has passed, so the next leader does not start
+ * while this one winds up.
+ */
+import * as v from 'valibot'
+import { aborted } from '../core/abort.ts'
+import { isPermanent } from '../core/errors.ts'
+import type { Log, Logger } from '../core/log.ts'
 import {
-  checkArguments,
-  checkOptions,
-  hasMethods,
-  isDuration,
-  isDurationOrZero,
-  isFunction,
-  isName,
-  isObject,
-  optionsOf,
-} from '../core/options.ts'
+  abortSignal,
+  durationMs,
+  type EntriesOf,
+  flag,
+  log,
+  resolveOptions,
+  storedName,
+} from '../core/option-schemas.ts'
+import { checkArguments, hasMethods, isFunction } from '../core/options.ts'
 import type { FencedLock } from '../fence/fence.ts'
+import { type Background, background, type Life } from '../worker/background.ts'
+import type { Health } from '../worker/health.ts'
 import type { ExclusiveLock } from './held-lock.ts'
 import type { Locks } from './locks.ts'
 
 export interface ElectionOptions {
-  /** How long a killed leader stays leader. Default 10 000. */
-  readonly ttlMs?: number
-  /** How often `observe` looks. Default 1 000. */
-  readonly lookEveryMs?: number
-  readonly log?: Log
+  /** How long a killed leader remains the leader. Default 10,000. */
+  readonly ttlMs?: number | undefined
+  /** The interval of `observe`. Default 1,000. */
+  readonly lookEveryMs?: number | undefined
+  readonly log?: Logger | undefined
 }
 
-/** One leadership. `fence(tx, term)` presents its token where a write lands. */
+/** One leadership. `fence(tx, term)` presents its token with a write. */
 export interface Term extends FencedLock {
-  /** Fires when the leadership is lost or given up, and in any case before its lease can have ended at the engine. */
+  /** Fires when the leadership is lost or given up, and always before it can expire at the engine. */
   readonly signal: AbortSignal
   isHeld(): boolean
-  /** Asks the work to end: `signal` fires, and the leadership is released when the work has ended. */
+  /** Fires `signal`. The leadership is released when the work has ended. */
   resign(): void
 }
 
@@ -41,52 +49,64 @@ export interface Leader {
 }
 
 export interface CampaignOptions {
-  /** Firing it is like calling `stop()`. */
-  readonly signal?: AbortSignal
-  /** How long `stop` and `resign` wait for the work before the leadership is released all the same. Default 5 000. */
-  readonly drainMs?: number
-  /** The pause after a term before this candidate stands again. Default 1 000. */
-  readonly pauseMs?: number
+  readonly autostart?: boolean | undefined
+  /** Calls `stop()` if it fires. */
+  readonly signal?: AbortSignal | undefined
+  /** How long `stop` and `resign` wait for the work before they release the leadership. Default 5,000. */
+  readonly drainMs?: number | undefined
+  /** The pause after a term before this candidate campaigns again. Default 1,000. */
+  readonly pauseMs?: number | undefined
 }
 
+/** `ready` resolves when the candidate takes part in the election, as leader or not. */
 export interface Candidate extends Background {
-  /** The leadership that is held now. */
+  /** The present leadership of this candidate. */
   readonly term: Term | undefined
 }
 
 export interface Election {
   /**
-   * Stands for election until stopped. While this candidate leads, `work` runs; when it ends, by itself or since
-   * `term.signal` fired, the leadership is released and the next candidate in the order of arrival leads. What it throws
-   * is logged, and this candidate stands again after `pauseMs`.
+   * Campaigns until `stop`. While this candidate leads, `work` runs. When `work` ends, by itself or after `term.signal`
+   * fired, the leadership is released and the candidate that has waited longest leads. If `work` throws, the error is
+   * logged, and this candidate campaigns again after `pauseMs`.
    */
   run(work: (term: Term) => Promise<void>, options?: CampaignOptions): Candidate
   leader(): Promise<Leader | undefined>
-  /** The leader now, and each change as it is seen; ends when `signal` fires. */
+  /** Yields the present leader and then each change. Ends when `signal` fires. */
   observe(options?: { readonly signal?: AbortSignal }): AsyncGenerator<Leader | undefined, void, undefined>
-  /** Lets `candidate` resign, and gives who leads next. Undefined when nobody did within `timeoutMs`, default 10 000. */
+  /** Lets `candidate` resign and returns the next leader, or undefined if there is none within `timeoutMs` (default 10,000). */
   handOver(candidate: Candidate, options?: { readonly timeoutMs?: number }): Promise<Leader | undefined>
 }
 
+const Options = v.object({
+  ttlMs: v.optional(durationMs(), 10_000),
+  lookEveryMs: v.optional(durationMs(), 1_000),
+  log,
+} satisfies EntriesOf<ElectionOptions>)
+
+const CampaignSchema = v.object({
+  autostart: v.optional(flag, true),
+  signal: v.optional(abortSignal),
+  drainMs: v.optional(durationMs({ min: 0 }), 5_000),
+  pauseMs: v.optional(durationMs({ min: 0 }), 1_000),
+} satisfies EntriesOf<CampaignOptions>)
+
+const ObserveOptions = v.object({ signal: v.optional(abortSignal) })
+const HandOverOptions = v.object({ timeoutMs: v.optional(durationMs(), 10_000) })
+
 /**
- * Elects one leader among the processes that stand for `name`, on any lock engine: an exclusive lock that is kept.
+ * Elects one leader among the processes that campaign for `name`, on any lock engine.
  *
- * Guarantee: that of the engine's exclusive lock. A leader that was paused beyond its lease does not know that it was
- * succeeded; `fence(tx, term)` refuses its writes.
+ * The guarantee is that of the engine's exclusive lock. A leader that was paused beyond its lease does not know that
+ * another one leads; `fence(tx, term)` rejects its writes.
  */
 export function election(locks: Locks, name: string, options: ElectionOptions = {}): Election {
   checkArguments(
     'election',
-    hasMethods('locks', locks, 'what createLocks gives', 'acquire', 'show'),
-    isObject('options', options),
+    hasMethods('locks', locks, 'a return value of createLocks', 'acquire', 'show'),
+    v.is(storedName(190), name) || 'name must be a string of 1 to 190 characters',
   )
-  const { ttlMs = 10_000, lookEveryMs = 1_000, log = silentLog } = options
-  checkOptions(
-    'election',
-    options,
-    ['ttlMs', 'lookEveryMs', 'log'],
-    [isName('name', name, 190), isDuration('ttlMs', ttlMs), isDuration('lookEveryMs', lookEveryMs)],
-  )
+  const { ttlMs, lookEveryMs, log } = resolveOptions('election', Options, options)
   const lockName = `election/${name}`
   const { clock } = locks.engine
 
@@ -96,21 +116,15 @@ export function election(locks: Locks, name: string, options: ElectionOptions = 
   }
 
   return {
-    run: (work, given = {}) => new Campaign(locks, lockName, { work, ttlMs, log, given }),
+    run: (work, given = {}) => new Campaign(locks, lockName, { work, ttlMs, log }, given),
     leader,
     observe(options = {}) {
-      const { signal } = optionsOf('election.observe', options)
-      checkOptions('election.observe', options, ['signal'], [])
-      return observe(signal)
+      return observe(resolveOptions('election.observe', ObserveOptions, options).signal)
     },
     async handOver(candidate, options = {}) {
-      checkArguments(
-        'election.handOver',
-        hasMethods('candidate', candidate, 'what election.run gives', 'stop'),
-        isObject('options', options),
-      )
-      const { timeoutMs = 10_000 } = options
-      checkOptions('election.handOver', options, ['timeoutMs'], [isDuration('timeoutMs', timeoutMs)])
+      const subject = 'election.handOver'
+      checkArguments(subject, hasMethods('candidate', candidate, 'a return value of election.run', 'stop'))
+      const { timeoutMs } = resolveOptions(subject, HandOverOptions, options)
       const { term } = candidate
       term?.resign()
       const endMs = clock.monotonic() + timeoutMs
@@ -134,92 +148,97 @@ export function election(locks: Locks, name: string, options: ElectionOptions = 
   }
 }
 
+/** A follower renews its place in the queue of the lock after this time. */
+const WAIT_MS = 600_000
+
 interface CampaignParts {
   readonly work: (term: Term) => Promise<void>
   readonly ttlMs: number
   readonly log: Log
-  readonly given: CampaignOptions
 }
 
 class Campaign implements Candidate {
-  readonly done: Promise<void>
+  readonly #part: Background
   readonly #locks: Locks
   readonly #lockName: string
   readonly #parts: CampaignParts
   readonly #drainMs: number
   readonly #pauseMs: number
-  readonly #halt = new AbortController()
   #term: Term | undefined
-  #drainNowMs: number | undefined
 
-  constructor(locks: Locks, lockName: string, parts: CampaignParts) {
-    const { drainMs = 5_000, pauseMs = 1_000, signal } = optionsOf('election.run', parts.given)
-    checkOptions(
-      'election.run',
-      parts.given,
-      ['signal', 'drainMs', 'pauseMs'],
-      [
-        isFunction('work', parts.work),
-        isDurationOrZero('drainMs', drainMs),
-        isDurationOrZero('pauseMs', pauseMs),
-      ],
-    )
+  constructor(locks: Locks, lockName: string, parts: CampaignParts, given: CampaignOptions) {
+    checkArguments('election.run', isFunction('work', parts.work))
+    const { drainMs, pauseMs, ...start } = resolveOptions('election.run', CampaignSchema, given)
     this.#locks = locks
     this.#lockName = lockName
     this.#parts = parts
     this.#drainMs = drainMs
     this.#pauseMs = pauseMs
-    if (signal?.aborted) this.#halt.abort()
-    else
-      signal?.addEventListener('abort', () => this.#halt.abort(), { once: true, signal: this.#halt.signal })
-    this.done = this.#run()
-    this.done.catch(() => {}) // a caller that does not look at `done` has the log
+    const { clock } = locks.engine
+    const fields = { election: lockName }
+    this.#part = background({ ...start, name: 'candidate', fields, clock, log: parts.log, drainMs }, (life) =>
+      this.#run(life),
+    )
   }
 
   get term(): Term | undefined {
     return this.#term
   }
 
-  stop(options: { drainMs?: number } = {}): Promise<void> {
-    const drainMs = drainMsOf('candidate.stop', options, undefined)
-    this.#drainNowMs ??= drainMs
-    this.#halt.abort()
-    return this.done.catch(() => {})
+  get ready(): Promise<void> {
+    return this.#part.ready
+  }
+
+  get done(): Promise<void> {
+    return this.#part.done
+  }
+
+  start(): void {
+    this.#part.start()
+  }
+
+  health(): Health {
+    return this.#part.health()
+  }
+
+  stop(options?: { readonly drainMs?: number }): Promise<void> {
+    return this.#part.stop(options)
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.stop()
   }
 
-  async #run(): Promise<void> {
-    const { ttlMs, log } = this.#parts
-    const { clock } = this.#locks.engine
-    const { signal } = this.#halt
-    for (let failures = 0; !signal.aborted; ) {
+  async #run(life: Life): Promise<void> {
+    const { clock, stopping } = life
+    const campaign = life.activity('take part in the election')
+    while (!stopping.aborted) {
       let pauseMs = this.#pauseMs
       try {
-        const lock = await this.#locks.acquire(this.#lockName, { ttlMs, waitMs: 600_000, signal })
-        failures = 0
-        await this.#lead(lock)
+        // A follower waits in the queue without a reply, so ask once whether the engine answers.
+        await this.#locks.show(this.#lockName)
+        campaign.succeeded()
+        life.started()
+        const { ttlMs } = this.#parts
+        await this.#lead(
+          await this.#locks.acquire(this.#lockName, { ttlMs, waitMs: WAIT_MS, signal: stopping }),
+          life,
+        )
       } catch (error) {
-        if (signal.aborted) return
-        if (isForPeople(error)) throw error
+        if (stopping.aborted) return
+        if (isPermanent(error)) throw error
         if ((error as { code?: string }).code === 'LOCK_NOT_ACQUIRED') continue
-        failures += 1
-        pauseMs = backoffMs(failures, { baseMs: 50, capMs: 5_000 }, clock)
-        log.warn('the election could not be taken part in; trying again', { name: this.#lockName, error })
+        pauseMs = campaign.failed(error)
       }
-      await clock.sleep(pauseMs, signal).catch(() => {})
+      await clock.sleep(pauseMs, stopping).catch(() => {})
     }
   }
 
-  /** Releases when the work has ended, or the drain is over: nobody else leads while this one still winds up. */
-  async #lead(lock: ExclusiveLock): Promise<void> {
-    const { clock } = this.#locks.engine
-    const { work, log } = this.#parts
+  /** Releases the lock when the work has ended or `drainMs` has passed. */
+  async #lead(lock: ExclusiveLock, life: Life): Promise<void> {
     const resigned = new AbortController()
-    const signal = AbortSignal.any([lock.signal, resigned.signal, this.#halt.signal])
-    this.#term = {
+    const signal = AbortSignal.any([lock.signal, resigned.signal, life.stopping])
+    const term: Term = {
       mode: 'exclusive',
       name: lock.name,
       token: lock.token,
@@ -228,21 +247,25 @@ class Campaign implements Candidate {
       isHeld: () => !signal.aborted && lock.isHeld(),
       resign: () => resigned.abort(new Error('the leader resigned')),
     }
-    const over = new AbortController()
-    const late = new Promise<void>((resolve) => {
-      const drain = (): void =>
-        void clock.sleep(this.#drainNowMs ?? this.#drainMs, over.signal).then(resolve, () => {})
-      if (signal.aborted) drain()
-      else signal.addEventListener('abort', drain, { once: true, signal: over.signal })
-    })
+    this.#term = term
+    const ended = new AbortController()
+    const late = aborted(signal, ended.signal).then(() =>
+      // `stop` has a limit of its own.
+      Promise.race([
+        aborted(life.aborting, ended.signal),
+        life.stopping.aborted
+          ? aborted(ended.signal)
+          : life.clock.sleep(this.#drainMs, ended.signal).catch(() => {}),
+      ]),
+    )
     try {
-      await Promise.race([Promise.resolve(this.#term).then(work), late])
+      await Promise.race([Promise.resolve(term).then(this.#parts.work), late])
     } catch (error) {
-      log.error('the work of a leader failed', { name: this.#lockName, error })
+      life.log.error('the work of the leader has thrown', { error })
     } finally {
-      over.abort()
+      ended.abort()
       this.#term = undefined
-      resigned.abort(new Error('the term is over'))
+      resigned.abort(new Error('the term has ended'))
       await lock[Symbol.asyncDispose]()
     }
   }

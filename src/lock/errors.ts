@@ -1,7 +1,7 @@
-import { HoldfastError, type Outcome } from '../core/errors.ts'
+import { OlderError, type Outcome } from '../core/errors.ts'
 
 /** The lock was not free within `waitMs`. Nothing is held and no place in the queue is kept. */
-export class LockNotAcquiredError extends HoldfastError {
+export class LockNotAcquiredError extends OlderError {
   static {
     this.prototype.name = 'LockNotAcquiredError'
   }
@@ -18,7 +18,7 @@ export class LockNotAcquiredError extends HoldfastError {
 }
 
 /** More wait for the lock than its engine keeps in order. */
-export class LockQueueFullError extends HoldfastError {
+export class LockQueueFullError extends OlderError {
   static {
     this.prototype.name = 'LockQueueFullError'
   }
@@ -35,7 +35,7 @@ export class LockQueueFullError extends HoldfastError {
 }
 
 /** The reason of `lock.signal`: the lease ended or is about to, the lock was taken away, or it was released. */
-export class LockLostError extends HoldfastError {
+export class LockLostError extends OlderError {
   static {
     this.prototype.name = 'LockLostError'
   }
@@ -55,7 +55,7 @@ export class LockLostError extends HoldfastError {
  * The engine did not answer. `unknown`: what was asked for may stand until its lease ends. `not-applied`: it was
  * withdrawn, or never held.
  */
-export class LockEngineError extends HoldfastError {
+export class LockEngineError extends OlderError {
   static {
     this.prototype.name = 'LockEngineError'
   }

@@ -1,5 +1,5 @@
 import { isHoldfastError, type Outcome } from '../core/errors.ts'
-import { type Log, silentLog } from '../core/log.ts'
+import { type Log, type Logger, toLog } from '../core/log.ts'
 import {
   type Check,
   checkArguments,
@@ -26,9 +26,9 @@ import { storeLocks } from './store/store-engine.ts'
 import { type Taking, take } from './take.ts'
 
 export interface LocksOptions {
-  /** What holders' names begin with; unique per process start. Default: `uniqueOwner()`. */
+  /** A label that the names of holders begin with. Two processes with the same label are different holders. Default: host and process id. */
   readonly owner?: string
-  readonly log?: Log
+  readonly log?: Logger
 }
 
 export interface TryAcquireOptions {
@@ -59,7 +59,7 @@ export interface Locks extends AsyncDisposable {
   readonly engine: LockEngine
   /**
    * Waits for the exclusive lock. Several names are acquired in ascending order, so that no two can wait for each other.
-   * @throws LockNotAcquiredError, LockEngineError, ConfigError; the signal's reason when it fired before anything was held
+   * @throws LockNotAcquiredError, LockEngineError, CONFIG_INVALID; the signal's reason when it fired before anything was held
    */
   acquire(name: string, options?: AcquireLockOptions): Promise<ExclusiveLock>
   acquire(names: readonly string[], options?: AcquireLockOptions): Promise<LockSet>
@@ -89,12 +89,12 @@ export interface Locks extends AsyncDisposable {
   close(): Promise<void>
 }
 
-/** @throws ConfigError */
+/** @throws CONFIG_INVALID */
 export function createLocks(engine: LockEngine | Store, options: LocksOptions = {}): Locks {
   checkArguments('createLocks', isEngine(engine), isObject('options', options))
-  const { owner = uniqueOwner(), log = silentLog } = options
-  checkOptions('createLocks', options, ['owner', 'log'], [isName('owner', owner, 150)])
-  return new LocksOn('ask' in engine ? engine : storeLocks(engine), owner, log)
+  const { owner } = options
+  checkOptions('createLocks', options, ['owner', 'log'], [owner === undefined || isName('owner', owner, 100)])
+  return new LocksOn('ask' in engine ? engine : storeLocks(engine), uniqueOwner(owner), toLog(options.log))
 }
 
 function isEngine(engine: unknown): Check {

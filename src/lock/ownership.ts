@@ -1,4 +1,4 @@
-import type { Log } from '../core/log.ts'
+import type { Logger } from '../core/log.ts'
 import { checkArguments, checkOptions, isCount, isFunction, isName, isObject } from '../core/options.ts'
 import type { FencedLock } from '../fence/fence.ts'
 import { type HeldLease, keepLeases, type LeaseKeeper } from '../lease/index.ts'
@@ -20,7 +20,7 @@ export interface OwnershipOptions {
   readonly ttlMs?: number
   /** Bound of `onDrain`. Default 5 000. */
   readonly drainMs?: number
-  readonly log?: Log
+  readonly log?: Logger
   readonly signal?: AbortSignal
 }
 
@@ -82,8 +82,11 @@ export function ownership(store: Store, options: OwnershipOptions): Ownership {
     ...(onLost && { onLost: (held: HeldLease) => onLost(toOwned(held)) }),
   })
   return {
+    ready: keeper.ready,
     done: keeper.done,
     owner: keeper.owner,
+    start: () => keeper.start(),
+    health: () => keeper.health(),
     get owned() {
       return keeper.held.map(toOwned)
     },

@@ -1,7 +1,7 @@
 import { orAbort, throwIfAborted } from '../core/abort.ts'
-import { Bell } from '../core/background.ts'
 import { backoffMs } from '../core/backoff.ts'
-import { isForPeople } from '../core/errors.ts'
+import { Bell } from '../core/bell.ts'
+import { isHoldfastError, isPermanent } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import type { Log } from '../core/log.ts'
 import { within } from '../core/timer.ts'
@@ -80,7 +80,13 @@ export async function take(
         else pauseMs = Math.max(1, Math.min(answer.lookInMs, request.ttlMs / 3))
       } catch (error) {
         if (signal?.aborted) break
-        if (isForPeople(error) || error instanceof LockQueueFullError) throw error
+        // The caller waits, so it learns immediately that the tables do not exist.
+        if (
+          isPermanent(error) ||
+          isHoldfastError(error, 'SCHEMA_REVISION') ||
+          error instanceof LockQueueFullError
+        )
+          throw error
         failure = error
         failures += 1
         pauseMs = backoffMs(failures, { baseMs: 20, capMs: request.ttlMs / 4 }, clock)

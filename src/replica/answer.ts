@@ -1,10 +1,10 @@
 import { encodeVector } from '../causality/index.ts'
-import { ConfigError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import { notePeer, readStoreNow } from './members.ts'
 import { decodeQuestion, type Sums } from './peer-link.ts'
-import { BUCKETS, type RecordId, recordState } from './record.ts'
+import { BUCKETS, recordState } from './record.ts'
 import { decodeContextColumn, loadRecord } from './records.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
@@ -15,7 +15,7 @@ const STATES_BYTES = 4_194_304
 
 /**
  * Answers one question of a peer that pulls. JSON in, JSON out.
- * @throws PayloadError for what is no question; ConfigError for one of another set of replicas, or from a namesake
+ * @throws PAYLOAD_INVALID for what is no question; CONFIG_INVALID for one of another set of replicas, or from a namesake
  */
 export async function answerPeer(
   store: Store,
@@ -24,9 +24,10 @@ export async function answerPeer(
 ): Promise<object> {
   const question = decodeQuestion(json)
   if (question.set !== set || question.from === id) {
-    throw new ConfigError('replica.answer', [
-      `asked by "${question.from}" of set "${question.set}"; this is "${id}" of set "${set}"`,
-    ])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'replica.answer',
+      problems: [`asked by "${question.from}" of set "${question.set}"; this is "${id}" of set "${set}"`],
+    })
   }
   switch (question.ask) {
     case 'sums': {
@@ -61,15 +62,15 @@ async function readVectors(
   const from =
     after === undefined
       ? sql``
-      : sql` and (collection > ${after[0]} or (collection = ${after[0]} and key > ${after[1]}))`
-  const rows = await store.read<RecordId & { vector: string; dead: unknown }>(
-    sql`select collection, key, vector, dead from ${store.table('replica_record')}
-      where bucket = ${bucket}${from} order by collection, key limit ${PAGE}`,
+      : sql` and (collection > ${after[0]} or (collection = ${after[0]} and record_key > ${after[1]}))`
+  const rows = await store.read<{ collection: string; record_key: string; vector: string; dead: unknown }>(
+    sql`select collection, record_key, vector, dead from ${store.table('replica_record')}
+      where bucket = ${bucket}${from} order by collection, record_key limit ${PAGE}`,
   )
   return {
-    records: rows.map(({ collection, key, vector, dead }) => [
+    records: rows.map(({ collection, record_key, vector, dead }) => [
       collection,
-      key,
+      record_key,
       encodeVector(decodeContextColumn(vector)),
       Number(dead),
     ]),

@@ -79,7 +79,7 @@ export async function logConflict(tx: Transaction, conflict: Omit<Conflict, 'atM
   await tx.execute(
     dialect.insertSelect(
       tx.store.table('replica_conflict'),
-      ['id', 'collection', 'key', 'policy', 'sides', 'decision', 'at_ms'],
+      ['id', 'collection', 'record_key', 'policy', 'sides', 'decision', 'at_ms'],
       sql`select ${id}, ${collection}, ${key}, ${policy}, ${JSON.stringify(sides)}, ${JSON.stringify(decision)}, ${dialect.nowMs} where 1 = 1`,
       { onConflict: 'ignore' },
     ),
@@ -110,7 +110,7 @@ export async function listConflicts(store: Store, filter: ConflictFilter = {}): 
   const where = [
     sql`1 = 1`,
     ...(collection === undefined ? [] : [sql`collection = ${collection}`]),
-    ...(key === undefined ? [] : [sql`key = ${key}`]),
+    ...(key === undefined ? [] : [sql`record_key = ${key}`]),
   ]
   const rows = await store.read<Record<string, unknown>>(
     sql`select * from ${store.table('replica_conflict')} where ${sql.join(where, ' and ')}
@@ -138,7 +138,7 @@ function fromRow(row: Record<string, unknown>): Conflict {
   return {
     id: String(row.id),
     collection: String(row.collection),
-    key: String(row.key),
+    key: String(row.record_key),
     policy: String(row.policy),
     sides: JSON.parse(String(row.sides)),
     decision: JSON.parse(String(row.decision)),

@@ -5,7 +5,7 @@ import {
   mergeVectors,
   type VersionVector,
 } from '../causality/index.ts'
-import { PayloadError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { hashOf, type RecordId } from './record.ts'
 
 /**
@@ -16,7 +16,7 @@ export function encodeContext(record: RecordId, context: VersionVector): string 
   return `${hashOf(record)}.${Buffer.from(JSON.stringify(encodeVector(context))).toString('base64url')}`
 }
 
-/** @throws PayloadError for what `encodeContext` does not give, and for the context of another record */
+/** @throws PAYLOAD_INVALID for what `encodeContext` does not give, and for the context of another record */
 export function decodeContext(record: RecordId, text: string): VersionVector {
   const [, hash, encoded] = /^([\w-]{16})\.([\w-]{0,16384})$/.exec(text) ?? []
   if (encoded === undefined) throw malformed('not a context that a replica gave')
@@ -46,6 +46,6 @@ export function standing(
   return order === 'after' ? 'covers' : 'stale'
 }
 
-function malformed(message: string): PayloadError {
-  return new PayloadError('context', [{ path: '$', message }])
+function malformed(message: string): HoldfastError<'PAYLOAD_INVALID'> {
+  return new HoldfastError('PAYLOAD_INVALID', { subject: 'context', issues: [{ path: '$', message }] })
 }

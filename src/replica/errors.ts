@@ -1,8 +1,8 @@
-import { HoldfastError } from '../core/errors.ts'
+import { OlderError } from '../core/errors.ts'
 import type { RecordId } from './record.ts'
 
 /** The caller's context has not seen a version that is here, and the collection refuses such writes. Read again. */
-export class StaleContextError extends HoldfastError {
+export class StaleContextError extends OlderError {
   static {
     this.prototype.name = 'StaleContextError'
   }
@@ -17,7 +17,7 @@ export class StaleContextError extends HoldfastError {
 }
 
 /** The caller has seen more of the record than this replica has: what he read or wrote elsewhere has not come here yet. */
-export class ReplicaBehindError extends HoldfastError {
+export class ReplicaBehindError extends OlderError {
   static {
     this.prototype.name = 'ReplicaBehindError'
   }
@@ -35,7 +35,7 @@ export class ReplicaBehindError extends HoldfastError {
 }
 
 /** Too many versions stand beside one another for one more that has not seen them. */
-export class SiblingsError extends HoldfastError {
+export class SiblingsError extends OlderError {
   static {
     this.prototype.name = 'SiblingsError'
   }
@@ -50,7 +50,7 @@ export class SiblingsError extends HoldfastError {
 }
 
 /** Your own merge function threw. The versions are stored; only reading them as one value failed. */
-export class MergeFunctionError extends HoldfastError {
+export class MergeFunctionError extends OlderError {
   static {
     this.prototype.name = 'MergeFunctionError'
   }
@@ -63,7 +63,7 @@ export class MergeFunctionError extends HoldfastError {
 }
 
 /** The write is durable here; that enough members have it is not known. It is not undone, and may still reach them. */
-export class NotConfirmedError extends HoldfastError {
+export class NotConfirmedError extends OlderError {
   static {
     this.prototype.name = 'NotConfirmedError'
   }
@@ -83,7 +83,7 @@ export class NotConfirmedError extends HoldfastError {
 }
 
 /** A peer did not answer, or not with what a peer answers. */
-export class PeerUnavailableError extends HoldfastError {
+export class PeerUnavailableError extends OlderError {
   static {
     this.prototype.name = 'PeerUnavailableError'
   }

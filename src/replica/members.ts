@@ -1,6 +1,6 @@
 /** The statements on the table of members, one per function. */
 import type { ReplicaId, VersionVector } from '../causality/index.ts'
-import { ConfigError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
@@ -21,7 +21,7 @@ type Instant = 'heard_at_ms' | 'pulled_at_ms' | 'has_ours_at_ms'
 /**
  * Makes sure that this store is the replica `id`, and makes it so at the first time. Gives false where it was made just
  * now, which a rollback may undo.
- * @throws ConfigError where the store is another replica
+ * @throws CONFIG_INVALID where the store is another replica
  */
 export async function identify(tx: Transaction, id: ReplicaId): Promise<boolean> {
   const found = await readOwnId(tx)
@@ -49,11 +49,14 @@ export async function readOwnId(on: Store | Transaction): Promise<ReplicaId | un
 
 function assertSelf(found: string | undefined, id: ReplicaId): true {
   if (found === id) return true
-  throw new ConfigError('createReplica', [
-    found === undefined
-      ? `this store knows "${id}" as a peer: two stores must not have one id`
-      : `this store is replica "${found}", not "${id}": a store keeps its id, and two stores must not have one`,
-  ])
+  throw new HoldfastError('CONFIG_INVALID', {
+    subject: 'createReplica',
+    problems: [
+      found === undefined
+        ? `this store knows "${id}" as a peer: two stores must not have one id`
+        : `this store is replica "${found}", not "${id}": a store keeps its id, and two stores must not have one`,
+    ],
+  })
 }
 
 /** The highest counts in records that were pruned here. */

@@ -33,7 +33,7 @@ export interface MergeSettings {
 
 /**
  * Merges what another store holds of a record.
- * @throws ClockDriftError for a version stamped too far ahead; PayloadError for one that does not fit the collection
+ * @throws ClockDriftError for a version stamped too far ahead; PAYLOAD_INVALID for one that does not fit the collection
  */
 export async function mergeIncoming(
   settings: MergeSettings,

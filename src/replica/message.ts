@@ -1,5 +1,5 @@
 import { decodeStamp, encodeStamp, type ReplicaId, type Stamp } from '../causality/index.ts'
-import { PayloadError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { isName } from '../core/options.ts'
 import { type RecordId, type RecordState, recordState } from './record.ts'
 
@@ -41,7 +41,7 @@ export function encodeMessage(message: ReplicaMessage): object {
   }
 }
 
-/** Members that are not known are ignored: a newer version may add them. @throws PayloadError */
+/** Members that are not known are ignored: a newer version may add them. @throws PAYLOAD_INVALID */
 export function decodeMessage(json: unknown): ReplicaMessage {
   const message = Object(json) as Record<string, unknown>
   if (message.v !== 1) throw malformed('$.v', 'this version of Holdfast reads 1')
@@ -66,7 +66,7 @@ export function decodeMessage(json: unknown): ReplicaMessage {
   }
 }
 
-/** @throws PayloadError for anything but a state of a record, its versions included */
+/** @throws PAYLOAD_INVALID for anything but a state of a record, its versions included */
 export function decodeState(json: unknown): RecordState {
   const state = recordState.decode(json)
   for (const [i, { value }] of state.alive.entries()) {
@@ -84,6 +84,9 @@ function text(message: Record<string, unknown>, name: string, lengthMax = 200): 
   return message[name] as string
 }
 
-function malformed(path: string, message: string): PayloadError {
-  return new PayloadError('message of a replica', [{ path, message }])
+function malformed(path: string, message: string): HoldfastError<'PAYLOAD_INVALID'> {
+  return new HoldfastError('PAYLOAD_INVALID', {
+    subject: 'message of a replica',
+    issues: [{ path, message }],
+  })
 }

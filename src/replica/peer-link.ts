@@ -1,5 +1,5 @@
 import { decodeVector, type ReplicaId, type VersionVector } from '../causality/index.ts'
-import { PayloadError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { isName } from '../core/options.ts'
 import { decodeState } from './message.ts'
 import { BUCKETS, type RecordId, type RecordState } from './record.ts'
@@ -65,7 +65,7 @@ export interface StatesAnswer {
 /** Each record once in a question, at most so many. */
 export const STATES_MAX = 100
 
-/** @throws PayloadError */
+/** @throws PAYLOAD_INVALID */
 export function decodeQuestion(json: unknown): PeerQuestion {
   const question = Object(json) as Record<string, unknown>
   if (question.v !== 1) throw malformed('$.v', 'this version of Holdfast reads 1')
@@ -97,7 +97,7 @@ export function decodeQuestion(json: unknown): PeerQuestion {
   return question as unknown as PeerQuestion
 }
 
-/** @throws PayloadError */
+/** @throws PAYLOAD_INVALID */
 export function decodeSums(json: unknown): SumsAnswer {
   const { replica, atMs, sums } = Object(json) as Record<string, unknown>
   if (isName('replica', replica, 60) !== true) throw malformed('$.replica', 'must be a name')
@@ -107,7 +107,7 @@ export function decodeSums(json: unknown): SumsAnswer {
   return { replica: replica as string, atMs: atMs as number, sums }
 }
 
-/** @throws PayloadError */
+/** @throws PAYLOAD_INVALID */
 export function decodeVectors(json: unknown): VectorsAnswer {
   const { records, more } = Object(json) as Record<string, unknown>
   if (!Array.isArray(records)) throw malformed('$.records', 'must be a list')
@@ -122,7 +122,7 @@ export function decodeVectors(json: unknown): VectorsAnswer {
   }
 }
 
-/** @throws PayloadError */
+/** @throws PAYLOAD_INVALID */
 export function decodeStates(json: unknown): StatesAnswer {
   const { states, answered } = Object(json) as Record<string, unknown>
   if (!Array.isArray(states)) throw malformed('$.states', 'must be a list')
@@ -151,6 +151,9 @@ function isWhole(value: unknown): boolean {
   return Number.isSafeInteger(value) && (value as number) >= 0
 }
 
-function malformed(path: string, message: string): PayloadError {
-  return new PayloadError('question or answer of a peer', [{ path, message }])
+function malformed(path: string, message: string): HoldfastError<'PAYLOAD_INVALID'> {
+  return new HoldfastError('PAYLOAD_INVALID', {
+    subject: 'question or answer of a peer',
+    issues: [{ path, message }],
+  })
 }

@@ -43,7 +43,7 @@ export function nameOfPolicy(policy: MergePolicy): string {
 
 /**
  * Reads the siblings under the policy. Pure, and the same at every replica that has the same siblings.
- * @throws MergeFunctionError when your own function throws; PayloadError for a state that its kind does not know
+ * @throws MergeFunctionError when your own function throws; PAYLOAD_INVALID for a state that its kind does not know
  */
 export function readRecord<T>(state: RecordState, policy: MergePolicy<T>): Reading<T> {
   const versions = versionsOf(state, policy)
@@ -92,7 +92,7 @@ export function encodeValue<T>(policy: MergePolicy<T>, value: T): unknown {
   return isMergeable(policy) ? policy.encode(value) : value
 }
 
-/** @throws PayloadError where the policy is a Mergeable and this is none of its states */
+/** @throws PAYLOAD_INVALID where the policy is a Mergeable and this is none of its states */
 export function decodeValue<T>(policy: MergePolicy<T>, json: unknown): T {
   return isMergeable(policy) ? policy.decode(json) : (json as T)
 }

@@ -66,14 +66,16 @@ async function pruneBatch(tx: Transaction, beforeMs: number): Promise<number> {
   const { store } = tx
   const { dialect } = store
   const table = store.table('replica_record')
-  const rows = await tx.query<{ collection: string; key: string; vector: string }>(
-    sql`select collection, key, vector from ${table} where dead = 1 and changed_at_ms < ${beforeMs}
+  const rows = await tx.query<{ collection: string; record_key: string; vector: string }>(
+    sql`select collection, record_key, vector from ${table} where dead = 1 and changed_at_ms < ${beforeMs}
       order by changed_at_ms limit ${BATCH}${dialect.forUpdate(dialect.skipLocked ? { skipLocked: true } : {})}`,
   )
   let pruned: VersionVector = emptyVector
-  for (const { collection, key, vector } of rows) {
+  for (const { collection, record_key, vector } of rows) {
     pruned = mergeVectors(pruned, decodeContextColumn(vector))
-    await tx.execute(sql`delete from ${table} where collection = ${collection} and key = ${key}`)
+    await tx.execute(
+      sql`delete from ${table} where collection = ${collection} and record_key = ${record_key}`,
+    )
   }
   await raiseFloors(tx, pruned)
   return rows.length

@@ -108,17 +108,17 @@ async function missing(store: Store, page: VectorsAnswer['records']): Promise<Re
   if (page.length === 0) return []
   const columns = [
     { name: 'collection', type: 'text' },
-    { name: 'key', type: 'text' },
+    { name: 'record_key', type: 'text' },
   ] as const
-  const rows = await store.read<RecordId & { vector: string }>(
-    sql`select r.collection, r.key, r.vector from ${store.table('replica_record')} r
+  const rows = await store.read<{ collection: string; record_key: string; vector: string }>(
+    sql`select r.collection, r.record_key, r.vector from ${store.table('replica_record')} r
       join ${store.dialect.rowsAs(
         'wanted',
         columns,
         page.map(({ collection, key }) => [collection, key]),
-      )} on r.collection = wanted.collection and r.key = wanted.key`,
+      )} on r.collection = wanted.collection and r.record_key = wanted.record_key`,
   )
-  const here = new Map(rows.map((row) => [JSON.stringify([row.collection, row.key]), row.vector]))
+  const here = new Map(rows.map((row) => [JSON.stringify([row.collection, row.record_key]), row.vector]))
   return page.filter(({ collection, key, context, dead }) => {
     const vector = here.get(JSON.stringify([collection, key]))
     return vector === undefined ? !dead : hasMore(context, decodeContextColumn(vector))

@@ -1,6 +1,6 @@
 /** The statements on the table of records, one per function. */
 import { decodeVector, encodeVector, type VersionVector } from '../causality/index.ts'
-import { SerializationError } from '../store/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
@@ -18,7 +18,7 @@ export async function loadRecord(
 ): Promise<RecordState | undefined> {
   const store = 'store' in on ? on.store : on
   const statement = sql`select vector, siblings from ${store.table('replica_record')}
-    where collection = ${collection} and key = ${key}`
+    where collection = ${collection} and record_key = ${key}`
   const [row] = 'store' in on ? await on.query<RecordRow>(statement) : await on.read<RecordRow>(statement)
   return row && decodeRow(row)
 }
@@ -46,14 +46,16 @@ export async function changeRecord(
     }
     if (await insertRecord(tx, record, after)) return undefined
   }
-  throw new SerializationError({ cause: new Error('the record came and went three times') })
+  throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
+    cause: new Error('the record came and went three times'),
+  })
 }
 
 async function lockRecord(tx: Transaction, { collection, key }: RecordId): Promise<RecordState | undefined> {
   const { dialect } = tx.store
   const [row] = await tx.query<RecordRow>(
     sql`select vector, siblings from ${tx.store.table('replica_record')}
-      where collection = ${collection} and key = ${key}${dialect.forUpdate()}`,
+      where collection = ${collection} and record_key = ${key}${dialect.forUpdate()}`,
   )
   return row && decodeRow(row)
 }
@@ -64,7 +66,7 @@ async function updateRecord(tx: Transaction, record: RecordId, state: RecordStat
     sql`update ${tx.store.table('replica_record')}
       set vector = ${vector}, siblings = ${siblings}, dead = ${dead}, bucket = ${bucket}, digest = ${digest},
         changed_at_ms = ${tx.store.dialect.nowMs}
-      where collection = ${record.collection} and key = ${record.key}`,
+      where collection = ${record.collection} and record_key = ${record.key}`,
   )
 }
 
@@ -74,7 +76,7 @@ async function insertRecord(tx: Transaction, record: RecordId, state: RecordStat
   const changed = await tx.execute(
     dialect.insertSelect(
       tx.store.table('replica_record'),
-      ['collection', 'key', 'vector', 'siblings', 'dead', 'bucket', 'digest', 'changed_at_ms'],
+      ['collection', 'record_key', 'vector', 'siblings', 'dead', 'bucket', 'digest', 'changed_at_ms'],
       sql`select ${record.collection}, ${record.key}, ${vector}, ${siblings}, ${dead}, ${bucket}, ${digest}, ${dialect.nowMs} where 1 = 1`,
       { onConflict: 'ignore' },
     ),

@@ -1,5 +1,5 @@
 import type { ReplicaId } from '../causality/index.ts'
-import { ConfigError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import {
   checkArguments,
   checkOptions,
@@ -38,7 +38,7 @@ export interface ResolvedReplica {
   readonly driftMaxMs: number
 }
 
-/** @throws ConfigError with every problem */
+/** @throws CONFIG_INVALID with every problem */
 export function resolveReplicaOptions(given: ReplicaOptions<Collections>): ResolvedReplica {
   const { id, members = [], collections = {}, set = 'default' } = given
   checkArguments('createReplica', isList('members', members), isObject('collections', collections))
@@ -71,11 +71,14 @@ export function resolveReplicaOptions(given: ReplicaOptions<Collections>): Resol
   })
 }
 
-/** @throws ConfigError for a collection that is not declared */
+/** @throws CONFIG_INVALID for a collection that is not declared */
 export function collectionOf({ collections }: ResolvedReplica, name: string): Collection {
   const found = collections.get(name)
   if (found !== undefined) return found
-  throw new ConfigError('replica', [
-    `collection ${JSON.stringify(name)} is not declared (known: ${[...collections.keys()].join(', ')})`,
-  ])
+  throw new HoldfastError('CONFIG_INVALID', {
+    subject: 'replica',
+    problems: [
+      `collection ${JSON.stringify(name)} is not declared (known: ${[...collections.keys()].join(', ')})`,
+    ],
+  })
 }

@@ -1,6 +1,6 @@
 import type { ReplicaId } from '../causality/index.ts'
-import { ConfigError } from '../core/errors.ts'
-import { type Log, silentLog } from '../core/log.ts'
+import { HoldfastError } from '../core/errors.ts'
+import { type Log, type Logger, toLog } from '../core/log.ts'
 import {
   type Check,
   checkArguments,
@@ -46,7 +46,7 @@ export interface Replica<C extends Collections = any> {
   /**
    * Writes a record in the caller's transaction, and publishes the change in it. It replaces what the writer has seen:
    * all that this store has, or what `context` says. With a `Mergeable`, it is merged with what is here.
-   * @throws StaleContextError, ReplicaBehindError, SiblingsError, PayloadError. All: nothing was written.
+   * @throws StaleContextError, ReplicaBehindError, SiblingsError, PAYLOAD_INVALID. All: nothing was written.
    */
   put<Name extends keyof C & string>(
     tx: Transaction,
@@ -97,7 +97,7 @@ export interface Replica<C extends Collections = any> {
   /**
    * Takes one message of a member in the caller's transaction. `start` does it for what a broker brings; merging twice
    * does no harm. `messageAgeMaxMs` as in `start`.
-   * @throws PayloadError, ClockDriftError: not merged
+   * @throws PAYLOAD_INVALID, ClockDriftError: not merged
    */
   receive(
     tx: Transaction,
@@ -124,15 +124,15 @@ export interface Replica<C extends Collections = any> {
 
 /**
  * Makes the replica of this store. Does no I/O.
- * @throws ConfigError with every problem
+ * @throws CONFIG_INVALID with every problem
  */
 export function createReplica<const C extends Collections>(
   store: Store,
-  options: ReplicaOptions<C> & { readonly log?: Log },
+  options: ReplicaOptions<C> & { readonly log?: Logger },
 ): Replica<C> {
   checkArguments('createReplica', isStore(store), isObject('options', options))
-  const { log = silentLog, ...given } = options
-  return new StoreReplica(store, resolveReplicaOptions(given), log) as unknown as Replica<C>
+  const { log: logger, ...given } = options
+  return new StoreReplica(store, resolveReplicaOptions(given), toLog(logger)) as unknown as Replica<C>
 }
 
 class StoreReplica implements Replica {
@@ -164,7 +164,11 @@ class StoreReplica implements Replica {
     value: unknown,
     options: WriteOptions = {},
   ): Promise<Change> {
-    if (value === undefined) throw new ConfigError('replica.put', ['value is undefined; use delete'])
+    if (value === undefined)
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: 'replica.put',
+        problems: ['value is undefined; use delete'],
+      })
     return (await this.#write(tx, 'replica.put', { collection: name, key }, options, () => ({
       value,
     }))) as Change
@@ -183,7 +187,10 @@ class StoreReplica implements Replica {
       const { value = isMergeable(merge) ? merge.empty : undefined } = readRecord(here, merge)
       const next = await change(value as never)
       if (next === undefined)
-        throw new ConfigError('replica.update', ['the change gave undefined; use delete'])
+        throw new HoldfastError('CONFIG_INVALID', {
+          subject: 'replica.update',
+          problems: ['the change gave undefined; use delete'],
+        })
       return { value: next }
     }
     return (await this.#write(tx, 'replica.update', { collection: name, key }, options, decide)) as Change
@@ -290,7 +297,7 @@ class StoreReplica implements Replica {
     return startReplica(this, options, {
       store: this.#store,
       options: this.#options,
-      log: options.log ?? this.#log,
+      log: options.log === undefined ? this.#log : toLog(options.log),
       onForgotten: this.#onForgotten,
       identify: (tx) => this.#identify(tx),
     })

@@ -1,7 +1,7 @@
 import type { Broker } from '../broker/index.ts'
 import type { ReplicaId } from '../causality/index.ts'
-import type { Log } from '../core/log.ts'
-import { checkOptions, isAge, isCount, isDuration, isObject } from '../core/options.ts'
+import type { Logger } from '../core/log.ts'
+import { checkOptions, isAge, isBoolean, isCount, isDuration, isObject } from '../core/options.ts'
 import type { PeerLink } from './peer-link.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
@@ -29,7 +29,8 @@ export interface StartOptions {
   readonly concurrency?: number
   /** How long a process that died keeps others from its partitions. Default 10 000. */
   readonly ttlMs?: number
-  readonly log?: Log
+  readonly log?: Logger
+  readonly autostart?: boolean
   readonly signal?: AbortSignal
 }
 
@@ -47,14 +48,15 @@ const KNOWN = [
   'concurrency',
   'ttlMs',
   'log',
+  'autostart',
   'signal',
 ]
 
-/** @throws ConfigError with every problem */
+/** @throws CONFIG_INVALID with every problem */
 export function resolveStartOptions(given: StartOptions, { id, members }: ResolvedReplica) {
   const { broker, peers = {}, pullEveryMs = 10_000, pullTimeoutMs = 300_000, pulseEveryMs = 5_000 } = given
   const { messageAgeMaxMs = 86_400_000, conflictsKeptMs = 2_592_000_000, pruneEveryMs = 60_000 } = given
-  const { concurrency = 16, ttlMs = 10_000, signal } = given
+  const { concurrency = 16, ttlMs = 10_000, autostart = true, signal } = given
   checkOptions('replica.start', given, KNOWN, [
     broker === undefined || typeof broker?.publish === 'function' || 'broker must be a Broker',
     isObject('peers', peers),
@@ -71,6 +73,7 @@ export function resolveStartOptions(given: StartOptions, { id, members }: Resolv
     isDuration('pruneEveryMs', pruneEveryMs),
     isCount('concurrency', concurrency, 1, 10_000),
     isDuration('ttlMs', ttlMs),
+    isBoolean('autostart', autostart),
   ])
   return Object.freeze({
     broker,
@@ -83,6 +86,7 @@ export function resolveStartOptions(given: StartOptions, { id, members }: Resolv
     pruneEveryMs,
     concurrency,
     ttlMs,
+    autostart,
     signal,
   })
 }

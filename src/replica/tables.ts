@@ -20,16 +20,16 @@ export const replicaTables: TableSet = {
       statements: createTables(({ table, index }, { bigint, clustered }) => [
         `create table ${table('replica_record')} (
   collection text not null,
-  key text not null,
+  record_key text not null,
   vector text not null,
   siblings text not null,
   dead integer not null,
   bucket integer not null,
   digest ${bigint} not null,
   changed_at_ms ${bigint} not null,
-  primary key (collection, key)
+  primary key (collection, record_key)
 )`,
-        `create index ${index('replica_record_bucket')} on ${table('replica_record')} (bucket, collection, key, digest)`,
+        `create index ${index('replica_record_bucket')} on ${table('replica_record')} (bucket, collection, record_key, digest)`,
         `create index ${index('replica_record_dead')} on ${table('replica_record')} (changed_at_ms) where dead = 1`,
         `create table ${table('replica_member')} (
   replica text primary key,
@@ -43,7 +43,7 @@ export const replicaTables: TableSet = {
         `create table ${table('replica_conflict')} (
   id text primary key,
   collection text not null,
-  key text not null,
+  record_key text not null,
   policy text not null,
   sides text not null,
   decision text not null,

@@ -3,6 +3,8 @@ import { acquireLease, leaseTables } from 'holdfast/lease'
 import { postgres } from 'holdfast/postgres'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { acquireAll } from '../../src/lease/acquire.ts'
+import { uniqueOwner } from '../../src/lease/owner.ts'
+import { raiseEpoch } from '../../src/lease/raise-epoch.ts'
 import { type FreshPool, freshPool } from '../support/postgres.ts'
 
 let db: FreshPool
@@ -14,11 +16,23 @@ beforeAll(async () => {
 })
 afterAll(() => db.drop())
 
-it('gives leases in the order of their names, however the rows lie', async () => {
-  const ask = { scope: 's', owner: 'ann', ttlMs: 60_000 }
+it('returns leases sorted by name, whatever the order of the rows', async () => {
+  const ask = { scope: 's', owner: uniqueOwner('ann'), ttlMs: 60_000 }
   for (const name of ['c', 'b', 'a']) await acquireLease(store, { ...ask, name })
   await db.pool.query('vacuum analyze holdfast_lease')
   const names = ['b', 'c', 'a']
   const leases = await acquireAll(store, { ...ask, names, timeoutMs: 60_000, skipLocked: true })
   expect(leases.map(({ name }) => name)).toEqual(['a', 'b', 'c'])
+})
+
+it('releases a lease so that its next epoch is above one that was seen elsewhere', async () => {
+  const ask = { scope: 'raised', name: 'a', ttlMs: 60_000 }
+  const [ann, bob] = [uniqueOwner('ann'), uniqueOwner('bob')]
+  const first = await acquireLease(store, { ...ask, owner: ann })
+  if (first === undefined) throw new Error('the lease is free')
+  expect(await raiseEpoch(store, first, 7n)).toBe(true)
+  expect(await acquireLease(store, { ...ask, owner: bob })).toMatchObject({ epoch: 8n })
+  // The former holder cannot disturb the new one.
+  expect(await raiseEpoch(store, first, 20n)).toBe(false)
+  expect(await acquireLease(store, { ...ask, owner: bob })).toMatchObject({ epoch: 8n })
 })

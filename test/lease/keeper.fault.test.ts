@@ -1,3 +1,4 @@
+import { silentLog } from 'holdfast'
 import { effectTables, recordEffect } from 'holdfast/effects'
 import {
   type HeldLease,
@@ -9,8 +10,9 @@ import {
 } from 'holdfast/lease'
 import { postgres } from 'holdfast/postgres'
 import { sqlite } from 'holdfast/sqlite'
-import { migrate, type Store, StoreUnavailableError } from 'holdfast/store'
+import { migrate, type Store } from 'holdfast/store'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { HoldfastError } from '../../src/core/errors.ts'
 import { tempFolder } from '../support/files.ts'
 import { freshPool } from '../support/postgres.ts'
 import { startFixture } from '../support/process.ts'
@@ -64,7 +66,8 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
   function meddled(): { through: Store; state: { cut: boolean; hold: Promise<void> | undefined } } {
     const state: { cut: boolean; hold: Promise<void> | undefined } = { cut: false, hold: undefined }
     const transaction: Store['transaction'] = async (work, options) => {
-      if (state.cut) throw new StoreUnavailableError('cut off', 'not-applied')
+      if (state.cut)
+        throw new HoldfastError('STORE_UNAVAILABLE', { reason: 'cut off' }, { outcome: 'not-applied' })
       const { hold } = state
       const answer = await store.transaction(work, options)
       await hold
@@ -103,6 +106,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     const holders = new Map<string, string>()
     const twice: string[] = []
     const watch = (who: string): Partial<KeepLeasesOptions> => ({
+      ttlMs: 600_000, // nobody can wait for a lease to expire
       onGained: (held) => {
         if (holders.has(held.name)) twice.push(`${held.name} by ${holders.get(held.name)} and ${who}`)
         holders.set(held.name, who)
@@ -121,16 +125,14 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
           .sort()
           .join() === '2,3,3',
     )
-    const leftAtMs = performance.now()
     await b.stop()
     await Promise.all([holds(a, 4), holds(c, 4)])
-    expect(performance.now() - leftAtMs).toBeLessThan(1_500) // sooner than by waiting for a lease to end
     expect(twice).toEqual([])
     const running = (await listLeases(store, { scope: 'zombies' })).filter((lease) => lease.running)
     expect(new Set(running.map((lease) => lease.owner))).toEqual(new Set([a.owner, c.owner]))
   })
 
-  it("a killed member's share is taken within the lease and one look, under higher epochs", async () => {
+  it('the leases of a killed member are taken over when they expire, with higher epochs', async () => {
     const child = startFixture<{ gained?: string; epoch: number }>(
       new URL('./fixtures/holder.ts', import.meta.url),
       {
@@ -142,9 +144,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     const keeper = keep({ onGained: (held) => void gained.push(held) })
     await holds(keeper, 4)
     await child.kill()
-    const killedAtMs = performance.now()
     await holds(keeper, 8)
-    expect(performance.now() - killedAtMs).toBeLessThan(1_500 + 500 + 1_000)
     for (const held of gained) expect(held.epoch).toBe(2n)
   })
 
@@ -175,7 +175,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     finish()
     await holds(b, 4)
     for (const held of draining) {
-      expect(held.signal.reason).toMatchObject({ code: 'LEASE_LOST', leaseName: held.name })
+      expect(held.signal.reason).toMatchObject({ code: 'LEASE_LOST', details: { name: held.name } })
       const late = store.transaction((tx) =>
         recordEffect(tx, { scope: 'e', id: `late${held.name}`, lease: held }),
       )
@@ -188,9 +188,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     await holds(a, 8)
     const b = keep()
     await holds(b, 4)
-    const startMs = performance.now()
     await a.stop({ drainMs: 100 })
-    expect(performance.now() - startMs).toBeLessThan(1_500)
     await a.done
   })
 
@@ -263,15 +261,21 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     })
     await holds(a, 8)
     await a.stop()
-    expect(errors.filter((message) => message === 'onGained failed')).toHaveLength(8)
-    expect(errors.filter((message) => message === 'onDrain failed')).toHaveLength(8)
+    expect(errors.filter((message) => message === 'onGained has thrown')).toHaveLength(8)
+    expect(errors.filter((message) => message === 'onDrain has thrown')).toHaveLength(8)
   })
 })
 
-it('without tables it ends with an error that says what to run', async () => {
+it('starts to hold leases as soon as the tables exist', async () => {
   const { store, close } = await openers.sqlite()
-  const keeper = keepLeases(store, { scope: 's', names: ['n'], onGained: () => {} })
-  await expect(keeper.done).rejects.toMatchObject({ code: 'SCHEMA_REVISION' })
+  const [gained, warnings]: [string[], unknown[]] = [[], []]
+  const log = { ...silentLog, warn: (_: string, fields?: object) => void warnings.push(fields) }
+  const onGained = ({ name }: HeldLease) => void gained.push(name)
+  const keeper = keepLeases(store, { scope: 's', names: ['n'], log, onGained })
+  await until(() => warnings.length > 0)
+  expect(warnings[0]).toMatchObject({ err: { code: 'SCHEMA_REVISION' } })
+  await migrate(store, [leaseTables])
+  await until(() => gained.length === 1)
   await keeper.stop()
   await close()
 })

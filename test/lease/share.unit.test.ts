@@ -1,6 +1,6 @@
 import fc from 'fast-check'
-import { nextShare, type ShareView } from 'holdfast/lease'
 import { describe, expect, it } from 'vitest'
+import { nextShare, type ShareView } from '../../src/lease/share.ts'
 
 /** `'a:12 b:3 -:4'` says that a holds 1 and 2, b holds 3, and 4 is free. Members are all but `-` and those in `dead`. */
 function view(me: string, text: string, { dead = '', leaving = '' } = {}): ShareView {

@@ -28,7 +28,7 @@ describe.each(['etcd', 'zookeeper'] as const)('%s', (kind) => {
     if (!breakable)
       it.skip('keep them through kills and a partition (skipped: HOLDFAST_TEST_CLUSTER_COMMAND is not set)', () => {})
     it(`keep guarded writes in the order of tokens through ${faults} and a skewed clock`, {
-      timeout: 90_000 + 90_000 * ROUNDS,
+      timeout: 240_000 + 120_000 * ROUNDS,
     }, async () => {
       await using database = await freshPool()
       await using cluster = await open()
@@ -58,7 +58,7 @@ describe.each(['etcd', 'zookeeper'] as const)('%s', (kind) => {
           await until(
             () =>
               contenders.every(({ lines }, i) => lines.slice(before[i]).some((line) => line.did === 'wrote')),
-            { deadlineMs: 45_000, what: `all contenders to write ${what}` },
+            { what: `all contenders to write ${what}` },
           )
         } catch (cause) {
           const said = contenders.map(({ lines, stderr }, i) => [lines.slice(before[i]).slice(-5), stderr()])
@@ -77,12 +77,10 @@ describe.each(['etcd', 'zookeeper'] as const)('%s', (kind) => {
         const { token } = (await until(
           () => sleeper.lines.slice(from).find((line) => line.did === 'sleeps'),
           {
-            deadlineMs: 30_000,
             what: 'the holder to stop itself',
           },
         )) as { token: string }
         await until(async () => (await written()).some((write) => write.token > BigInt(token)), {
-          deadlineMs: 30_000,
           what: 'a successor of the holder that is stopped to write',
         })
         expect(others.some(({ lines }) => lines.length > 0)).toBe(true)

@@ -134,7 +134,7 @@ function describeLostAnswers(
       expect(lock.isHeld()).toBe(true)
       await lock.release()
       expect(await direct.tryAcquire(lockName, { ttlMs: TTL_MS })).toBeDefined()
-    }, 60_000)
+    })
 
     it('an acquire that never hears says unknown, and leaves nothing beyond a lease', async () => {
       const { locks, direct, proxy } = await open()
@@ -145,7 +145,7 @@ function describeLostAnswers(
       await expect(acquiring).rejects.toMatchObject({ code: 'LOCK_ENGINE_UNAVAILABLE', outcome: 'unknown' })
       const next = await direct.acquire(lockName, { ttlMs: TTL_MS, waitMs: 3 * TTL_MS + 5_000 })
       await next.release()
-    }, 60_000)
+    })
 
     it('a holder that has lost its connection is told before another can hold', async () => {
       const { locks, direct, proxy } = await open()
@@ -167,7 +167,7 @@ function describeLostAnswers(
       expect((await next).token > lock.token).toBe(true)
       expect(toldBefore).toBe(true)
       await (await next).release()
-    }, 60_000)
+    })
 
     it('a release whose answer was lost says unknown, and the lock is free', async () => {
       const { locks, direct, proxy } = await open()
@@ -182,7 +182,7 @@ function describeLostAnswers(
       const next = await direct.acquire(lockName, { ttlMs: TTL_MS, waitMs: 3 * TTL_MS + 5_000 })
       expect(next.token > lock.token).toBe(true)
       await next.release()
-    }, 60_000)
+    })
   })
 }
 

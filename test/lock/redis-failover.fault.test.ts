@@ -31,9 +31,7 @@ describeWith(server, 'Redis with a replica', () => {
         await (await before.acquire('account')).release()
         const { host, port } = primary.options
         await replica.replicaof(host as string, port as number)
-        await until(async () => (await replica.info('replication')).includes('master_link_status:up'), {
-          deadlineMs: 20_000,
-        })
+        await until(async () => (await replica.info('replication')).includes('master_link_status:up'))
         await until(async () => (await replica.get('holdfast:token')) !== null)
 
         // The replica no longer follows, as when the network between them fails a moment before the primary does.
@@ -49,8 +47,7 @@ describeWith(server, 'Redis with a replica', () => {
         await store.transaction((tx) => fence(tx, early))
         await expect(store.transaction((tx) => fence(tx, late))).rejects.toMatchObject({
           code: 'STALE_FENCE',
-          presented: late.token,
-          current: early.token,
+          details: { presented: late.token, current: early.token },
         })
         await store.transaction((tx) => fence(tx, early))
         await two.release()

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import { type FencedLock, StaleFenceError } from 'holdfast/fence'
+import type { FencedLock } from 'holdfast/fence'
 import { createLocks, type Locks } from 'holdfast/lock'
 import { redisGuard, redisLocks } from 'holdfast/redis'
 import { describeLockContract } from 'holdfast/testing'
@@ -86,15 +86,15 @@ describeWith(await redisServer(), 'Redis', (url) => {
     await until(async () => !(await client.get(key))?.includes(' - '), { what: 'the lock to be renewed' })
     const agedMs = performance.now() - born
     const alone = (await others.show('a'))?.holders[0]
-    expect(alone).toMatchObject({ holder: 'b/1', token: lock.token })
+    expect(alone).toMatchObject({ holder: lock.holder, token: lock.token })
     expect(alone?.ageMs).toBeGreaterThanOrEqual(Math.floor(agedMs) - 2)
 
     const next = others.acquire('a', { ttlMs: 600 })
     await until(async () => (await client.type(key)) === 'list', { what: 'the queue' })
     const queued = await others.show('a')
-    expect(queued?.holders).toMatchObject([{ holder: 'b/1', token: lock.token }])
+    expect(queued?.holders).toMatchObject([{ holder: lock.holder, token: lock.token }])
     expect(queued?.holders[0]?.ageMs).toBeGreaterThanOrEqual(alone?.ageMs ?? 0)
-    expect(queued?.waiters).toMatchObject([{ holder: 'a% b/2' }])
+    expect(queued?.waiters).toMatchObject([{ holder: expect.stringMatching(/^a% b:.*\/2$/) }])
     expect(await lock.release()).toBe(true)
     await (await next).release()
     expect(await client.exists(key)).toBe(0)
@@ -137,12 +137,20 @@ describeWith(await redisServer(), 'Redis', (url) => {
     })
     await guard.set(lock(9n, 'x'), `${at}value`, 'nine')
     await guard.set(lock(10n, 'y'), `${at}value`, 'ten')
-    await expect(guard.set(lock(9n, 'x'), `${at}value`, 'late')).rejects.toThrow(StaleFenceError)
-    await expect(guard.set(lock(10n, 'z'), `${at}value`, 'other')).rejects.toMatchObject({ current: 10n })
+    await expect(guard.set(lock(9n, 'x'), `${at}value`, 'late')).rejects.toMatchObject({
+      code: 'STALE_FENCE',
+    })
+    await expect(guard.set(lock(10n, 'z'), `${at}value`, 'other')).rejects.toMatchObject({
+      details: { current: 10n },
+    })
     await guard.set(lock(2n ** 53n, 'y'), `${at}value`, 'high')
-    await expect(guard.set(lock(2n ** 53n - 1n, 'y'), `${at}value`, 'late')).rejects.toThrow(StaleFenceError)
+    await expect(guard.set(lock(2n ** 53n - 1n, 'y'), `${at}value`, 'late')).rejects.toMatchObject({
+      code: 'STALE_FENCE',
+    })
     await guard.set(lock(2n ** 53n + 1n, 'y'), `${at}value`, 'higher')
-    await expect(guard.set(lock(2n ** 53n, 'y'), `${at}value`, 'late')).rejects.toThrow(StaleFenceError)
+    await expect(guard.set(lock(2n ** 53n, 'y'), `${at}value`, 'late')).rejects.toMatchObject({
+      code: 'STALE_FENCE',
+    })
     expect(await client.get(`${at}value`)).toBe('higher')
     const script = "return {#KEYS, #ARGV, KEYS[1], ARGV[2], redis.call('INCRBY', KEYS[1], ARGV[1])}"
     expect(await guard.eval(lock(2n ** 60n, 'y'), { script, keys: [`${at}n`], args: [5, 'b'] })).toEqual([

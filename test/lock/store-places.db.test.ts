@@ -188,7 +188,7 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
   const seeds = kind === 'sqlite' ? 60 : 25
   it(`answers as the rule says, whatever is asked in which order (${seeds} random sequences)`, async () => {
     for (let seed = 1; seed <= seeds; seed++) await sequence(seed)
-  }, 120_000)
+  })
 
   async function sequence(seed: number): Promise<void> {
     const random = seededRandom(seed)

@@ -30,7 +30,7 @@ describe.each(storeKinds)('tables of locks at revision 1 on %s', (kind) => {
     await using opened = await freshStore(kind, { tables: [before] })
     await oldTables(opened.store)
     await using locks = createLocks(opened.store)
-    const refused = { code: 'SCHEMA_REVISION', found: 1, needed: 2 }
+    const refused = { code: 'SCHEMA_REVISION', details: { found: 1, needed: 2 } }
     await expect(locks.acquire('free')).rejects.toMatchObject(refused)
     await expect(locks.list()).rejects.toMatchObject(refused)
     await expect(locks.forceRelease('held')).rejects.toMatchObject(refused)

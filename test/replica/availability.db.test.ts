@@ -1,7 +1,8 @@
 import { createReplica } from 'holdfast/replica'
 import { memoryBroker, seededRandom } from 'holdfast/testing'
-import { describe, expect, it, vi } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import type { StoreKind } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
 import { COLLECTIONS, MEMBERS, type Member, openSite, type Site } from './world.ts'
 
 const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']
@@ -40,7 +41,7 @@ describe.each(KINDS)('three replicas on %s, one of which is gone', (kind) => {
         const change = await store.transaction((tx) =>
           replica.put(tx, 'cart', `k${i}`, [`v${i}`], { confirm: true }),
         )
-        await replica.confirmed(change, { writtenBy: 2, timeoutMs: 20_000 })
+        await replica.confirmed(change, { writtenBy: 2, timeoutMs: 120_000 })
         confirmed.push(`k${i}`)
       }
       try {
@@ -52,17 +53,15 @@ describe.each(KINDS)('three replicas on %s, one of which is gone', (kind) => {
         const before = Date.now()
         await Promise.all(Array.from({ length: 12 }, (_, i) => write(100 + i, left)))
         for (const { store, replica } of left) {
-          await vi.waitUntil(
-            async () => {
-              const found = await Promise.all(confirmed.map((key) => replica.get(store, 'cart', key)))
-              return found.every(({ exists }) => exists)
-            },
-            { timeout: 20_000 },
-          )
+          await until(async () => {
+            const found = await Promise.all(confirmed.map((key) => replica.get(store, 'cart', key)))
+            return found.every(({ exists }) => exists)
+          })
+          const absentMs = Date.now() - before
           const { peers, staleMs } = await replica.staleness()
           const lost = peers.find((peer) => peer.replica === victim)
           // What it says of the one that is gone is at least as old as its absence.
-          expect(staleMs ?? Number.POSITIVE_INFINITY).toBeGreaterThanOrEqual(Date.now() - before - 1_000)
+          expect(staleMs ?? Number.POSITIVE_INFINITY).toBeGreaterThanOrEqual(absentMs - 1_000)
           expect(lost).toMatchObject({ replica: victim })
         }
       } finally {

@@ -217,7 +217,7 @@ class Campaign {
     for (const site of this.#sites.values()) {
       for (const policy of POLICIES) for (let k = 0; k < KEYS; k++) await this.#check(site, `${policy}/k${k}`)
       const rows = await site.store.read(
-        'select collection, key, vector, siblings, dead from holdfast_replica_record order by collection, key',
+        'select collection, record_key, vector, siblings, dead from holdfast_replica_record order by collection, record_key',
       )
       dumps.set(site.id, JSON.stringify(rows.map((row) => ({ ...row, dead: Number(row.dead) }))))
     }

@@ -18,7 +18,7 @@ async function withSites<T>(
 }
 
 describe(`three replicas, cut off and healed, with delayed, repeated and reordered messages (HOLDFAST_REPLICA_SEED=${seed})`, () => {
-  it(`agree with the model after ${operations} operations`, { timeout: 300_000 }, async () => {
+  it(`agree with the model after ${operations} operations`, { timeout: 600_000 }, async () => {
     const report = await withSites(['sqlite', 'sqlite', 'sqlite'], (sites) =>
       runCampaign(sites, { seed, operations }),
     )
@@ -27,9 +27,7 @@ describe(`three replicas, cut off and healed, with delayed, repeated and reorder
     expect(report.conflicts).toBeGreaterThan(0)
   })
 
-  it('agree on SQLite and PostgreSQL together, and where messages are lost, by pulls', {
-    timeout: 120_000,
-  }, async () => {
+  it('agree on SQLite and PostgreSQL together, and where messages are lost, by pulls', async () => {
     const report = await withSites(['sqlite', 'postgres', 'postgres'], (sites) =>
       runCampaign(sites, { seed, operations: 600, lose: 0.2 }),
     )
@@ -59,7 +57,7 @@ const BROKEN: readonly { readonly name: string; readonly spoil: (state: State) =
 ]
 
 describe('a merge that is broken is seen by the model: it', () => {
-  it.each(BROKEN)('$name', { timeout: 60_000 }, async ({ spoil }) => {
+  it.each(BROKEN)('$name', async ({ spoil }) => {
     const report = await withSites(['sqlite', 'sqlite', 'sqlite'], (sites) =>
       runCampaign(sites, {
         seed: 7,

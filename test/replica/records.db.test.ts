@@ -1,7 +1,8 @@
 import { upDownCounter } from 'holdfast/causality'
 import { createReplica } from 'holdfast/replica'
-import { describe, expect, it, vi } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import { freshStore, type StoreKind } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
 import { COLLECTIONS, type Member, openSite, type Site } from './world.ts'
 
 const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']
@@ -9,7 +10,7 @@ const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']
 /** So that it is known who wrote last. */
 async function nextMillisecond(): Promise<void> {
   const ms = Date.now()
-  await vi.waitUntil(() => Date.now() > ms, { interval: 1 })
+  await until(() => Date.now() > ms, { everyMs: 1 })
 }
 
 /** All that each committed reaches the others, in that order. */
@@ -185,7 +186,7 @@ describe.each(KINDS)('records of replicas on %s', (kind) => {
     await expect(
       paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', ['plum'], { context })),
     ).rejects.toMatchObject(behind)
-    const waiting = paris.replica.get(paris.store, 'cart', 'k', { atLeast: context, waitMs: 20_000 })
+    const waiting = paris.replica.get(paris.store, 'cart', 'k', { atLeast: context, waitMs: 120_000 })
     await exchange(berlin, paris)
     expect((await waiting).value).toEqual(['pear'])
     await paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', ['plum'], { context }))

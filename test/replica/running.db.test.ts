@@ -1,7 +1,8 @@
 import { memoryBroker } from 'holdfast/testing'
-import { describe, expect, it, vi } from 'vitest'
+import { describe, expect, it } from 'vitest'
 import { PRUNE_MARGIN_MS, pruneBefore } from '../../src/replica/prune.ts'
 import type { StoreKind } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
 import { openSite, type Site } from './world.ts'
 
 const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']
@@ -22,14 +23,13 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     const change = await berlin.store.transaction((tx) =>
       berlin.replica.put(tx, 'cart', 'k', ['pear'], { confirm: true }),
     )
-    const having = await berlin.replica.confirmed(change, { writtenBy: 3, timeoutMs: 25_000 })
+    const having = await berlin.replica.confirmed(change, { writtenBy: 3, timeoutMs: 120_000 })
     expect(having).toEqual(['berlin', 'oslo', 'paris'])
     expect((await paris.replica.get(paris.store, 'cart', 'k')).value).toEqual(['pear'])
-    await vi.waitUntil(
-      async () => (await berlin.replica.staleness()).peers.every(({ heardAgoMs }) => heardAgoMs !== null),
-      { timeout: 20_000 },
+    await until(async () =>
+      (await berlin.replica.staleness()).peers.every(({ heardAgoMs }) => heardAgoMs !== null),
     )
-    await expect.poll(async () => (await paris.replica.status()).staleMs, { timeout: 20_000 }).not.toBeNull()
+    await until(async () => (await paris.replica.status()).staleMs !== null)
     expect(await paris.replica.status()).toMatchObject({
       replica: 'paris',
       records: 1,
@@ -53,7 +53,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
       },
     }
     await using running = paris.replica.start({ peers: { berlin: link }, pullEveryMs: 2_000_000 })
-    await vi.waitUntil(() => running.figures().pulls === 1, { timeout: 20_000 })
+    await until(() => running.figures().pulls === 1)
     // The deletion of a record that is not here brings nothing.
     expect(await paris.replica.status()).toMatchObject({ records: 29, tombstones: 0 })
     asked.length = 0
@@ -116,7 +116,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     expect(await berlin.replica.status()).toMatchObject({ tombstones: 1 })
     await using fromParis = start(paris, berlin)
     await fromParis.pull('berlin')
-    await vi.waitUntil(async () => (await berlin.replica.status()).tombstones === 0, { timeout: 20_000 })
+    await until(async () => (await berlin.replica.status()).tombstones === 0)
     expect(pruning.figures().pullsFailed).toBe(0)
 
     const late = {

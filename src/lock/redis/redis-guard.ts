@@ -1,3 +1,4 @@
+import { HoldfastError } from '../../core/errors.ts'
 import {
   checkArguments,
   checkOptions,
@@ -9,16 +10,16 @@ import {
   optionsOf,
 } from '../../core/options.ts'
 import { toPresent } from '../../fence/fence.ts'
-import { type FencedLock, StaleFenceError } from '../../fence/index.ts'
+import type { FencedLock } from '../../fence/index.ts'
 import type { RedisLike } from './redis-client.ts'
 import { Script } from './script.ts'
 
 export interface RedisGuard {
-  /** Presents the token and writes the value, in one step. @throws StaleFenceError */
+  /** Presents the token and writes the value, in one step. @throws STALE_FENCE */
   set(lock: FencedLock, key: string, value: string): Promise<void>
   /**
    * Presents the token and then runs `script`, in one step: nothing of it runs for a stale holder. The script sees `KEYS`
-   * and `ARGV` as `keys` and `args`. @throws StaleFenceError
+   * and `ARGV` as `keys` and `args`. @throws STALE_FENCE
    */
   eval(
     lock: FencedLock,
@@ -81,7 +82,7 @@ export function redisGuard(client: RedisLike, options: { readonly prefix?: strin
       } catch (error) {
         const current = /^STALE_FENCE (\d+)/.exec((error as Error).message)?.[1]
         if (current === undefined) throw error
-        throw new StaleFenceError({ resource, presented: token, current: BigInt(current) })
+        throw new HoldfastError('STALE_FENCE', { resource, presented: token, current: BigInt(current) })
       }
     },
   }

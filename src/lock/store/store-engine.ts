@@ -1,4 +1,4 @@
-import { UnsupportedError } from '../../core/errors.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import { checkArguments, checkOptions, isFunction, isObject } from '../../core/options.ts'
 import { isStore } from '../../store/arguments.ts'
 import { channelOf, Listener, type OpenListenClient } from '../../store/listener.ts'
@@ -55,9 +55,9 @@ export function storeLocks(store: Store, options: StoreLocksOptions = {}): LockE
     [options.listen === undefined || isFunction('listen', options.listen)],
   )
   if (options.listen !== undefined && store.dialect.notify === undefined) {
-    throw new UnsupportedError(
-      `storeLocks({ listen }) needs LISTEN/NOTIFY, which ${store.dialect.name} does not have`,
-    )
+    throw new HoldfastError('UNSUPPORTED', {
+      reason: `storeLocks({ listen }) needs LISTEN/NOTIFY, which ${store.dialect.name} does not have`,
+    })
   }
   return new StoreEngine(store, options.listen)
 }

@@ -1,5 +1,5 @@
 import { type Clock, systemClock } from '../../core/clock.ts'
-import { ConfigError } from '../../core/errors.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import { checkArguments, checkOptions, isFunction, isName, isObject, show } from '../../core/options.ts'
 import type { LockAnswer, LockEngine, LockEntryInfo, LockInfo, LockRequest } from '../engine.ts'
 import { describeQueue, holdsAt, predecessorOf } from '../queue.ts'
@@ -74,9 +74,12 @@ class ZookeeperEngine implements LockEngine {
     const session = await this.#connected()
     const ttlMs = session.timeoutMs
     if (request.ttlMs < ttlMs) {
-      throw new ConfigError('locks.acquire', [
-        `ttlMs must be at least ${ttlMs}, the session's timeout, with ${this.name}, got ${request.ttlMs}`,
-      ])
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: 'locks.acquire',
+        problems: [
+          `ttlMs must be at least ${ttlMs}, the session's timeout, with ${this.name}, got ${request.ttlMs}`,
+        ],
+      })
     }
     const before = this.#asked.get(holder)
     const first = before === undefined

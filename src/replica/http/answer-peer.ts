@@ -8,7 +8,7 @@ const QUESTION_MAX = 262_144
 /**
  * Answers a question of a peer that comes as the body of a POST. It hands out every record: mount it behind an
  * authentication of your own. Rejects for no body of a peer's.
- * @throws ConfigError for what is no replica, or a body that is no text (of a framework that parses JSON: stringify it)
+ * @throws CONFIG_INVALID for what is no replica, or a body that is no text (of a framework that parses JSON: stringify it)
  */
 export async function answerPeerRequest(
   replica: Pick<Replica, 'answer'>,

@@ -1,4 +1,4 @@
-import { isHoldfastError, PayloadError } from '../../core/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
 import { checkArguments, hasMethods, isObject, isText } from '../../core/options.ts'
 import { isStore } from '../../store/arguments.ts'
 import type { Store } from '../../store/store.ts'
@@ -112,7 +112,10 @@ function readBody({ body }: RecordRequest): unknown {
   } catch {
     // Not JSON: the same answer as none.
   }
-  throw new PayloadError('body', [{ path: '$', message: 'must be JSON' }])
+  throw new HoldfastError('PAYLOAD_INVALID', {
+    subject: 'body',
+    issues: [{ path: '$', message: 'must be JSON' }],
+  })
 }
 
 const STATUS: Readonly<Record<string, number>> = {

@@ -1,4 +1,4 @@
-import { PayloadError } from '../../core/errors.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import { checkArguments, isText, optionsOf } from '../../core/options.ts'
 import { parseIfMatch } from '../../version/index.ts'
 
@@ -18,14 +18,17 @@ export function etagOf(read: { readonly context: string }): string {
 
 /**
  * Reads `If-Match`, or another header of that form.
- * @throws PayloadError when it is not `*` or one strong entity tag
+ * @throws PAYLOAD_INVALID when it is not `*` or one strong entity tag
  */
 export function readIfMatch(header: string | undefined): Seen {
   const condition = parseIfMatch(header)
   if (condition.kind !== 'tags') return condition
   const [tag, ...others] = condition.tags
   if (tag === undefined || tag.weak || others.length > 0) {
-    throw new PayloadError('If-Match', [{ path: '$', message: 'must be one strong entity tag' }])
+    throw new HoldfastError('PAYLOAD_INVALID', {
+      subject: 'If-Match',
+      issues: [{ path: '$', message: 'must be one strong entity tag' }],
+    })
   }
   return { kind: 'context', context: tag.value }
 }

@@ -11,7 +11,7 @@ export interface HttpPeerOptions {
   readonly fetch?: typeof fetch
 }
 
-/** A link to a peer over HTTP: each question is the body of a POST. @throws ConfigError */
+/** A link to a peer over HTTP: each question is the body of a POST. @throws CONFIG_INVALID */
 export function httpPeer(options: HttpPeerOptions): PeerLink {
   const { url, headers = {}, timeoutMs = 30_000, fetch: call = fetch } = optionsOf('httpPeer', options)
   checkOptions(
