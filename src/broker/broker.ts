@@ -1,49 +1,55 @@
-/** A message as brokers carry it. The payload is JSON text, checked when it was published. */
+/** A message as brokers carry it. The payload is JSON text, which `outbox.publish` has checked. */
 export interface Message {
-  /** What consumers de-duplicate on; the same for every copy of the message. */
+  /** Consumers drop duplicates by this id. All copies of a message have the same one. */
   readonly id: string
   readonly topic: string
-  /** Messages of one key keep their order; null has none. */
+  /** Messages with the same key keep their order. Messages with the key null have no order. */
   readonly key: string | null
   readonly payload: string
   readonly headers: Readonly<Record<string, string>>
-  /** On the publishing store's clock. */
+  /** On the clock of the publishing store. */
   readonly publishedAtMs: number
 }
 
-/** What became of one message of a batch. */
+/** The result for one message of a batch. */
 export type PublishResult =
   | { readonly kind: 'stored' }
-  /** The broker answered that it will not take this message (too large, no such queue); others may be fine. */
-  | { readonly kind: 'refused'; readonly error: unknown }
-  /** No answer, or not tried since an earlier message of the key failed. It may be stored. */
+  /**
+   * The broker does not accept this message, but may accept others. With `isFinal` it never will, for example because the
+   * message is too large, and the relay does not retry.
+   */
+  | { readonly kind: 'refused'; readonly error: unknown; readonly isFinal?: boolean }
+  /** The broker did not reply, or the message was not sent because an earlier one of its key failed. It may be stored. */
   | { readonly kind: 'unknown'; readonly error: unknown }
 
-/** Who publishes, for brokers that can refuse a relay whose lease has passed to another. */
+/** Identifies the publishing relay, so that a broker can refuse it after another relay has taken over its lease. */
 export interface Publisher {
   readonly scope: string
   readonly partition: string
   readonly epoch: bigint
+  /** The owner of the lease. If the store of the leases went back in time, two owners can have the same epoch. */
+  readonly owner: string
 }
 
 /**
  * Carries messages from relays to groups of consumers.
  *
- * Guarantee: a message reported `stored` survives the crash of any one process and reaches every group at least once.
- * Each topic has `partitions` partitions; `partitionOf` says which one a message goes to, so that all messages of a key
- * stand in one partition in the order of publishing.
+ * Guarantee: a message with the result `stored` survives the crash of any one process and reaches every group at least
+ * once. Each topic has `partitions` partitions. `partitionOf` selects the partition by key, so all messages of a key are
+ * in one partition, in the order of publishing.
  */
 export interface Broker extends AsyncDisposable {
   readonly name: string
-  /** Fixed for the life of a topic: changing it moves keys to other partitions. */
+  /** Fixed for the life of a topic: another number would move keys to other partitions. */
   readonly partitions: number
   /**
-   * Stores a batch and gives one result per message, in the order of `batch`.
+   * Stores a batch and returns one result per message, in the order of `batch`.
    *
    * Guarantee: the stored messages of each key are a prefix of that key's messages in the batch, across topics.
-   * Bounds: settles within the adapter's named time-out, also when the broker is gone. Rejects, nothing stored, when
-   * `signal` fires before anything was sent, and with an error whose `outcome` is `not-applied`: BrokerUnavailableError,
-   * or what a person must put right (SchemaRevisionError), or StaleFenceError for a publisher that has been replaced.
+   * Limit: settles within the adapter's `publishTimeoutMs`, even if the broker is gone.
+   * @throws the signal's reason if it fires before anything was sent
+   * @throws errors with the outcome `not-applied`: BROKER_UNAVAILABLE; STALE_FENCE if another relay has taken
+   * over; errors that only an operator can fix, such as SCHEMA_REVISION
    */
   publish(
     batch: readonly Message[],
@@ -51,8 +57,8 @@ export interface Broker extends AsyncDisposable {
   ): Promise<readonly PublishResult[]>
 
   /**
-   * Delivers one partition of a topic to `deliver` for `group`, in order, at most `prefetch` unsettled at a time.
-   * What a crashed subscriber did not settle is delivered again within seconds.
+   * Delivers one partition of a topic to `deliver` for `group`, in order, with at most `prefetch` unsettled messages.
+   * Messages that a crashed subscriber did not settle are delivered again within seconds.
    */
   subscribe(subscription: SubscribeOptions, deliver: (delivery: Delivery) => void): Promise<Subscription>
   close(): Promise<void>
@@ -64,27 +70,28 @@ export interface SubscribeOptions {
   /** 0 to `partitions - 1`. The consumer holds a lease on it, so that one process at a time subscribes. */
   readonly partition: number
   readonly prefetch: number
-  /** Where a group that the broker does not know yet begins. Default `earliest`. */
+  /** Where a group starts that the broker does not know yet. Default `earliest`. */
   readonly from?: 'earliest' | 'latest'
 }
 
-/**
- * One delivery of a message. Settle it exactly once, by `ack` or `release`. After a lost connection a broker may
- * deliver a message again while the first copy is still in hand; settling that copy then has no effect.
- */
+/** One delivery of a message. Settle it exactly once, with `ack` or `release`. Has no effect after the subscription ended. */
 export interface Delivery {
   readonly message: Message
-  /** True when the broker knows that the message was delivered before. False proves nothing. */
+  /** True if the broker knows of an earlier delivery. False proves nothing. */
   readonly redelivered: boolean
-  /** The group is done with the message. May return before the broker has stored the fact. */
+  /** Reports that the group has finished with the message. May return before the broker has stored this. */
   ack(): void
-  /** Not done: it is delivered again to whoever subscribes next, not to this subscription. */
+  /** Returns the message unfinished. The broker delivers it to the next subscription, not to this one. */
   release(): void
 }
 
+/**
+ * A subscription that is lost does not come back. Drop its unsettled messages and subscribe again: the broker then
+ * delivers them once more, so the number of messages in memory stays below `prefetch`.
+ */
 export interface Subscription {
-  /** Rejects when the subscription is lost for good (for example the queue was deleted); fulfils after `close`. */
+  /** Rejects if the subscription is lost: the connection broke, or the queue was deleted. Resolves after `close`. */
   readonly done: Promise<void>
-  /** No more deliveries; acknowledgements given before are stored when this fulfils. Unsettled ones are released. */
+  /** Stops the deliveries, and resolves when the broker has all acknowledgments. It keeps the unsettled messages. */
   close(): Promise<void>
 }

@@ -1,26 +1,62 @@
-import { type Check, checkOptions, isCount, isName, optionsOf, show } from '../core/options.ts'
+import * as v from 'valibot'
+import { HoldfastError } from '../core/errors.ts'
+import {
+  count,
+  type EntriesOf,
+  oneOf,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../core/option-schemas.ts'
+import { type Check, isName } from '../core/options.ts'
 import type { Message, SubscribeOptions } from './broker.ts'
 
-/** @throws ConfigError */
-export function checkSubscription(options: SubscribeOptions, partitions: number): void {
-  const { topic, group, partition, prefetch, from } = optionsOf('subscribe', options)
-  checkOptions(
-    'subscribe',
-    options,
-    ['topic', 'group', 'partition', 'prefetch', 'from'],
-    [
-      isName('topic', topic),
-      isName('group', group),
-      isCount('partition', partition, 0, partitions - 1),
-      isCount('prefetch', prefetch, 1, 65_535),
-      from === undefined ||
-        ['earliest', 'latest'].includes(from) ||
-        `from must be earliest or latest, got ${show(from)}`,
-    ],
+const Topic = v.object({ topic: storedName() })
+const Group = v.object({ topic: storedName(), group: storedName() })
+
+/** @throws CONFIG_INVALID */
+export function declaredTopic(subject: string, options: unknown): v.InferOutput<typeof Topic> {
+  return resolveOptions(subject, Topic, options)
+}
+
+/** @throws CONFIG_INVALID */
+export function declaredGroup(subject: string, options: unknown): v.InferOutput<typeof Group> {
+  return resolveOptions(subject, Group, options)
+}
+
+/** The schema for the prefix of names on a server. */
+export function prefixOf(pattern: RegExp, characters: string) {
+  return valueThat<string>(
+    `a string of 1 to 40 ${characters}`,
+    (value) => typeof value === 'string' && pattern.test(value),
   )
 }
 
-/** `true`, or what no broker could carry: a NUL, an unpaired surrogate, an empty name. */
+/** @throws CONFIG_INVALID */
+export function checkSubscription(options: SubscribeOptions, partitions: number): void {
+  const Options = v.object({
+    topic: storedName(),
+    group: storedName(),
+    partition: count(0, partitions - 1),
+    prefetch: count(1, 65_535),
+    from: v.optional(oneOf('earliest', 'latest')),
+  } satisfies EntriesOf<SubscribeOptions>)
+  resolveOptions('subscribe', Options, options)
+}
+
+/** The error for a broker object whose `partitions` differs from the number that the server stores for the topic. */
+export function otherPartitions(
+  broker: string,
+  topic: string,
+  partitions: number,
+  { actual, ...options }: ErrorOptions & { readonly actual?: number } = {},
+): HoldfastError<'CONFIG_INVALID'> {
+  const stored = actual === undefined ? 'another number of partitions' : `${actual} partitions`
+  const problem = `topic ${JSON.stringify(topic)} has ${stored}, but the option partitions is ${partitions}; the number is fixed for the life of a topic`
+  return new HoldfastError('CONFIG_INVALID', { subject: broker, problems: [problem] }, options)
+}
+
+/** Returns `true`, or the reason why no broker could carry the message: a NUL, an unpaired surrogate, an empty name. */
 export function checkMessage(message: Message): Check {
   const { id, topic, key, payload, headers } = message
   const checks = [

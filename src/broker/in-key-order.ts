@@ -1,18 +1,18 @@
+import { HoldfastError } from '../core/errors.ts'
 import type { Message, PublishResult } from './broker.ts'
-import { MessageNotSentError } from './errors.ts'
 
 export interface InKeyOrderOptions {
-  /** Messages sent and not answered. */
+  /** Messages that are sent but not confirmed yet. */
   readonly inFlightMax: number
   readonly signal: AbortSignal
 }
 
 /**
- * Sends a batch one message at a time per key and many keys at a time, for brokers that may lose one message of a
- * connection and take the next (a change of leader, an overflow).
+ * Sends the messages of each key one after another, and different keys concurrently. This suits brokers that can lose
+ * one message of a connection and accept the next, for example during a change of leader.
  *
- * Guarantee: the stored messages of each key are a prefix, because a message is sent only when the one before it was
- * confirmed. `send` must not reject. After `signal` nothing more is sent.
+ * Guarantee: the stored messages of each key are a prefix, because a message is sent only after the broker has confirmed
+ * the previous one. `send` must not reject. Nothing is sent after `signal` fires.
  */
 export async function publishInKeyOrder(
   batch: readonly Message[],
@@ -37,12 +37,12 @@ export async function publishInKeyOrder(
   await Promise.all(Array.from({ length: Math.min(inFlightMax, lanes.length) }, work))
   const untried: PublishResult = {
     kind: 'unknown',
-    error: signal.aborted ? signal.reason : new MessageNotSentError(),
+    error: signal.aborted ? signal.reason : new HoldfastError('MESSAGE_NOT_SENT', undefined),
   }
   return results.map((result) => result ?? untried)
 }
 
-/** The indexes of each key's messages, in order and across topics; a message without a key is a lane of its own. */
+/** Returns the indexes of each key's messages, in order and across topics. Each message without a key has its own lane. */
 function laneOfEachKey(batch: readonly Message[]): number[][] {
   const lanes: number[][] = []
   const byKey = new Map<string, number[]>()

@@ -1,6 +1,7 @@
-import { BrokerUnavailableError } from './errors.ts'
+import { setMaxListeners } from 'node:events'
+import { brokerUnavailable } from './unavailable.ts'
 
-/** What is open at a broker, so that closing can refuse what comes later and wait for what is under way. */
+/** The open subscriptions and running publishes of a broker. Closing refuses new calls and waits for running ones. */
 export class BrokerLife<S extends { close(): Promise<unknown> }> {
   readonly #name: string
   readonly #stop = new AbortController()
@@ -10,9 +11,10 @@ export class BrokerLife<S extends { close(): Promise<unknown> }> {
 
   constructor(name: string) {
     this.#name = name
+    setMaxListeners(0, this.#stop.signal) // one listener for each running call
   }
 
-  /** Fires when the broker begins to close. */
+  /** Fires when the broker starts to close. */
   get signal(): AbortSignal {
     return this.#stop.signal
   }
@@ -21,12 +23,12 @@ export class BrokerLife<S extends { close(): Promise<unknown> }> {
     return this.#subscriptions.size > 0
   }
 
-  /** @throws BrokerUnavailableError once it is closed */
+  /** @throws BROKER_UNAVAILABLE after `close` */
   assertOpen(): void {
     if (this.#stop.signal.aborted) throw this.#stop.signal.reason
   }
 
-  /** Counts a call as under way until it has settled. */
+  /** Makes `close` wait for the call. */
   async publishing<T>(call: Promise<T>): Promise<T> {
     this.#publishing.add(call)
     try {
@@ -36,7 +38,7 @@ export class BrokerLife<S extends { close(): Promise<unknown> }> {
     }
   }
 
-  /** Starts a subscription and keeps it; one that fails, or that starts while the broker closes, is closed again. */
+  /** Starts a subscription and registers it. Closes it again if it fails to start or if the broker is closed before that. */
   async subscribing(subscription: S, start: () => Promise<void>): Promise<S> {
     this.#subscriptions.add(subscription)
     try {
@@ -55,14 +57,14 @@ export class BrokerLife<S extends { close(): Promise<unknown> }> {
     this.#subscriptions.delete(subscription)
   }
 
-  /** Refuses new work, closes the subscriptions, waits for what is being published, then does the rest. Once. */
+  /** Refuses new calls, closes the subscriptions, waits for running publishes, then runs `rest`. Repeated calls share one run. */
   close(rest: () => Promise<unknown> = async () => {}): Promise<void> {
     this.#closing ??= this.#close(rest)
     return this.#closing
   }
 
   async #close(rest: () => Promise<unknown>): Promise<void> {
-    this.#stop.abort(new BrokerUnavailableError(this.#name, { cause: 'the broker was closed' }))
+    this.#stop.abort(brokerUnavailable(this.#name, 'the application has closed it'))
     const closed = await Promise.allSettled([...this.#subscriptions].map((s) => s.close()))
     await Promise.allSettled(this.#publishing)
     await rest()

@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto'
 
 /**
- * A name that any broker takes, made of any text: letters, digits, `-` and `_` stay, every other byte of the UTF-8
- * form becomes `=XX`. Different texts give different names. What would be longer than `lengthMax` is cut and ends in
- * `~` and a hash of the whole.
+ * Encodes any text as a name that all brokers accept. Letters, digits, `-`, `_` and the characters in `keep` stay; every
+ * other byte of the UTF-8 text becomes `=XX`. A name longer than `lengthMax` is cut and ends in `~` and a hash of the
+ * text. Different texts have different names.
  *
- * `keep` adds characters that stay. Stored in the names of queues and streams, so it can never change.
+ * Never change the encoding: servers store queues and streams under these names.
  */
 export function encodeName(text: string, lengthMax: number, keep = ''): string {
   let name = ''

@@ -2,8 +2,8 @@ import { checkArguments, isCount, isObject, isText } from '../core/options.ts'
 import type { Message } from './broker.ts'
 
 /**
- * The partition of a key: FNV-1a over its UTF-16 code units, finished with a multiplicative mix so that short keys
- * spread. Stored in tables and broker names, so it can never change.
+ * Returns the partition of a key: FNV-1a over its UTF-16 code units, then a multiplicative mix that spreads short keys.
+ * Never change it: messages are stored by partition.
  * @see http://www.isthe.com/chongo/tech/comp/fnv/
  */
 export function partitionOf(key: string, partitions: number): number {
@@ -14,7 +14,7 @@ export function partitionOf(key: string, partitions: number): number {
   return ((hash ^ (hash >>> 13)) >>> 0) % partitions
 }
 
-/** The partition of a message: that of its key; one without a key has no order and is spread by its id. */
+/** Returns the partition of a message: by key, or by id if it has no key and therefore no order. */
 export function partitionOfMessage(message: Pick<Message, 'key' | 'id'>, partitions: number): number {
   checkArguments('partitionOfMessage', isObject('message', message))
   return partitionOf(message.key ?? message.id, partitions)

@@ -7,7 +7,7 @@ export function hoarder(url: string): NonNullable<BrokerSetup['hoard']> {
     const child = startFixture<{ id: string }>(new URL('./hoard.ts', import.meta.url), {
       args: [JSON.stringify({ url, topic, group, partition, prefetch: count })],
     })
-    await child.line(() => child.lines.length >= count, { deadlineMs: 15_000, what: 'the hoard' })
+    await child.line(() => child.lines.length >= count, { what: 'the hoard' })
     await child.kill('SIGKILL')
     return { held: child.lines.map((line) => line.id) }
   }

@@ -11,7 +11,7 @@ const name = fc.oneof(
 )
 
 describe('names on the server', () => {
-  it('are never the same for two topics, groups or partitions', () => {
+  it('differ between topics, groups and partitions', () => {
     const rabbit = rabbitNames('holdfast')
     const nats = natsNames('holdfast')
     const place = fc.tuple(name, name, fc.nat(20))
@@ -20,13 +20,20 @@ describe('names on the server', () => {
         const same = t1 === t2 && g1 === g2 && p1 === p2
         expect(rabbit.queue(t1, g1, p1) === rabbit.queue(t2, g2, p2)).toBe(same)
         expect(rabbit.exchange(t1) === rabbit.exchange(t2)).toBe(t1 === t2)
-        expect(nats.subject(t1, p1) === nats.subject(t2, p2)).toBe(t1 === t2 && p1 === p2)
+        expect(nats.subject(t1, 8, p1) === nats.subject(t2, 8, p2)).toBe(t1 === t2 && p1 === p2)
         expect(nats.isConsumerOf(nats.consumer(g1, p1, '0a'), g2, p2)).toBe(g1 === g2 && p1 === p2)
       }),
     )
   })
 
-  it('fit what the servers take', () => {
+  it('contain the number of partitions that a NATS stream was created with', () => {
+    const nats = natsNames('holdfast')
+    expect(nats.partitionsOf([nats.subjects('a.3.*', 16)])).toBe(16)
+    expect(nats.partitionsOf(['holdfast.a.*'])).toBeUndefined()
+    expect(nats.partitionsOf([])).toBeUndefined()
+  })
+
+  it('fit the limits of the servers', () => {
     const rabbit = rabbitNames('p'.repeat(40))
     const nats = natsNames('p'.repeat(40))
     fc.assert(
@@ -38,7 +45,7 @@ describe('names on the server', () => {
     )
   })
 
-  it('never change, since servers hold them', () => {
+  it('never change, because servers store them', () => {
     expect(encodeName('order placed/ü~', 100)).toBe('order=20placed=2F=C3=BC=7E')
     expect(encodeName('x'.repeat(50), 45)).toBe('xxxx~77cf12060d47183ea8c40345e7389e7e05cb0753')
     expect(['a', 'order-17', 'ü', ''].map((key) => partitionOf(key, 8))).toEqual([4, 6, 5, 5])

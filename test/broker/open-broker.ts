@@ -1,22 +1,27 @@
 /** Opens the broker named by a URL, for the tests and for the processes that they start. */
 import type { Broker } from '../../src/broker/index.ts'
 import { storeQueue } from '../../src/broker/store-queue/index.ts'
+import type { Log } from '../../src/core/index.ts'
 import { openStore } from './store-queue-stores.ts'
 
 export interface OpenBroker {
   readonly broker: Broker
-  /** Ends what the broker leaves open: the store, the connection. */
+  /** Closes the store or the connection, which the broker leaves open. */
   close(): Promise<void>
 }
 
-export async function openBroker(url: string): Promise<OpenBroker> {
+export async function openBroker(
+  url: string,
+  options: { readonly partitions?: number; readonly log?: Log } = {},
+): Promise<OpenBroker> {
+  const given = { publishTimeoutMs: 3_000, ...options }
   if (url.startsWith('amqp:')) {
     const [{ Connection }, { rabbitmq }] = await Promise.all([
       import('rabbitmq-client'),
       import('../../src/broker/rabbitmq/index.ts'),
     ])
     const connection = new Connection({ url, retryLow: 50, retryHigh: 500, heartbeat: 10 })
-    const broker = rabbitmq(connection, { publishTimeoutMs: 3_000 })
+    const broker = rabbitmq(connection, given)
     return { broker, close: () => connection.close() }
   }
   if (url.startsWith('nats:')) {
@@ -26,9 +31,9 @@ export async function openBroker(url: string): Promise<OpenBroker> {
       import('../../src/broker/nats/index.ts'),
     ])
     const connection = await connect({ servers: url, maxReconnectAttempts: -1, reconnectTimeWait: 50 })
-    const broker = nats({ jetstream: jetstream(connection), headers }, { publishTimeoutMs: 3_000 })
+    const broker = nats({ jetstream: jetstream(connection), headers }, given)
     return { broker, close: () => connection.close() }
   }
   const { store, close } = openStore(url)
-  return { broker: storeQueue(store, { publishTimeoutMs: 3_000 }), close }
+  return { broker: storeQueue(store, given), close }
 }

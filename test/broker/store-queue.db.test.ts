@@ -69,7 +69,10 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
   it('refuses a relay whose epoch a newer one has overtaken, and says so', async () => {
     const queue = open({ source: 'orders' })
     const other = open({ source: 'payments' })
-    const as = (epoch: bigint) => ({ signal, publisher: { scope: 'outbox/main', partition: '3', epoch } })
+    const as = (epoch: bigint) => ({
+      signal,
+      publisher: { scope: 'outbox/main', partition: '3', epoch, owner: `relay ${epoch}` },
+    })
     expect(await queue.publish([message('1')], as(7n))).toEqual([{ kind: 'stored' }])
     expect(await queue.publish([message('2')], as(8n))).toEqual([{ kind: 'stored' }])
     await expect(queue.publish([message('zombie')], as(7n))).rejects.toMatchObject({
@@ -320,7 +323,7 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
         appended = resolve
       })
       const slow = store.transaction(async (tx) => {
-        await append(tx, [{ partitionId: 1n, message: message('slow') }])
+        await append(tx, [{ partition: 0, partitionId: 1n, message: message('slow') }])
         appended()
         await committing
       })

@@ -1,131 +1,119 @@
+import * as v from 'valibot'
 import { orAbort } from '../../core/abort.ts'
-import { UnsupportedError } from '../../core/errors.ts'
-import { checkOptions, isCount, optionsOf } from '../../core/options.ts'
+import { type Clock, systemClock } from '../../core/clock.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
+import {
+  clock as clockOption,
+  count,
+  durationMs,
+  type EntriesOf,
+  functionOf,
+  resolveOptions,
+} from '../../core/option-schemas.ts'
+import { within } from '../../core/timer.ts'
 import type { Broker, Message, PublishResult } from '../broker.ts'
-import { MessageNotSentError } from '../errors.ts'
+import { publishInKeyOrder } from '../in-key-order.ts'
 
 export interface DirectBrokerOptions {
   /**
-   * Takes one message; it counts as stored when this returns or fulfils, and as refused when it throws or rejects.
-   * Called in order within a key, for several keys at a time where it is asynchronous. Delivery is at least once.
+   * Handles one message. The message counts as stored when the function returns or its promise resolves, and as refused if
+   * it throws. The relay retries, so a message can arrive more than once. After MESSAGE_INVALID it does not retry: the
+   * message becomes a dead letter.
    */
   readonly handle: (message: Message, context: { readonly signal: AbortSignal }) => unknown
-  /** Asynchronous calls of one batch that may be open at once. Default 64. */
-  readonly concurrency?: number
+  /** Number of asynchronous calls of one batch that may run concurrently. Default 64. */
+  readonly concurrency?: number | undefined
+  /**
+   * Time limit of one asynchronous call, in milliseconds. After it, `signal` fires and the message counts as refused. The
+   * messages of its key wait until the call has ended, and other keys continue. Default 10,000.
+   */
+  readonly timeoutMs?: number | undefined
+  readonly clock?: Clock | undefined
 }
+
+const Options = v.object({
+  handle: functionOf<DirectBrokerOptions['handle']>(),
+  concurrency: v.optional(count(1, 10_000), 64),
+  timeoutMs: v.optional(durationMs(), 10_000),
+  clock: v.optional(clockOption, systemClock),
+} satisfies EntriesOf<DirectBrokerOptions>)
 
 const STORED: PublishResult = Object.freeze({ kind: 'stored' })
 
 /**
- * A broker without a broker: the relay hands each message straight to a function of this process.
+ * Passes each message from the relay to a function of the same process, without a broker. Nothing is stored, so there is
+ * nothing to subscribe to.
  *
- * Guarantee: order per key; a message is not handed over before the earlier ones of its key in the batch succeeded.
- * Nothing is kept, so there is nothing to subscribe to.
- * @throws ConfigError
+ * Guarantee: order per key. A message is passed on only after the earlier messages of its key have succeeded.
+ * @throws CONFIG_INVALID
  */
 export function directBroker(options: DirectBrokerOptions): Broker {
-  const { handle, concurrency = 64 } = optionsOf('directBroker', options)
-  checkOptions(
-    'directBroker',
-    options,
-    ['handle', 'concurrency'],
-    [
-      typeof handle === 'function' || 'handle must be a function',
-      isCount('concurrency', concurrency, 1, 10_000),
-    ],
-  )
+  const { handle, concurrency, timeoutMs, clock } = resolveOptions('directBroker', Options, options)
+  /** Calls that did not end in time, by key, or by id for messages without a key. */
+  const late = new Set<string>()
+
+  async function call(message: Message, publishing: AbortSignal): Promise<PublishResult> {
+    const name = message.key === null ? `id ${message.id}` : `key ${message.key}`
+    if (late.has(name)) return { kind: 'refused', error: new HoldfastError('HANDLER_TIMEOUT', { timeoutMs }) }
+    const context = new CallContext(publishing)
+    try {
+      const returned = handle(message, context)
+      if (isPromiseLike(returned)) {
+        const ended = Promise.resolve(returned)
+        await within(clock, timeoutMs, ended, () => {
+          const error = new HoldfastError('HANDLER_TIMEOUT', { timeoutMs })
+          late.add(name)
+          const forget = (): boolean => late.delete(name)
+          ended.then(forget, forget)
+          context.abort(error)
+          return error
+        })
+      }
+      return STORED
+    } catch (error) {
+      return { kind: 'refused', error, isFinal: isHoldfastError(error, 'MESSAGE_INVALID') }
+    }
+  }
+
   return {
     name: 'direct',
     partitions: 1,
-    publish: (batch, { signal }) => orAbort(hand(batch, { signal }, handle, concurrency), signal),
+    publish: async (batch, { signal }) => {
+      signal.throwIfAborted()
+      const send = (message: Message): Promise<PublishResult> => call(message, signal)
+      return orAbort(publishInKeyOrder(batch, send, { inFlightMax: concurrency, signal }), signal)
+    },
     subscribe: () =>
       Promise.reject(
-        new UnsupportedError('the direct broker hands messages to its own function; it has no subscribers'),
+        new HoldfastError('UNSUPPORTED', {
+          reason: 'the direct broker passes messages to its own function; it has no subscribers',
+        }),
       ),
     close: async () => {},
     [Symbol.asyncDispose]: async () => {},
   }
 }
 
-/** Costs no promise for a message whose handler is synchronous. */
-async function hand(
-  batch: readonly Message[],
-  context: { readonly signal: AbortSignal },
-  handle: DirectBrokerOptions['handle'],
-  concurrency: number,
-): Promise<readonly PublishResult[]> {
-  const results = new Array<PublishResult>(batch.length)
-  /** The last message of each key that is still open or failed. */
-  const tails = new Map<string, Promise<boolean> | false>()
-  const open = new Set<Promise<boolean>>()
+/** Creates its signal only if the function asks for it. */
+class CallContext {
+  readonly #publishing: AbortSignal
+  readonly #late = new AbortController()
+  #signal: AbortSignal | undefined
 
-  for (let i = 0; i < batch.length; i++) {
-    if (context.signal.aborted) throw context.signal.reason
-    const message = batch[i] as Message
-    const tail = message.key === null ? undefined : tails.get(message.key)
-    if (tail === false) {
-      results[i] = notTried()
-      continue
-    }
-    if (tail === undefined) {
-      const outcome = attempt(message, i)
-      if (typeof outcome === 'boolean') {
-        if (!outcome && message.key !== null) tails.set(message.key, false)
-        continue
-      }
-      keep(message, outcome)
-    } else {
-      keep(
-        message,
-        tail.then((succeeded) => {
-          if (succeeded && !context.signal.aborted) return attempt(message, i)
-          results[i] = notTried()
-          return false
-        }),
-      )
-    }
-    if (open.size >= concurrency) await Promise.race(open)
-  }
-  await Promise.all(open)
-  return results
-
-  /** Whether the message was taken; a promise of it for an asynchronous handler. */
-  function attempt(message: Message, i: number): boolean | Promise<boolean> {
-    let returned: unknown
-    try {
-      returned = handle(message, context)
-    } catch (error) {
-      results[i] = { kind: 'refused', error }
-      return false
-    }
-    if (typeof (returned as PromiseLike<unknown> | null | undefined)?.then !== 'function') {
-      results[i] = STORED
-      return true
-    }
-    return (returned as PromiseLike<unknown>).then(
-      () => {
-        results[i] = STORED
-        return true
-      },
-      (error: unknown) => {
-        results[i] = { kind: 'refused', error }
-        return false
-      },
-    ) as Promise<boolean>
+  constructor(publishing: AbortSignal) {
+    this.#publishing = publishing
   }
 
-  function keep(message: Message, outcome: Promise<boolean>): void {
-    if (message.key !== null) tails.set(message.key, outcome)
-    open.add(outcome)
-    outcome.then((succeeded) => {
-      open.delete(outcome)
-      if (message.key === null || tails.get(message.key) !== outcome) return
-      if (succeeded) tails.delete(message.key)
-      else tails.set(message.key, false)
-    })
+  get signal(): AbortSignal {
+    this.#signal ??= AbortSignal.any([this.#publishing, this.#late.signal])
+    return this.#signal
+  }
+
+  abort(error: unknown): void {
+    this.#late.abort(error)
   }
 }
 
-function notTried(): PublishResult {
-  return { kind: 'unknown', error: new MessageNotSentError() }
+function isPromiseLike(value: unknown): value is PromiseLike<unknown> {
+  return typeof (value as PromiseLike<unknown> | null | undefined)?.then === 'function'
 }

@@ -3,7 +3,7 @@ import { parseEnvelope } from '../envelope.ts'
 import { encodeName } from '../names.ts'
 import type { NatsHeadersLike, NatsMessageLike } from './nats-client.ts'
 
-/** One header holds our fields and the application's headers, because NATS allows neither any name nor any text. */
+/** One header contains all fields and the application's headers, because NATS restricts names and values of headers. */
 const HEADER = 'Holdfast-Message'
 
 export function writeHeaders(
@@ -13,7 +13,7 @@ export function writeHeaders(
   headers.set(HEADER, toAscii(JSON.stringify({ id, key, headers: own, publishedAtMs })))
 }
 
-/** Never throws: what this adapter did not write comes without an id, which the inbox makes a dead letter. */
+/** Never throws. A message of another program gets an empty id, and the inbox turns it into a dead letter. */
 export function fromNats(message: NatsMessageLike, topic: string): Message {
   const {
     id = '',
@@ -24,7 +24,7 @@ export function fromNats(message: NatsMessageLike, topic: string): Message {
   return { id, topic, key, payload: message.string(), headers, publishedAtMs }
 }
 
-/** What the server de-duplicates on, within its window. */
+/** The server drops messages whose id it has seen within its window. */
 export function deduplicationId(message: Message): string {
   return encodeName(message.id, 200, '.:/')
 }

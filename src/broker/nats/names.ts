@@ -1,14 +1,21 @@
 import { encodeName } from '../names.ts'
 
-/** Names on the server. A dot parts the tokens of a subject, so topics keep none. */
+/**
+ * Names on the server. A dot separates the tokens of a subject, so it is encoded in topics.
+ *
+ * Each subject contains the topic's number of partitions. The stream accepts only its own number, so all processes
+ * agree on it: `partitionsOf` reads it from the stream, and the server refuses messages for any other number.
+ */
 export interface NatsNames {
   stream(topic: string): string
-  /** Every partition of a topic. */
-  subjects(topic: string): string
-  subject(topic: string, partition: number): string
-  /** A new name for a consumer of the partition; no two calls give the same. */
+  /** Matches all partitions of a topic. */
+  subjects(topic: string, partitions: number): string
+  subject(topic: string, partitions: number, partition: number): string
+  /** The number of partitions in a stream's subjects; undefined if another program created the stream. */
+  partitionsOf(subjects: readonly string[]): number | undefined
+  /** A name for a new consumer of the partition. `unique` makes it different from all others. */
   consumer(group: string, partition: number, unique: string): string
-  /** True for the names that `consumer` gives for this group and partition. */
+  /** True if `consumer` returns such names for this group and partition. */
   isConsumerOf(name: string, group: string, partition: number): boolean
 }
 
@@ -16,11 +23,15 @@ export function natsNames(prefix: string): NatsNames {
   const token = (topic: string): string => encodeName(topic, 120)
   return {
     stream: (topic) => `${prefix}_${token(topic)}`,
-    subjects: (topic) => `${prefix}.${token(topic)}.*`,
-    subject: (topic, partition) => `${prefix}.${token(topic)}.${partition}`,
+    subjects: (topic, partitions) => `${prefix}.${token(topic)}.${partitions}.*`,
+    subject: (topic, partitions, partition) => `${prefix}.${token(topic)}.${partitions}.${partition}`,
+    partitionsOf(subjects) {
+      const [, partitions] = /\.(\d+)\.\*$/.exec(subjects[0] ?? '') ?? []
+      return partitions === undefined ? undefined : Number(partitions)
+    },
     consumer: (group, partition, unique) => `${encodeName(group, 120)}_${partition}_${unique}`,
     isConsumerOf(name, group, partition) {
-      // From the right, since a group's name may itself look like `a_1`.
+      // Parsed from the right, because a group's name can itself end in `_1`.
       const [, found, of] = /^(.*)_(\d+)_[0-9a-f]+$/.exec(name) ?? []
       return found === encodeName(group, 120) && of === String(partition)
     },

@@ -1,13 +1,20 @@
-/** The parts of `@nats-io/jetstream` 3 and `@nats-io/nats-core` 3 that this adapter calls. The application brings them. */
+/** The parts of `@nats-io/jetstream` 3 and `@nats-io/nats-core` 3 that this adapter calls. The application passes them in. */
 export interface JetStreamLike {
   publish(
     subject: string,
     payload: string,
-    // biome-ignore lint/suspicious/noExplicitAny: `headers` is a class of the driver, made by the function passed in
+    // biome-ignore lint/suspicious/noExplicitAny: `headers` is a class of the driver, created by the given function
     options: { msgID: string; headers: any; timeout: number; expect: { streamName: string } },
   ): Promise<{ readonly duplicate: boolean }>
   jetstreamManager(checkAPI?: boolean): Promise<JetStreamManagerLike>
   readonly consumers: { get(stream: string, name: string): Promise<NatsConsumerLike> }
+}
+
+export interface NatsConnectionLike {
+  /** `host:port` of the server that the driver is connected to, or was last. */
+  getServer(): string
+  isClosed(): boolean
+  status(): AsyncIterable<{ readonly type: string }>
 }
 
 export interface NatsHeadersLike {
@@ -17,9 +24,9 @@ export interface NatsHeadersLike {
 
 export interface JetStreamManagerLike {
   readonly streams: {
-    info(stream: string): Promise<unknown>
-    // biome-ignore lint/suspicious/noExplicitAny: the driver's configuration types are enums and many fields
-    add(config: any): Promise<unknown>
+    info(stream: string): Promise<NatsStreamInfo>
+    // biome-ignore lint/suspicious/noExplicitAny: the driver's configuration types consist of enums and many fields
+    add(config: any): Promise<NatsStreamInfo>
   }
   readonly consumers: {
     // biome-ignore lint/suspicious/noExplicitAny: see above
@@ -27,6 +34,10 @@ export interface JetStreamManagerLike {
     delete(stream: string, consumer: string): Promise<boolean>
     list(stream: string): AsyncIterable<NatsConsumerInfo>
   }
+}
+
+export interface NatsStreamInfo {
+  readonly config: { readonly subjects?: string[] }
 }
 
 export interface NatsConsumerInfo {

@@ -1,18 +1,33 @@
+import * as v from 'valibot'
 import { orAbort } from '../../core/abort.ts'
 import { type Clock, systemClock } from '../../core/clock.ts'
-import { type Log, silentLog } from '../../core/log.ts'
-import { checkOptions, isAtMost, isCount, isDuration, isName, optionsOf } from '../../core/options.ts'
+import { HoldfastError } from '../../core/errors.ts'
+import type { Logger } from '../../core/log.ts'
+import {
+  clock as clockOption,
+  count,
+  durationMs,
+  type EntriesOf,
+  isAtMost,
+  log as logOption,
+  resolveOptions,
+} from '../../core/option-schemas.ts'
+import { checkArguments } from '../../core/options.ts'
 import type { Broker, Message, PublishResult } from '../broker.ts'
-import { checkMessage, checkSubscription } from '../check.ts'
-import { BrokerUnavailableError, MessageRefusedError } from '../errors.ts'
+import { checkMessage, checkSubscription, declaredTopic, otherPartitions, prefixOf } from '../check.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'
 import { BrokerLife } from '../life.ts'
+import { OncePerKey } from '../once.ts'
 import { partitionOfMessage } from '../partition.ts'
+import { type Prepared, prepareTopics } from '../prepare-topics.ts'
 import { publishInTime } from '../publish-in-time.ts'
+import { neverAccepted } from '../refused.ts'
+import { type LinkSubscription, subscribeOver } from '../subscription.ts'
+import { observeConnection } from './connection.ts'
 import { deduplicationId, writeHeaders } from './envelope.ts'
+import { isMissing, NatsLink } from './link.ts'
 import { natsNames } from './names.ts'
-import type { JetStreamLike, JetStreamManagerLike, NatsHeadersLike } from './nats-client.ts'
-import { isMissing, NatsSubscription } from './subscription.ts'
+import type { JetStreamLike, JetStreamManagerLike, NatsHeadersLike, NatsStreamInfo } from './nats-client.ts'
 
 export interface NatsClient {
   /** `jetstream(connection)` of `@nats-io/jetstream`. */
@@ -22,87 +37,82 @@ export interface NatsClient {
 }
 
 export interface NatsOptions {
-  /** Default 8. Fixed for the life of a topic. */
-  readonly partitions?: number
-  /** First token of each subject and beginning of each stream's name. Default `holdfast`. */
-  readonly prefix?: string
-  /** Bound of one call of `publish`, in milliseconds. Default 10 000. */
-  readonly publishTimeoutMs?: number
-  /** Messages sent and not answered yet. Default 256. */
-  readonly inFlightMax?: number
-  /** How long the server keeps a message, consumed or not; for new streams. Default seven days. */
-  readonly retentionMs?: number
-  /** Replicas of new streams. Default 1; 3 survives the loss of a server. */
-  readonly replicas?: number
-  /** How long the server remembers ids to drop repeated messages; for new streams. Default two minutes. */
-  readonly deduplicateMs?: number
-  /** When the server repeats a delivery whose acknowledgement it did not get. Default 10 000. */
-  readonly ackWaitMs?: number
-  readonly clock?: Clock
-  readonly log?: Log
+  /**
+   * Partitions of new topics, fixed for the life of a topic. Default 8. Publishers use the number that the topic has;
+   * consumers must be given it.
+   */
+  readonly partitions?: number | undefined
+  /** First token of each subject and prefix of each stream's name. Default `holdfast`. */
+  readonly prefix?: string | undefined
+  /** Time limit of one call of `publish`, in milliseconds. Default 10,000. */
+  readonly publishTimeoutMs?: number | undefined
+  /** Messages that are sent but not acknowledged by the stream yet. Default 256. */
+  readonly inFlightMax?: number | undefined
+  /** How long the server keeps a message, consumed or not. Applies to new streams. Default seven days. */
+  readonly retentionMs?: number | undefined
+  /** Replicas of new streams. Default 1; with 3, a stream survives the loss of a server. */
+  readonly replicas?: number | undefined
+  /** How long the server remembers message ids to drop duplicates. Applies to new streams. Default two minutes. */
+  readonly deduplicateMs?: number | undefined
+  /** The server repeats a delivery if it gets no acknowledgment within this time. Default 10,000. */
+  readonly ackWaitMs?: number | undefined
+  readonly clock?: Clock | undefined
+  readonly log?: Logger | undefined
 }
 
+const Options = v.pipe(
+  v.object({
+    partitions: v.optional(count(1, 1_000), 8),
+    prefix: v.optional(prefixOf(/^[A-Za-z0-9_-]{1,40}$/, 'letters, digits, - and _'), 'holdfast'),
+    publishTimeoutMs: v.optional(durationMs(), 10_000),
+    inFlightMax: v.optional(count(1, 10_000), 256),
+    retentionMs: v.optional(durationMs(), 7 * 24 * 3_600_000),
+    replicas: v.optional(count(1, 5), 1),
+    deduplicateMs: v.optional(durationMs(), 120_000),
+    ackWaitMs: v.optional(durationMs(), 10_000),
+    clock: v.optional(clockOption, systemClock),
+    log: logOption,
+  } satisfies EntriesOf<NatsOptions>),
+  isAtMost('deduplicateMs', 'retentionMs'),
+)
+
 export interface NatsBroker extends Broker {
-  /** Makes the stream of a topic, so that what is published is kept for groups that come later. */
+  /** Creates the stream of a topic, so that groups which subscribe later receive the messages published from now on. */
   declare(options: { topic: string }): Promise<void>
 }
 
 /**
- * NATS JetStream, over the application's own connection, which stays the application's: `close` leaves it open.
+ * NATS JetStream, over the application's own connection. `close` leaves the connection open.
  *
- * Guarantee: as `Broker` says; stored means acknowledged by the stream. JetStream knows nothing of leases, so
- * `publisher` is not used. A group that the server does not know begins at the oldest kept message.
- * @throws ConfigError for options that cannot work
+ * Guarantee: see `Broker`. `stored` means that the stream has acknowledged the message. JetStream does not check leases,
+ * so `publisher` is not used. A group that the server does not know starts at the oldest message of the stream.
+ * @throws CONFIG_INVALID for invalid options
  */
 export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker {
-  const {
-    partitions = 8,
-    prefix = 'holdfast',
-    publishTimeoutMs = 10_000,
-    inFlightMax = 256,
-    retentionMs = 7 * 24 * 3_600_000,
-    replicas = 1,
-    deduplicateMs = 120_000,
-    ackWaitMs = 10_000,
-    clock = systemClock,
-    log = silentLog,
-  } = optionsOf('nats', options)
-  checkOptions(
+  checkArguments(
     'nats',
-    options,
-    [
-      'partitions',
-      'prefix',
-      'publishTimeoutMs',
-      'inFlightMax',
-      'retentionMs',
-      'replicas',
-      'deduplicateMs',
-      'ackWaitMs',
-      'clock',
-      'log',
-    ],
-    [
-      (typeof client?.jetstream?.publish === 'function' && typeof client.headers === 'function') ||
-        'the first argument must be { jetstream: jetstream(connection), headers }',
-      isCount('partitions', partitions, 1, 1_000),
-      isName('prefix', prefix, 40),
-      (typeof prefix === 'string' && /^[A-Za-z0-9_-]*$/.test(prefix)) ||
-        'prefix may hold letters, digits, - and _',
-      isDuration('publishTimeoutMs', publishTimeoutMs),
-      isCount('inFlightMax', inFlightMax, 1, 10_000),
-      isDuration('retentionMs', retentionMs),
-      isCount('replicas', replicas, 1, 5),
-      isDuration('deduplicateMs', deduplicateMs),
-      isAtMost('deduplicateMs', deduplicateMs, 'retentionMs', retentionMs),
-      isDuration('ackWaitMs', ackWaitMs),
-    ],
+    (typeof client?.jetstream?.publish === 'function' && typeof client.headers === 'function') ||
+      'the first argument must be { jetstream: jetstream(connection), headers }',
   )
+  const {
+    partitions,
+    prefix,
+    publishTimeoutMs,
+    inFlightMax,
+    retentionMs,
+    replicas,
+    deduplicateMs,
+    ackWaitMs,
+    clock,
+    log,
+  } = resolveOptions('nats', Options, options)
   const { jetstream, headers } = client
   const names = natsNames(prefix)
-  const streams = new Map<string, Promise<void>>()
-  const life = new BrokerLife<NatsSubscription>('nats')
-  let managing: Promise<JetStreamManagerLike> | undefined
+  const life = new BrokerLife<LinkSubscription>('nats')
+  const { connection, close } = observeConnection(jetstream, { clock, log })
+  const managers = new OncePerKey<JetStreamManagerLike>()
+  /** The number of partitions of each topic, as its stream stores it. */
+  const topics = new OncePerKey<number>()
 
   const broker: NatsBroker = {
     name: 'nats',
@@ -117,61 +127,56 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
     async subscribe(subscription, deliver) {
       life.assertOpen()
       checkSubscription(subscription, partitions)
-      try {
-        await ensureStream(subscription.topic)
-        const opened = new NatsSubscription(
-          subscription,
-          {
-            jetstream,
-            manager: await manager(),
-            names,
-            ackWaitMs,
-            clock,
-            log,
-            onClose: (s) => life.forget(s),
-          },
-          deliver,
-        )
-        return await life.subscribing(opened, () => opened.start())
-      } catch (error) {
-        life.assertOpen()
-        throw new BrokerUnavailableError('nats', { cause: error })
+      const { topic } = subscription
+      const prepare = async (): Promise<JetStreamManagerLike> => {
+        topics.forget(topic) // the stream may have been deleted or restored since the last subscription
+        const actual = await partitionsOf(topic)
+        if (actual !== partitions) throw otherPartitions('nats', topic, partitions, { actual })
+        return manager()
       }
+      const link = new NatsLink(subscription, { jetstream, prepare, names, partitions, ackWaitMs })
+      return subscribeOver(link, { life, connection, clock }, deliver)
     },
 
-    async declare({ topic }) {
+    async declare(options) {
       life.assertOpen()
-      await ensureStream(topic)
+      await partitionsOf(declaredTopic('nats.declare', options).topic)
     },
 
-    close: () => life.close(),
+    close: () => life.close(async () => close()),
     [Symbol.asyncDispose]: () => broker.close(),
   }
   return broker
 
   function publish(batch: readonly Message[], caller: AbortSignal): Promise<PublishResult[]> {
-    const bounds = { name: 'nats', clock, timeoutMs: publishTimeoutMs }
-    return publishInTime(bounds, [caller, life.signal], async (signal) => {
-      const topics = new Set(batch.filter((m) => checkMessage(m) === true).map((m) => m.topic))
-      await orAbort(Promise.all([...topics].map(ensureStream)), signal)
-      return publishInKeyOrder(batch, (message) => send(message, signal), { inFlightMax, signal })
+    const limits = { label: connection.label, clock, timeoutMs: publishTimeoutMs }
+    return publishInTime(limits, [caller, life.signal], async (signal) => {
+      await connection.ready(signal)
+      const prepared = await prepareTopics('nats', batch, partitionsOf, signal)
+      const send = async (message: Message): Promise<PublishResult> => {
+        const check = checkMessage(message)
+        if (check !== true) return neverAccepted('nats', check)
+        const topic = prepared.get(message.topic) as Prepared<number>
+        if ('failure' in topic) return topic.failure
+        return sendTo(topic.value, message, signal)
+      }
+      return publishInKeyOrder(batch, send, { inFlightMax, signal })
     })
   }
 
-  async function send(message: Message, signal: AbortSignal): Promise<PublishResult> {
-    const check = checkMessage(message)
-    if (check !== true) return { kind: 'refused', error: new MessageRefusedError('nats', check) }
+  async function sendTo(count: number, message: Message, signal: AbortSignal): Promise<PublishResult> {
+    const { topic, payload } = message
     try {
       const fields = headers()
       writeHeaders(fields, message)
       const sending = jetstream.publish(
-        names.subject(message.topic, partitionOfMessage(message, partitions)),
-        message.payload,
+        names.subject(topic, count, partitionOfMessage(message, count)),
+        payload,
         {
           msgID: deduplicationId(message),
           headers: fields,
           timeout: publishTimeoutMs,
-          expect: { streamName: names.stream(message.topic) },
+          expect: { streamName: names.stream(topic) },
         },
       )
       await orAbort(sending, signal)
@@ -179,43 +184,44 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
     } catch (error) {
       if (isTooLarge(error)) {
         const reason = 'it is larger than the server or the stream allows'
-        return { kind: 'refused', error: new MessageRefusedError('nats', reason, { cause: error }) }
+        return neverAccepted('nats', reason, { cause: error })
       }
-      if (isMissing(error) || (error as Error).name === 'JetStreamNotEnabled') streams.delete(message.topic)
+      // No stream accepts the subject: the stream was deleted, or created again with another number of partitions.
+      if (isMissing(error) || (error as Error).name === 'JetStreamNotEnabled') topics.forget(topic)
       return { kind: 'unknown', error }
     }
   }
 
   function manager(): Promise<JetStreamManagerLike> {
-    managing ??= jetstream.jetstreamManager(false)
-    managing.catch(() => {
-      managing = undefined
+    return managers.run('', () => jetstream.jetstreamManager(false))
+  }
+
+  /** Returns the topic's number of partitions. Creates the stream if it does not exist; an existing one keeps its settings. */
+  function partitionsOf(topic: string): Promise<number> {
+    return topics.run(topic, async () => {
+      const name = names.stream(topic)
+      const { config } = await findOrCreate(name, topic)
+      const count = names.partitionsOf(config.subjects ?? [])
+      if (count !== undefined) return count
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: 'nats',
+        problems: [`stream ${name} was not created by this adapter: its subjects differ`],
+      })
     })
-    return managing
   }
 
-  /** Once per process and topic. A stream that exists keeps its settings. */
-  function ensureStream(topic: string): Promise<void> {
-    let ensured = streams.get(topic)
-    if (ensured === undefined) {
-      ensured = makeStream(topic)
-      streams.set(topic, ensured)
-      ensured.catch(() => streams.delete(topic))
-    }
-    return ensured
-  }
-
-  async function makeStream(topic: string): Promise<void> {
-    const { streams: api } = await manager()
-    const name = names.stream(topic)
+  async function findOrCreate(name: string, topic: string): Promise<NatsStreamInfo> {
+    const { streams } = await manager()
     try {
-      await api.info(name)
+      return await streams.info(name)
     } catch (error) {
       if (!isMissing(error)) throw error
-      await api.add({
+    }
+    try {
+      return await streams.add({
         name,
         description: `Holdfast topic ${JSON.stringify(topic)}`,
-        subjects: [names.subjects(topic)],
+        subjects: [names.subjects(topic, partitions)],
         retention: 'limits',
         storage: 'file',
         discard: 'old',
@@ -223,11 +229,18 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
         duplicate_window: deduplicateMs * 1_000_000,
         num_replicas: replicas,
       })
+    } catch (error) {
+      // Another process has just created it with other settings.
+      if ((error as { code?: number }).code !== STREAM_EXISTS) throw error
+      return streams.info(name)
     }
   }
 }
 
-/** The client's own check against the server's `max_payload`, and the API's code for a stream's `max_msg_size`. */
+/** The API's error code for a stream that exists with other settings. */
+const STREAM_EXISTS = 10058
+
+/** True for the driver's own check of `max_payload`, and for the API's error code for a stream's `max_msg_size`. */
 function isTooLarge(error: unknown): boolean {
   const { message, code } = error as { message?: string; code?: number }
   return code === 10054 || /max_payload/.test(message ?? '')

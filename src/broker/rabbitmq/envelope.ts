@@ -2,7 +2,7 @@ import type { Message } from '../broker.ts'
 import { parseEnvelope } from '../envelope.ts'
 import type { RabbitEnvelope, RabbitMessageLike } from './rabbitmq-client.ts'
 
-/** Our fields travel beside the application's headers, under names that cannot meet them. */
+/** The application's headers are in one JSON text, so they never conflict with these names. */
 const KEY = 'holdfast-key'
 const PUBLISHED_AT = 'holdfast-published-at-ms'
 const HEADERS = 'holdfast-headers'
@@ -10,7 +10,7 @@ const HEADERS = 'holdfast-headers'
 export interface RabbitAddress {
   readonly exchange: string
   readonly partition: number
-  /** Tells returned messages apart. */
+  /** Identifies the message if RabbitMQ returns it. */
   readonly correlationId: string
 }
 
@@ -20,14 +20,14 @@ export function toEnvelope(message: Message, to: RabbitAddress): RabbitEnvelope 
     routingKey: String(to.partition),
     mandatory: true,
     durable: true,
-    // The property is a short string of at most 255 bytes; the id is also among the headers, whole.
+    // This property is limited to 255 bytes. The headers contain the whole id.
     ...(Buffer.byteLength(message.id) <= 255 && { messageId: message.id }),
     correlationId: to.correlationId,
     contentType: 'application/json',
-    // Without an encoding the driver would parse the text and hand out an object, in which 2^53 + 1 is 2^53.
+    // Without an encoding the consumer's driver parses the JSON itself and changes large numbers.
     contentEncoding: 'utf-8',
     headers: {
-      // Text, whatever the values look like: the driver would send a number as a double.
+      // As text, because the driver sends a number as a double.
       [PUBLISHED_AT]: String(message.publishedAtMs),
       [HEADERS]: JSON.stringify({ id: message.id, headers: message.headers }),
       ...(message.key !== null && { [KEY]: message.key }),
@@ -35,7 +35,7 @@ export function toEnvelope(message: Message, to: RabbitAddress): RabbitEnvelope 
   }
 }
 
-/** Never throws: what this adapter did not write comes without an id, which the inbox makes a dead letter. */
+/** Never throws. A message of another program gets an empty id, and the inbox turns it into a dead letter. */
 export function fromDelivery(delivery: RabbitMessageLike, topic: string): Message {
   const { headers = {}, body } = delivery
   const own = parseEnvelope<{ id: string; headers: Record<string, string> }>(headers[HEADERS])

@@ -1,16 +1,27 @@
-/** The part of `rabbitmq-client` 5 that this adapter calls. The application brings the driver. */
+/** The part of `rabbitmq-client` 5 that this adapter calls. The application passes the driver in. */
 export interface RabbitConnectionLike {
   readonly ready: boolean
   acquire(options?: { emitErrorsFromChannel?: boolean }): Promise<RabbitChannelLike>
   on(event: 'error', listener: (error: unknown) => void): unknown
-  listenerCount(event: 'error'): number
+  on(event: 'connection', listener: () => void): unknown
+  on(event: 'connection.blocked', listener: (reason: string) => void): unknown
+  removeListener(
+    event: 'error' | 'connection' | 'connection.blocked',
+    // biome-ignore lint/suspicious/noExplicitAny: the listeners of all events
+    listener: (...args: any[]) => void,
+  ): unknown
 }
 
 export interface RabbitChannelLike {
   readonly active: boolean
   close(): Promise<void>
   confirmSelect(): Promise<void>
-  exchangeDeclare(params: { exchange: string; type: string; durable: boolean }): Promise<void>
+  exchangeDeclare(params: {
+    exchange: string
+    type: string
+    durable: boolean
+    arguments: Record<string, string>
+  }): Promise<void>
   queueDeclare(params: {
     queue: string
     durable: boolean
@@ -44,7 +55,7 @@ export interface RabbitMessageLike {
   readonly correlationId?: string | undefined
   // biome-ignore lint/suspicious/noExplicitAny: header tables hold values of any AMQP type
   readonly headers?: Record<string, any> | undefined
-  // biome-ignore lint/suspicious/noExplicitAny: a Buffer, or what the driver made of it by the content type
+  // biome-ignore lint/suspicious/noExplicitAny: a Buffer, or the value that the driver parsed by content type
   readonly body: any
   readonly deliveryTag?: number
   readonly redelivered?: boolean

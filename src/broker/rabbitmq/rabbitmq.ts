@@ -1,86 +1,108 @@
+import * as v from 'valibot'
 import { orAbort } from '../../core/abort.ts'
 import { type Clock, systemClock } from '../../core/clock.ts'
-import { type Log, silentLog } from '../../core/log.ts'
-import { checkOptions, isCount, isDuration, isName, optionsOf } from '../../core/options.ts'
+import type { Logger } from '../../core/log.ts'
+import {
+  clock as clockOption,
+  count,
+  durationMs,
+  type EntriesOf,
+  log as logOption,
+  resolveOptions,
+} from '../../core/option-schemas.ts'
+import { checkArguments } from '../../core/options.ts'
 import { within } from '../../core/timer.ts'
 import type { Broker, Message, PublishResult } from '../broker.ts'
-import { checkMessage, checkSubscription } from '../check.ts'
-import { BrokerUnavailableError, MessageRefusedError } from '../errors.ts'
+import { checkMessage, checkSubscription, declaredGroup, prefixOf } from '../check.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'
 import { BrokerLife } from '../life.ts'
+import { OncePerKey } from '../once.ts'
 import { partitionOfMessage } from '../partition.ts'
+import { prepareTopics } from '../prepare-topics.ts'
 import { publishInTime } from '../publish-in-time.ts'
+import { neverAccepted } from '../refused.ts'
+import { type LinkSubscription, subscribeOver } from '../subscription.ts'
+import { brokerUnavailable } from '../unavailable.ts'
+import { RabbitChannels } from './channels.ts'
+import { RabbitLink } from './link.ts'
 import { rabbitNames } from './names.ts'
 import { PublisherChannel } from './publisher-channel.ts'
-import { declareGroup } from './queues.ts'
-import type { RabbitConnectionLike } from './rabbitmq-client.ts'
-import { RabbitSubscription } from './subscription.ts'
+import { declareGroup, declareTopic } from './queues.ts'
+import type { RabbitChannelLike, RabbitConnectionLike } from './rabbitmq-client.ts'
+
+/** Limits for calls that a server in trouble may leave unanswered. */
+const SETUP_MS = 10_000
+const CLOSE_MS = 5_000
+
+/**
+ * RabbitMQ closes the connection with an internal error if two processes create the same queue concurrently. A pause of
+ * random length separates them.
+ */
+const DECLARE = { attemptsMax: 6, pauseMaxMs: 1_000 }
 
 export interface RabbitMqOptions {
-  /** Default 8. Fixed for the life of a topic. */
-  readonly partitions?: number
-  /** Put before the name of each exchange and queue. Default `holdfast`. */
-  readonly prefix?: string
-  /** Bound of one call of `publish`, in milliseconds. Default 10 000. */
-  readonly publishTimeoutMs?: number
-  /** Messages sent and not confirmed yet. Default 256. */
-  readonly inFlightMax?: number
-  /** A larger payload is refused here, since RabbitMQ would close the channel on all others. Default 16 MiB. */
-  readonly payloadBytesMax?: number
-  readonly clock?: Clock
-  readonly log?: Log
+  /** Fixed for the life of a topic. Default 8. */
+  readonly partitions?: number | undefined
+  /** Prefix of the names of all exchanges and queues. Default `holdfast`. */
+  readonly prefix?: string | undefined
+  /** Time limit of one call of `publish`, in milliseconds. Default 10,000. */
+  readonly publishTimeoutMs?: number | undefined
+  /** Messages that are sent but not confirmed yet. Default 256. */
+  readonly inFlightMax?: number | undefined
+  /**
+   * Larger payloads are refused before they are sent, because RabbitMQ would close the channel for all messages.
+   * Default 16 MiB.
+   */
+  readonly payloadBytesMax?: number | undefined
+  readonly clock?: Clock | undefined
+  readonly log?: Logger | undefined
 }
+
+const Options = v.object({
+  partitions: v.optional(count(1, 1_000), 8),
+  prefix: v.optional(prefixOf(/^[A-Za-z0-9._-]{1,40}$/, 'letters, digits, dots, - and _'), 'holdfast'),
+  publishTimeoutMs: v.optional(durationMs(), 10_000),
+  inFlightMax: v.optional(count(1, 10_000), 256),
+  payloadBytesMax: v.optional(count(1, 512 * 1024 * 1024), 16 * 1024 * 1024),
+  clock: v.optional(clockOption, systemClock),
+  log: logOption,
+} satisfies EntriesOf<RabbitMqOptions>)
 
 export interface RabbitMqBroker extends Broker {
   /**
-   * Makes the queues of a group. What is published before is not kept for it, and a topic without any group refuses
-   * its messages, so declare the groups where the system is set up.
+   * Creates the queues of a group. The group does not receive messages that were published before, and messages of a
+   * topic without any group are refused. So declare the groups when you set up the system.
+   * @throws CONFIG_INVALID if the topic has another number of partitions
    */
   declare(options: { topic: string; group: string }): Promise<void>
-  /** Deletes the queues of a group with what is in them. */
+  /** Deletes the queues of a group with their messages. */
   removeGroup(options: { topic: string; group: string }): Promise<void>
 }
 
 /**
- * RabbitMQ with quorum queues, over the application's own `Connection` of `rabbitmq-client`, which stays the
- * application's: `close` leaves it open.
+ * RabbitMQ with quorum queues, over the application's own `Connection` of `rabbitmq-client`. `close` leaves the
+ * connection open.
  *
- * Guarantee: as `Broker` says; stored means confirmed by a majority of each queue's replicas. RabbitMQ knows nothing
- * of leases, so `publisher` is not used. `from: 'earliest'` begins where the group was declared.
- * @throws ConfigError for options that cannot work
+ * Guarantee: see `Broker`. `stored` means that a majority of the replicas of each queue has confirmed the message.
+ * RabbitMQ does not check leases, so `publisher` is not used. With `from: 'earliest'` a group starts at its declaration.
+ * @throws CONFIG_INVALID for invalid options
  */
-export function rabbitmq(connection: RabbitConnectionLike, options: RabbitMqOptions = {}): RabbitMqBroker {
-  const {
-    partitions = 8,
-    prefix = 'holdfast',
-    publishTimeoutMs = 10_000,
-    inFlightMax = 256,
-    payloadBytesMax = 16 * 1024 * 1024,
-    clock = systemClock,
-    log = silentLog,
-  } = optionsOf('rabbitmq', options)
-  checkOptions(
+export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions = {}): RabbitMqBroker {
+  checkArguments(
     'rabbitmq',
-    options,
-    ['partitions', 'prefix', 'publishTimeoutMs', 'inFlightMax', 'payloadBytesMax', 'clock', 'log'],
-    [
-      typeof connection?.acquire === 'function' ||
-        'the first argument must be a Connection of rabbitmq-client',
-      isCount('partitions', partitions, 1, 1_000),
-      isName('prefix', prefix, 40),
-      (typeof prefix === 'string' && /^[A-Za-z0-9._-]*$/.test(prefix)) ||
-        'prefix may hold letters, digits, dots, - and _',
-      isDuration('publishTimeoutMs', publishTimeoutMs),
-      isCount('inFlightMax', inFlightMax, 1, 10_000),
-      isCount('payloadBytesMax', payloadBytesMax, 1, 512 * 1024 * 1024),
-    ],
+    typeof driver?.acquire === 'function' || 'the first argument must be a Connection of rabbitmq-client',
   )
-  // A connection that breaks emits 'error', which ends the process when nobody listens.
-  if (connection.listenerCount('error') === 0) connection.on('error', () => {})
-
+  const { partitions, prefix, publishTimeoutMs, inFlightMax, payloadBytesMax, clock, log } = resolveOptions(
+    'rabbitmq',
+    Options,
+    options,
+  )
   const names = rabbitNames(prefix)
-  const life = new BrokerLife<RabbitSubscription>('rabbitmq')
-  const declared = new Map<string, Promise<void>>()
+  const life = new BrokerLife<LinkSubscription>('rabbitmq')
+  const channels = new RabbitChannels(driver, { clock, log })
+  const { connection } = channels
+  const topics = new OncePerKey<void>()
+  const groups = new OncePerKey<void>()
   let publisher: PublisherChannel | undefined
   let opening: Promise<PublisherChannel> | undefined
 
@@ -98,85 +120,78 @@ export function rabbitmq(connection: RabbitConnectionLike, options: RabbitMqOpti
       life.assertOpen()
       checkSubscription(subscription, partitions)
       const { topic, group, partition } = subscription
-      const opened = new RabbitSubscription(
-        subscription,
-        {
-          connection,
-          queue: names.queue(topic, group, partition),
-          declare: () => declare(topic, group),
-          forget: () => declared.delete(groupKey(topic, group)),
-          clock,
-          log,
-          onClose: (s) => life.forget(s),
-        },
-        deliver,
-      )
-      try {
-        return await life.subscribing(opened, () => opened.start())
-      } catch (error) {
-        life.assertOpen()
-        throw new BrokerUnavailableError('rabbitmq', { cause: error })
-      }
+      const link = new RabbitLink(subscription, {
+        channels,
+        queue: names.queue(topic, group, partition),
+        declare: () => declare(topic, group),
+        forget: () => groups.forget(groupKey(topic, group)),
+      })
+      return subscribeOver(link, { life, connection, clock }, deliver)
     },
 
-    async declare({ topic, group }) {
+    async declare(options) {
       life.assertOpen()
-      declared.delete(groupKey(topic, group))
+      const { topic, group } = declaredGroup('rabbitmq.declare', options)
+      groups.forget(groupKey(topic, group))
       await declare(topic, group)
     },
 
-    removeGroup: ({ topic, group }) =>
-      withChannel(async (channel) => {
-        declared.delete(groupKey(topic, group))
+    async removeGroup(options) {
+      const { topic, group } = declaredGroup('rabbitmq.removeGroup', options)
+      await withChannel(async (channel) => {
+        groups.forget(groupKey(topic, group))
         for (let partition = 0; partition < partitions; partition++)
           await channel.queueDelete({ queue: names.queue(topic, group, partition) })
-      }),
+      })
+    },
 
     close: () =>
       life.close(async () => {
-        if (publisher !== undefined) await within(clock, 5_000, publisher.close()).catch(() => {})
+        if (publisher !== undefined) await within(clock, CLOSE_MS, publisher.close()).catch(() => {})
+        channels.close()
       }),
     [Symbol.asyncDispose]: () => broker.close(),
   }
   return broker
 
   function publish(batch: readonly Message[], caller: AbortSignal): Promise<PublishResult[]> {
-    const bounds = { name: 'rabbitmq', clock, timeoutMs: publishTimeoutMs }
-    return publishInTime(bounds, [caller, life.signal], async (signal) => {
+    const limits = { label: connection.label, clock, timeoutMs: publishTimeoutMs }
+    return publishInTime(limits, [caller, life.signal], async (signal) => {
       const channel = await orAbort(openPublisher(), signal)
-      return publishInKeyOrder(batch, (message) => send(channel, message, signal, caller), {
-        inFlightMax,
-        signal,
-      })
+      const prepared = await prepareTopics('rabbitmq', batch, declareExchange, signal)
+      const send = async (message: Message): Promise<PublishResult> => {
+        const refusal = refusalOf(message)
+        if (refusal !== undefined) return neverAccepted('rabbitmq', refusal)
+        const topic = prepared.get(message.topic)
+        if (topic !== undefined && 'failure' in topic) return topic.failure
+        try {
+          return await orAbort(channel.send(message, partitionOfMessage(message, partitions)), signal)
+        } catch (error) {
+          // The time limit has passed. The next call must not use a channel that does not answer.
+          if (!caller.aborted && !life.signal.aborted) dropPublisher(channel)
+          return { kind: 'unknown', error }
+        }
+      }
+      return publishInKeyOrder(batch, send, { inFlightMax, signal })
     })
   }
 
-  async function send(
-    channel: PublisherChannel,
-    message: Message,
-    signal: AbortSignal,
-    caller: AbortSignal,
-  ): Promise<PublishResult> {
+  function refusalOf(message: Message): string | undefined {
     const check = checkMessage(message)
-    if (check !== true) return { kind: 'refused', error: new MessageRefusedError('rabbitmq', check) }
+    if (check !== true) return String(check)
     const bytes = Buffer.byteLength(message.payload)
-    if (bytes > payloadBytesMax) {
-      const problem = `the payload has ${bytes} bytes, payloadBytesMax is ${payloadBytesMax}`
-      return { kind: 'refused', error: new MessageRefusedError('rabbitmq', problem) }
-    }
-    try {
-      return await orAbort(channel.send(message, partitionOfMessage(message, partitions)), signal)
-    } catch (error) {
-      // A channel that answers nothing for that long is of no use to the next call either.
-      if (!caller.aborted && !life.signal.aborted) dropPublisher(channel)
-      return { kind: 'unknown', error }
-    }
+    if (bytes > payloadBytesMax)
+      return `the payload has ${bytes} bytes, payloadBytesMax is ${payloadBytesMax}`
+    return undefined
   }
 
-  /** Opened too late for the call that asked, it serves the next one. */
+  /** A channel that opens too late for the call that needed it serves the next call. */
   function openPublisher(): Promise<PublisherChannel> {
     if (publisher?.usable) return Promise.resolve(publisher)
-    opening ??= PublisherChannel.open(connection, names)
+    topics.clear() // the server may have lost its exchanges
+    opening ??= channels
+      .open(life.signal)
+      .then((channel) => PublisherChannel.open(channel, names))
       .then(async (channel) => {
         if (life.signal.aborted) await channel.close()
         publisher = channel
@@ -193,30 +208,36 @@ export function rabbitmq(connection: RabbitConnectionLike, options: RabbitMqOpti
     void channel.close()
   }
 
-  /** Once for all partitions that this process subscribes to. */
-  function declare(topic: string, group: string): Promise<void> {
-    const key = groupKey(topic, group)
-    let declaring = declared.get(key)
-    if (declaring === undefined) {
-      declaring = withChannel((channel) => declareGroup(channel, names, { topic, group, partitions }))
-      declared.set(key, declaring)
-      declaring.catch(() => declared.delete(key))
-    }
-    return declaring
+  /** Uses a separate channel, because RabbitMQ closes the channel if the topic has another number of partitions. */
+  function declareExchange(topic: string): Promise<void> {
+    return topics.run(topic, () =>
+      withChannel((channel) => declareTopic(channel, names, { topic, partitions })),
+    )
   }
 
-  async function withChannel(
-    work: (channel: Awaited<ReturnType<RabbitConnectionLike['acquire']>>) => Promise<void>,
-  ): Promise<void> {
-    life.assertOpen()
-    const channel = await connection.acquire({ emitErrorsFromChannel: true }).catch((error: unknown) => {
-      throw new BrokerUnavailableError('rabbitmq', { cause: error })
+  /** Declares the queues once for all partitions that this process subscribes to. */
+  function declare(topic: string, group: string): Promise<void> {
+    return groups.run(groupKey(topic, group), async () => {
+      for (let attempt = 1; ; attempt++) {
+        try {
+          return await withChannel((channel) => declareGroup(channel, names, { topic, group, partitions }))
+        } catch (error) {
+          const isRace = (error as { code?: string }).code === 'INTERNAL_ERROR'
+          if (!isRace || attempt === DECLARE.attemptsMax) throw brokerUnavailable(connection.label, error)
+          await clock.sleep(clock.random() * DECLARE.pauseMaxMs, life.signal)
+        }
+      }
     })
-    channel.on('error', () => {})
+  }
+
+  async function withChannel(work: (channel: RabbitChannelLike) => Promise<void>): Promise<void> {
+    life.assertOpen()
+    const channel = await channels.open(life.signal)
     try {
-      await work(channel)
+      await within(clock, SETUP_MS, orAbort(work(channel), life.signal))
     } finally {
-      await channel.close()
+      // Not awaited: the driver waits for the replies to earlier calls, and a queue without a leader never replies.
+      void channel.close()
     }
   }
 }

@@ -1,37 +1,41 @@
+import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
 import { failpoint } from '../../core/failpoint.ts'
 import type { InsertColumn } from '../../store/dialect.ts'
-import { StoreUnavailableError } from '../../store/errors.ts'
 import { sql } from '../../store/sql.ts'
 import type { OwnTransaction, Transaction } from '../../store/transaction.ts'
 import type { Message } from '../broker.ts'
 
-/** A message and the partition that it goes to. */
+/** A message and its partition, by number and by id. */
 export interface Placed {
+  readonly partition: number
   readonly partitionId: bigint
   readonly message: Message
 }
 
 /**
- * Appends messages to their partitions, in three statements whatever their number.
+ * Appends messages to their partitions in three statements. Returns the new end of each partition.
  *
- * Guarantee: offsets of a partition become visible in order and without gaps, because the partition's row is locked
- * until COMMIT; a reader that has seen offset n has every offset below n that it will ever see.
- * Gives the offset after the last message of each partition.
+ * Guarantee: the offsets of a partition become visible in order and without gaps, because the partition's row is locked
+ * until COMMIT. A reader that has seen an offset has seen all offsets below it.
+ * @throws STORE_UNAVAILABLE if a partition's row is missing or belongs to another topic; see `isPartitionGone`
  */
 export async function append(
   tx: OwnTransaction,
   placed: readonly Placed[],
 ): Promise<ReadonlyMap<bigint, bigint>> {
   const ids = [...new Set(placed.map((p) => p.partitionId))]
-  const { next, nowMs } = await lockPartitions(tx, ids)
+  const { partitions, nowMs } = await lockPartitions(tx, ids)
+  const ends = new Map<bigint, bigint>()
   await tx.execute(
     tx.store.dialect.insertRows(
       tx.store.table('queue_message'),
       COLUMNS,
-      placed.map(({ partitionId, message }) => {
-        const offset = next.get(partitionId)
-        if (offset === undefined) throw new PartitionGoneError()
-        next.set(partitionId, offset + 1n)
+      placed.map(({ partition, partitionId, message }) => {
+        const row = partitions.get(partitionId)
+        if (row?.topic !== message.topic || Number(row.partition_no) !== partition)
+          throw new HoldfastError('STORE_UNAVAILABLE', { reason })
+        const offset = ends.get(partitionId) ?? BigInt(row.next_offset)
+        ends.set(partitionId, offset + 1n)
         return [
           partitionId,
           offset,
@@ -47,14 +51,15 @@ export async function append(
   )
   await failpoint('store-queue.append.inserted')
   await advance(tx, ids)
-  return next
+  return ends
 }
 
-/** The rows of the queue's partitions were removed under a running process. */
-export class PartitionGoneError extends StoreUnavailableError {
-  constructor() {
-    super('a partition of the queue is missing; its tables were emptied', 'not-applied')
-  }
+const reason =
+  'a partition of the queue has another id than before, because the store went back in time or its tables were emptied'
+
+/** Returns whether `append` failed because the remembered ids of the partitions are out of date. */
+export function isPartitionGone(error: unknown): boolean {
+  return isHoldfastError(error, 'STORE_UNAVAILABLE') && error.details.reason === reason
 }
 
 const COLUMNS: readonly InsertColumn[] = [
@@ -68,22 +73,31 @@ const COLUMNS: readonly InsertColumn[] = [
   { name: 'appended_at_ms', type: 'bigint' },
 ]
 
-/** In the order of the ids, so that two publishers of the same partitions cannot wait for each other in a circle. */
+interface PartitionRow {
+  readonly id: string
+  readonly topic: string
+  readonly partition_no: number
+  readonly next_offset: string
+  readonly now_ms: string
+}
+
+/** All publishers lock the rows in the order of their ids, so that they cannot deadlock. */
 async function lockPartitions(
   tx: Transaction,
   ids: readonly bigint[],
-): Promise<{ next: Map<bigint, bigint>; nowMs: bigint }> {
+): Promise<{ partitions: ReadonlyMap<bigint, PartitionRow>; nowMs: bigint }> {
   const { dialect } = tx.store
-  const rows = await tx.query<{ id: string; next_offset: string; now_ms: string }>(
-    sql`select id, next_offset, ${dialect.nowMs} as now_ms from ${tx.store.table('queue_partition')} where ${dialect.isOneOf(sql`id`, 'bigint', ids)} order by id${dialect.forUpdate()}`,
+  const rows = await tx.query<PartitionRow>(
+    sql`select id, topic, partition_no, next_offset, ${dialect.nowMs} as now_ms from ${tx.store.table('queue_partition')}
+      where ${dialect.isOneOf(sql`id`, 'bigint', ids)} order by id${dialect.forUpdate()}`,
   )
   return {
-    next: new Map(rows.map((row) => [BigInt(row.id), BigInt(row.next_offset)])),
+    partitions: new Map(rows.map((row) => [BigInt(row.id), row])),
     nowMs: BigInt(rows[0]?.now_ms ?? 0),
   }
 }
 
-/** The text stays the same for any number of partitions, because it reads the new end from the log itself. */
+/** Reads the new ends from the log, so that the text of the statement does not depend on the number of partitions. */
 async function advance(tx: Transaction, ids: readonly bigint[]): Promise<void> {
   const partition = tx.store.table('queue_partition')
   const message = tx.store.table('queue_message')

@@ -1,96 +1,88 @@
-import { backoffMs } from '../../core/backoff.ts'
-import type { Log } from '../../core/log.ts'
 import type { Store } from '../../store/store.ts'
-import { type Cursor, writeCursors } from './cursors.ts'
+import { type Place, type Progress, writeCursors } from './cursors.ts'
+import { wentBack } from './went-back.ts'
 
-/** Something whose place is stored from time to time. */
-export interface Placed {
-  readonly cursor: Cursor
+/** A subscription whose progress is stored from time to time. */
+export interface Progressing {
+  readonly progress: Progress
+  /** The store has confirmed this place. */
+  stored(place: Place): void
+  /** Ends the subscription. */
+  lose(error: unknown): void
 }
 
-const FAILURE_BACKOFF = { baseMs: 50, capMs: 5_000 }
 const WRITE_TIMEOUT_MS = 10_000
 
 /**
- * Stores cursors in batches: the first change starts a wait of `everyMs`, and what changed meanwhile goes out in one
- * transaction. A crash loses at most that much progress, which means redelivery, never loss.
+ * Stores the progress of all subscriptions in batches. The first change starts a wait of `everyMs`, and one transaction
+ * then stores everything that has changed. A crash loses at most this much progress, so its messages are delivered again.
+ *
+ * A failed write ends the subscriptions in it, because the server may be another one afterwards.
  */
 export class CursorWriter {
   readonly #store: Store
   readonly #everyMs: number
-  readonly #log: Log
-  readonly #changed = new Set<Placed>()
-  readonly #stop = new AbortController()
+  readonly #changed = new Set<Progressing>()
+  readonly #closing = new AbortController()
   #scheduled: Promise<void> | undefined
   #writing: Promise<void> = Promise.resolve()
-  #failures = 0
 
-  constructor(store: Store, everyMs: number, log: Log) {
+  constructor(store: Store, everyMs: number) {
     this.#store = store
     this.#everyMs = everyMs
-    this.#log = log
   }
 
-  mark(placed: Placed): void {
-    this.#changed.add(placed)
-    if (this.#stop.signal.aborted) return
-    this.#scheduled ??= this.#later(this.#everyMs)
+  mark(subscription: Progressing): void {
+    this.#changed.add(subscription)
+    if (!this.#closing.signal.aborted) this.#scheduled ??= this.#flushLater()
   }
 
-  forget(placed: Placed): void {
-    this.#changed.delete(placed)
+  forget(subscription: Progressing): void {
+    this.#changed.delete(subscription)
   }
 
-  /** When this fulfils, every place marked before the call is stored. Writes go one after another. */
+  /** Resolves when all changes before the call are stored. Writes run one after another. */
   flush(): Promise<void> {
     const write = (): Promise<void> => this.#write()
     this.#writing = this.#writing.then(write, write)
     return this.#writing
   }
 
-  async stop(): Promise<void> {
-    this.#stop.abort()
+  async close(): Promise<void> {
+    this.#closing.abort()
     await this.#scheduled
     await this.#writing.catch(() => {})
   }
 
-  async #later(ms: number): Promise<void> {
-    const { clock } = this.#store
+  /** Never rejects. */
+  async #flushLater(): Promise<void> {
     try {
-      await clock.sleep(ms, this.#stop.signal)
+      await this.#store.clock.sleep(this.#everyMs, this.#closing.signal)
     } catch {
-      return
+      return // each subscription stores its progress when it closes
     } finally {
       this.#scheduled = undefined
     }
-    try {
-      await this.flush()
-      this.#failures = 0
-    } catch (error) {
-      this.#log.warn('storing the place of a group failed', { error })
-      if (!this.#stop.signal.aborted)
-        this.#scheduled ??= this.#later(backoffMs(++this.#failures, FAILURE_BACKOFF, clock))
-    }
+    await this.flush().catch(() => {}) // the subscriptions have the error
   }
 
   async #write(): Promise<void> {
     const changed = [...this.#changed]
     if (changed.length === 0) return
     this.#changed.clear()
+    const places = changed.map(({ progress }) => progress)
     try {
-      await this.#store.transaction(
-        (tx) =>
-          writeCursors(
-            tx,
-            changed.map((p) => p.cursor),
-          ),
-        {
-          isolation: 'read-committed',
-          timeoutMs: WRITE_TIMEOUT_MS,
-        },
-      )
+      const written = await this.#store.transaction((tx) => writeCursors(tx, places), {
+        isolation: 'read-committed',
+        timeoutMs: WRITE_TIMEOUT_MS,
+      })
+      changed.forEach((subscription, i) => {
+        const place = places[i] as Progress
+        if (written.has(place.id)) subscription.stored(place)
+        else subscription.lose(wentBack())
+      })
     } catch (error) {
-      for (const placed of changed) this.#changed.add(placed)
+      for (const subscription of changed) subscription.lose(error)
       throw error
     }
   }

@@ -1,110 +1,140 @@
-import { type Sql, type SqlValue, sql } from '../../store/sql.ts'
+import { type Sql, sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { Transaction } from '../../store/transaction.ts'
+import type { LogPosition } from './read.ts'
 
-/** How far one group is in one partition, as stored. */
-export interface Cursor {
-  readonly id: bigint
-  /** Everything below was acknowledged. */
+/** How far one group is in one partition. */
+export interface Place {
+  /** The group has acknowledged every message below this offset. */
   readonly next: bigint
-  /** Everything below was handed out before. */
+  /** Every message below this offset was delivered at least once. */
   readonly delivered: bigint
 }
 
+/** A place as the store has it. */
+export interface Cursor extends Place {
+  readonly id: bigint
+  readonly partitionId: bigint
+}
+
+/** A place to store, and what proves that the store still has the log that was read. */
+export interface Progress extends Cursor {
+  /** The cursor that the subscription has read or written last. */
+  readonly stored: Place
+  readonly lastRead: LogPosition
+}
+
+export interface GroupName {
+  readonly topic: string
+  readonly group: string
+}
+
 /**
- * Makes the group known for all partitions of a topic; cursors that exist stay as they are. All of them at once,
- * since retention keeps a message for the groups that have a cursor.
+ * Creates the cursors of a group for all partitions of a topic. Existing cursors do not change. All partitions are
+ * registered together, because retention keeps messages only for groups that have a cursor.
  */
 export async function registerGroup(
   store: Store,
-  group: string,
-  partitionIds: readonly bigint[],
+  { topic, group }: GroupName,
   from: 'earliest' | 'latest',
 ): Promise<void> {
-  const { dialect } = store
   const start = sql.raw(from === 'latest' ? 'p.next_offset' : 'p.first_offset')
+  const cursor = store.table('queue_cursor')
   await store.transaction(
-    async (tx) => {
-      const known = await tx.query(
-        sql`select 1 as one from ${store.table('queue_cursor')} where group_name = ${group} and ${dialect.isOneOf(sql`partition_id`, 'bigint', partitionIds)}`,
-      )
-      if (known.length === partitionIds.length) return
-      const starts = await tx.query<{ id: string; start: string }>(
-        sql`select p.id, ${start} as start from ${store.table('queue_partition')} p where ${dialect.isOneOf(sql`p.id`, 'bigint', partitionIds)} order by p.id`,
-      )
-      await tx.execute(
-        dialect.insertRows(
-          store.table('queue_cursor'),
-          [
-            { name: 'partition_id', type: 'bigint' },
-            { name: 'group_name', type: 'text' },
-            { name: 'next_offset', type: 'bigint' },
-            { name: 'delivered_offset', type: 'bigint' },
-          ],
-          starts.map((row) => [row.id, group, row.start, row.start].map(toInteger)),
+    (tx) =>
+      tx.execute(
+        store.dialect.insertSelect(
+          cursor,
+          ['partition_id', 'group_name', 'next_offset', 'delivered_offset'],
+          sql`select p.id, ${group}, ${start}, ${start} from ${store.table('queue_partition')} p
+            where p.topic = ${topic}
+              and not exists (select 1 from ${cursor} c where c.partition_id = p.id and c.group_name = ${group})
+            order by p.id`,
           { onConflict: 'ignore' },
         ),
-      )
-    },
+      ),
     { isolation: 'read-committed' },
   )
 }
 
-/** int8 columns arrive as text from `pg`. */
-function toInteger(value: string | number, column: number): SqlValue {
-  return column === 1 ? value : BigInt(value)
-}
-
+/** Returns undefined if the partition or the cursor does not exist. */
 export async function readCursor(
   store: Store,
-  group: string,
-  partitionId: bigint,
+  { topic, group }: GroupName,
+  partition: number,
 ): Promise<Cursor | undefined> {
-  const [row] = await store.transaction(
-    (tx) =>
-      tx.query<{ id: string; next_offset: string; delivered_offset: string }>(
-        sql`select id, next_offset, delivered_offset from ${store.table('queue_cursor')} where partition_id = ${partitionId} and group_name = ${group}`,
-      ),
-    { readOnly: true },
+  const [row] = await store.read<{
+    id: string
+    partition_id: string
+    next_offset: string
+    delivered_offset: string
+  }>(
+    sql`select c.id, c.partition_id, c.next_offset, c.delivered_offset
+      from ${store.table('queue_partition')} p join ${store.table('queue_cursor')} c on c.partition_id = p.id
+      where p.topic = ${topic} and p.partition_no = ${partition} and c.group_name = ${group}`,
   )
   return (
     row && {
       id: BigInt(row.id),
+      partitionId: BigInt(row.partition_id),
       next: BigInt(row.next_offset),
       delivered: BigInt(row.delivered_offset),
     }
   )
 }
 
-/** Bounds the number of distinct statement texts. */
+export async function removeGroup(store: Store, { topic, group }: GroupName): Promise<void> {
+  await store.execute(
+    sql`delete from ${store.table('queue_cursor')} where group_name = ${group}
+      and partition_id in (select id from ${store.table('queue_partition')} where topic = ${topic})`,
+  )
+}
+
+/** Limits the number of different statement texts. */
 const ARMS_MAX = 8
 
 /**
- * Stores how far several groups are, a few statements for any number of acknowledgements.
+ * Stores the progress of several subscriptions. Returns the ids of the cursors whose log is still the one that was read.
  *
- * A cursor never goes back: a process that lost its lease may still store an older place beside its successor, and
- * either place is true, since everything below each was acknowledged.
+ * The others are not changed: the store went back in time, and the offsets now belong to other messages. This shows in a
+ * stored cursor below the one that was written, or in another message in the place of the last one that was read.
+ *
+ * A cursor never goes back. A process that lost its lease can store an older place than its successor. Both are true,
+ * because everything below each was acknowledged.
  */
-export async function writeCursors(tx: Transaction, cursors: readonly Cursor[]): Promise<void> {
-  // One order for everybody, so that two processes cannot wait for each other in a circle.
-  const sorted = [...cursors].sort((a, b) => (a.id < b.id ? -1 : 1))
+export async function writeCursors(tx: Transaction, all: readonly Progress[]): Promise<ReadonlySet<bigint>> {
+  const written = new Set<bigint>()
+  // All processes lock the rows in the same order, so that they cannot deadlock.
+  const sorted = [...all].sort((a, b) => (a.id < b.id ? -1 : 1))
   for (let i = 0; i < sorted.length; i += ARMS_MAX) {
     const part = sorted.slice(i, i + ARMS_MAX)
-    await tx.execute(
-      sql`update ${tx.store.table('queue_cursor')} set ${forward(part, 'next_offset', (c) => c.next)}, ${forward(part, 'delivered_offset', (c) => c.delivered)} where ${tx.store.dialect.isOneOf(
-        sql`id`,
-        'bigint',
-        part.map((c) => c.id),
-      )}`,
+    const ids = part.map(({ id }) => id)
+    const rows = await tx.query<{ id: string }>(
+      sql`update ${tx.store.table('queue_cursor')}
+        set ${forward(part, 'next_offset', ({ next }) => next)}, ${forward(part, 'delivered_offset', ({ delivered }) => delivered)}
+        where ${tx.store.dialect.isOneOf(sql`id`, 'bigint', ids)} and (${sql.join(
+          part.map((progress) => isConfirmed(tx.store, progress)),
+          ' or ',
+        )})
+        returning id`,
     )
+    for (const { id } of rows) written.add(BigInt(id))
   }
+  return written
 }
 
-function forward(cursors: readonly Cursor[], column: string, to: (cursor: Cursor) => bigint): Sql {
+function isConfirmed(store: Store, { id, partitionId, stored, lastRead }: Progress): Sql {
+  const { offset, messageId, appendedAtMs } = lastRead
+  return sql`(id = ${id} and next_offset >= ${stored.next} and delivered_offset >= ${stored.delivered}
+    and exists (select 1 from ${store.table('queue_message')} where partition_id = ${partitionId}
+      and log_offset = ${offset} and message_id = ${messageId} and appended_at_ms = ${appendedAtMs}))`
+}
+
+function forward(all: readonly Progress[], column: string, to: (progress: Progress) => bigint): Sql {
   const name = sql.ident(column)
-  const arms = cursors.map((cursor) => {
-    const offset = sql`cast(${to(cursor)} as bigint)`
-    return sql` when id = ${cursor.id} and ${name} < ${offset} then ${offset}`
+  const arms = all.map((progress) => {
+    const offset = sql`cast(${to(progress)} as bigint)`
+    return sql` when id = ${progress.id} and ${name} < ${offset} then ${offset}`
   })
   return sql`${name} = case${sql.join(arms, '')} else ${name} end`
 }

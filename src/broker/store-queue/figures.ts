@@ -5,13 +5,13 @@ import type { Store } from '../../store/store.ts'
 export interface GroupFigures {
   readonly topic: string
   readonly group: string
-  /** Messages that the group has not acknowledged (or whose acknowledgement is not stored yet). */
+  /** Messages that the group has not acknowledged or whose acknowledgment is not stored yet. */
   readonly backlog: number
-  /** Age of the oldest of them on the store's clock, in milliseconds since it was appended; 0 when there is none. */
+  /** Time since the oldest of them was appended, on the store's clock. 0 if there is none. */
   readonly oldestAgeMs: number
 }
 
-/** One row per known group and topic, in their order. */
+/** Returns one row per topic and known group, sorted by both. */
 export async function readGroupFigures(store: Store): Promise<GroupFigures[]> {
   const partition = store.table('queue_partition')
   const cursor = store.table('queue_cursor')

@@ -1,170 +1,166 @@
-import { Bell } from '../../core/background.ts'
-import { backoffMs } from '../../core/backoff.ts'
-import type { Log } from '../../core/log.ts'
+/**
+ * Reads for all subscriptions of one queue object, so that any number of partitions costs one statement while they are
+ * idle. The pauses grow from `pollMinMs` to `pollMaxMs` while no messages of other processes arrive, and end at `wake`.
+ *
+ * The store can go back in time: after a failover to a lagging standby, or after a restore, offsets belong to other
+ * messages, and handled messages are unhandled again. A subscription therefore keeps its position in memory only while
+ * the store confirms it. It ends, and the subscriber continues at the stored cursor, if
+ *
+ * - a read or the write of a cursor fails, because the server may be another one afterwards;
+ * - the log is shorter, or the stored cursor lower, than this process has seen (checked at each read);
+ * - another message has the offset of the last one that was read (checked when the cursor is written).
+ */
+import { Bell } from '../../core/bell.ts'
 import { PollPace } from '../../core/poll-pace.ts'
 import type { Store } from '../../store/store.ts'
-import { type LogEntry, RANGES_MAX, type Range, readEnds, readRanges } from './read.ts'
+import type { Life } from '../../worker/background.ts'
+import type { Cursor, Place } from './cursors.ts'
+import { type LogEntry, readPlaces, readRanges, type StoredPlace } from './read.ts'
+import { wentBack } from './went-back.ts'
 
-/** One partition that somebody reads: what the poller needs to know of a subscription. */
+/** A subscription, as the poller sees it. */
 export interface Feed {
-  readonly partitionId: bigint
+  /** The cursor that the subscription has read or written last. */
+  readonly cursor: Cursor
   readonly prefetch: number
   /** The offset to read next. */
   readonly next: bigint
-  /** Messages that may be handed out now. */
+  /** The number of messages that may be delivered now. */
   readonly room: number
-  /** Does nothing once the subscription is closed. */
+  /** Has no effect after the subscription has ended. */
   accept(entries: readonly LogEntry[]): void
-  /** There is nothing below `offset` that was not handed out. */
+  /** Reports that no undelivered message is below `offset`. */
   skipTo(offset: bigint): void
-  /** The subscription cannot go on. */
-  fail(error: unknown): void
+  /** Ends the subscription. */
+  lose(error: unknown): void
 }
 
 export interface PollerOptions {
   readonly pollMinMs: number
   readonly pollMaxMs: number
-  readonly log: Log
 }
 
 /** Rows of one partition that one statement reads. */
 const LIMIT_MAX = 500
-const FAILURE_BACKOFF = { baseMs: 50, capMs: 5_000 }
+const READ_TIMEOUT_MS = 30_000
 
-/**
- * Reads for all subscriptions of one queue object, so that any number of partitions costs one statement while nothing
- * happens. Waits grow from `pollMinMs` to `pollMaxMs` while nothing comes from other processes, and are cut short by
- * `wake`. Runs while there is a feed, so that a process whose consumers have stopped can end.
- */
 export class Poller {
   readonly #store: Store
   readonly #options: PollerOptions
   readonly #feeds = new Set<Feed>()
-  /** The newest end of a partition that is known to be committed. */
+  /** The newest committed end of each partition that this process knows. */
   readonly #ends = new Map<bigint, bigint>()
   /**
-   * The newest end that a transaction of this process has tried to commit. Too high after one that failed, until others
-   * have filled the gap: their messages are read all the same, only without quickening the pace.
+   * The newest end that a transaction of this process has tried to commit. If the transaction failed, the value is too
+   * high until other processes have filled the gap. Their messages are read nevertheless, at the slower pace.
    */
   readonly #tried = new Map<bigint, bigint>()
   readonly #bell = new Bell()
-  readonly #stop = new AbortController()
-  #running: Promise<void> | undefined
 
   constructor(store: Store, options: PollerOptions) {
     this.#store = store
     this.#options = options
   }
 
+  get isIdle(): boolean {
+    return this.#feeds.size === 0
+  }
+
   add(feed: Feed): void {
     this.#feeds.add(feed)
-    this.#running ??= this.#run()
     this.#bell.ring()
   }
 
   remove(feed: Feed): void {
     this.#feeds.delete(feed)
-    if (this.#feeds.size === 0) this.#bell.ring()
   }
 
-  wake(): void {
-    this.#bell.ring()
+  /** Reports that the feed has room for more messages. */
+  hasRoom(feed: Feed): void {
+    if (this.#isWorthReading(feed)) this.#bell.ring()
   }
 
-  /** This process is about to commit messages up to these ends; a read may meet them before `announce` tells of them. */
+  /** Reports that this process is about to commit messages up to these ends. A read can see them before `announce`. */
   expect(ends: ReadonlyMap<bigint, bigint>): void {
-    if (this.#feeds.size > 0) raise(this.#tried, ends)
+    raise(this.#tried, ends)
   }
 
-  /** This process has committed messages up to these ends. */
+  /** Reports that this process has committed messages up to these ends. */
   announce(ends: ReadonlyMap<bigint, bigint>): void {
-    if (this.#feeds.size === 0) return
     raise(this.#ends, ends)
     this.#bell.ring()
   }
 
-  /** True when there is something to read for the feed and enough room to make a statement worth it. */
-  isWorthReading(feed: Feed): boolean {
-    return feed.room * 2 >= feed.prefetch && feed.next < (this.#ends.get(feed.partitionId) ?? 0n)
-  }
-
-  async stop(): Promise<void> {
-    this.#stop.abort()
-    await this.#running
-  }
-
-  async #run(): Promise<void> {
-    const { pollMinMs, pollMaxMs, log } = this.#options
-    const { signal } = this.#stop
+  /** Reads until `life` ends. */
+  async run(life: Life): Promise<void> {
+    const { pollMinMs, pollMaxMs } = this.#options
     const pace = new PollPace()
-    let failures = 0
-    while (!signal.aborted && this.#feeds.size > 0) {
-      let waitMs: number
-      try {
-        const found = await this.#turn(signal)
-        failures = 0
-        pace.looked(found, this.#store.clock.monotonic(), { minMs: pollMinMs, maxMs: pollMaxMs })
-        waitMs = this.#anyWorthReading() ? 0 : pace.pauseMs
-      } catch (error) {
-        if (signal.aborted) break
-        if ((error as { code?: string }).code === 'SCHEMA_REVISION') {
-          for (const feed of this.#feeds) feed.fail(error)
-          this.#feeds.clear()
-          break
-        }
-        waitMs = backoffMs(++failures, FAILURE_BACKOFF, this.#store.clock)
-        log.warn('reading the queue failed', { error, failures })
-      }
-      if (waitMs > 0 && this.#feeds.size > 0) await this.#bell.wait(waitMs, signal)
+    while (!life.stopping.aborted) {
+      const hasFound = await this.#read(life.aborting)
+      pace.looked(hasFound, life.clock.monotonic(), { minMs: pollMinMs, maxMs: pollMaxMs })
+      const isMore = [...this.#feeds].some((feed) => this.#isWorthReading(feed))
+      if (!isMore) await this.#bell.wait(pace.pauseMs, life.stopping)
     }
-    this.#running = undefined
   }
 
-  /** Reads once for every feed with room; true when there was something of another process. */
-  async #turn(signal: AbortSignal): Promise<boolean> {
-    const feeds = [...this.#feeds].filter((feed) => feed.room > 0)
-    if (feeds.length === 0) return false
-    // Ends learned before the transaction began lie inside its snapshot. What is announced while it runs may not, and
-    // taking that as "read up to there" would step over messages.
-    const before = new Map(feeds.map((f) => [f.partitionId, this.#ends.get(f.partitionId) ?? 0n]))
-    let found = false
-    await this.#store.transaction(
-      async (tx) => {
-        const peeked = await readEnds(tx, [...new Set(feeds.map((f) => f.partitionId))])
-        for (const [id, end] of peeked) {
-          found ||= end > max(before.get(id) ?? 0n, this.#tried.get(id) ?? 0n)
-        }
-        raise(this.#ends, peeked)
-        const ready = feeds
-          .map((feed) => {
-            const end = max(before.get(feed.partitionId) ?? 0n, peeked.get(feed.partitionId) ?? 0n)
-            return { feed, end, limit: Math.min(feed.room, LIMIT_MAX) }
-          })
-          .filter(({ feed, end, limit }) => limit > 0 && feed.next < end)
-        for (let i = 0; i < ready.length; i += RANGES_MAX) {
-          const part = ready.slice(i, i + RANGES_MAX)
-          const ranges: Range[] = part.map(({ feed, limit }) => ({
-            partitionId: feed.partitionId,
+  /** Returns true if there is something to read, and enough room to make a statement worth it. */
+  #isWorthReading(feed: Feed): boolean {
+    return feed.room * 2 >= feed.prefetch && feed.next < (this.#ends.get(feed.cursor.partitionId) ?? 0n)
+  }
+
+  /** Reads once for each feed with room. Returns whether another process has published. Never rejects. */
+  async #read(signal: AbortSignal): Promise<boolean> {
+    const wanted = [...this.#feeds]
+      .filter((feed) => feed.room > 0)
+      // As of now, because cursors are written while the transaction runs.
+      .map((feed) => ({ feed, stored: feed.cursor, limit: Math.min(feed.room, LIMIT_MAX) }))
+    if (wanted.length === 0) return false
+    const known = new Map(this.#ends)
+    try {
+      const { places, ready, entries } = await this.#store.transaction(
+        async (tx) => {
+          const places = await readPlaces(
+            tx,
+            wanted.map(({ stored }) => stored.id),
+          )
+          const ready = wanted.filter(({ feed, stored }) => feed.next < (places.get(stored.id)?.end ?? 0n))
+          const ranges = ready.map(({ feed, stored: { partitionId }, limit }) => ({
+            partitionId,
             from: feed.next,
             limit,
           }))
-          const entries = await readRanges(tx, ranges)
-          part.forEach(({ feed, end, limit }, arm) => {
-            const own = entries[arm] ?? []
-            feed.accept(own)
-            if (own.length < limit) feed.skipTo(end)
-          })
+          return { places, ready, entries: await readRanges(tx, ranges) }
+        },
+        { readOnly: true, isolation: 'repeatable-read', signal, timeoutMs: READ_TIMEOUT_MS },
+      )
+      let hasFound = false
+      for (const { feed, stored } of wanted) {
+        const place = places.get(stored.id)
+        if (place === undefined || isBefore(place, stored, feed.next)) {
+          feed.lose(wentBack())
+          continue
         }
-      },
-      { readOnly: true, signal, timeoutMs: 30_000, retries: 0 },
-    )
-    return found
+        const { partitionId } = stored
+        const end = known.get(partitionId) ?? 0n
+        hasFound ||= place.end > max(end, this.#tried.get(partitionId) ?? 0n)
+        // Unless this process has committed more in the meantime.
+        if ((this.#ends.get(partitionId) ?? 0n) === end) this.#ends.set(partitionId, place.end)
+      }
+      ready.forEach(({ feed, stored }, i) => {
+        const own = entries[i] as LogEntry[]
+        if (own.length > 0) feed.accept(own)
+        else feed.skipTo((places.get(stored.id) as StoredPlace).end) // retention has deleted the messages
+      })
+      return hasFound
+    } catch (error) {
+      if (!signal.aborted) for (const { feed } of wanted) feed.lose(error)
+      return false
+    }
   }
+}
 
-  #anyWorthReading(): boolean {
-    for (const feed of this.#feeds) if (this.isWorthReading(feed)) return true
-    return false
-  }
+function isBefore(place: StoredPlace, stored: Place, next: bigint): boolean {
+  return place.end < next || place.next < stored.next || place.delivered < stored.delivered
 }
 
 function raise(known: Map<bigint, bigint>, ends: ReadonlyMap<bigint, bigint>): void {

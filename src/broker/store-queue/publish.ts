@@ -1,16 +1,16 @@
 import { orAbort } from '../../core/abort.ts'
-import { isHoldfastError } from '../../core/errors.ts'
+import { HoldfastError, isHoldfastError, isPermanent } from '../../core/errors.ts'
 import { fence } from '../../fence/fence.ts'
 import type { Store } from '../../store/store.ts'
 import type { OwnTransaction } from '../../store/transaction.ts'
 import type { Message, Publisher, PublishResult } from '../broker.ts'
 import { checkMessage } from '../check.ts'
-import { BrokerUnavailableError, MessageNotSentError, MessageRefusedError } from '../errors.ts'
 import { partitionOfMessage } from '../partition.ts'
-import { append, PartitionGoneError, type Placed } from './append.ts'
+import { neverAccepted } from '../refused.ts'
+import { append, isPartitionGone, type Placed } from './append.ts'
 import type { Topics } from './topics.ts'
 
-/** Bounds of one transaction of a batch. */
+/** Limits of one transaction of a batch. */
 const CHUNK_MESSAGES = 1_000
 const CHUNK_CHARACTERS = 8 * 1024 * 1024
 
@@ -25,12 +25,13 @@ interface Target {
 interface PublishCall {
   readonly signal: AbortSignal
   readonly publisher?: Publisher
-  /** Before the COMMIT that makes these ends visible, and after it. */
+  /** Called before the COMMIT that makes these ends visible. */
   readonly onStoring: (ends: ReadonlyMap<bigint, bigint>) => void
+  /** Called after it. */
   readonly onStored: (ends: ReadonlyMap<bigint, bigint>) => void
 }
 
-/** `publish` of the store queue: the whole batch in one transaction, or in a few where it is large. */
+/** Stores a batch in one transaction, or in a few if it is large. */
 export async function publishBatch(
   target: Target,
   batch: readonly Message[],
@@ -46,7 +47,7 @@ export async function publishBatch(
   batch.forEach((message, i) => {
     const check = checkMessage(message)
     if (check !== true) {
-      results[i] = { kind: 'refused', error: new MessageRefusedError('store-queue', check) }
+      results[i] = neverAccepted('store-queue', check)
       stopped.add(message, i)
     } else {
       accepted.push(i)
@@ -61,11 +62,11 @@ export async function publishBatch(
   }
   const untried: PublishResult = {
     kind: 'unknown',
-    error: ended ?? new MessageNotSentError(),
+    error: ended ?? new HoldfastError('MESSAGE_NOT_SENT', undefined),
   }
   return results.map((result) => result ?? untried)
 
-  /** Bisects down to the message that the database will not take, and keeps the order while doing so. */
+  /** If the database refuses a value, halves the chunk until only the message with this value is left. Keeps the order. */
   async function storeChunk(indexes: readonly number[]): Promise<void> {
     const wanted = indexes.filter((i) => !stopped.isBefore(batch[i] as Message, i))
     if (wanted.length === 0 || ended !== undefined) return
@@ -81,10 +82,8 @@ export async function publishBatch(
       }
       const [only] = wanted
       if (wanted.length === 1 && only !== undefined) {
-        results[only] = {
-          kind: 'refused',
-          error: new MessageRefusedError('store-queue', 'the database does not take it', { cause: error }),
-        }
+        const reason = 'the database refuses one of its values'
+        results[only] = neverAccepted('store-queue', reason, { cause: error })
         stopped.add(batch[only] as Message, only)
         return
       }
@@ -98,8 +97,8 @@ export async function publishBatch(
     const placed: Placed[] = []
     for (const message of messages) {
       const ids = await orAbort(target.topics.ids(message.topic), call.signal)
-      const partitionId = ids[partitionOfMessage(message, target.partitions)] as bigint
-      placed.push({ partitionId, message })
+      const partition = partitionOfMessage(message, target.partitions)
+      placed.push({ partition, partitionId: ids[partition] as bigint, message })
     }
     const timeoutMs = Math.max(1, deadline - target.store.clock.monotonic())
     try {
@@ -111,50 +110,50 @@ export async function publishBatch(
         return ends
       }
       return await target.store.transaction(appendFenced, {
-        // Others' appends that were committed while this one waited for the row must be seen.
+        // After the wait for a partition's row, the transaction must see what others have appended.
         isolation: 'read-committed',
         timeoutMs,
         signal: call.signal,
       })
     } catch (error) {
-      if (error instanceof PartitionGoneError) target.topics.forget()
+      if (isPartitionGone(error)) for (const { topic } of messages) target.topics.forget(topic)
       throw error
     }
   }
 }
 
-/**
- * The epoch of the relay's lease is its fencing token. An epoch belongs to one holder for ever, so the name of the
- * source stands for the holder.
- */
+/** The epoch of the relay's lease is its fencing token. */
 function presentEpoch(
   tx: OwnTransaction,
   source: string,
-  { scope, partition, epoch }: Publisher,
+  { scope, partition, epoch, owner }: Publisher,
 ): Promise<void> {
-  return fence(tx, { resource: `relay/${source}/${scope}/${partition}`, token: epoch, holder: source })
+  return fence(tx, { resource: `relay/${source}/${scope}/${partition}`, token: epoch, holder: owner })
 }
 
 const STORED: PublishResult = { kind: 'stored' }
 
-/** Nothing of the batch was stored. */
+/** Returns the error for a batch of which nothing was stored. */
 function asRejection(error: unknown, signal: AbortSignal): unknown {
   if (signal.aborted && error === signal.reason) return error
-  const code = (error as { code?: string }).code
-  if (code !== undefined && OPERATOR_CODES.has(code)) return error
-  return new BrokerUnavailableError('store-queue', { cause: error })
+  if (
+    isPermanent(error) ||
+    isHoldfastError(error, 'SCHEMA_REVISION') ||
+    isHoldfastError(error, 'STALE_FENCE')
+  )
+    return error
+  return new HoldfastError('BROKER_UNAVAILABLE', { broker: 'store-queue' }, { cause: error })
 }
 
-/** Errors that a person has to put right, and a publisher that has been replaced: said as they are. */
-const OPERATOR_CODES: ReadonlySet<string> = new Set(['CONFIG_INVALID', 'SCHEMA_REVISION', 'STALE_FENCE'])
-
-/** SQLSTATE class 22 (data exception) and 54 (limit exceeded), SQLITE_TOOBIG: this row, not the database. */
+/** Returns whether one row is at fault: SQLSTATE class 22 (data exception) or 54 (limit exceeded), or SQLITE_TOOBIG. */
 function isAboutAValue(error: unknown): boolean {
-  const { code, sqlState } = error as { code?: string; sqlState?: string }
-  return code === 'STATEMENT_FAILED' && /^(22|54|SQLITE_TOOBIG|SQLITE_18$)/.test(sqlState ?? '')
+  return (
+    isHoldfastError(error, 'STATEMENT_FAILED') &&
+    /^(22|54|SQLITE_TOOBIG|SQLITE_18$)/.test(error.details.sqlState ?? '')
+  )
 }
 
-/** For each key, the first message that was not stored: no later one of the batch may be, of whatever topic. */
+/** The first message of each key that was not stored. No later message of the key may be stored, across topics. */
 class StoppedKeys {
   readonly #first = new Map<string, number>()
 

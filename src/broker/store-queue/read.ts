@@ -1,16 +1,39 @@
-import { sql } from '../../store/sql.ts'
+import { type Sql, sql } from '../../store/sql.ts'
 import type { Transaction } from '../../store/transaction.ts'
 import type { Message } from '../broker.ts'
+import type { Place } from './cursors.ts'
 
-/** The end of each partition: the offset that its next message gets. One statement, one index look-up per partition. */
-export async function readEnds(
+/** A stored cursor and the end of its partition, which is the offset of the next message. */
+export interface StoredPlace extends Place {
+  readonly end: bigint
+}
+
+/** Returns the places of these cursors by id. One statement with two index lookups per cursor. */
+export async function readPlaces(
   tx: Transaction,
-  partitionIds: readonly bigint[],
-): Promise<ReadonlyMap<bigint, bigint>> {
-  const rows = await tx.query<{ id: string; next_offset: string }>(
-    sql`select id, next_offset from ${tx.store.table('queue_partition')} where ${tx.store.dialect.isOneOf(sql`id`, 'bigint', partitionIds)}`,
+  cursorIds: readonly bigint[],
+): Promise<ReadonlyMap<bigint, StoredPlace>> {
+  const { store } = tx
+  const rows = await tx.query<{
+    id: string
+    next_offset: string
+    delivered_offset: string
+    end_offset: string
+  }>(
+    sql`select c.id, c.next_offset, c.delivered_offset, p.next_offset as end_offset
+      from ${store.table('queue_cursor')} c join ${store.table('queue_partition')} p on p.id = c.partition_id
+      where ${store.dialect.isOneOf(sql`c.id`, 'bigint', cursorIds)}`,
   )
-  return new Map(rows.map((row) => [BigInt(row.id), BigInt(row.next_offset)]))
+  return new Map(
+    rows.map((row) => [
+      BigInt(row.id),
+      {
+        next: BigInt(row.next_offset),
+        delivered: BigInt(row.delivered_offset),
+        end: BigInt(row.end_offset),
+      },
+    ]),
+  )
 }
 
 export interface Range {
@@ -22,41 +45,103 @@ export interface Range {
 export interface LogEntry {
   readonly offset: bigint
   readonly message: Omit<Message, 'topic'>
+  /** On the store's clock. */
+  readonly appendedAtMs: bigint
 }
 
-/** Ranges that one statement reads; bounds the number of distinct statement texts. */
-export const RANGES_MAX = 8
+/** Names one message for good. An offset alone can belong to another message after the store went back in time. */
+export interface LogPosition {
+  readonly offset: bigint
+  readonly messageId: string
+  readonly appendedAtMs: bigint
+}
 
-/** The first `limit` messages of each range, ascending by offset, in the order of `ranges`. */
+/** The payloads of one range have at most this many bytes together, unless the first one alone has more. */
+export const RANGE_BYTES_MAX = 4 * 1024 * 1024
+
+/** Larger payloads are read separately, after their sizes are known. */
+const LARGE_FROM_BYTES = 8 * 1024
+
+/** Limits the number of different statement texts. */
+const RANGES_MAX = 8
+
+/** Returns the first messages of each range, in order of their offsets. The transaction must have one snapshot. */
 export async function readRanges(tx: Transaction, ranges: readonly Range[]): Promise<LogEntry[][]> {
+  const found: LogEntry[][] = []
+  for (let i = 0; i < ranges.length; i += RANGES_MAX) {
+    const part = ranges.slice(i, i + RANGES_MAX)
+    const rows = await readRows(tx, part)
+    for (const [arm, range] of part.entries())
+      found.push(
+        await readLarge(
+          tx,
+          range,
+          rows.filter((row) => Number(row.arm) === arm),
+        ),
+      )
+  }
+  return found
+}
+
+interface Row {
+  readonly arm: number
+  readonly log_offset: string
+  readonly message_id: string
+  readonly message_key: string | null
+  readonly bytes: number
+  /** Null if it is large. */
+  readonly payload: string | null
+  readonly headers: string
+  readonly published_at_ms: string
+  readonly appended_at_ms: string
+}
+
+function readRows(tx: Transaction, ranges: readonly Range[]): Promise<Row[]> {
   const table = tx.store.table('queue_message')
   const arms = ranges.map(
-    ({ partitionId, from, limit }, i) =>
-      sql`select * from (select ${sql.raw(String(i))} as arm, log_offset, message_id, message_key, payload, headers, published_at_ms from ${table} where partition_id = ${partitionId} and log_offset >= ${from} order by log_offset limit ${limit}) as part`,
+    ({ partitionId, from, limit }, i): Sql =>
+      sql`select * from (select ${sql.raw(String(i))} as arm, log_offset, message_id, message_key, octet_length(payload) as bytes,
+        case when octet_length(payload) <= ${LARGE_FROM_BYTES} then payload end as payload, headers, published_at_ms, appended_at_ms
+        from ${table} where partition_id = ${partitionId} and log_offset >= ${from} order by log_offset limit ${limit}) as part`,
   )
-  const rows = await tx.query<{
-    arm: number
-    log_offset: string
-    message_id: string
-    message_key: string | null
-    payload: string
-    headers: string
-    published_at_ms: string
-  }>(sql.join(arms, ' union all '))
-  const found: LogEntry[][] = ranges.map(() => [])
-  for (const row of rows) {
-    found[Number(row.arm)]?.push({
-      offset: BigInt(row.log_offset),
-      message: {
-        id: row.message_id,
-        key: row.message_key,
-        payload: row.payload,
-        headers: JSON.parse(row.headers) as Record<string, string>,
-        publishedAtMs: Number(row.published_at_ms),
-      },
-    })
-  }
-  // UNION ALL promises no order, even where each arm has one.
-  for (const entries of found) entries.sort((a, b) => (a.offset < b.offset ? -1 : 1))
-  return found
+  return tx.query<Row>(sql.join(arms, ' union all '))
+}
+
+/** Leaves out the messages that do not fit into `RANGE_BYTES_MAX`, and reads the large payloads of the others. */
+async function readLarge(tx: Transaction, { partitionId }: Range, rows: readonly Row[]): Promise<LogEntry[]> {
+  // UNION ALL does not keep the order of its arms.
+  const sorted = rows
+    .map((row) => ({ ...row, offset: BigInt(row.log_offset) }))
+    .sort((a, b) => (a.offset < b.offset ? -1 : 1))
+  let bytes = 0
+  const end = sorted.findIndex((row, i) => {
+    bytes += Number(row.bytes)
+    return i > 0 && bytes > RANGE_BYTES_MAX
+  })
+  const fitting = end === -1 ? sorted : sorted.slice(0, end)
+  const large = fitting.filter(({ payload }) => payload === null).map(({ offset }) => offset)
+  const payloads = large.length === 0 ? undefined : await readPayloads(tx, partitionId, large)
+  return fitting.map((row) => ({
+    offset: row.offset,
+    message: {
+      id: row.message_id,
+      key: row.message_key,
+      payload: row.payload ?? (payloads?.get(row.offset) as string),
+      headers: JSON.parse(row.headers) as Record<string, string>,
+      publishedAtMs: Number(row.published_at_ms),
+    },
+    appendedAtMs: BigInt(row.appended_at_ms),
+  }))
+}
+
+async function readPayloads(
+  tx: Transaction,
+  partitionId: bigint,
+  offsets: readonly bigint[],
+): Promise<ReadonlyMap<bigint, string>> {
+  const rows = await tx.query<{ log_offset: string; payload: string }>(
+    sql`select log_offset, payload from ${tx.store.table('queue_message')}
+      where partition_id = ${partitionId} and ${tx.store.dialect.isOneOf(sql`log_offset`, 'bigint', offsets)}`,
+  )
+  return new Map(rows.map((row) => [BigInt(row.log_offset), row.payload]))
 }

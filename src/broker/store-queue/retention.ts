@@ -3,21 +3,21 @@ import { sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
 
 export interface RetentionOptions {
-  /** What every known group has acknowledged is kept for at least this long. */
+  /** How long messages are kept after every known group has acknowledged them. */
   readonly retentionMs: number
-  /** What some group has not acknowledged is removed after this long; undefined: never. */
-  readonly retentionMaxMs: number | undefined
+  /** How long messages are kept that a group has not acknowledged. Default: forever. */
+  readonly retentionMaxMs?: number | undefined
 }
 
-/** Rows that one transaction removes. */
+/** Rows that one transaction deletes. */
 const BATCH = 1_000
 
 /**
- * Removes old messages from the beginning of each partition, one bounded batch per partition, each in a transaction of
- * its own. Gives the number removed; `more` when a batch was full.
+ * Deletes old messages from the beginning of each partition, in one transaction per partition. Returns the number of
+ * deleted messages. `more` is true if a batch was full.
  *
- * Safe from several processes at once. A group is known from its first subscription on; a topic without any group
- * keeps everything until `retentionMaxMs`.
+ * Several processes may run it concurrently. A group is known from its first subscription on. A topic without groups keeps
+ * all messages until `retentionMaxMs`.
  */
 export async function sweep(
   store: Store,
@@ -38,7 +38,7 @@ interface Candidate {
   readonly id: bigint
   readonly first: bigint
   readonly end: bigint
-  /** Every known group has acknowledged everything below; the beginning where no group is known. */
+  /** Every known group has acknowledged everything below this offset. The beginning of the log if no group is known. */
   readonly consumed: bigint
 }
 
@@ -67,12 +67,12 @@ async function removeOld(
   const limit = min(end, first + BigInt(BATCH))
   const message = store.table('queue_message')
   const partition = store.table('queue_partition')
-  // Where the batch ends: the first message that has to stay, else the end of the batch.
+  // The batch ends before the first message that must stay.
   const mustStay = [
-    sql`(log_offset < ${consumed} and appended_at_ms > ${store.dialect.nowMs} - ${retentionMs})`,
+    sql`(log_offset < ${consumed} and appended_at_ms > ${store.dialect.nowMs} - ${Math.ceil(retentionMs)})`,
     retentionMaxMs === undefined
       ? sql`log_offset >= ${consumed}`
-      : sql`(log_offset >= ${consumed} and appended_at_ms > ${store.dialect.nowMs} - ${retentionMaxMs})`,
+      : sql`(log_offset >= ${consumed} and appended_at_ms > ${store.dialect.nowMs} - ${Math.ceil(retentionMaxMs)})`,
   ]
   const [row] = await store.transaction(
     (tx) =>
@@ -89,7 +89,7 @@ async function removeOld(
         sql`delete from ${message} where partition_id = ${id} and log_offset >= ${first} and log_offset < ${boundary}`,
       )
       await failpoint('store-queue.sweep.deleted')
-      // Last, so that publishers of the partition wait for this transaction as briefly as can be.
+      // Last, because publishers of the partition wait for this row until COMMIT.
       await tx.execute(
         sql`update ${partition} set first_offset = ${boundary} where id = ${id} and first_offset < ${boundary}`,
       )

@@ -1,99 +1,128 @@
-import { type Log, silentLog } from '../../core/log.ts'
+import * as v from 'valibot'
+import type { Logger } from '../../core/log.ts'
 import {
-  checkArguments,
-  checkOptions,
+  ageMs,
+  count,
+  durationMs,
+  type EntriesOf,
   isAtMost,
-  isCount,
-  isDuration,
-  isDurationOrZero,
-  isFunction,
-  isName,
-  isObject,
-  optionsOf,
-} from '../../core/options.ts'
+  log as logOption,
+  oneOf,
+  resolveOptions,
+  storedName,
+} from '../../core/option-schemas.ts'
+import { checkArguments, isFunction } from '../../core/options.ts'
 import { isStore } from '../../store/arguments.ts'
-import { sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
+import { type Background, background } from '../../worker/background.ts'
+import { every } from '../../worker/every.ts'
+import { runTogether } from '../../worker/run-together.ts'
 import type { Broker, Delivery, PublishResult, SubscribeOptions } from '../broker.ts'
-import { checkSubscription } from '../check.ts'
-import { BrokerUnavailableError } from '../errors.ts'
+import { checkSubscription, declaredGroup } from '../check.ts'
 import { BrokerLife } from '../life.ts'
 import { CursorWriter } from './cursor-writer.ts'
-import { readCursor, registerGroup } from './cursors.ts'
+import { readCursor, registerGroup, removeGroup } from './cursors.ts'
 import { type GroupFigures, readGroupFigures } from './figures.ts'
 import { Poller } from './poller.ts'
 import { publishBatch } from './publish.ts'
 import { sweep } from './retention.ts'
 import { QueueSubscription } from './subscription.ts'
 import { Topics } from './topics.ts'
+import { wentBack } from './went-back.ts'
 
 export interface StoreQueueOptions {
-  /** Default 8. Fixed for the life of a topic. */
-  readonly partitions?: number
+  /** Fixed for the life of a topic. Default 8. */
+  readonly partitions?: number | undefined
   /**
-   * The name of the store that this process publishes from, unique among those that share the queue (`orders`). With
-   * it, a relay whose lease has passed to another is refused; it needs the tables of `holdfast/fence` beside the queue's.
+   * The name of the store that this process publishes from (`orders`), unique among the stores that share the queue. With
+   * it, the queue refuses a relay whose lease another relay has taken over. Needs the tables of `holdfast/fence` in the
+   * queue's store.
    */
-  readonly source?: string
-  /** Wait between two reads while messages come and shortly after, in milliseconds. Default 5. */
-  readonly pollMinMs?: number
-  /** The longest wait; a wait is a fifth of the time in which nothing came. Default 500. */
-  readonly pollMaxMs?: number
-  /** How often acknowledgements are stored, in milliseconds. Default 50; a crash redelivers at most that much. */
-  readonly ackEveryMs?: number
-  /** Bound of one call of `publish`, in milliseconds. Default 10 000. */
-  readonly publishTimeoutMs?: number
-  /** How far one group may run ahead of its oldest unacknowledged message in a partition. Default 10 000 messages. */
-  readonly aheadMax?: number
-  /** What every known group has acknowledged is kept for at least this long. Default one hour. */
-  readonly retentionMs?: number
-  /** What some group has not acknowledged is removed after this long. Default: never. */
-  readonly retentionMaxMs?: number
-  /** Pause between two rounds of removing, in milliseconds. Default 5 000. */
-  readonly sweepEveryMs?: number
-  readonly log?: Log
+  readonly source?: string | undefined
+  /** Pause between two reads while messages arrive, in milliseconds. Default 5. */
+  readonly pollMinMs?: number | undefined
+  /** The longest pause. A pause is a fifth of the time since the last message. Default 500. */
+  readonly pollMaxMs?: number | undefined
+  /** Interval at which acknowledgments are stored, in milliseconds. After a crash, at most this much is repeated. Default 50. */
+  readonly ackEveryMs?: number | undefined
+  /** Time limit of one call of `publish`, in milliseconds. Default 10,000. */
+  readonly publishTimeoutMs?: number | undefined
+  /** How many messages a group reads beyond its oldest unacknowledged message in a partition. Default 10,000. */
+  readonly aheadMax?: number | undefined
+  /** How long messages are kept after every known group has acknowledged them. Default one hour. */
+  readonly retentionMs?: number | undefined
+  /** How long messages are kept that a group has not acknowledged. Default: forever. */
+  readonly retentionMaxMs?: number | undefined
+  /** Interval at which old messages are deleted, in milliseconds. Default 5,000. */
+  readonly sweepEveryMs?: number | undefined
+  readonly log?: Logger | undefined
 }
 
+const Options = v.pipe(
+  v.object({
+    partitions: v.optional(count(1, 1_000), 8),
+    source: v.optional(storedName(100)),
+    pollMinMs: v.optional(durationMs(), 5),
+    pollMaxMs: v.optional(durationMs(), 500),
+    ackEveryMs: v.optional(durationMs(), 50),
+    publishTimeoutMs: v.optional(durationMs(), 10_000),
+    aheadMax: v.optional(count(1, 10_000_000), 10_000),
+    retentionMs: v.optional(ageMs, 3_600_000),
+    retentionMaxMs: v.optional(ageMs),
+    sweepEveryMs: v.optional(durationMs(), 5_000),
+    log: logOption,
+  } satisfies EntriesOf<StoreQueueOptions>),
+  isAtMost('pollMinMs', 'pollMaxMs'),
+  isAtMost('retentionMs', 'retentionMaxMs'),
+)
+
+const DeclareOptions = v.object({
+  topic: storedName(),
+  group: storedName(),
+  from: v.optional(oneOf('earliest', 'latest'), 'earliest'),
+})
+
 export interface StoreQueue extends Broker {
-  /** Makes a group known, so that it receives what is published from now on (and, from `earliest`, what is kept). */
+  /**
+   * Registers a group before its first subscription. It then receives all messages published from now on, and with
+   * `from: 'earliest'` (default) also those that the queue still has.
+   */
   declare(options: { topic: string; group: string; from?: 'earliest' | 'latest' }): Promise<void>
-  /** Forgets a group, so that nothing is kept for it any more. No one may be subscribed. */
+  /** Deletes the position of a group, so that no messages are kept for it. Stop its consumers before. */
   removeGroup(options: { topic: string; group: string }): Promise<void>
-  /** Removes one round of old messages now; subscribed processes do it by themselves. */
+  /** Deletes one batch of old messages per partition. Processes with subscriptions do this by themselves. */
   sweep(): Promise<{ removed: number }>
   figures(): Promise<{ readonly groups: readonly GroupFigures[] }>
 }
 
+/** Reads for the subscriptions and deletes old messages, while there are subscriptions. */
+interface Service {
+  readonly poller: Poller
+  readonly part: Background
+}
+
+/** How long a read or a deletion may take after the last subscription has closed. */
+const STOP_MS = 1_000
+
 /**
- * A store as the queue: one SQLite file or one PostgreSQL database that the services share. The tables are
- * `queueTables`; the store stays the application's.
+ * A store as the queue: one SQLite file or one PostgreSQL database that the services share. It needs `queueTables`.
+ * `close` leaves the store open.
  *
- * Guarantee: as `Broker` says. Stored means committed in the store. A log per partition, a cursor per group; what a
- * process had not acknowledged when it died is read again by whoever subscribes next, at once.
- * @throws ConfigError for options that cannot work
+ * Guarantee: see `Broker`. `stored` means committed in the store. Each partition is a log, and each group has a cursor in
+ * it. Messages that a crashed process did not acknowledge are delivered to the next subscription immediately. If the store
+ * goes back in time, subscriptions are lost and continue at the stored cursor.
+ * @throws CONFIG_INVALID for invalid options
  */
 export function storeQueue(store: Store, options: StoreQueueOptions = {}): StoreQueue {
-  checkArguments('storeQueue', isStore(store), isObject('options', options))
-  const {
-    partitions,
-    source,
-    pollMinMs,
-    pollMaxMs,
-    ackEveryMs,
-    publishTimeoutMs,
-    aheadMax,
-    retentionMs,
-    retentionMaxMs,
-    sweepEveryMs,
-    log,
-  } = resolveStoreQueueOptions(options)
+  checkArguments('storeQueue', isStore(store))
+  const { partitions, source, publishTimeoutMs, aheadMax, ackEveryMs, sweepEveryMs, log, ...resolved } =
+    resolveOptions('storeQueue', Options, options)
   const topics = new Topics(store, partitions, publishTimeoutMs)
-  const poller = new Poller(store, { pollMinMs, pollMaxMs, log })
-  const cursors = new CursorWriter(store, ackEveryMs, log)
+  const cursors = new CursorWriter(store, ackEveryMs)
   const life = new BrokerLife<QueueSubscription>('store-queue')
-  /** Ends the rounds of removing; undefined while there are none. */
-  let sweeping: AbortController | undefined
-  let swept: Promise<unknown> = Promise.resolve()
+  /** Undefined without subscriptions, so that the process can end. */
+  let service: Service | undefined
+  let stopped: Promise<unknown> = Promise.resolve()
 
   const queue: StoreQueue = {
     name: 'store-queue',
@@ -104,8 +133,8 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
       const call = publishBatch({ store, topics, partitions, source, timeoutMs: publishTimeoutMs }, batch, {
         signal,
         ...(publisher && { publisher }),
-        onStoring: (ends) => poller.expect(ends),
-        onStored: (ends) => poller.announce(ends),
+        onStoring: (ends) => service?.poller.expect(ends),
+        onStored: (ends) => service?.poller.announce(ends),
       })
       return life.publishing(call)
     },
@@ -116,158 +145,82 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
       checkArguments('subscribe', isFunction('deliver', deliver))
       const opened = await open(subscription, deliver)
       return life.subscribing(opened, async () => {
-        poller.add(opened)
-        if (sweeping === undefined) startSweeping()
+        service ??= startService()
+        service.poller.add(opened)
       })
     },
 
     async declare(options) {
       life.assertOpen()
-      const { topic, group, from = 'earliest' } = optionsOf('storeQueue.declare', options)
-      checkOptions('storeQueue.declare', options, ['topic', 'group', 'from'], [])
-      checkSubscription({ topic, group, from, partition: 0, prefetch: 1 }, partitions)
-      await registerGroup(store, group, await topics.ids(topic), from)
+      const { from, ...name } = resolveOptions('storeQueue.declare', DeclareOptions, options)
+      await topics.ids(name.topic)
+      await registerGroup(store, name, from)
     },
 
-    async removeGroup(options) {
-      const { topic, group } = optionsOf('storeQueue.removeGroup', options)
-      checkOptions(
-        'storeQueue.removeGroup',
-        options,
-        ['topic', 'group'],
-        [isName('topic', topic), isName('group', group)],
-      )
-      const ids = await topics.ids(topic)
-      await store.execute(
-        sql`delete from ${store.table('queue_cursor')} where group_name = ${group} and ${store.dialect.isOneOf(sql`partition_id`, 'bigint', ids)}`,
-      )
-    },
+    removeGroup: async (options) => removeGroup(store, declaredGroup('storeQueue.removeGroup', options)),
 
     sweep: async () => {
-      const { removed } = await sweep(store, { retentionMs, retentionMaxMs }, life.signal)
+      const { removed } = await sweep(store, resolved, life.signal)
       return { removed }
     },
 
     figures: async () => ({ groups: await readGroupFigures(store) }),
 
-    close: () => life.close(() => Promise.all([poller.stop(), cursors.stop(), stopSweeping()])),
+    close: () => life.close(() => Promise.all([stopService(), cursors.close()])),
     [Symbol.asyncDispose]: () => queue.close(),
   }
   return queue
 
   async function open(
-    subscription: SubscribeOptions,
+    { topic, group, partition, prefetch, from = 'earliest' }: SubscribeOptions,
     deliver: (delivery: Delivery) => void,
   ): Promise<QueueSubscription> {
-    const { topic, group, partition, from = 'earliest' } = subscription
-    const ids = await topics.ids(topic)
-    const partitionId = ids[partition] as bigint
-    await registerGroup(store, group, ids, from)
-    const cursor = await readCursor(store, group, partitionId)
-    if (cursor === undefined) throw new BrokerUnavailableError(queue.name)
-    const opened = new QueueSubscription(subscription, { partitionId, cursor, aheadMax }, deliver, {
-      onProgress: (s) => cursors.mark(s),
-      onRoom: (s) => {
-        if (poller.isWorthReading(s)) poller.wake()
-      },
-      onClose: async (s) => {
-        poller.remove(s)
-        life.forget(s)
-        if (!life.hasSubscriptions) void stopSweeping()
+    await topics.ids(topic)
+    await registerGroup(store, { topic, group }, from)
+    const cursor = await readCursor(store, { topic, group }, partition)
+    if (cursor === undefined) {
+      topics.forget(topic)
+      throw wentBack()
+    }
+    return new QueueSubscription({ topic, prefetch, aheadMax, cursor }, deliver, {
+      onProgress: (subscription) => cursors.mark(subscription),
+      onRoom: (subscription) => service?.poller.hasRoom(subscription),
+      onClose: async (subscription, isLost) => {
+        life.forget(subscription)
+        service?.poller.remove(subscription)
+        if (service?.poller.isIdle) void stopService()
         try {
-          await cursors.flush()
+          if (!isLost) await cursors.flush()
         } finally {
-          cursors.forget(s)
+          cursors.forget(subscription)
         }
       },
     })
-    return opened
   }
 
-  function startSweeping(): void {
-    sweeping = new AbortController()
-    swept = Promise.all([swept, sweepRounds(sweeping.signal)])
-  }
-
-  function stopSweeping(): Promise<unknown> {
-    sweeping?.abort()
-    sweeping = undefined
-    return swept
-  }
-
-  /** Until `signal` fires: when the last subscription is closed. Never rejects. */
-  async function sweepRounds(signal: AbortSignal): Promise<void> {
+  function startService(): Service {
+    const poller = new Poller(store, resolved)
     const { clock } = store
-    let soon = false
-    while (!signal.aborted) {
-      try {
-        // Processes part by the random half, so that they do not sweep the same rows together.
-        await clock.sleep(soon ? 100 : sweepEveryMs * (0.5 + clock.random()), signal)
-        soon = (await sweep(store, { retentionMs, retentionMaxMs }, signal)).more
-      } catch (error) {
-        soon = false
-        if (!signal.aborted) log.warn('removing old messages of the queue failed', { error })
-      }
-    }
+    const part = background({ name: 'store queue', clock, log, drainMs: STOP_MS }, async (partLife) => {
+      partLife.started()
+      await runTogether(
+        partLife,
+        (inner) => poller.run(inner),
+        (inner) =>
+          every(
+            inner,
+            { name: 'delete old messages of the queue', everyMs: sweepEveryMs, isDelayed: true },
+            async (signal) => ((await sweep(store, resolved, signal)).more ? 'more' : undefined),
+          ),
+      )
+    })
+    return { poller, part }
   }
-}
 
-function resolveStoreQueueOptions(given: StoreQueueOptions) {
-  const {
-    partitions = 8,
-    source,
-    pollMinMs = 5,
-    pollMaxMs = 500,
-    ackEveryMs = 50,
-    publishTimeoutMs = 10_000,
-    aheadMax = 10_000,
-    retentionMs = 3_600_000,
-    retentionMaxMs,
-    sweepEveryMs = 5_000,
-    log = silentLog,
-  } = given
-  checkOptions(
-    'storeQueue',
-    given,
-    [
-      'partitions',
-      'source',
-      'pollMinMs',
-      'pollMaxMs',
-      'ackEveryMs',
-      'publishTimeoutMs',
-      'aheadMax',
-      'retentionMs',
-      'retentionMaxMs',
-      'sweepEveryMs',
-      'log',
-    ],
-    [
-      isCount('partitions', partitions, 1, 1_000),
-      source === undefined || isName('source', source, 100),
-      isDuration('pollMinMs', pollMinMs),
-      isDuration('pollMaxMs', pollMaxMs),
-      isAtMost('pollMinMs', pollMinMs, 'pollMaxMs', pollMaxMs),
-      isDuration('ackEveryMs', ackEveryMs),
-      isDuration('publishTimeoutMs', publishTimeoutMs),
-      isCount('aheadMax', aheadMax, 1, 10_000_000),
-      isDurationOrZero('retentionMs', retentionMs),
-      retentionMaxMs === undefined || isDuration('retentionMaxMs', retentionMaxMs),
-      retentionMaxMs === undefined || isAtMost('retentionMs', retentionMs, 'retentionMaxMs', retentionMaxMs),
-      isDuration('sweepEveryMs', sweepEveryMs),
-    ],
-  )
-  return Object.freeze({
-    partitions,
-    source,
-    pollMinMs,
-    pollMaxMs,
-    ackEveryMs,
-    publishTimeoutMs,
-    aheadMax,
-    retentionMs: Math.ceil(retentionMs),
-    retentionMaxMs: retentionMaxMs === undefined ? undefined : Math.ceil(retentionMaxMs),
-    sweepEveryMs,
-    log,
-  })
+  /** Resolves when the reads of all former subscriptions have ended. */
+  function stopService(): Promise<unknown> {
+    stopped = Promise.all([stopped, service?.part.stop()])
+    service = undefined
+    return stopped
+  }
 }

@@ -1,98 +1,122 @@
+import { deferred } from '../../core/deferred.ts'
 import type { Delivery, SubscribeOptions, Subscription } from '../broker.ts'
-import type { Cursor } from './cursors.ts'
+import type { Progressing } from './cursor-writer.ts'
+import type { Cursor, Place, Progress } from './cursors.ts'
 import type { Feed } from './poller.ts'
-import type { LogEntry } from './read.ts'
-import { Window } from './window.ts'
+import { type LogEntry, type LogPosition, RANGE_BYTES_MAX } from './read.ts'
+import { type Entry, Window } from './window.ts'
 
 export interface SubscriptionHooks {
-  /** How far the group is has changed. */
+  /** The group has made progress. */
   onProgress(subscription: QueueSubscription): void
-  /** Room came free. */
+  /** A message was settled, so another one may be read. */
   onRoom(subscription: QueueSubscription): void
-  onClose(subscription: QueueSubscription): Promise<void>
+  /** `isLost` if the store no longer confirms the position, so that the progress must not be stored. */
+  onClose(subscription: QueueSubscription, isLost: boolean): Promise<void>
+}
+
+export interface QueueSubscriptionOptions extends Pick<SubscribeOptions, 'topic' | 'prefetch'> {
+  readonly aheadMax: number
+  readonly cursor: Cursor
 }
 
 /** One partition of a topic, read for one group. */
-export class QueueSubscription implements Subscription, Feed {
-  readonly done: Promise<void>
-  readonly partitionId: bigint
-  readonly prefetch: number
-  readonly #topic: string
-  readonly #aheadMax: number
-  readonly #start: Cursor
+export class QueueSubscription implements Subscription, Feed, Progressing {
+  readonly #options: QueueSubscriptionOptions
   readonly #window: Window
   readonly #deliver: (delivery: Delivery) => void
   readonly #hooks: SubscriptionHooks
-  #finish!: () => void
-  #fail!: (error: unknown) => void
+  readonly #done = deferred<void>()
+  #cursor: Cursor
+  #lastRead: LogPosition | undefined
   #closed: Promise<void> | undefined
-  #failed = false
 
   constructor(
-    { topic, prefetch }: SubscribeOptions,
-    place: { partitionId: bigint; cursor: Cursor; aheadMax: number },
+    options: QueueSubscriptionOptions,
     deliver: (delivery: Delivery) => void,
     hooks: SubscriptionHooks,
   ) {
-    this.#topic = topic
-    this.prefetch = prefetch
-    this.partitionId = place.partitionId
-    this.#aheadMax = place.aheadMax
-    this.#start = place.cursor
-    this.#window = new Window(place.cursor.next)
+    this.#options = options
+    this.#cursor = options.cursor
+    this.#window = new Window(options.cursor.next)
     this.#deliver = deliver
     this.#hooks = hooks
-    this.done = new Promise((resolve, reject) => {
-      this.#finish = resolve
-      this.#fail = reject
-    })
-    this.done.catch(() => {})
+  }
+
+  get done(): Promise<void> {
+    return this.#done.promise
+  }
+
+  get cursor(): Cursor {
+    return this.#cursor
+  }
+
+  get prefetch(): number {
+    return this.#options.prefetch
   }
 
   get next(): bigint {
     return this.#window.next
   }
 
-  /** Acknowledged messages behind one that is not stay in the window, which must not grow for ever. */
+  /**
+   * Acknowledged messages behind an unsettled one stay in the window, so its size has a limit too. Another read can add
+   * `RANGE_BYTES_MAX`, so the payloads in memory have at most twice as much.
+   */
   get room(): number {
-    if (this.#closed !== undefined || this.#failed) return 0
-    return Math.max(0, Math.min(this.prefetch - this.#window.open, this.#aheadMax - this.#window.size))
+    if (this.#closed !== undefined || this.#window.openBytes >= RANGE_BYTES_MAX) return 0
+    const { prefetch, aheadMax } = this.#options
+    return Math.max(0, Math.min(prefetch - this.#window.open, aheadMax - this.#window.size))
   }
 
-  /** How far the group is, for `queue_cursor`. */
-  get cursor(): Cursor {
-    return { id: this.#start.id, next: this.#window.cursor, delivered: this.#window.next }
+  /** Must not be read before the first message has arrived. */
+  get progress(): Progress {
+    return {
+      ...this.#cursor,
+      next: this.#window.cursor,
+      delivered: this.#window.next,
+      stored: this.#cursor,
+      lastRead: this.#lastRead as LogPosition,
+    }
   }
 
   accept(entries: readonly LogEntry[]): void {
+    const { topic, cursor } = this.#options
+    const last = entries.at(-1) as LogEntry
+    this.#lastRead = { offset: last.offset, messageId: last.message.id, appendedAtMs: last.appendedAtMs }
     for (const { offset, message } of entries) {
-      if (this.#closed !== undefined || this.#failed) return
-      const entry = this.#window.add(offset)
+      if (this.#closed !== undefined) return
+      const entry = this.#window.add(offset, message.payload.length)
       this.#deliver({
-        message: { ...message, topic: this.#topic },
-        redelivered: offset < this.#start.delivered,
+        message: { ...message, topic },
+        redelivered: offset < cursor.delivered,
         ack: () => this.#settle(entry, 'acknowledged'),
         release: () => this.#settle(entry, 'released'),
       })
     }
-    if (entries.length > 0) this.#hooks.onProgress(this)
+    this.#hooks.onProgress(this)
   }
 
   skipTo(offset: bigint): void {
     this.#window.skipTo(offset)
   }
 
-  fail(error: unknown): void {
-    this.#failed = true
-    this.#fail(error)
+  stored({ next, delivered }: Place): void {
+    this.#cursor = { ...this.#cursor, next, delivered }
+  }
+
+  lose(error: unknown): void {
+    if (this.#closed !== undefined) return
+    this.#done.reject(error)
+    this.#closed = this.#hooks.onClose(this, true)
   }
 
   close(): Promise<void> {
-    this.#closed ??= this.#hooks.onClose(this).finally(() => this.#finish())
+    this.#closed ??= this.#hooks.onClose(this, false).finally(() => this.#done.resolve())
     return this.#closed
   }
 
-  #settle(entry: Parameters<Window['settle']>[0], state: 'acknowledged' | 'released'): void {
+  #settle(entry: Entry, state: 'acknowledged' | 'released'): void {
     if (this.#closed !== undefined || entry.state !== 'open') return
     this.#window.settle(entry, state)
     this.#hooks.onProgress(this)

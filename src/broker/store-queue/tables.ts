@@ -4,11 +4,11 @@ import type { TableSet } from '../../store/migrations.ts'
 /**
  * The tables of the queue.
  *
- * `queue_partition`: one row per partition of a topic. `next_offset` is given to the next message; `first_offset` is
- * where the log begins after retention. The row is locked by whoever appends, until COMMIT.
- * `queue_message`: the log; offsets of a partition have no gaps when written.
- * `queue_cursor`: one row per group and partition. Everything below `next_offset` was acknowledged by the group;
- * everything below `delivered_offset` was handed out at least once.
+ * `queue_partition`: one row per partition of a topic. The next message gets `next_offset`. The log begins at
+ * `first_offset`, because retention deletes older messages. A publisher locks the row until COMMIT.
+ * `queue_message`: the log. The offsets of a partition have no gaps.
+ * `queue_cursor`: one row per group and partition. The group has acknowledged every message below `next_offset`, and every
+ * message below `delivered_offset` was delivered at least once.
  */
 export const queueTables: TableSet = {
   capability: 'queue',
@@ -17,7 +17,7 @@ export const queueTables: TableSet = {
       revision: 1,
       readableFrom: 1,
       statements: createTables(({ table }, { dialect, bigint, clustered }) => [
-        `create table ${table('queue_partition')} (id ${ID[dialect]}, topic text not null, partition integer not null, next_offset ${bigint} not null, first_offset ${bigint} not null, unique (topic, partition))`,
+        `create table ${table('queue_partition')} (id ${ID[dialect]}, topic text not null, partition_no integer not null, next_offset ${bigint} not null, first_offset ${bigint} not null, unique (topic, partition_no))`,
         `create table ${table('queue_message')} (partition_id ${bigint} not null, log_offset ${bigint} not null, message_id text not null, message_key text, payload text not null, headers text not null, published_at_ms ${bigint} not null, appended_at_ms ${bigint} not null, primary key (partition_id, log_offset))${clustered}`,
         `create table ${table('queue_cursor')} (id ${ID[dialect]}, partition_id ${bigint} not null, group_name text not null, next_offset ${bigint} not null, delivered_offset ${bigint} not null, unique (partition_id, group_name))`,
       ]),

@@ -1,16 +1,17 @@
-import { ConfigError } from '../../core/errors.ts'
 import { requireRevision } from '../../store/migrations.ts'
 import { sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { Transaction } from '../../store/transaction.ts'
+import { otherPartitions } from '../check.ts'
+import { OncePerKey } from '../once.ts'
 import { queueTables } from './tables.ts'
 
-/** Makes topics on first use and remembers the ids of their partitions. */
+/** Creates topics when they are first used, and remembers the ids of their partitions. */
 export class Topics {
   readonly #store: Store
   readonly #partitions: number
   readonly #timeoutMs: number
-  readonly #known = new Map<string, Promise<readonly bigint[]>>()
+  readonly #known = new OncePerKey<readonly bigint[]>()
 
   constructor(store: Store, partitions: number, timeoutMs: number) {
     this.#store = store
@@ -19,22 +20,17 @@ export class Topics {
   }
 
   /**
-   * The ids of a topic's partitions, by partition number.
-   * @throws ConfigError when the topic was made with another number of partitions; SchemaRevisionError
+   * Returns the ids of a topic's partitions in order of their numbers. They can be out of date if the store went back in
+   * time, so a write must check them.
+   * @throws CONFIG_INVALID if the topic has another number of partitions; SCHEMA_REVISION
    */
   ids(topic: string): Promise<readonly bigint[]> {
-    let ids = this.#known.get(topic)
-    if (ids === undefined) {
-      ids = this.#find(topic)
-      this.#known.set(topic, ids)
-      ids.catch(() => this.#known.delete(topic))
-    }
-    return ids
+    return this.#known.run(topic, () => this.#find(topic))
   }
 
-  /** For when a row that was there is gone (somebody emptied the tables). */
-  forget(): void {
-    this.#known.clear()
+  /** Makes the next `ids` read them again. */
+  forget(topic: string): void {
+    this.#known.forget(topic)
   }
 
   async #find(topic: string): Promise<readonly bigint[]> {
@@ -46,15 +42,12 @@ export class Topics {
       { readOnly: true, timeoutMs: this.#timeoutMs },
     )
     const ids = found.length > 0 ? found : await this.#create(topic)
-    if (ids.length !== this.#partitions) {
-      throw new ConfigError('storeQueue', [
-        `the topic has ${ids.length} partitions and this queue was told ${this.#partitions}; the number is fixed for the life of a topic`,
-      ])
-    }
+    if (ids.length !== this.#partitions)
+      throw otherPartitions('storeQueue', topic, this.#partitions, { actual: ids.length })
     return ids
   }
 
-  /** Two processes may do this at once: the second one's rows are ignored, and it reads the first one's. */
+  /** If two processes create a topic concurrently, the second inserts nothing and reads the rows of the first. */
   #create(topic: string): Promise<readonly bigint[]> {
     return this.#store.transaction(
       async (tx) => {
@@ -64,7 +57,7 @@ export class Topics {
             this.#store.table('queue_partition'),
             [
               { name: 'topic', type: 'text' },
-              { name: 'partition', type: 'integer' },
+              { name: 'partition_no', type: 'integer' },
               { name: 'next_offset', type: 'bigint' },
               { name: 'first_offset', type: 'bigint' },
             ],
@@ -81,7 +74,7 @@ export class Topics {
 
 async function readPartitions(tx: Transaction, topic: string): Promise<readonly bigint[]> {
   const rows = await tx.query<{ id: string | number }>(
-    sql`select id from ${tx.store.table('queue_partition')} where topic = ${topic} order by partition`,
+    sql`select id from ${tx.store.table('queue_partition')} where topic = ${topic} order by partition_no`,
   )
   return rows.map(({ id }) => BigInt(id))
 }

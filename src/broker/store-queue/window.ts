@@ -1,20 +1,22 @@
-/** A message that was read and whose fate the group has not decided for good. */
+/** A message that was read and that the group has not finished with. */
 export interface Entry {
   readonly offset: bigint
+  readonly bytes: number
   state: 'open' | 'acknowledged' | 'released'
 }
 
 /**
- * What one subscription has read beyond its cursor, in order of the log. Pure bookkeeping.
+ * The messages that one subscription has read beyond its cursor, in order of the log. Uses no clock and no I/O.
  *
- * The cursor is the end of the contiguous acknowledged prefix: every message below it was acknowledged, and a crash
- * brings back everything from it on. A released message stays in the window and holds the cursor.
+ * The cursor is the end of the contiguous acknowledged prefix. Every message below it was acknowledged, and after a crash
+ * all messages from the cursor on are delivered again. A released message stays in the window and holds the cursor.
  */
 export class Window {
   #entries: Entry[] = []
   #head = 0
   #next: bigint
   #open = 0
+  #openBytes = 0
 
   constructor(cursor: bigint) {
     this.#next = cursor
@@ -24,14 +26,19 @@ export class Window {
     return this.#entries[this.#head]?.offset ?? this.#next
   }
 
-  /** The offset to read next; everything below was handed out. */
+  /** The offset to read next; everything below was delivered. */
   get next(): bigint {
     return this.#next
   }
 
-  /** Messages handed out and neither acknowledged nor released. */
+  /** Messages that were delivered and not settled. */
   get open(): number {
     return this.#open
+  }
+
+  /** Size of their payloads. */
+  get openBytes(): number {
+    return this.#openBytes
   }
 
   /** Messages from the cursor to `next`. */
@@ -39,26 +46,28 @@ export class Window {
     return this.#entries.length - this.#head
   }
 
-  add(offset: bigint): Entry {
-    const entry: Entry = { offset, state: 'open' }
+  add(offset: bigint, bytes = 0): Entry {
+    const entry: Entry = { offset, bytes, state: 'open' }
     this.#entries.push(entry)
     this.#next = offset + 1n
     this.#open++
+    this.#openBytes += bytes
     return entry
   }
 
-  /** Steps over offsets that retention removed. */
+  /** Skips offsets whose messages retention has deleted. */
   skipTo(offset: bigint): void {
     if (offset > this.#next) this.#next = offset
   }
 
-  /** The first settlement of an entry counts, later ones change nothing. */
+  /** Has no effect on an entry that is settled. */
   settle(entry: Entry, state: 'acknowledged' | 'released'): void {
     if (entry.state !== 'open') return
     entry.state = state
     this.#open--
+    this.#openBytes -= entry.bytes
     while (this.#entries[this.#head]?.state === 'acknowledged') this.#head++
-    // Cutting off what is done costs a copy, so it waits until at least half of the array is done.
+    // Removing the acknowledged entries copies the array, so wait until they are at least half of it.
     if (this.#head >= 64 && this.#head * 2 >= this.#entries.length) {
       this.#entries = this.#entries.slice(this.#head)
       this.#head = 0

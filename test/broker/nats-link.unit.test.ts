@@ -1,53 +1,49 @@
-/** What a NATS subscription does when deliveries are lost or repeated, on a server played by the test. */
+/** How a NATS link handles lost, repeated and earlier deliveries, with a server that the test controls. */
 import { describe, expect, it } from 'vitest'
-import type { Delivery } from '../../src/broker/index.ts'
+import { NatsLink } from '../../src/broker/nats/link.ts'
 import { natsNames } from '../../src/broker/nats/names.ts'
 import type { NatsConsumerInfo, NatsMessageLike } from '../../src/broker/nats/nats-client.ts'
-import { NatsSubscription } from '../../src/broker/nats/subscription.ts'
-import { silentLog, systemClock } from '../../src/core/index.ts'
-import { until } from '../support/wait.ts'
 
-describe('a NATS subscription', () => {
-  it('starts again, after what was settled, when a delivery was lost on the way', async () => {
+describe('a NATS link', () => {
+  it('is lost if a delivery is missing, and its successor starts after the acknowledged messages', async () => {
     const server = play()
-    const { got } = await subscribe(server)
+    const first = await open(server)
     server.send({ seq: 11, dseq: 1 })
     server.send({ seq: 15, dseq: 2 })
-    got[0]?.ack()
-    server.send({ seq: 19, dseq: 4 }) // 3 carried the message at 17
-    await until(() => server.made.length === 2)
-    expect(server.made[1]).toMatchObject({ deliver_policy: 'by_start_sequence', opt_start_seq: 15 })
-    await until(() => server.listening === 2)
-    for (const [i, seq] of [15, 17, 19].entries()) server.send({ seq, dseq: i + 1 })
-    expect(got.map((d) => d.message.id)).toEqual(['11', '15', '17', '19'])
+    first.got[0]?.acknowledge()
+    server.send({ seq: 19, dseq: 4 }) // delivery 3 contained the message at 17
+    expect(first.lost).toEqual([expect.objectContaining({ message: expect.stringContaining('delivery 3') })])
+    expect(first.got.map(({ id }) => id)).toEqual(['11', '15'])
+    await first.link.close()
+    server.consumers[0] = { ...(server.consumers[0] as NatsConsumerInfo), ...at(11, 19) }
+    const second = await open(server)
+    expect(server.made[1]).toMatchObject({ deliver_policy: 'by_start_sequence', opt_start_seq: 12 })
     expect(server.consumers.length).toBe(1)
-    got[1]?.ack() // handed out by the first consumer, acknowledged at the second
-    expect(server.acked).toEqual(['11/1', '15/2'])
+    for (const [i, seq] of [15, 17, 19].entries()) server.send({ seq, dseq: i + 1 })
+    expect(second.got.map(({ id }) => id)).toEqual(['15', '17', '19'])
   })
 
-  it('does not hand out again what is in hand, and acknowledges again what was', async () => {
+  it('does not deliver a repeated message twice, and acknowledges its newest copy', async () => {
     const server = play()
-    const { got } = await subscribe(server)
+    const { got } = await open(server)
     server.send({ seq: 1, dseq: 1 })
     server.send({ seq: 2, dseq: 2 })
-    got[0]?.ack()
-    server.send({ seq: 1, dseq: 3 })
+    got[0]?.acknowledge()
+    server.send({ seq: 1, dseq: 3 }) // the first acknowledgment was lost
     server.send({ seq: 2, dseq: 4 })
+    got[1]?.acknowledge()
     expect(got.length).toBe(2)
-    expect(server.acked).toEqual(['1/1', '1/1'])
-    got[1]?.release()
-    got[1]?.ack()
-    expect(server.acked.length).toBe(2)
+    expect(server.acked).toEqual(['1/1', '1/3', '2/4'])
   })
 
-  it('takes over behind what its predecessor acknowledged, and deletes all older consumers', async () => {
+  it('takes over after the last acknowledged message of its predecessor, and deletes all older consumers', async () => {
     const server = play()
     server.consumers.push(
       { name: 'g_0_aa', created: '2026-01-01T00:00:00.1Z', ...at(3, 9) },
       { name: 'g_0_bb', created: '2026-01-01T00:00:00.12Z', ...at(7, 9) },
       { name: 'g_1_cc', created: '2026-01-02T00:00:00Z', ...at(100, 100) },
     )
-    const { got } = await subscribe(server)
+    const { got } = await open(server)
     expect(server.made[0]).toMatchObject({ opt_start_seq: 8 })
     expect(server.consumers.map((c) => c.name)).toEqual(['g_1_cc', expect.stringMatching(/^g_0_/)])
     server.send({ seq: 9, dseq: 1 })
@@ -55,14 +51,12 @@ describe('a NATS subscription', () => {
     expect(got.map((d) => d.redelivered)).toEqual([true, false])
   })
 
-  it('is over when another subscriber has deleted its consumer', async () => {
+  it('is lost if its consumer is deleted', async () => {
     const server = play()
-    const { subscription, got } = await subscribe(server)
-    server.consumers.splice(0, 1, { name: 'g_0_dd', created: '2026-01-02T00:00:00Z', ...at(0, 0) })
+    const { lost } = await open(server)
     server.end()
-    await expect(subscription.done).rejects.toMatchObject({ code: 'BROKER_UNAVAILABLE' })
-    server.send({ seq: 1, dseq: 1 })
-    expect(got).toEqual([])
+    await new Promise((resolve) => setImmediate(resolve))
+    expect(lost.length).toBe(1)
   })
 })
 
@@ -70,19 +64,17 @@ function at(acknowledged: number, delivered: number) {
   return { ack_floor: { stream_seq: acknowledged }, delivered: { stream_seq: delivered } }
 }
 
-/** Stands for the server: keeps the consumers, and sends what the test says to the newest one. */
+/** Plays the server: keeps the consumers, and sends the test's messages to the newest one. */
 function play() {
   let callback: (message: NatsMessageLike) => void = () => {}
   let end = (): void => {}
   const server = {
     consumers: [] as NatsConsumerInfo[],
     made: [] as Record<string, unknown>[],
-    listening: 0,
-    /** `stream sequence/number of the consumer`. */
+    /** `stream sequence/delivery` of each acknowledged copy. */
     acked: [] as string[],
     end: () => end(),
     send({ seq, dseq }: { seq: number; dseq: number }) {
-      const consumer = server.made.length
       callback({
         redelivered: false,
         info: { streamSequence: seq, deliverySequence: dseq },
@@ -91,11 +83,11 @@ function play() {
           get: () => JSON.stringify({ id: String(seq), key: null, headers: {}, publishedAtMs: 0 }),
         },
         string: () => '{}',
-        ackAck: async () => server.acked.push(`${seq}/${consumer}`) > 0,
+        ackAck: async () => server.acked.push(`${seq}/${dseq}`) > 0,
       })
     },
     manager: {
-      streams: { info: async () => ({}), add: async () => ({}) },
+      streams: { info: async () => ({ config: {} }), add: async () => ({ config: {} }) },
       consumers: {
         add: async (_stream: string, config: { durable_name: string }) => {
           server.made.push(config)
@@ -121,7 +113,6 @@ function play() {
         get: async () => ({
           consume: async (options: { callback: (message: NatsMessageLike) => void }) => {
             callback = options.callback
-            server.listening++
             const closed = new Promise<void>((resolve) => {
               end = resolve
             })
@@ -134,21 +125,27 @@ function play() {
   return server
 }
 
-async function subscribe(server: ReturnType<typeof play>) {
-  const got: Delivery[] = []
-  const subscription = new NatsSubscription(
+async function open(server: ReturnType<typeof play>) {
+  const got: { id: string; redelivered: boolean; acknowledge: () => void }[] = []
+  const lost: unknown[] = []
+  const ended = new AbortController()
+  const link = new NatsLink(
     { topic: 't', group: 'g', partition: 0, prefetch: 10 },
     {
       jetstream: server.jetstream,
-      manager: server.manager,
+      prepare: async () => server.manager,
       names: natsNames('holdfast'),
+      partitions: 8,
       ackWaitMs: 1_000,
-      clock: systemClock,
-      log: silentLog,
-      onClose: () => {},
     },
-    (delivery) => got.push(delivery),
   )
-  await subscription.start()
-  return { subscription, got }
+  await link.open({
+    signal: ended.signal,
+    deliver: ({ id }, redelivered, acknowledge) => got.push({ id, redelivered, acknowledge }),
+    lose: (reason) => {
+      lost.push(reason)
+      ended.abort()
+    },
+  })
+  return { link, got, lost }
 }

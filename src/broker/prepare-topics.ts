@@ -1,0 +1,37 @@
+import { orAbort } from '../core/abort.ts'
+import { isPermanent } from '../core/errors.ts'
+import { isName } from '../core/options.ts'
+import type { Message, PublishResult } from './broker.ts'
+import { refused } from './refused.ts'
+
+export type Prepared<T> = { readonly value: T } | { readonly failure: PublishResult }
+
+/**
+ * Prepares each topic of a batch on the server. A topic that fails does not affect the others: its messages get
+ * `failure` as their result.
+ * @throws the first error if every topic failed and a retry may succeed: nothing was sent then
+ */
+export async function prepareTopics<T>(
+  broker: string,
+  batch: readonly Message[],
+  prepare: (topic: string) => Promise<T>,
+  signal: AbortSignal,
+): Promise<ReadonlyMap<string, Prepared<T>>> {
+  const topics = [...new Set(batch.map((m) => m.topic))].filter((topic) => isName('topic', topic) === true)
+  const results = await orAbort(Promise.allSettled(topics.map(prepare)), signal)
+  const retryable = results.filter((result) => result.status === 'rejected' && !isPermanent(result.reason))
+  if (topics.length > 0 && retryable.length === topics.length)
+    throw (retryable[0] as PromiseRejectedResult).reason
+  return new Map(
+    topics.map((topic, i): [string, Prepared<T>] => {
+      const result = results[i] as PromiseSettledResult<T>
+      if (result.status === 'fulfilled') return [topic, { value: result.value }]
+      return [topic, { failure: failureOf(broker, result.reason) }]
+    }),
+  )
+}
+
+function failureOf(broker: string, error: unknown): PublishResult {
+  if (!isPermanent(error)) return { kind: 'unknown', error }
+  return refused(broker, (error as Error).message, { cause: error })
+}

@@ -1,0 +1,79 @@
+import { orAbort } from '../../core/abort.ts'
+import type { Clock } from '../../core/clock.ts'
+import type { Log } from '../../core/log.ts'
+import { Connection } from '../connection.ts'
+import type { RabbitChannelLike, RabbitConnectionLike } from './rabbitmq-client.ts'
+
+/** Connections that have a listener for 'error'. Without one, Node ends the process when the server closes a connection. */
+const guarded = new WeakSet<RabbitConnectionLike>()
+
+/** Opens channels on the application's connection and observes its state. */
+export class RabbitChannels {
+  readonly connection: Connection
+  readonly #driver: RabbitConnectionLike
+  readonly #unlisten: () => void
+
+  constructor(driver: RabbitConnectionLike, { clock, log }: { readonly clock: Clock; readonly log: Log }) {
+    // Never removed: the connection outlives this adapter, and the application's own listener may be temporary.
+    if (!guarded.has(driver)) driver.on('error', () => {})
+    guarded.add(driver)
+    this.#driver = driver
+    const address = () => addressOf(driver)
+    const connection = new Connection({ broker: 'rabbitmq', address, clock, log })
+    this.connection = connection
+
+    const onError = (error: unknown): void => {
+      // The driver also reports errors of the application's own channels here.
+      if (!driver.ready && (error as Error | undefined)?.name !== 'AMQPChannelError') connection.down(error)
+    }
+    const onConnection = (): void => connection.up()
+    const onBlocked = (reason: string): void =>
+      log.warn('RabbitMQ accepts no messages for now', { address: address(), reason })
+    driver.on('error', onError)
+    driver.on('connection', onConnection)
+    driver.on('connection.blocked', onBlocked)
+    this.#unlisten = () => {
+      driver.removeListener('error', onError)
+      driver.removeListener('connection', onConnection)
+      driver.removeListener('connection.blocked', onBlocked)
+    }
+    // The driver reports only the first failure of a series, which may be over already.
+    if (!driver.ready) connection.down(lastErrorOf(driver))
+  }
+
+  /** @throws BROKER_UNAVAILABLE without a connection; the signal's reason; the driver's error */
+  async open(signal: AbortSignal): Promise<RabbitChannelLike> {
+    await this.connection.ready(signal)
+    const opening = this.#driver.acquire({ emitErrorsFromChannel: true }).then((channel) => {
+      channel.on('error', () => {}) // the pending calls reject with the same error
+      return channel
+    })
+    try {
+      return await orAbort(opening, signal)
+    } catch (error) {
+      opening.then((late) => late.close()).catch(() => {}) // would otherwise stay open as long as the connection
+      throw error
+    }
+  }
+
+  close(): void {
+    this.#unlisten()
+    this.connection.close()
+  }
+}
+
+/** The driver has no public way to ask for these. Both are only for messages, so they may be missing. */
+interface Internals {
+  readonly _opt?: {
+    readonly hosts?: readonly { readonly hostname: string; readonly port: string | number }[]
+  }
+  readonly _socket?: { readonly errored?: Error | null }
+}
+
+function addressOf(driver: RabbitConnectionLike): string | undefined {
+  return (driver as Internals)._opt?.hosts?.map(({ hostname, port }) => `${hostname}:${port}`).join(', ')
+}
+
+function lastErrorOf(driver: RabbitConnectionLike): Error | undefined {
+  return (driver as Internals)._socket?.errored ?? undefined
+}

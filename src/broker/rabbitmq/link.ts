@@ -1,0 +1,59 @@
+import type { SubscribeOptions } from '../broker.ts'
+import type { Link, LinkEvents } from '../subscription.ts'
+import type { RabbitChannels } from './channels.ts'
+import { fromDelivery } from './envelope.ts'
+import type { RabbitChannelLike } from './rabbitmq-client.ts'
+
+export interface RabbitLinkParts {
+  readonly channels: RabbitChannels
+  readonly queue: string
+  /** Creates the queues of the group, unless this process has already done so. */
+  readonly declare: () => Promise<void>
+  /** Makes the next `declare` create them again, because they may be gone. */
+  readonly forget: () => void
+}
+
+/**
+ * Consumes one queue over a separate channel. When the channel closes, RabbitMQ returns all unacknowledged messages
+ * to the front of the queue, in order.
+ */
+export class RabbitLink implements Link {
+  readonly #options: SubscribeOptions
+  readonly #parts: RabbitLinkParts
+  #channel: RabbitChannelLike | undefined
+  #isConsuming = false
+
+  constructor(options: SubscribeOptions, parts: RabbitLinkParts) {
+    this.#options = options
+    this.#parts = parts
+  }
+
+  async open({ signal, deliver, lose }: LinkEvents): Promise<void> {
+    const { channels, declare, queue } = this.#parts
+    const { topic, prefetch } = this.#options
+    const end = (reason: unknown): void => {
+      this.#isConsuming = false
+      lose(reason)
+    }
+    const channel = await channels.open(signal)
+    this.#channel = channel
+    channel.on('error', end)
+    channel.on('close', () => end(new Error('the channel was closed')))
+    // The queue was deleted, or it has lost its leader.
+    channel.on('basic.cancel', (_tag, error) => end(error))
+    await declare()
+    await channel.basicQos({ prefetchCount: prefetch })
+    await channel.basicConsume({ queue }, (message) => {
+      const tag = message.deliveryTag as number
+      deliver(fromDelivery(message, topic), message.redelivered ?? false, () =>
+        channel.basicAck({ deliveryTag: tag }),
+      )
+    })
+    this.#isConsuming = true
+  }
+
+  async close(): Promise<void> {
+    if (!this.#isConsuming) this.#parts.forget()
+    await this.#channel?.close()
+  }
+}

@@ -1,0 +1,161 @@
+/**
+ * The part of a subscription that all broker servers share: its life, the acknowledgments and the shutdown.
+ *
+ * An adapter supplies a `Link`: one consumer on the server over one connection. A subscription has exactly one link and
+ * ends with it. It never replaces the link, because each replacement would deliver unacknowledged messages once more
+ * while the application still holds the first copies. After a lost link `done` rejects. The subscriber then drops its
+ * waiting messages and subscribes again, which also reads the group's position again.
+ *
+ * - opening: until `Link.open` resolves. Fails after `OPEN_MS`.
+ * - open: messages pass through, and acknowledgments reach the server.
+ * - ended: by `close`, by a lost link or by a lost connection. Nothing is delivered, and acknowledgments have no effect:
+ *   the server delivers those messages to the next subscription.
+ *
+ * Invariants: the subscriber holds at most `prefetch` unsettled messages of a subscription, however often connections
+ * break. `Link.close` is called exactly once for each link, also if opening it failed or never finished.
+ */
+import { orAbort } from '../core/abort.ts'
+import type { Clock } from '../core/clock.ts'
+import { within } from '../core/timer.ts'
+import type { Delivery, Message, Subscription } from './broker.ts'
+import type { Connection } from './connection.ts'
+import type { BrokerLife } from './life.ts'
+import { brokerUnavailable } from './unavailable.ts'
+
+/** Limits for calls that a server in trouble may leave unanswered. */
+const OPEN_MS = 10_000
+const CLOSE_MS = 5_000
+
+/** One consumer on the server. */
+export interface Link {
+  /** Resolves if the server delivers from now on. */
+  open(events: LinkEvents): Promise<void>
+  /**
+   * Stops the deliveries and resolves when the server has the acknowledgments that were sent. Must also release what a
+   * failed or unfinished `open` has acquired.
+   */
+  close(): Promise<unknown>
+}
+
+export interface LinkEvents {
+  /** Fires if the subscription has ended. */
+  readonly signal: AbortSignal
+  /** Passes a message on. `acknowledge` is called at most once, and never after the end of the subscription. */
+  deliver(message: Message, redelivered: boolean, acknowledge: () => void): void
+  /** Ends the subscription: the server delivers nothing more, or a delivery is missing. */
+  lose(reason: unknown): void
+}
+
+export interface SubscriptionPlace {
+  readonly life: BrokerLife<LinkSubscription>
+  readonly connection: Connection
+  readonly clock: Clock
+}
+
+/**
+ * Opens `link` and delivers its messages.
+ * @throws BROKER_UNAVAILABLE; unchanged errors that only an operator can fix
+ */
+export async function subscribeOver(
+  link: Link,
+  place: SubscriptionPlace,
+  deliver: (delivery: Delivery) => void,
+): Promise<Subscription> {
+  const { life, connection } = place
+  const subscription = new LinkSubscription(link, place, deliver)
+  try {
+    return await life.subscribing(subscription, () => subscription.start())
+  } catch (error) {
+    life.assertOpen()
+    throw brokerUnavailable(connection.label, error)
+  }
+}
+
+export class LinkSubscription implements Subscription {
+  readonly done: Promise<void>
+  readonly #link: Link
+  readonly #place: SubscriptionPlace
+  readonly #deliver: (delivery: Delivery) => void
+  readonly #ended = new AbortController()
+  #finish!: () => void
+  #fail!: (error: unknown) => void
+  #closed: Promise<void> | undefined
+  #isLost = false
+
+  constructor(link: Link, place: SubscriptionPlace, deliver: (delivery: Delivery) => void) {
+    this.#link = link
+    this.#place = place
+    this.#deliver = deliver
+    this.done = new Promise((resolve, reject) => {
+      this.#finish = resolve
+      this.#fail = reject
+    })
+    this.done.catch(() => {}) // a subscriber that ignores `done` must not end the process
+  }
+
+  async start(): Promise<void> {
+    const { clock, connection } = this.#place
+    const { signal } = this.#ended
+    await connection.ready(signal)
+    const { lost } = connection
+    lost.addEventListener('abort', () => this.#lose(lost.reason), { once: true, signal })
+    const opening = this.#link.open({
+      signal,
+      deliver: (message, redelivered, acknowledge) => this.#accept(message, redelivered, acknowledge),
+      lose: (reason) => this.#lose(reason),
+    })
+    await within(clock, OPEN_MS, orAbort(opening, signal))
+  }
+
+  close(): Promise<void> {
+    this.#closed ??= this.#close()
+    return this.#closed
+  }
+
+  async #close(): Promise<void> {
+    const { clock, life } = this.#place
+    this.#ended.abort(new DOMException('the subscription was closed', 'AbortError'))
+    life.forget(this)
+    const closing = within(clock, CLOSE_MS, this.#link.close()).catch(() => {})
+    // The server confirms nothing over a lost link, so the next subscription need not wait for the replies.
+    if (!this.#isLost) await closing
+    this.#finish()
+  }
+
+  #lose(reason: unknown): void {
+    if (this.#ended.signal.aborted) return
+    const error = brokerUnavailable(this.#place.connection.label, reason)
+    this.#isLost = true
+    this.#ended.abort(error)
+    this.#fail(error)
+    void this.close()
+  }
+
+  #accept(message: Message, redelivered: boolean, acknowledge: () => void): void {
+    if (this.#ended.signal.aborted) return
+    let isSettled = false
+    const settle = (act?: () => void): void => {
+      if (isSettled || this.#ended.signal.aborted) return
+      isSettled = true
+      act?.()
+    }
+    try {
+      this.#deliver({
+        message,
+        redelivered,
+        ack: () => settle(() => this.#acknowledge(acknowledge)),
+        release: () => settle(), // the server still counts the message as unacknowledged and delivers it after `close`
+      })
+    } catch (error) {
+      this.#lose(error) // thrown by the subscriber
+    }
+  }
+
+  #acknowledge(acknowledge: () => void): void {
+    try {
+      acknowledge()
+    } catch (error) {
+      this.#lose(error) // the driver refuses to write, because the connection is gone
+    }
+  }
+}

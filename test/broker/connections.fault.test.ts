@@ -1,0 +1,194 @@
+/** Broken connections to RabbitMQ and NATS, and processes that disagree about a topic's partitions. */
+import { randomUUID } from 'node:crypto'
+import { inspect } from 'node:util'
+import { afterEach, expect, it } from 'vitest'
+import {
+  type Broker,
+  type Delivery,
+  type Message,
+  partitionOf,
+  type Subscription,
+} from '../../src/broker/index.ts'
+import type { Log } from '../../src/core/index.ts'
+import { createInbox } from '../../src/inbox/index.ts'
+import { type TcpProxy, tcpProxy } from '../../src/testing/index.ts'
+import { applied, apply, stores } from '../inbox/stores.ts'
+import { describeWith, natsServer, rabbitmqServer } from '../support/servers.ts'
+import { until } from '../support/wait.ts'
+import { openBroker } from './open-broker.ts'
+
+const servers = [
+  { name: 'RabbitMQ', server: await rabbitmqServer() },
+  { name: 'NATS JetStream', server: await natsServer() },
+]
+const neverAborted = { signal: new AbortController().signal }
+
+for (const { name, server } of servers) {
+  describeWith(server, `connections to ${name}`, (url) => {
+    const ends: (() => Promise<unknown>)[] = []
+    afterEach(async () => {
+      for (const end of ends.splice(0)) await end()
+    })
+
+    async function open(options: Parameters<typeof openBroker>[1] = {}, at = url): Promise<Broker> {
+      const { broker, close } = await openBroker(at, options)
+      ends.unshift(() => broker.close(), close)
+      return broker
+    }
+
+    async function openThroughProxy(log: Log): Promise<{ broker: Broker; proxy: TcpProxy; address: string }> {
+      const { hostname, port } = new URL(url)
+      const proxy = await tcpProxy({ target: { host: hostname, port: Number(port) } })
+      ends.push(() => proxy.close())
+      const given = new URL(url)
+      given.host = `${proxy.host}:${proxy.port}`
+      return { broker: await open({ log }, given.href), proxy, address: given.host }
+    }
+
+    it('end a subscription when they break, so that the prefetch limits the copies in memory', async () => {
+      const { log } = listen()
+      const { broker, proxy } = await openThroughProxy(log)
+      const topic = randomUUID()
+      let held: Delivery[] = []
+      const subscribe = (): Promise<Subscription> => {
+        held = []
+        const into = held
+        const place = { topic, group: 'g', partition: partitionOf('k', 8), prefetch: 5 }
+        return until(() => broker.subscribe(place, (d) => into.push(d)), { deadlineMs: 30_000 })
+      }
+      let subscription = await subscribe()
+      const batch = Array.from({ length: 12 }, (_, i) => message(topic, `m${i}`))
+      expect(await broker.publish(batch, neverAborted)).toEqual(batch.map(() => ({ kind: 'stored' })))
+      const expected = batch.slice(0, 5).map(({ id }) => id)
+      for (let round = 0; round < 4; round++) {
+        await until(() => held.length === 5)
+        expect(held.map((d) => d.message.id)).toEqual(expected)
+        const before = held
+        proxy.cut()
+        await expect(subscription.done).rejects.toMatchObject({ code: 'BROKER_UNAVAILABLE' })
+        for (const late of before) late.ack() // has no effect: the messages belong to the next subscription
+        subscription = await subscribe()
+        expect(before.length).toBe(5)
+      }
+      await until(() => held.length === 5)
+      for (const { ack } of held) ack()
+      await until(() => held.length === 10)
+      expect(held.map((d) => d.message.id)).toEqual(batch.slice(0, 10).map(({ id }) => id))
+    })
+
+    it('may break while a consumer works: it handles every message once, in the order of each key', async () => {
+      const { broker, proxy } = await openThroughProxy(listen().log)
+      const topic = randomUUID()
+      await using opened = await (stores[0] as (typeof stores)[number]).open()
+      let start!: () => void
+      const allPublished = new Promise<void>((resolve) => {
+        start = resolve
+      })
+      await using consumer = createInbox(opened.store).consumer({
+        broker,
+        topic,
+        group: 'g',
+        prefetch: 10,
+        handler: async (tx, { id, key }) => {
+          await allPublished
+          await tx.execute(apply(id, `${key} ${id}`))
+        },
+      })
+      await until(() => consumer.figures().partitions === 8, { deadlineMs: 30_000 })
+      const batch = Array.from({ length: 400 }, (_, i) => message(topic, `m${i}`, `k${i % 20}`))
+      // A server on a busy machine may confirm too late, so publish until all messages are stored, as a relay does.
+      await until(async () => {
+        const results = await broker.publish(batch, neverAborted)
+        return results.every(({ kind }) => kind === 'stored')
+      })
+      start()
+      for (const part of [20, 80, 140]) {
+        await until(() => consumer.figures().handled >= part, { deadlineMs: 30_000, everyMs: 1 })
+        expect(consumer.figures().handled).toBeLessThan(400)
+        proxy.cut()
+      }
+      await until(() => consumer.figures().handled >= 400, { deadlineMs: 30_000 })
+      const notes = await applied(opened.store)
+      for (let k = 0; k < 20; k++) {
+        const expected = batch.filter(({ key }) => key === `k${k}`).map(({ id }) => `k${k} ${id}`)
+        expect(notes.filter((note) => note.startsWith(`k${k} `))).toEqual(expected)
+      }
+    })
+
+    it('are reported with address and reason when the server is gone', async () => {
+      const { log, lines } = listen()
+      const { broker, proxy, address } = await openThroughProxy(log)
+      const topic = randomUUID()
+      await (await broker.subscribe({ topic, group: 'g', partition: 0, prefetch: 1 }, () => {})).close()
+      await broker.publish([message(topic, 'before')], neverAborted)
+      proxy.refuse()
+      proxy.cut()
+      await until(() => lines.length > 0)
+      expect(lines).toEqual([['warn', expect.any(String), expect.objectContaining({ address })]])
+      const error = await broker.publish([message(topic, 'during')], neverAborted).catch((e: unknown) => e)
+      expect(error).toMatchObject({ code: 'BROKER_UNAVAILABLE', outcome: 'not-applied' })
+      expect(String(error)).toContain(address)
+      proxy.heal()
+      await until(
+        async () => (await broker.publish([message(topic, 'after')], neverAborted))[0]?.kind === 'stored',
+        { deadlineMs: 20_000 },
+      )
+      expect(lines.at(-1)?.[0]).toBe('info')
+    })
+
+    it('never carry a message into a partition that no consumer of the topic reads', async () => {
+      const [consumer, publisher] = [await open({ partitions: 4 }), await open({ partitions: 16 })]
+      const topic = randomUUID()
+      const got = new Set<string>()
+      for (let partition = 0; partition < 4; partition++) {
+        await consumer.subscribe({ topic, group: 'g', partition, prefetch: 50 }, (d) => {
+          got.add(d.message.id)
+          d.ack()
+        })
+      }
+      const batch = Array.from({ length: 40 }, (_, i) => message(topic, `m${i}`, `k${i}`))
+      const results = await publisher.publish(batch, neverAborted)
+      const stored = batch.filter((_, i) => results[i]?.kind === 'stored').map(({ id }) => id)
+      for (const result of results) expect(['stored', 'refused']).toContain(result.kind)
+      await until(() => stored.every((id) => got.has(id)))
+      const place = { topic, group: 'other', partition: 0, prefetch: 1 }
+      await expect(publisher.subscribe(place, () => {})).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+      // The disagreement about one topic does not affect another.
+      const other = randomUUID()
+      await (await publisher.subscribe({ ...place, topic: other }, () => {})).close()
+      const [, second] = await publisher.publish(
+        [message(topic, 'a'), message(other, 'b', 'x')],
+        neverAborted,
+      )
+      expect(second).toEqual({ kind: 'stored' })
+    })
+  })
+}
+
+describeWith(await rabbitmqServer(), 'a wrong address of RabbitMQ', () => {
+  it('is logged immediately without the password, and fails the first publish', async () => {
+    const { log, lines } = listen()
+    const { broker, close } = await openBroker('amqp://orders:secret@127.0.0.1:1', { log })
+    try {
+      const error = await broker.publish([message('t', 'a')], neverAborted).catch((e: unknown) => e)
+      expect(String(error)).toMatch(/127\.0\.0\.1:1: .*ECONNREFUSED/)
+      expect(lines).toEqual([
+        ['warn', expect.any(String), expect.objectContaining({ address: '127.0.0.1:1' })],
+      ])
+      expect(inspect(lines, { depth: 10 })).not.toContain('secret')
+    } finally {
+      await broker.close()
+      await close()
+    }
+  })
+})
+
+function listen(): { log: Log; lines: [string, string, unknown][] } {
+  const lines: [string, string, unknown][] = []
+  const keep = (level: string) => (text: string, fields?: unknown) => void lines.push([level, text, fields])
+  return { log: { debug: () => {}, info: keep('info'), warn: keep('warn'), error: keep('error') }, lines }
+}
+
+function message(topic: string, id: string, key = 'k'): Message {
+  return { id, topic, key, payload: '{}', headers: {}, publishedAtMs: 1 }
+}

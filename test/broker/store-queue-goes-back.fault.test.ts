@@ -1,0 +1,140 @@
+/** The store of a queue goes back in time, and the processes that use it continue. */
+import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import type { Delivery, Message } from '../../src/broker/index.ts'
+import { type StoreQueueOptions, storeQueue } from '../../src/broker/store-queue/index.ts'
+import { silentLog } from '../../src/core/index.ts'
+import { tempFolder } from '../support/files.ts'
+import { keepState } from '../support/go-back.ts'
+import { freshDatabase } from '../support/postgres.ts'
+import { until } from '../support/wait.ts'
+import { migrateQueue, openStore } from './store-queue-stores.ts'
+
+const { signal } = new AbortController()
+
+const kinds = {
+  SQLite: async () => {
+    const folder = tempFolder('queue')
+    return { url: `sqlite:${folder.file('queue.db')}`, remove: async () => folder.remove() }
+  },
+  PostgreSQL: async () => {
+    const database = await freshDatabase()
+    return { url: database.url, remove: () => database.drop() }
+  },
+}
+
+describe.each(Object.entries(kinds))('store queue on %s that goes back in time', (_kind, make) => {
+  let url: string
+  const ends: (() => Promise<unknown>)[] = []
+
+  beforeEach(async () => {
+    const made = await make()
+    url = made.url
+    ends.push(made.remove)
+    await migrateQueue(url)
+  })
+  afterEach(async () => {
+    for (const end of ends.splice(0)) await end()
+  })
+
+  function open(options: StoreQueueOptions = {}) {
+    const { store, close } = openStore(url)
+    const queue = storeQueue(store, { partitions: 1, log: silentLog, ...options })
+    ends.unshift(() => queue.close().then(close, close))
+    return queue
+  }
+
+  /** Publishes as a relay does: until the queue has confirmed each message. */
+  async function publish(queue: ReturnType<typeof open>, name: string, count: number): Promise<string[]> {
+    const ids = Array.from({ length: count }, (_, i) => `${name}${i}`)
+    for (const id of ids)
+      await until(async () => (await queue.publish([message(id)], { signal }))[0]?.kind === 'stored')
+    return ids
+  }
+
+  /** Subscribes again after each loss, as a consumer does. */
+  function consume(queue: ReturnType<typeof open>, onDelivery: (delivery: Delivery) => void) {
+    let isStopped = false
+    const losses: unknown[] = []
+    const run = async (): Promise<void> => {
+      while (!isStopped) {
+        try {
+          const subscription = await queue.subscribe(
+            { topic: 't', group: 'g', partition: 0, prefetch: 100 },
+            onDelivery,
+          )
+          await subscription.done
+        } catch (error) {
+          losses.push(error)
+          await new Promise((resolve) => setTimeout(resolve, 20))
+        }
+      }
+    }
+    const running = run()
+    ends.unshift(async () => {
+      isStopped = true
+      await queue.close()
+      await running
+    })
+    return losses
+  }
+
+  it.each([
+    ['fewer', 20],
+    ['as many', 30],
+    ['more', 50],
+  ])('delivers all new messages if %s were published than it has lost', async (_title, count) => {
+    const [publisher, consumer] = [open(), open()]
+    const seen = new Set<string>()
+    const losses = consume(consumer, (delivery) => {
+      seen.add(delivery.message.id)
+      delivery.ack()
+    })
+    const first = await publish(publisher, 'first', 10)
+    await until(() => first.every((id) => seen.has(id)))
+    const goBack = await keepState(url)
+    const lost = await publish(publisher, 'lost', 30)
+    await until(() => lost.every((id) => seen.has(id)))
+    await until(async () => (await publisher.figures()).groups[0]?.backlog === 0)
+    await goBack()
+    const fresh = await publish(publisher, 'fresh', count)
+    await until(() => fresh.every((id) => seen.has(id)), { what: 'the new messages' })
+    expect(losses.length).toBeGreaterThan(0)
+  })
+
+  it('does not store a cursor for messages that it has lost', async () => {
+    const [publisher, consumer] = [open(), open({ ackEveryMs: 2_000 })]
+    await publish(publisher, 'first', 1)
+    await publisher.declare({ topic: 't', group: 'g' })
+    const goBack = await keepState(url)
+    const lost = await publish(publisher, 'lost', 5)
+    const seen = new Set<string>()
+    consume(consumer, (delivery) => {
+      seen.add(delivery.message.id)
+      delivery.ack()
+    })
+    await until(() => lost.every((id) => seen.has(id)))
+    await goBack()
+    const fresh = await publish(publisher, 'fresh', 5)
+    await until(() => fresh.every((id) => seen.has(id)), { what: 'the new messages' })
+  })
+
+  it('does not put messages into the partitions of another topic', async () => {
+    const [early, late] = [open(), open()]
+    const goBack = await keepState(url)
+    await publish(early, 'lost', 1) // creates the topic, whose ids the other topic then gets
+    await goBack()
+    await until(async () => (await late.publish([message('other', 'u')], { signal }))[0]?.kind === 'stored')
+    await publish(early, 'fresh', 1)
+    const seen: string[] = []
+    consume(early, (delivery) => {
+      seen.push(delivery.message.id)
+      delivery.ack()
+    })
+    await until(() => seen.length > 0)
+    expect(seen).toEqual(['fresh0'])
+  })
+})
+
+function message(id: string, topic = 't'): Message {
+  return { id, topic, key: 'k', payload: '1', headers: {}, publishedAtMs: 0 }
+}
