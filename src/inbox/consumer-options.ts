@@ -1,42 +1,46 @@
+import * as v from 'valibot'
 import type { Broker } from '../broker/index.ts'
-import { type Log, silentLog } from '../core/log.ts'
+import type { Logger } from '../core/log.ts'
 import {
-  type Check,
-  checkArguments,
-  checkOptions,
+  abortSignal,
+  count,
+  durationMs,
+  type EntriesOf,
+  flag,
+  functionOf,
   isAtMost,
-  isCount,
-  isDuration,
-  isDurationOrZero,
-  isFunction,
-  isList,
-  isName,
-  isObject,
-} from '../core/options.ts'
-import { uniqueOwner } from '../lease/index.ts'
+  log,
+  objectWith,
+  oneOf,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../core/option-schemas.ts'
+import { EFFECT_KEY_MAX } from '../effects/effect-key.ts'
+import { OWNER_LABEL_MAX, uniqueOwner } from '../lease/owner.ts'
 import type { Isolation, OwnTransaction } from '../store/index.ts'
-import { isIsolation } from '../store/transaction-options.ts'
+import { isolation } from '../store/transaction-options.ts'
 import type { ConsumerRetry } from './next-step.ts'
 import type { ReceivedMessage } from './received-message.ts'
 
 export interface HandlerContext {
   /**
-   * Fires when the lease of the partition is lost, when `handlerTimeoutMs` has passed, and when a `stop` has waited for
-   * its `drainMs`. The transaction is rolled back then, whether or not the handler takes notice.
+   * Fires if the lease of the partition is lost, if `handlerTimeoutMs` has passed, or if `stop` has waited for `drainMs`.
+   * The transaction is then rolled back, even if the handler ignores the signal.
    */
   readonly signal: AbortSignal
-  /** 1 at the first try, as far as is known: a crash in the first try is not counted. */
+  /** 1 for the first attempt. A first attempt that ended in a crash is not counted. */
   readonly attempt: number
 }
 
-/** Runs inside one transaction: what it writes and publishes through `tx` stands or falls with the message. */
+/** Runs in one transaction. Its writes and publishes through `tx` are committed together with the message, or not at all. */
 export type Handler<Payload> = (
   tx: OwnTransaction,
   message: ReceivedMessage<Payload>,
   context: HandlerContext,
 ) => Promise<unknown>
 
-/** Like Handler, with several messages in one transaction. Those of one key stand in order. */
+/** Handles several messages in one transaction. Messages of one key are in order. */
 export type BatchHandler<Payload> = (
   tx: OwnTransaction,
   messages: readonly ReceivedMessage<Payload>[],
@@ -45,42 +49,35 @@ export type BatchHandler<Payload> = (
 
 export interface ConsumerBase {
   readonly broker: Broker
-  /** Who shares the messages: each message has its effect once per group. */
+  /** Processes of one group share the messages. Each message takes effect once per group. */
   readonly group: string
-  /** Handlers that run at once in this process, over keys and partitions. Default 16. */
-  readonly concurrency?: number
-  /** Messages of one partition in this process at a time, running or waiting. Default 256. */
-  readonly prefetch?: number
-  /** Default: 10 attempts, waiting from about 100 ms up to 30 s between them. */
-  readonly retry?: Partial<ConsumerRetry>
-  /** How long the partitions of a process that died stay unserved. Default 10 000. */
-  readonly ttlMs?: number
-  /** Default: the store's own. */
-  readonly isolation?: Isolation
-  /** Bound of one attempt, the store's own retries included. Default 30 000. */
-  readonly handlerTimeoutMs?: number
-  /** How often dead letters that someone asked to retry are looked for. Default 5 000; 0 switches it off. */
-  readonly deadLetterPollMs?: number
-  /** Where a group that the broker does not know yet begins. Default `earliest`. */
-  readonly from?: 'earliest' | 'latest'
-  readonly log?: Log
-  /** Stops the consumer, as `stop()` does. */
-  readonly signal?: AbortSignal
-  /** How this process is called among the holders of partitions; a random part is added. Default: host and process number. */
-  readonly owner?: string
+  /** Handlers that run concurrently in this process, over all partitions. Default 16. */
+  readonly concurrency?: number | undefined
+  /** Messages of one partition in this process, waiting or running. Default 256. */
+  readonly prefetch?: number | undefined
+  /** Default: 10 attempts, with pauses that grow from about 100 ms to 30 s. */
+  readonly retry?: Partial<ConsumerRetry> | undefined
+  /** The partitions of a killed process are taken over after this time. Default 10,000. */
+  readonly ttlMs?: number | undefined
+  /** Isolation level of the handler's transaction. Default: that of the store. */
+  readonly isolation?: Isolation | undefined
+  /** Limit of one attempt, including the store's own retries. Default 30,000. */
+  readonly handlerTimeoutMs?: number | undefined
+  /** How often the consumer checks for dead letters that an operator wants to retry. Default 5,000; 0 never checks. */
+  readonly deadLetterPollMs?: number | undefined
+  /** Where a group starts that the broker does not know yet. Default `earliest`. */
+  readonly from?: 'earliest' | 'latest' | undefined
+  /** A label, shown in `holdfast status`. Two consumers with the same label are different owners. Default: host and process id. */
+  readonly owner?: string | undefined
+  /** False creates the consumer without starting it; call `start()`. Default true. */
+  readonly autostart?: boolean | undefined
+  /** Any common logger. Default: warnings and errors go to the console. */
+  readonly log?: Logger | undefined
+  /** Calls `stop()` if it fires. */
+  readonly signal?: AbortSignal | undefined
 }
 
-export interface ResolvedConsumer extends Required<Omit<ConsumerBase, 'signal' | 'isolation' | 'retry'>> {
-  readonly topics: readonly string[]
-  readonly retry: ConsumerRetry
-  readonly isolation: Isolation | undefined
-  readonly signal: AbortSignal | undefined
-  readonly handler: Handler<unknown> | undefined
-  readonly batchHandler: BatchHandler<unknown> | undefined
-  readonly batchSizeMax: number
-}
-
-/** What `inbox.consumer` was given, before checks. */
+/** The options of `inbox.consumer` without their type parameters. */
 export interface GivenConsumer extends ConsumerBase {
   readonly topic?: string | undefined
   readonly topics?: readonly string[] | undefined
@@ -89,100 +86,82 @@ export interface GivenConsumer extends ConsumerBase {
   readonly batch?: { readonly sizeMax?: number } | undefined
 }
 
-const KNOWN = [
-  'topic',
-  'topics',
-  'handler',
-  'batchHandler',
-  'batch',
-  'broker',
-  'group',
-  'concurrency',
-  'prefetch',
-  'retry',
-  'ttlMs',
-  'isolation',
-  'handlerTimeoutMs',
-  'deadLetterPollMs',
-  'from',
-  'log',
-  'signal',
-  'owner',
-]
+const topicName = storedName(EFFECT_KEY_MAX.phase)
 
-/** @throws ConfigError with every problem at once */
-export function resolveConsumerOptions(given: GivenConsumer): ResolvedConsumer {
-  checkArguments(
-    'consumer',
-    isObject('options', given),
-    given?.topics === undefined || isList('topics', given.topics),
-    given?.retry === undefined || isObject('retry', given.retry),
-    given?.batch === undefined || isObject('batch', given.batch),
-    given?.owner === undefined || isName('owner', given.owner, 100),
-    given?.handler === undefined || isFunction('handler', given.handler),
-    given?.batchHandler === undefined || isFunction('batchHandler', given.batchHandler),
-  )
-  const { attemptsMax = 10, baseMs = 100, capMs = 30_000 } = given.retry ?? {}
-  const resolved: ResolvedConsumer = {
-    broker: given.broker,
-    group: given.group,
-    topics: given.topics ?? (given.topic === undefined ? [] : [given.topic]),
-    concurrency: given.concurrency ?? 16,
-    prefetch: given.prefetch ?? 256,
-    retry: { attemptsMax, baseMs, capMs },
-    ttlMs: given.ttlMs ?? 10_000,
-    isolation: given.isolation,
-    handlerTimeoutMs: given.handlerTimeoutMs ?? 30_000,
-    deadLetterPollMs: given.deadLetterPollMs ?? 5_000,
-    from: given.from ?? 'earliest',
-    log: given.log ?? silentLog,
-    signal: given.signal,
-    owner: uniqueOwner(given.owner),
-    handler: given.handler as Handler<unknown> | undefined,
-    batchHandler: given.batchHandler as BatchHandler<unknown> | undefined,
-    batchSizeMax: given.batchHandler === undefined ? 1 : (given.batch?.sizeMax ?? 100),
-  }
-  checkOptions('consumer', given, KNOWN, [
-    typeof given.broker?.subscribe === 'function' || 'broker must be a Broker',
-    isName('group', given.group, 150),
-    ...topicChecks(given, resolved.topics),
-    (given.handler === undefined) !== (given.batchHandler === undefined) ||
-      'give either handler or batchHandler',
-    given.batch === undefined || given.batchHandler !== undefined || 'batch needs a batchHandler',
-    isCount('batch.sizeMax', resolved.batchSizeMax, 1, 10_000),
-    isCount('concurrency', resolved.concurrency, 1, 10_000),
-    isCount('prefetch', resolved.prefetch, 1, 65_535),
-    isCount('retry.attemptsMax', attemptsMax, 1, 1_000),
-    isDuration('retry.baseMs', baseMs),
-    isDuration('retry.capMs', capMs),
-    isAtMost('retry.baseMs', baseMs, 'retry.capMs', capMs),
-    ...unknownKeys('retry', given.retry, ['attemptsMax', 'baseMs', 'capMs']),
-    ...unknownKeys('batch', given.batch, ['sizeMax']),
-    given.isolation === undefined || isIsolation(given.isolation),
-    isDuration('ttlMs', resolved.ttlMs),
-    isDuration('handlerTimeoutMs', resolved.handlerTimeoutMs),
-    isDurationOrZero('deadLetterPollMs', resolved.deadLetterPollMs),
-    ['earliest', 'latest'].includes(resolved.from) || 'from must be earliest or latest',
-  ])
-  return Object.freeze(resolved)
-}
+const Options = v.pipe(
+  v.object({
+    topic: v.optional(topicName),
+    topics: v.optional(
+      valueThat<readonly string[]>(
+        'an array of different topic names',
+        (topics) =>
+          Array.isArray(topics) &&
+          topics.length > 0 &&
+          topics.every((topic) => v.is(topicName, topic)) &&
+          new Set(topics).size === topics.length,
+      ),
+    ),
+    handler: v.optional(functionOf<Handler<unknown>>()),
+    batchHandler: v.optional(functionOf<BatchHandler<unknown>>()),
+    batch: v.optional(v.object({ sizeMax: v.optional(count(1, 10_000)) })),
+    broker: objectWith<Broker>('a broker', 'subscribe'),
+    group: storedName(150),
+    concurrency: v.optional(count(1, 10_000), 16),
+    prefetch: v.optional(count(1, 65_535), 256),
+    retry: v.optional(
+      v.pipe(
+        v.object({
+          attemptsMax: v.optional(count(1, 1_000), 10),
+          baseMs: v.optional(durationMs(), 100),
+          capMs: v.optional(durationMs(), 30_000),
+        } satisfies EntriesOf<ConsumerRetry>),
+        isAtMost('baseMs', 'capMs'),
+      ),
+      {},
+    ),
+    ttlMs: v.optional(durationMs({ min: 50 }), 10_000),
+    isolation: v.optional(isolation),
+    handlerTimeoutMs: v.optional(durationMs(), 30_000),
+    deadLetterPollMs: v.optional(durationMs({ min: 0 }), 5_000),
+    from: v.optional(oneOf('earliest', 'latest'), 'earliest'),
+    owner: v.optional(storedName(OWNER_LABEL_MAX)),
+    autostart: v.optional(flag, true),
+    log,
+    signal: v.optional(abortSignal),
+  } satisfies EntriesOf<GivenConsumer>),
+  v.rawCheck(({ dataset, addIssue }) => {
+    for (const message of contradictions(dataset.value as GivenConsumer)) addIssue({ message })
+  }),
+)
 
-function topicChecks(given: GivenConsumer, topics: readonly string[]): Check[] {
-  if ((given.topic === undefined) === (given.topics === undefined)) return ['give either topic or topics']
-  if (topics.length === 0) return ['topics is empty']
-  if (new Set(topics).size !== topics.length) return ['topics names a topic twice']
-  return topics.flatMap((topic) => [
-    isName('topic', topic),
-    // Together they name the scope of leases, which has a limit of 200.
-    typeof topic !== 'string' ||
-      typeof given.group !== 'string' ||
-      given.group.length + topic.length <= 180 ||
+function contradictions({ topic, topics, handler, batchHandler, batch, group }: GivenConsumer): string[] {
+  const names = Array.isArray(topics) ? topics : [topic]
+  return [
+    (topic === undefined) === (topics === undefined) && 'give either topic or topics',
+    (handler === undefined) === (batchHandler === undefined) && 'give either handler or batchHandler',
+    batch !== undefined && batchHandler === undefined && 'batch needs a batchHandler',
+    // Both are in the scope of the leases, which has at most 200 characters.
+    names.some((name) => typeof name === 'string' && name.length + String(group).length > 180) &&
       'group and topic must have at most 180 characters together',
-  ])
+  ].filter((problem) => problem !== false)
 }
 
-function unknownKeys(name: string, given: object | undefined, known: readonly string[]): Check[] {
-  return Object.keys(given ?? {})
-    .filter((key) => !known.includes(key))
-    .map((key) => `unknown option "${name}.${key}" (known: ${known.join(', ')})`)
+type Resolved = v.InferOutput<typeof Options>
+
+export interface ResolvedConsumer extends Omit<Resolved, 'topic' | 'topics' | 'batch' | 'owner'> {
+  readonly topics: readonly string[]
+  /** Unique, made from the label. */
+  readonly owner: string
+  readonly batchSizeMax: number
+}
+
+/** @throws CONFIG_INVALID with all problems */
+export function resolveConsumerOptions(given: GivenConsumer): ResolvedConsumer {
+  const { topic, topics, batch, owner, ...options } = resolveOptions('consumer', Options, given)
+  return {
+    ...options,
+    topics: topics ?? [topic as string],
+    owner: uniqueOwner(owner),
+    batchSizeMax: options.batchHandler === undefined ? 1 : (batch?.sizeMax ?? 100),
+  }
 }

@@ -1,57 +1,60 @@
-import { throwIfAborted } from '../core/abort.ts'
-import type { Background } from '../core/background.ts'
-import { drainMsOf } from '../core/background.ts'
-import { checkOptions, isDuration, isDurationOrZero, optionsOf } from '../core/options.ts'
-import { effectTables } from '../effects/index.ts'
-import { type HeldLease, keepLeases, type LeaseKeeper, leaseTables, listLeases } from '../lease/index.ts'
+import * as v from 'valibot'
+import { aborted, throwIfAborted } from '../core/abort.ts'
+import { deferred } from '../core/deferred.ts'
+import { HoldfastError, isPermanent } from '../core/errors.ts'
+import { abortSignal, durationMs, type EntriesOf, resolveOptions } from '../core/option-schemas.ts'
+import { effectTables, pruneEffects } from '../effects/index.ts'
+import { leaseTables, listLeases } from '../lease/index.ts'
 import { deadLetterTables } from '../outbox/index.ts'
 import { requireRevision, type Store } from '../store/index.ts'
+import { type Background, background, type Life } from '../worker/background.ts'
+import { every } from '../worker/every.ts'
+import { runPartitions } from '../worker/run-partitions.ts'
+import { runTogether } from '../worker/run-together.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
-import { DeadLetterRetries } from './dead-letter-retries.ts'
-import { DrainTimeoutError } from './errors.ts'
+import { pruneAttempts } from './crash-records.ts'
+import { retryDeadLetters } from './dead-letter-retries.ts'
 import type { InboxRules } from './handle.ts'
-import { ServedPartition } from './partition.ts'
-import { Pruner } from './pruner.ts'
-import { Runner } from './runner.ts'
+import { Partition } from './partition.ts'
+import { Runner, type Totals } from './runner.ts'
+import { Scheduler } from './scheduler.ts'
 import { inboxTables } from './tables.ts'
-import type { Served } from './work.ts'
-import { Worker } from './worker.ts'
+import type { Feed } from './work.ts'
 
-/** Counts since the consumer began, in this process, but for those said to be of now. */
-export interface ConsumerFigures {
+export interface ConsumerFigures extends Readonly<Totals> {
   readonly group: string
-  /** Now: partitions that this process reads, of `partitionsTotal` over all topics. */
+  /** Partitions that this process reads now, of `partitionsTotal` over all topics. */
   readonly partitions: number
   readonly partitionsTotal: number
-  /** Now: messages delivered and not yet settled, running ones included. */
-  readonly inHand: number
-  /** Now: handlers under way. */
+  /** Messages that were delivered and are not finished, including those that run. */
+  readonly inFlight: number
+  /** Handlers that run now. */
   readonly running: number
-  readonly handled: number
-  readonly duplicates: number
-  readonly retries: number
-  readonly deadLetters: number
 }
 
 export interface DrainUntilIdleOptions {
-  /** How long nothing may have happened. Longer than the broker takes to deliver what is published. Default 300. */
-  readonly idleMs?: number
-  /** Default 30 000. */
-  readonly deadlineMs?: number
-  readonly signal?: AbortSignal
+  /** How long no message may arrive or end. Must be longer than the broker takes to deliver. Default 300. */
+  readonly idleMs?: number | undefined
+  /** Default 30,000. */
+  readonly deadlineMs?: number | undefined
+  readonly signal?: AbortSignal | undefined
 }
 
 export interface Consumer extends Background {
   /**
-   * Waits until this process reads the partitions it is to read, has nothing in hand, and nothing has come for
-   * `idleMs`. For tests: the consumer goes on, and what another process of the group has in hand is not seen.
-   * @throws DrainTimeoutError when `deadlineMs` passes first; what ended the consumer, when it has ended
+   * Waits until this process reads its partitions, has no message in flight, and no message has arrived for `idleMs`. For
+   * tests: the consumer continues, and the messages of other processes are not considered.
+   * @throws DRAIN_TIMEOUT after `deadlineMs`; the error that has ended the consumer
    */
   drainUntilIdle(options?: DrainUntilIdleOptions): Promise<void>
+  /** Totals since the consumer was created, and its present state. */
   figures(): ConsumerFigures
 }
 
 const DRAIN_MS = 10_000
+
+/** Rows that one transaction deletes. */
+const PRUNE_MAX = 1_000
 
 export function startConsumer(
   store: Store,
@@ -59,15 +62,69 @@ export function startConsumer(
   windowMs: number,
   options: ResolvedConsumer,
 ): Consumer {
-  return new InboxConsumer(store, rules, windowMs, options)
+  const { group, topics, broker, log, autostart, signal } = options
+  const totals: Totals = { handled: 0, duplicates: 0, retries: 0, deadLetters: 0 }
+  let run: ConsumerRun | undefined
+  const part = background(
+    { name: 'consumer', fields: { group }, clock: store.clock, log, drainMs: DRAIN_MS, autostart, signal },
+    async (life) => {
+      await requireTables(store, life.stopping)
+      run = new ConsumerRun(life, store, options, new Runner(life, store, rules, options, totals))
+      await run.run(windowMs)
+    },
+  )
+
+  const figures = (): ConsumerFigures => ({
+    group,
+    partitions: run?.feeds().length ?? 0,
+    partitionsTotal: topics.length * broker.partitions,
+    inFlight: run?.scheduler.size ?? 0,
+    running: run?.scheduler.running ?? 0,
+    ...totals,
+  })
+
+  async function drainUntilIdle(given?: DrainUntilIdleOptions): Promise<void> {
+    const { idleMs, deadlineMs, signal } = resolveOptions('drainUntilIdle', DrainOptions, given)
+    const { clock } = store
+    const endMs = clock.monotonic() + deadlineMs
+    let reading: { readonly sinceMs: number; readonly feeds: readonly Feed[] } | undefined
+    for (;;) {
+      throwIfAborted(signal)
+      const { state, lastError } = part.health()
+      if (state === 'failed' || state === 'stopped') return part.done
+      // Messages arrive after the subscription is confirmed, so the quiet time starts then. It starts again
+      // after a subscription was lost.
+      if (reading !== undefined && !isSame(reading.feeds, run?.feeds() ?? [])) reading = undefined
+      if (reading === undefined && (await run?.isReading(signal)))
+        reading = { sinceMs: clock.monotonic(), feeds: run?.feeds() ?? [] }
+      const nowMs = clock.monotonic()
+      if (run !== undefined && reading !== undefined && run.scheduler.size + run.scheduler.running === 0) {
+        if (nowMs - Math.max(reading.sinceMs, run.scheduler.lastActivityMs) >= idleMs) return
+      }
+      if (nowMs >= endMs) {
+        const reason = state === 'working' || lastError === undefined ? '' : `; last error: ${lastError}`
+        throw new HoldfastError('DRAIN_TIMEOUT', { deadlineMs, state: `${describe(figures())}${reason}` })
+      }
+      await clock.sleep(Math.max(1, Math.min(10, endMs - nowMs)), signal)
+    }
+  }
+
+  return Object.assign(part, { figures, drainUntilIdle })
 }
 
-/** Consumes until nothing comes any more, and gives back the partitions, whatever happens meanwhile. */
+const DrainOptions = v.object({
+  idleMs: v.optional(durationMs({ min: 0 }), 300),
+  deadlineMs: v.optional(durationMs(), 30_000),
+  signal: v.optional(abortSignal),
+} satisfies EntriesOf<DrainUntilIdleOptions>)
+
+/** Handles messages until none has arrived for `idleMs`, and always releases the partitions. */
 export async function drainConsumer(
   start: () => Consumer,
   options: DrainUntilIdleOptions | undefined,
 ): Promise<ConsumerFigures> {
   const consumer = start()
+  consumer.start()
   try {
     await consumer.drainUntilIdle(options)
   } finally {
@@ -76,176 +133,114 @@ export async function drainConsumer(
   return consumer.figures()
 }
 
-class InboxConsumer implements Consumer {
-  readonly done: Promise<void>
+/** @throws SCHEMA_REVISION */
+async function requireTables(store: Store, signal: AbortSignal): Promise<void> {
+  await store.transaction(
+    async (tx) => {
+      for (const set of [leaseTables, effectTables, deadLetterTables, inboxTables])
+        await requireRevision(tx, set)
+    },
+    { readOnly: true, signal },
+  )
+}
+
+class ConsumerRun {
+  readonly scheduler: Scheduler
+  readonly #life: Life
   readonly #store: Store
   readonly #options: ResolvedConsumer
-  readonly #runner: Runner
-  readonly #worker: Worker
-  readonly #retries: DeadLetterRetries
-  readonly #pruner: Pruner
-  readonly #keepers = new Map<string, LeaseKeeper>()
-  readonly #partitions = new Set<ServedPartition>()
-  readonly #stopping = new AbortController()
-  #stopped: Promise<void> | undefined
-  #finish!: () => void
-  #fail!: (error: unknown) => void
-  #failure: { error: unknown } | undefined
+  readonly #partitions = new Set<Partition>()
+  /** Topics of which the leases were not read yet. */
+  readonly #unknownTopics: Set<string>
+  readonly #failed = deferred<never>()
 
-  constructor(store: Store, rules: InboxRules, windowMs: number, options: ResolvedConsumer) {
+  constructor(life: Life, store: Store, options: ResolvedConsumer, runner: Runner) {
+    this.#life = life
     this.#store = store
     this.#options = options
-    this.#runner = new Runner(store, rules, options)
-    this.#worker = new Worker(store.clock, this.#runner, options)
-    this.#retries = new DeadLetterRetries(store, options, this.#worker, this.#partitions)
-    this.#pruner = new Pruner(store, options, windowMs, () => this.#partitions.size > 0)
-    this.done = new Promise((resolve, reject) => {
-      this.#finish = resolve
-      this.#fail = reject
-    })
-    // Whoever listens to `done` hears of it; whoever does not must not lose the process over it.
-    this.done.catch(() => {})
-    const { signal } = options
-    if (signal?.aborted) void this.stop()
-    else
-      signal?.addEventListener('abort', () => void this.stop(), { once: true, signal: this.#stopping.signal })
-    this.#start().catch((error: unknown) => this.#end(error))
+    this.#unknownTopics = new Set(options.topics)
+    this.scheduler = new Scheduler(life, runner, options)
   }
 
-  async #start(): Promise<void> {
-    await this.#store.transaction(
-      async (tx) => {
-        for (const set of [leaseTables, effectTables, deadLetterTables, inboxTables]) {
-          await requireRevision(tx, set)
-        }
-      },
-      { readOnly: true, signal: this.#stopping.signal },
+  /** Works until the consumer stops. @throws errors that waiting cannot fix */
+  run(windowMs: number): Promise<void> {
+    const [store, options] = [this.#store, this.#options]
+    return runTogether(
+      this.#life,
+      ...options.topics.map((topic) => (life: Life) => this.#readTopic(life, topic)),
+      (life) => retryDeadLetters(life, store, options, this.scheduler, () => this.feeds()),
+      (life) => prune(life, store, `inbox/${options.group}`, windowMs),
+      ({ stopping }) => Promise.race([this.#failed.promise, aborted(stopping)]),
     )
-    throwIfAborted(this.#stopping.signal)
-    for (const topic of this.#options.topics) this.#keep(topic)
-    this.#retries.start(this.#stopping.signal)
-    this.#pruner.start(this.#stopping.signal)
   }
 
-  #keep(topic: string): void {
-    const { broker, group, owner, ttlMs, log } = this.#options
-    const byLease = new Map<HeldLease, ServedPartition>()
-    const keeper = keepLeases(this.#store, {
+  /** One for each partition that this process reads now. */
+  feeds(): Feed[] {
+    return [...this.#partitions].flatMap(({ feed }) => feed ?? [])
+  }
+
+  /** Returns whether each partition has a holder, and this process reads those that it holds. */
+  async isReading(signal: AbortSignal | undefined): Promise<boolean> {
+    const { topics, group, owner, broker } = this.#options
+    let held = 0
+    for (const topic of topics) {
+      const options = { scope: leaseScope(group, topic), ...(signal && { signal }) }
+      const leases = await listLeases(this.#store, options).catch((error: unknown) => {
+        if (signal?.aborted || isPermanent(error)) throw error
+        return []
+      })
+      const running = leases.filter((lease) => lease.running)
+      if (running.length < broker.partitions) return false
+      held += running.filter((lease) => lease.owner === owner).length
+    }
+    return this.feeds().length === held
+  }
+
+  #readTopic(life: Life, topic: string): Promise<void> {
+    const { broker, group, owner, ttlMs } = this.#options
+    const started = (): void => {
+      this.#unknownTopics.delete(topic)
+      this.#reportReady()
+    }
+    const context = {
+      life,
+      store: this.#store,
+      options: this.#options,
+      scheduler: this.scheduler,
+      onRead: () => this.#reportReady(),
+      onFailed: this.#failed.reject,
+    }
+    return runPartitions({ ...life, started }, this.#store, {
       scope: leaseScope(group, topic),
-      names: Array.from({ length: broker.partitions }, (_, i) => String(i)),
+      names: Array.from({ length: broker.partitions }, (_, partition) => String(partition)),
       owner,
       ttlMs,
-      log,
-      onGained: (held) => {
-        const place = { topic, partition: Number(held.name), lease: held, signal: held.signal }
-        const partition = new ServedPartition(
-          place,
-          this.#store,
-          this.#options,
-          this.#worker,
-          (error) => void this.#end(error),
-        )
-        byLease.set(held, partition)
+      drainMs: DRAIN_MS,
+      open: (lease) => {
+        const partition = new Partition(context, topic, lease)
         this.#partitions.add(partition)
         void partition.ended.then(() => this.#partitions.delete(partition))
+        return partition
       },
-      onDrain: (held) => byLease.get(held)?.leave(),
-      onLost: (held) => void byLease.delete(held),
     })
-    this.#keepers.set(topic, keeper)
-    keeper.done.catch((error: unknown) => this.#end(error))
   }
 
-  async drainUntilIdle(given: DrainUntilIdleOptions = {}): Promise<void> {
-    const { idleMs = 300, deadlineMs = 30_000, signal } = optionsOf('drainUntilIdle', given)
-    checkOptions(
-      'drainUntilIdle',
-      given,
-      ['idleMs', 'deadlineMs', 'signal'],
-      [isDurationOrZero('idleMs', idleMs), isDuration('deadlineMs', deadlineMs)],
-    )
-    const { clock } = this.#store
-    const endMs = clock.monotonic() + deadlineMs
-    let reading: { readonly sinceMs: number; readonly from: readonly Served[] } | undefined
-    for (;;) {
-      throwIfAborted(signal)
-      if (this.#failure !== undefined) throw this.#failure.error
-      if (this.#stopped !== undefined) return this.#stopped
-      // What a broker delivers comes after its answer to the subscription, so the quiet time counts from there, and
-      // again when a subscription or the lease behind it was lost meanwhile: it begins anew.
-      if (reading !== undefined && !isSame(reading.from, this.#subscriptions())) reading = undefined
-      if (reading === undefined && (await this.#isReading(signal)))
-        reading = { sinceMs: clock.monotonic(), from: this.#subscriptions() }
-      const nowMs = clock.monotonic()
-      const quietMs = nowMs - Math.max(reading?.sinceMs ?? nowMs, this.#worker.lastActivityMs)
-      const isAtRest = this.#worker.size === 0 && this.#worker.running === 0
-      if (reading !== undefined && isAtRest && quietMs >= idleMs) return
-      if (nowMs >= endMs) throw new DrainTimeoutError(deadlineMs, describe(this.figures()))
-      await clock.sleep(Math.max(1, Math.min(10, endMs - nowMs)), signal)
-    }
+  #reportReady(): void {
+    if (this.#unknownTopics.size > 0) return
+    for (const { feed } of this.#partitions) if (feed === undefined) return
+    this.#life.started()
   }
+}
 
-  /** True when each partition has a holder, and this process reads from those it holds. */
-  async #isReading(signal: AbortSignal | undefined): Promise<boolean> {
-    const { topics, group, owner, broker } = this.#options
-    let mine = 0
-    for (const topic of topics) {
-      const scope = leaseScope(group, topic)
-      const leases = (await listLeases(this.#store, { scope, ...(signal && { signal }) })).filter(
-        (l) => l.leftMs > 0,
-      )
-      if (leases.length < broker.partitions) return false
-      mine += leases.filter((lease) => lease.owner === owner).length
-    }
-    return this.figures().partitions === mine
-  }
-
-  #subscriptions(): Served[] {
-    return [...this.#partitions].flatMap(({ served }) => served ?? [])
-  }
-
-  figures(): ConsumerFigures {
-    return {
-      group: this.#options.group,
-      partitions: this.#subscriptions().length,
-      partitionsTotal: this.#options.topics.length * this.#options.broker.partitions,
-      inHand: this.#worker.size,
-      running: this.#worker.running,
-      ...this.#runner.figures,
-    }
-  }
-
-  stop(given: { drainMs?: number } = {}): Promise<void> {
-    this.#stopped ??= this.#shutDown(drainMsOf('consumer.stop', given, DRAIN_MS))
-    return this.#stopped
-  }
-
-  [Symbol.asyncDispose](): Promise<void> {
-    return this.stop()
-  }
-
-  async #end(error: unknown): Promise<void> {
-    if (this.#stopping.signal.aborted) return
-    this.#failure = { error }
-    this.#options.log.error('the consumer ended', { group: this.#options.group, error })
-    await this.stop()
-  }
-
-  /** The leases are kept to the end: what still runs may commit only under them. */
-  async #shutDown(drainMs: number): Promise<void> {
-    this.#stopping.abort(new DOMException('the consumer stops', 'AbortError'))
-    const rested = this.#worker.hold()
-    const timer = setTimeout(() => {
-      const reason = new DOMException(`the consumer stops, and ${drainMs} ms have passed`, 'AbortError')
-      for (const partition of this.#partitions) partition.abort(reason)
-    }, drainMs)
-    await rested
-    clearTimeout(timer)
-    await Promise.all([...this.#partitions].map((partition) => partition.leave()))
-    await Promise.all([...this.#keepers.values()].map((keeper) => keeper.stop()))
-    if (this.#failure === undefined) this.#finish()
-    else this.#fail(this.#failure.error)
-  }
+/** Deletes records of messages that were handled longer ago than the window. */
+function prune(life: Life, store: Store, scope: string, windowMs: number): Promise<void> {
+  const everyMs = Math.min(600_000, Math.max(1_000, windowMs / 20))
+  const limits = { scope, olderThanMs: windowMs, limit: PRUNE_MAX }
+  return every(life, { name: 'delete old effects', everyMs, isDelayed: true }, async (signal) => {
+    const effects = await pruneEffects(store, { ...limits, batchesMax: 1, signal })
+    const attempts = await store.transaction((tx) => pruneAttempts(tx, limits), { signal })
+    return Math.max(effects, attempts) >= PRUNE_MAX ? 'more' : undefined
+  })
 }
 
 function leaseScope(group: string, topic: string): string {
@@ -256,7 +251,6 @@ function isSame<T>(before: readonly T[], now: readonly T[]): boolean {
   return before.length === now.length && before.every((each, i) => each === now[i])
 }
 
-function describe(figures: ConsumerFigures): string {
-  const { partitions, partitionsTotal, inHand, running, handled } = figures
-  return `reads ${partitions} of ${partitionsTotal} partitions, ${inHand} messages in hand, ${running} handlers running, ${handled} handled`
+function describe({ partitions, partitionsTotal, inFlight, running, handled }: ConsumerFigures): string {
+  return `it reads ${partitions} of ${partitionsTotal} partitions, with ${inFlight} messages in flight, ${running} running handlers and ${handled} handled messages`
 }

@@ -1,82 +1,76 @@
 import type { Store } from '../store/index.ts'
+import type { Life } from '../worker/background.ts'
+import { every } from '../worker/every.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
-import { askAgain, findRequested, homeOf, keepLetter, removeLetter, takeRequest } from './dead-letter.ts'
-import type { ServedPartition } from './partition.ts'
-import type { Retried, Served } from './work.ts'
-import type { Worker } from './worker.ts'
+import {
+  findRequested,
+  homeOf,
+  keepLetter,
+  type RequestedLetter,
+  removeLetter,
+  restoreRequest,
+  takeRequest,
+} from './dead-letter.ts'
+import type { Scheduler } from './scheduler.ts'
+import type { Feed } from './work.ts'
 
-/** Letters read at a time, which bounds those in hand: each is read again until it is dealt with. */
-const LOOK_MAX = 100
+/** Letters in one read, which limits the number in flight. */
+const READ_MAX = 100
 
 /**
- * Brings dead letters that someone asked to retry back to the handler: each once per request, in the lane of its key,
- * by the process that holds the key's partition.
+ * Passes dead letters that an operator wants to retry to the handler, until the part stops. Each request leads to one
+ * attempt, in the lane of the message's key, by the process that holds the key's partition.
  */
-export class DeadLetterRetries {
-  readonly #store: Store
-  readonly #options: ResolvedConsumer
-  readonly #worker: Worker
-  readonly #partitions: ReadonlySet<ServedPartition>
-  /** By subscription, since a subscription that ends drops what it had. */
-  readonly #inHand = new WeakMap<Served, Set<string>>()
+export async function retryDeadLetters(
+  life: Life,
+  store: Store,
+  options: ResolvedConsumer,
+  scheduler: Scheduler,
+  feeds: () => readonly Feed[],
+): Promise<void> {
+  const { group, broker, topics, deadLetterPollMs: everyMs } = options
+  if (everyMs === 0) return
+  /** By feed, because the end of a feed drops its letters. */
+  const inFlight = new WeakMap<Feed, Set<string>>()
 
-  constructor(
-    store: Store,
-    options: ResolvedConsumer,
-    worker: Worker,
-    partitions: ReadonlySet<ServedPartition>,
-  ) {
-    this.#store = store
-    this.#options = options
-    this.#worker = worker
-    this.#partitions = partitions
-  }
-
-  start(signal: AbortSignal): void {
-    if (this.#options.deadLetterPollMs > 0) void this.#run(signal).catch(() => {})
-  }
-
-  async #run(signal: AbortSignal): Promise<void> {
-    for (;;) {
-      await this.#store.clock.sleep(this.#options.deadLetterPollMs, signal)
-      await this.lookOnce(signal).catch((error: unknown) => {
-        if (!signal.aborted)
-          this.#options.log.warn('dead letters could not be looked for; tried again', { error })
+  /** Returns a promise for the end of the attempt, or undefined if this process is not to retry the letter now. */
+  function accept(letter: RequestedLetter, open: readonly Feed[]): Promise<void> | undefined {
+    const { id, message, attempts } = letter
+    const home = homeOf(message, broker.partitions)
+    const feed = open.find(({ topic, partition }) => topic === message.topic && partition === home)
+    if (feed === undefined) return undefined
+    const ids = inFlight.get(feed) ?? new Set()
+    inFlight.set(feed, ids)
+    if (ids.has(id)) return undefined
+    ids.add(id)
+    return new Promise((resolve) => {
+      scheduler.acceptRetried(feed, message, {
+        attempts,
+        begin: () => takeRequest(store, id, feed.signal),
+        claim: (tx) => removeLetter(tx, id),
+        failed: (error) => store.transaction((tx) => keepLetter(tx, id, error)),
+        interrupted: () => store.transaction((tx) => restoreRequest(tx, id)),
+        ended() {
+          ids.delete(id)
+          resolve()
+        },
       })
-    }
+    })
   }
 
-  async lookOnce(signal: AbortSignal): Promise<void> {
-    const { group, broker, topics } = this.#options
-    const served = [...this.#partitions].flatMap((partition) => partition.served ?? [])
-    if (served.length === 0) return
-    const letters = await this.#store.transaction(
-      (tx) => findRequested(tx, { group, topics, limit: LOOK_MAX }),
-      {
-        readOnly: true,
-        signal,
-      },
-    )
-    for (const { id, message, attempts } of letters) {
-      const home = homeOf(message, broker.partitions)
-      const place = served.find((s) => s.topic === message.topic && s.partition === home)
-      if (place === undefined) continue
-      const inHand = this.#inHand.get(place) ?? new Set()
-      this.#inHand.set(place, inHand)
-      if (inHand.has(id)) continue
-      inHand.add(id)
-      this.#worker.acceptRetried(place, message, { ...this.#retried(id, place, inHand), attempts })
-    }
-  }
-
-  #retried(id: string, { signal }: Served, inHand: Set<string>): Omit<Retried, 'attempts'> {
-    const store = this.#store
-    return {
-      begin: () => takeRequest(store, id, signal),
-      claim: (tx) => removeLetter(tx, id),
-      failed: (error) => store.transaction((tx) => keepLetter(tx, id, error)),
-      interrupted: () => store.transaction((tx) => askAgain(tx, id)),
-      ended: () => void inHand.delete(id),
-    }
-  }
+  await every(life, { name: 'read retry requests', everyMs, isDelayed: true }, async (signal) => {
+    const open = feeds()
+    if (open.length === 0) return
+    const letters = await store.transaction((tx) => findRequested(tx, { group, topics, limit: READ_MAX }), {
+      readOnly: true,
+      signal,
+    })
+    const accepted = letters.flatMap((letter) => accept(letter, open) ?? [])
+    if (letters.length < READ_MAX || accepted.length === 0) return
+    // There may be more. A letter that is blocked by others of its key delays them by one interval at most.
+    const ended = new AbortController()
+    void Promise.all(accepted).then(() => ended.abort())
+    await life.clock.sleep(everyMs, AbortSignal.any([signal, ended.signal])).catch(() => {})
+    return 'more'
+  })
 }

@@ -5,21 +5,21 @@ import { describeError, putDeadLetter } from '../outbox/index.ts'
 import { type Store, sql, type Transaction } from '../store/index.ts'
 import { effectOf } from './handle.ts'
 
-/** Whose dead letters are this group's. */
+/** The source of this group's dead letters. */
 function sourceOf(group: string): string {
   return `inbox/${group}`
 }
 
-/** The partition that a broker with `partitions` of them keeps the message in, as far as the key tells. */
+/** Returns the partition of the message at a broker that has `partitions` of them. */
 export function homeOf(message: Pick<Message, 'id' | 'key'>, partitions: number): number {
   return partitionOf(message.key ?? message.id, partitions)
 }
 
 /**
- * Stores the message as a dead letter, with its effect row, so that a copy which arrives later is a duplicate. False
- * when the message had been settled before.
+ * Stores the message as a dead letter, with its effect row, so that a later copy is a duplicate. Returns false if the
+ * message was finished before.
  */
-export async function buryMessage(
+export async function storeDeadLetter(
   tx: Transaction,
   message: Message,
   {
@@ -48,7 +48,7 @@ export async function buryMessage(
   return true
 }
 
-/** A dead letter that someone asked to handle again. */
+/** A dead letter that an operator wants to retry. */
 export interface RequestedLetter {
   readonly id: string
   readonly message: Message
@@ -56,7 +56,7 @@ export interface RequestedLetter {
   readonly attempts: number
 }
 
-/** Up to `limit` dead letters of the group and these topics that someone asked to retry, oldest first. */
+/** Returns up to `limit` dead letters of these topics that an operator wants to retry, oldest first. */
 export async function findRequested(
   tx: Transaction,
   {
@@ -70,12 +70,12 @@ export async function findRequested(
     attempts: number
     message_id: string
     topic: string
-    key: string | null
+    message_key: string | null
     payload: string
     headers: string | null
     published_at_ms: string | number | null
   }>(
-    sql`select id, attempts, message_id, topic, key, payload, headers, published_at_ms from ${tx.store.table('dead_letter')}
+    sql`select id, attempts, message_id, topic, message_key, payload, headers, published_at_ms from ${tx.store.table('dead_letter')}
       where source = ${sourceOf(group)} and retry_requested = 1
         and ${tx.store.dialect.isOneOf(sql.ident('topic'), 'text', topics)}
       order by failed_at_ms limit ${limit}`,
@@ -86,7 +86,7 @@ export async function findRequested(
     message: {
       id: row.message_id,
       topic: row.topic,
-      key: row.key,
+      key: row.message_key,
       payload: row.payload,
       headers: row.headers === null ? {} : (JSON.parse(row.headers) as Record<string, string>),
       publishedAtMs: Number(row.published_at_ms ?? 0),
@@ -95,8 +95,8 @@ export async function findRequested(
 }
 
 /**
- * Uses the request up, before the handler starts: a message that kills its process does so once per request. False
- * when the request is gone.
+ * Deletes the request before the handler starts, so that a message that kills its process does so once for each request.
+ * Returns false if the request no longer exists.
  */
 export async function takeRequest(store: Store, id: string, signal: AbortSignal): Promise<boolean> {
   const changed = await store.transaction(
@@ -110,12 +110,12 @@ export async function takeRequest(store: Store, id: string, signal: AbortSignal)
   return changed === 1
 }
 
-/** In the transaction that handles the message: its row is what an effect row is to other messages. */
+/** Runs in the transaction that handles the message. Only one transaction can delete the row, so it replaces the effect row. */
 export async function removeLetter(tx: Transaction, id: string): Promise<boolean> {
   return (await tx.execute(sql`delete from ${tx.store.table('dead_letter')} where id = ${id}`)) === 1
 }
 
-/** The retry failed: the letter stays, with the new reason, until someone asks again. */
+/** Keeps the letter after a failed retry, with the new reason, until the next request. */
 export async function keepLetter(tx: Transaction, id: string, error: unknown): Promise<void> {
   const { reason, errorCode, stack } = describeError(error)
   await tx.execute(
@@ -124,8 +124,8 @@ export async function keepLetter(tx: Transaction, id: string, error: unknown): P
   )
 }
 
-/** The retry could not be made; the request stands again, if it had been taken. */
-export async function askAgain(tx: Transaction, id: string): Promise<void> {
+/** Restores the request if the attempt was interrupted. */
+export async function restoreRequest(tx: Transaction, id: string): Promise<void> {
   await tx.execute(
     sql`update ${tx.store.table('dead_letter')} set retry_requested = 1, attempts = attempts - 1
       where id = ${id} and retry_requested = 0`,

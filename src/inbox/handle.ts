@@ -5,10 +5,10 @@ import type { LeaseRef } from '../lease/index.ts'
 import type { Transaction } from '../store/index.ts'
 import { type InboxTopics, type ReceivedMessage, receive } from './received-message.ts'
 
-/** What became of a message that was handed to `handle`. */
+/** The result of `inbox.handle`. */
 export type Handled<Result> =
   | { readonly kind: 'handled'; readonly result: Result }
-  /** The group had handled it before; `work` did not run. */
+  /** The group has handled the message before. `work` did not run. */
   | { readonly kind: 'duplicate' }
 
 export interface InboxRules {
@@ -16,31 +16,32 @@ export interface InboxRules {
   readonly payloadLimitBytes: number
 }
 
-/** The effect that stands for "this group is done with this message". Ids need to be unique within a topic only. */
+/** The effect row that shows that the group has finished with the message. Ids must be unique within their topic only. */
 export function effectOf(group: string, message: Pick<Message, 'id' | 'topic'>) {
   return { scope: `inbox/${group}`, id: message.id, phase: message.topic }
 }
 
-/** Under which lease, and whether the message is a dead letter that comes again: its effect row is there already. */
 export interface HandleOptions {
   readonly group: string
+  /** The effect row is inserted under this lease, so that a former holder is refused. */
   readonly lease?: LeaseRef | undefined
-  readonly again?: boolean
+  /** True for a retried dead letter, which has an effect row already. */
+  readonly isRetried?: boolean
 }
 
 /**
- * The effect row goes first: a second copy handled at the same time waits on its key until the first has ended, and a
- * process whose lease has passed on is refused before it does anything.
+ * Inserts the effect row before the work starts. A concurrent copy waits at its key until this transaction has ended, and
+ * a process that has lost its lease is refused before it does anything.
  */
 export async function handleMessage<Tx extends Transaction, Result>(
   tx: Tx,
   message: Message,
   work: (message: ReceivedMessage) => Promise<Result>,
   rules: InboxRules,
-  { group, lease, again = false }: HandleOptions,
+  { group, lease, isRetried = false }: HandleOptions,
 ): Promise<Handled<Result>> {
   await failpoint('inbox.handle.begun')
-  if (!again) {
+  if (!isRetried) {
     const effect = effectOf(group, message)
     const { kind } = await recordEffect(tx, lease === undefined ? effect : { ...effect, lease })
     if (kind === 'repeated') return { kind: 'duplicate' }
@@ -52,7 +53,7 @@ export async function handleMessage<Tx extends Transaction, Result>(
   return { kind: 'handled', result }
 }
 
-/** The same for several messages of one topic, with one statement for all effect rows. Gives the number that were new. */
+/** Handles several messages of one topic, with one statement for all effect rows. Returns the number of new messages. */
 export async function handleBatch(
   tx: Transaction,
   messages: readonly Message[],
@@ -71,7 +72,7 @@ export async function handleBatch(
   return fresh.length
 }
 
-/** The messages not handled before, each once, in order; they are of one topic. */
+/** Returns the messages that were not handled before, each once, in order. */
 async function recordNew(
   tx: Transaction,
   messages: readonly Message[],

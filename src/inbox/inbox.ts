@@ -1,15 +1,14 @@
+import * as v from 'valibot'
 import type { Message } from '../broker/index.ts'
 import {
-  type Check,
-  checkArguments,
-  checkOptions,
-  isCount,
-  isFunction,
-  isName,
-  isObject,
-  isSchema,
-  show,
-} from '../core/options.ts'
+  count,
+  durationMs,
+  type EntriesOf,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../core/option-schemas.ts'
+import { checkArguments, isFunction, isObject, isSchema, show } from '../core/options.ts'
 import type { LeaseRef } from '../lease/index.ts'
 import { isStore, isTransaction } from '../store/arguments.ts'
 import type { Store, Transaction } from '../store/index.ts'
@@ -27,24 +26,24 @@ import {
   resolveConsumerOptions,
 } from './consumer-options.ts'
 import { type Handled, handleMessage } from './handle.ts'
-import type { InboxTopic, InboxTopics, PayloadOf, ReceivedMessage } from './received-message.ts'
+import type { InboxTopics, PayloadOf, ReceivedMessage } from './received-message.ts'
 
 export interface InboxOptions<Topics extends InboxTopics> {
-  /** Topics with a schema or a rule of their own. A topic that is not named here is taken as it comes. */
-  readonly topics?: Topics
+  /** Topics with a schema or a rule. Messages of other topics are accepted without a check. */
+  readonly topics?: Topics | undefined
   /**
-   * How long it is remembered that a message was handled. A duplicate that arrives later than this is handled again.
-   * Units: milliseconds on the store's clock. Default: 7 days.
+   * How long the inbox remembers handled messages, on the store's clock. A duplicate that arrives later is handled again.
+   * Default: 7 days, in milliseconds.
    */
-  readonly windowMs?: number
-  /** The longest payload accepted, in bytes of UTF-8; what is longer becomes a dead letter. Default 1 MiB. */
-  readonly payloadLimitBytes?: number
+  readonly windowMs?: number | undefined
+  /** Limit of a payload in bytes of UTF-8. A longer one becomes a dead letter. Default 1 MiB. */
+  readonly payloadLimitBytes?: number | undefined
 }
 
 export type ConsumerOptions<Topics extends InboxTopics, Name extends string> = ConsumerBase &
   (
     | { readonly topic: Name; readonly topics?: undefined }
-    /** Several topics with one handler. There is no order between topics. */
+    /** Several topics with one handler. Messages of different topics have no order. */
     | { readonly topics: readonly Name[]; readonly topic?: undefined }
   ) &
   (
@@ -55,45 +54,52 @@ export type ConsumerOptions<Topics extends InboxTopics, Name extends string> = C
       }
     | {
         readonly batchHandler: BatchHandler<PayloadOf<Topics, Name>>
-        /** At most this many messages in one transaction. Default 100. */
+        /** Limit of messages in one transaction. Default 100. */
         readonly batch?: { readonly sizeMax?: number }
         readonly handler?: undefined
       }
   )
 
+export interface HandleMessageOptions {
+  /** Default `default`. Two handlers of one store that both handle a message need different groups. */
+  readonly group?: string | undefined
+  /** Refuses the message if another holder has taken over the lease. */
+  readonly lease?: LeaseRef | undefined
+}
+
 export interface Inbox<Topics extends InboxTopics = InboxTopics> {
   /**
-   * Handles a message in the caller's transaction: writes its effect row first, then checks the message, then runs
-   * `work`.
+   * Handles a message in the caller's transaction: inserts its effect row, checks the payload, then calls `work`.
    *
    * Guarantee: at-least-once delivery, effectively-once effect. Of all calls with this message and group, `work` takes
-   * effect in one committed transaction. When this rejects, roll back: the effect row goes with the rest. The group is
-   * `default` where none is given; two handlers of one store that are to handle the same message need two names.
-   * @throws MessageInvalidError when the payload does not fit; StaleEpochError when `lease` has passed to another
+   * effect in one committed transaction. If the call rejects, roll the transaction back, which removes the effect row.
+   * @throws MESSAGE_INVALID if the payload does not fit; STALE_EPOCH if another holder has taken over `lease`
    */
   handle<Result, Name extends string>(
     tx: Transaction,
     message: Message & { readonly topic: Name },
     work: (message: ReceivedMessage<PayloadOf<Topics, Name>>) => Promise<Result>,
-    options?: { readonly group?: string; readonly lease?: LeaseRef },
+    options?: HandleMessageOptions,
   ): Promise<Handled<Result>>
 
   /**
-   * Starts to consume `topic` for `group`, each message in one transaction with its effect row, the handler's writes
-   * and its publishes.
+   * Handles the messages of `topic` for `group` in the background. Each message has one transaction with its effect row,
+   * the handler's writes and its publishes.
    *
-   * Guarantee: messages of one key are handled one after the other in the order of delivery, by one process at a time.
-   * A message that keeps failing becomes a dead letter in the same store.
-   * @throws ConfigError with every problem at once. A missing or unreadable schema rejects `done`.
+   * Guarantee: messages of one key are handled one after the other, in the order of delivery, by one process at a time. A
+   * message that keeps failing becomes a dead letter in the same store.
+   *
+   * The consumer starts to work as soon as the store, its tables and the broker are available, and retries until then.
+   * @throws CONFIG_INVALID with all problems
    */
   consumer<Name extends (keyof Topics & string) | (string & {})>(
     options: ConsumerOptions<Topics, Name>,
   ): Consumer
 
   /**
-   * Consumes until nothing has come for `idleMs`, and stops: for serverless functions and cron. Gives what was done. What
-   * comes later, and what another process of the group has in hand, waits for the next call.
-   * @throws DrainTimeoutError when `deadlineMs` passes first, with what is in hand given back; what ended the consumer
+   * Handles messages until none has arrived for `idleMs`, then stops. For serverless functions and cron jobs. Messages
+   * that arrive later wait for the next call.
+   * @throws DRAIN_TIMEOUT after `deadlineMs`; the broker keeps the unfinished messages
    */
   drainOnce<Name extends (keyof Topics & string) | (string & {})>(
     options: ConsumerOptions<Topics, Name>,
@@ -101,76 +107,74 @@ export interface Inbox<Topics extends InboxTopics = InboxTopics> {
   ): Promise<ConsumerFigures>
 }
 
-/** @throws ConfigError with every problem at once */
+const TEN_YEARS_MS = 315_576_000_000
+
+const Options = v.pipe(
+  v.object({
+    topics: v.optional(
+      valueThat<InboxTopics>('an object', (topics) => isObject('topics', topics) === true),
+      {},
+    ),
+    windowMs: v.optional(durationMs({ max: TEN_YEARS_MS }), 604_800_000),
+    payloadLimitBytes: v.optional(count(1, 268_435_456), 1_048_576),
+  } satisfies EntriesOf<InboxOptions<InboxTopics>>),
+  v.rawCheck(({ dataset, addIssue }) => {
+    const { topics } = dataset.value as { readonly topics?: unknown }
+    if (isObject('topics', topics) !== true) return
+    for (const [name, topic] of Object.entries(topics as object))
+      for (const message of topicProblems(name, topic)) addIssue({ message })
+  }),
+)
+
+function topicProblems(name: string, topic: unknown): string[] {
+  const at = `topics[${JSON.stringify(name)}]`
+  if (isObject(at, topic) !== true) return [`${at} must be an object, got ${show(topic)}`]
+  const { schema, onPoison, ...unknown } = topic as Readonly<Record<string, unknown>>
+  return [
+    v.is(storedName(), name) || `${at} is not a valid name of a topic`,
+    ...Object.keys(unknown).map((key) => `unknown option ${at}.${key} (known: schema, onPoison)`),
+    schema === undefined || isSchema(`${at}.schema`, schema),
+    onPoison === undefined ||
+      onPoison === 'block' ||
+      onPoison === 'skip' ||
+      `${at}.onPoison must be "block" or "skip", got ${show(onPoison)}`,
+  ].filter((problem) => typeof problem === 'string')
+}
+
+const HandleOptions = v.object({
+  group: v.optional(storedName(150), 'default'),
+  lease: v.optional(valueThat<LeaseRef>('a lease', (lease) => isObject('lease', lease) === true)),
+} satisfies EntriesOf<HandleMessageOptions>)
+
+/** @throws CONFIG_INVALID with all problems */
 export function createInbox<const Topics extends InboxTopics = Record<never, never>>(
   store: Store,
   options: InboxOptions<Topics> = {},
 ): Inbox<Topics> {
-  checkArguments('createInbox', isStore(store), isObject('options', options))
-  const { topics = {} as Topics, windowMs = 604_800_000, payloadLimitBytes = 1_048_576 } = options
-  checkOptions(
-    'createInbox',
-    options,
-    ['topics', 'windowMs', 'payloadLimitBytes'],
-    [
-      (typeof windowMs === 'number' && windowMs > 0 && windowMs <= TEN_YEARS_MS) ||
-        `windowMs must be a number of milliseconds above 0 and at most ten years, got ${show(windowMs)}`,
-      isCount('payloadLimitBytes', payloadLimitBytes, 1, 268_435_456),
-      isObject('topics', topics),
-      ...Object.entries(topics ?? {}).flatMap(([name, topic]) => topicChecks(name, topic)),
-    ],
-  )
-  // No prototype: a topic may be called "constructor".
-  const known: InboxTopics = Object.freeze(Object.assign(Object.create(null), topics))
-  const rules = { topics: known, payloadLimitBytes }
-
-  return {
-    handle: async (tx, message, work, options = {}) => {
-      checkArguments(
-        'inbox.handle',
-        isTransaction(tx),
-        isObject('message', message),
-        isFunction('the work', work),
-        isObject('options', options),
-      )
-      const { group = 'default', lease, ...rest } = options
-      checkOptions('inbox.handle', rest, ['group', 'lease'], [isName('group', group, 150)])
-      return handleMessage(
-        tx,
-        message,
-        work as (message: ReceivedMessage) => ReturnType<typeof work>,
-        rules,
-        {
-          group,
-          lease,
-        },
-      )
-    },
-    consumer,
-    drainOnce: (given, drain) => drainConsumer(() => consumer(given), drain),
-  }
+  checkArguments('createInbox', isStore(store))
+  const { topics, windowMs, payloadLimitBytes } = resolveOptions('createInbox', Options, options)
+  // Without a prototype, because a topic may be called "constructor".
+  const rules = { topics: Object.assign(Object.create(null), topics) as InboxTopics, payloadLimitBytes }
 
   function consumer<Name extends (keyof Topics & string) | (string & {})>(
     given: ConsumerOptions<Topics, Name>,
   ): Consumer {
     return startConsumer(store, rules, windowMs, resolveConsumerOptions(given))
   }
-}
 
-const TEN_YEARS_MS = 315_576_000_000
-
-function topicChecks(name: string, topic: InboxTopic): Check[] {
-  const at = `topics[${JSON.stringify(name)}]`
-  const object = isObject(at, topic)
-  if (object !== true) return [object]
-  return [
-    isName('a topic', name),
-    ...Object.keys(topic)
-      .filter((key) => key !== 'schema' && key !== 'onPoison')
-      .map((key) => `unknown option ${at}.${key} (known: schema, onPoison)`),
-    topic.schema === undefined || isSchema(`${at}.schema`, topic.schema),
-    topic.onPoison === undefined ||
-      ['block', 'skip'].includes(topic.onPoison) ||
-      `${at}.onPoison must be block or skip, got ${show(topic.onPoison)}`,
-  ]
+  return {
+    async handle(tx, message, work, given) {
+      checkArguments(
+        'inbox.handle',
+        isTransaction(tx),
+        isObject('message', message),
+        isFunction('the work', work),
+      )
+      const { group, lease } = resolveOptions('inbox.handle', HandleOptions, given)
+      type Work = (message: ReceivedMessage) => ReturnType<typeof work>
+      return handleMessage(tx, message, work as Work, rules, { group, lease })
+    },
+    consumer,
+    drainOnce: (given, drain) => drainConsumer(() => consumer(given), drain),
+  }
 }

@@ -1,8 +1,13 @@
 export type { Consumer, ConsumerFigures, DrainUntilIdleOptions } from './consumer.ts'
 export type { BatchHandler, ConsumerBase, Handler, HandlerContext } from './consumer-options.ts'
-export { DrainTimeoutError, MessageInvalidError } from './errors.ts'
-export type { Handled, HandleOptions } from './handle.ts'
-export { type ConsumerOptions, createInbox, type Inbox, type InboxOptions } from './inbox.ts'
+export type { Handled } from './handle.ts'
+export {
+  type ConsumerOptions,
+  createInbox,
+  type HandleMessageOptions,
+  type Inbox,
+  type InboxOptions,
+} from './inbox.ts'
 export type { ConsumerRetry } from './next-step.ts'
 export type { InboxTopic, InboxTopics, PayloadOf, ReceivedMessage } from './received-message.ts'
 export { inboxTables } from './tables.ts'

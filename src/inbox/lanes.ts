@@ -1,10 +1,10 @@
 /**
  * The work of one key, in order.
  *
- * idle: no work; the lane is forgotten. Left when work arrives.
- * ready: stands in the queue for a free place. Left when its first work is taken.
- * busy: its first work (or, in a batch, its first few) runs. Left when that ends.
- * waiting: its first work failed and is tried again later; the others wait behind it. Left by `wake`.
+ * - idle: has no work, and is removed. The next work creates a new lane.
+ * - ready: queues for a free handler, until `take`.
+ * - busy: its first work runs, or its first few in a batch, until `finish`, `requeue`, `park` or `setAside`.
+ * - waiting: its first work has failed and is retried after `wake`. The rest of the lane waits.
  */
 export interface Lane<Work, Owner> {
   readonly key: string | null
@@ -14,9 +14,9 @@ export interface Lane<Work, Owner> {
 }
 
 /**
- * Work in lanes: in order within a lane, lanes taken in the order in which they became ready. Holds no more than was
- * pushed, so its bound is the prefetch of the subscriptions. `owner` stands for the subscription that work came from:
- * what an owner brought is dropped with it.
+ * Queues work in lanes, one for each key. Work of one lane runs in order, and lanes run in the order in which they became
+ * ready. `owner` is the subscription that the work came from, and is dropped with all its work. The prefetch of the
+ * subscriptions limits the size.
  */
 export class Lanes<Work, Owner> {
   #ready: Lane<Work, Owner>[] = []
@@ -24,7 +24,7 @@ export class Lanes<Work, Owner> {
   readonly #byOwner = new Map<Owner, Map<string, Lane<Work, Owner>>>()
   readonly #sizes = new Map<Owner, number>()
 
-  /** Everything pushed and not yet finished, running work included. */
+  /** Unfinished work, including work that runs. */
   get size(): number {
     let total = 0
     for (const size of this.#sizes.values()) total += size
@@ -36,7 +36,7 @@ export class Lanes<Work, Owner> {
     this.#sizes.set(owner, 0)
   }
 
-  /** Forgets all work of `owner`. What runs goes on; its end is no longer of interest here. */
+  /** Removes all work of `owner`. Work that runs continues, and its end has no effect here. */
   drop(owner: Owner): void {
     this.#byOwner.delete(owner)
     this.#sizes.delete(owner)
@@ -46,7 +46,7 @@ export class Lanes<Work, Owner> {
     return this.#sizes.has(owner)
   }
 
-  /** Work without a key has a lane of its own. */
+  /** Work without a key gets its own lane. */
   push(owner: Owner, key: string | null, work: Work): void {
     if (!this.isOpen(owner)) return
     this.#resize(owner, 1)
@@ -60,7 +60,7 @@ export class Lanes<Work, Owner> {
     if (lane.state === 'idle') this.#enqueue(lane)
   }
 
-  /** The lane that has been ready longest; it stays where it is. */
+  /** Returns the lane that has been ready longest, without removing it. */
   peek(): Lane<Work, Owner> | undefined {
     for (; this.#readyHead < this.#ready.length; this.#readyHead++) {
       const lane = this.#ready[this.#readyHead] as Lane<Work, Owner>
@@ -71,7 +71,7 @@ export class Lanes<Work, Owner> {
     return undefined
   }
 
-  /** Marks the lane of `peek` busy. */
+  /** Marks the lane as busy. */
   take(lane: Lane<Work, Owner>): void {
     lane.state = 'busy'
     if (this.#ready[this.#readyHead] === lane) this.#readyHead += 1
@@ -81,14 +81,14 @@ export class Lanes<Work, Owner> {
     }
   }
 
-  /** Further ready lanes of the same owner, for a batch; one that was taken meanwhile is left out. */
+  /** Returns further ready lanes of the same owner, for a batch. Skips lanes that were taken since the call. */
   *readyOf(owner: Owner): Generator<Lane<Work, Owner>> {
     for (const lane of this.#ready.slice(this.#readyHead)) {
       if (lane.owner === owner && lane.state === 'ready') yield lane
     }
   }
 
-  /** The first `count` of the lane's work have ended for good. */
+  /** Removes the first `count` items of the lane, which are finished. */
   finish(lane: Lane<Work, Owner>, count: number): void {
     if (!this.isOpen(lane.owner)) return
     lane.queue.splice(0, count)
@@ -101,12 +101,12 @@ export class Lanes<Work, Owner> {
     if (lane.key !== null) this.#byOwner.get(lane.owner)?.delete(lane.key)
   }
 
-  /** The lane's first work runs again as soon as there is a place. */
+  /** Runs the first work of the lane again as soon as a handler is free. */
   requeue(lane: Lane<Work, Owner>): void {
     if (this.isOpen(lane.owner)) this.#enqueue(lane)
   }
 
-  /** The lane waits until `wake`. */
+  /** Lets the lane wait until `wake`. */
   park(lane: Lane<Work, Owner>): void {
     lane.state = 'waiting'
   }
@@ -115,7 +115,7 @@ export class Lanes<Work, Owner> {
     if (lane.state === 'waiting' && this.isOpen(lane.owner)) this.#enqueue(lane)
   }
 
-  /** Takes the first work out of its lane, which goes on without it, and gives it a waiting lane of its own. */
+  /** Moves the first work of the lane to a new, waiting lane, so that the others can continue. */
   setAside(lane: Lane<Work, Owner>): Lane<Work, Owner> {
     const aside: Lane<Work, Owner> = {
       key: null,

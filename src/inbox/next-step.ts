@@ -1,15 +1,15 @@
-import { type Backoff, backoffMs } from '../core/backoff.ts'
-import type { Clock } from '../core/clock.ts'
+import type { Backoff } from '../core/backoff.ts'
 
 export interface ConsumerRetry extends Backoff {
-  /** How often the handler is tried before the message becomes a dead letter. */
+  /** After this many failed attempts the message becomes a dead letter. */
   readonly attemptsMax: number
 }
 
 export type NextStep =
-  /** The store's own trouble; the message is not at fault, so the attempt does not count and the key waits. */
-  | { readonly kind: 'again'; readonly waitMs: number }
-  | { readonly kind: 'retry'; readonly waitMs: number }
+  /** Retry after a pause that grows with `failures`. */
+  | { readonly kind: 'retry'; readonly failures: number }
+  /** Retry because the store failed. The attempt is not counted. */
+  | { readonly kind: 'store-failed'; readonly failures: number }
   | { readonly kind: 'dead-letter' }
   /** Another process holds the partition now. */
   | { readonly kind: 'lost' }
@@ -18,27 +18,34 @@ export interface Failure {
   readonly error: unknown
   /** The attempt that failed, from 1. */
   readonly attempt: number
-  /** Failures of the store in a row, this one included. */
-  readonly troubles: number
+  /** Consecutive failures of the store, including this one. */
+  readonly storeFailures: number
 }
 
-const TROUBLE: ReadonlySet<unknown> = new Set([
+const STORE_FAILURES: ReadonlySet<unknown> = new Set([
   'STORE_UNAVAILABLE',
   'STORE_CLOSED',
   'STORE_BUSY',
   'COMMIT_UNKNOWN',
 ])
 
-/** Decides what follows a failed attempt. No clock but for jitter, no I/O. */
-export function nextStep(failure: Failure, retry: ConsumerRetry, clock: Pick<Clock, 'random'>): NextStep {
-  const code = (failure.error as { code?: unknown } | undefined)?.code
+/** Returns what follows a failed attempt. Uses no clock and no I/O. */
+export function nextStep({ error, attempt, storeFailures }: Failure, attemptsMax: number): NextStep {
+  const code = codeOf(error)
   if (code === 'STALE_EPOCH') return { kind: 'lost' }
-  if (isTrouble(failure.error)) return { kind: 'again', waitMs: backoffMs(failure.troubles, retry, clock) }
-  if (code === 'MESSAGE_INVALID' || failure.attempt >= retry.attemptsMax) return { kind: 'dead-letter' }
-  return { kind: 'retry', waitMs: backoffMs(failure.attempt, retry, clock) }
+  if (isStoreFailure(error)) return { kind: 'store-failed', failures: storeFailures }
+  if (code === 'MESSAGE_INVALID' || attempt >= attemptsMax) return { kind: 'dead-letter' }
+  return { kind: 'retry', failures: attempt }
 }
 
-/** After an unknown COMMIT the message simply runs again: the effect row tells whether it had happened. */
-export function isTrouble(error: unknown): boolean {
-  return TROUBLE.has((error as { code?: unknown } | undefined)?.code)
+/**
+ * Returns whether the store failed, and not the handler. After an unknown COMMIT the message is handled again: the effect
+ * row shows whether the first attempt was committed.
+ */
+export function isStoreFailure(error: unknown): boolean {
+  return STORE_FAILURES.has(codeOf(error))
+}
+
+function codeOf(error: unknown): unknown {
+  return (error as { readonly code?: unknown } | undefined)?.code
 }

@@ -1,153 +1,147 @@
 import { setMaxListeners } from 'node:events'
-import type { Broker, Subscription } from '../broker/index.ts'
-import { anySignal, orAbort } from '../core/abort.ts'
-import { backoffMs } from '../core/backoff.ts'
-import { isForPeople } from '../core/errors.ts'
-import type { LeaseRef } from '../lease/index.ts'
+import type { Subscription } from '../broker/index.ts'
+import { aborted, orAbort } from '../core/abort.ts'
+import { deferred } from '../core/deferred.ts'
+import { isHoldfastError, isPermanent } from '../core/errors.ts'
+import type { HeldLease } from '../lease/index.ts'
 import type { Store } from '../store/index.ts'
+import type { Activity, Life } from '../worker/background.ts'
+import type { LeasedPart } from '../worker/run-partitions.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
-import { closeSession, openSession, type Session } from './session.ts'
-import type { Served } from './work.ts'
-import type { Worker } from './worker.ts'
+import { closeSession, openSession, type Session } from './crash-records.ts'
+import type { Scheduler } from './scheduler.ts'
+import type { Feed } from './work.ts'
 
-/** Bound of the last statement of a session; without it, the next holder counts some attempts for nothing. */
+/** Limit of the statement that ends a session. If it fails, the next holder counts a few attempts without need. */
 const CLOSE_MS = 2_000
 
-const RESUBSCRIBE = { baseMs: 100, capMs: 5_000 }
+/** After a failure, a subscription counts as working if it has lasted this long. */
+const STEADY_MS = 1_000
 
-export interface PartitionPlace {
-  readonly topic: string
-  readonly partition: number
-  readonly lease: LeaseRef
-  /** Fires when the lease is no longer held. */
-  readonly signal: AbortSignal
+export interface PartitionContext {
+  readonly life: Life
+  readonly store: Store
+  readonly options: ResolvedConsumer
+  readonly scheduler: Scheduler
+  /** Called when the partition is read for the first time. */
+  readonly onRead: () => void
+  /** Called if the partition ends with an error that waiting cannot fix. */
+  readonly onFailed: (error: unknown) => void
 }
 
 /**
- * One partition of a topic while this process holds its lease: subscribes, and again whenever the subscription is
- * lost, and hands what arrives to the worker.
+ * Reads one partition of a topic while this process holds its lease, and passes the messages to the scheduler. If the
+ * subscription is lost, it subscribes again.
  */
-export class ServedPartition {
-  /** Settles when the subscription is closed for good and what was acknowledged is stored. Never rejects. */
+export class Partition implements LeasedPart {
+  /** Resolves when the subscription is closed and the broker has the acknowledgments. Never rejects. */
   readonly ended: Promise<void>
-  readonly #place: PartitionPlace
-  readonly #store: Store
-  readonly #consumer: ResolvedConsumer
-  readonly #broker: Broker
-  readonly #worker: Worker
-  readonly #onFatal: (error: unknown) => void
-  /** Fires when no more deliveries are wanted. */
-  readonly #leave = new AbortController()
-  /** Fires when running handlers must stop too. */
-  readonly #abort = new AbortController()
-  #served: Served | undefined
+  readonly #context: PartitionContext
+  readonly #topic: string
+  readonly #lease: HeldLease
+  readonly #draining = new AbortController()
+  #feed: Feed | undefined
 
-  /** `onFatal` is told of what no further try would mend (a queue without its tables); the partition has ended then. */
-  constructor(
-    place: PartitionPlace,
-    store: Store,
-    consumer: ResolvedConsumer,
-    worker: Worker,
-    onFatal: (error: unknown) => void,
-  ) {
-    this.#place = place
-    this.#store = store
-    this.#consumer = consumer
-    this.#broker = consumer.broker
-    this.#worker = worker
-    this.#onFatal = onFatal
+  constructor(context: PartitionContext, topic: string, lease: HeldLease) {
+    this.#context = context
+    this.#topic = topic
+    this.#lease = lease
     this.ended = this.#run()
   }
 
-  /** What the worker knows this partition's messages by; undefined while there is no subscription. */
-  get served(): Served | undefined {
-    return this.#served
+  /** Undefined while there is no subscription. */
+  get feed(): Feed | undefined {
+    return this.#feed
   }
 
-  /** Gives the partition up: drops what waits, lets what runs go on, stores what was acknowledged. */
-  leave(): Promise<void> {
-    this.#leave.abort()
+  /** Drops the waiting messages, and resolves when the running handlers and the subscription have ended. */
+  drain(): Promise<void> {
+    const { log, stopping } = this.#context.life
+    const { signal, name } = this.#lease
+    if (signal.aborted && !this.#draining.signal.aborted && !stopping.aborted)
+      log.warn('lost a partition; its next holder handles the messages that are in flight here', {
+        topic: this.#topic,
+        partition: name,
+        error: signal.reason,
+      })
+    this.#draining.abort()
     return this.ended
   }
 
-  /** Rolls running handlers back, with `reason`. */
-  abort(reason: unknown): void {
-    this.#abort.abort(reason)
-  }
-
   async #run(): Promise<void> {
-    const { clock } = this.#store
-    const { topic, partition, signal } = this.#place
-    const stop = anySignal(this.#leave.signal, signal) as AbortSignal
-    for (let failures = 0; !stop.aborted; ) {
-      const since = clock.monotonic()
+    const { life, onFailed } = this.#context
+    const stop = AbortSignal.any([this.#draining.signal, this.#lease.signal, life.stopping])
+    const reading = life.activity('read messages from the broker')
+    while (!stop.aborted) {
       try {
-        await this.#subscribeOnce(stop)
+        await this.#subscribe(stop, reading)
       } catch (error) {
-        if (stop.aborted) return
-        if (isForPeople(error)) {
-          this.#onFatal(error)
-          return
+        if (stop.aborted) break
+        if (isPermanent(error)) {
+          onFailed(error)
+          break
         }
-        failures = clock.monotonic() - since > RESUBSCRIBE.capMs ? 1 : failures + 1
-        const waitMs = backoffMs(failures, RESUBSCRIBE, clock)
-        this.#consumer.log.warn('a subscription failed; it is made again', {
-          topic,
-          partition,
-          waitMs,
-          error,
-        })
-        await clock.sleep(waitMs, stop).catch(() => {})
+        // Another process holds the partition now. The keeper of the lease ends it here within moments.
+        if (isHoldfastError(error, 'STALE_EPOCH')) await aborted(stop)
+        else {
+          const pauseMs = reading.failed(error, { topic: this.#topic, partition: this.#lease.name })
+          await life.clock.sleep(pauseMs, stop).catch(() => {})
+        }
       }
     }
+    reading.ended()
   }
 
-  /** Rejects when the subscription could not be made or was lost; fulfils when `stop` fired. */
-  async #subscribeOnce(stop: AbortSignal): Promise<void> {
-    const { topic, partition, lease, signal } = this.#place
-    const { group, prefetch, from, owner } = this.#consumer
+  /** Returns after `stop` has fired. @throws if the subscription fails or is lost */
+  async #subscribe(stop: AbortSignal, reading: Activity): Promise<void> {
+    const { life, store, options, scheduler, onRead } = this.#context
+    const { group, prefetch, from, owner, broker } = options
+    const [topic, lease, partition] = [this.#topic, this.#lease, Number(this.#lease.name)]
     const session: Session = { scope: lease.scope, partition, owner }
-    const afterCrash = await this.#store.transaction((tx) => openSession(tx, session), { signal: stop })
-    let lose!: (error: unknown) => void
-    const lost = new Promise<never>((_, reject) => {
-      lose = reject
-    })
-    lost.catch(() => {})
-    const work = anySignal(signal, this.#abort.signal) as AbortSignal
-    setMaxListeners(0, work) // one for each message that waits for another attempt
-    const served: Served = {
-      topic,
-      partition,
-      lease,
-      doubtful: afterCrash ? prefetch : 0,
-      signal: work,
-      // The keeper of the lease will find out; until then, subscribing again does no harm.
-      lose,
-    }
-    this.#worker.open(served)
+    const hasCrashed = await store.transaction((tx) => openSession(tx, session), { signal: stop })
+    const lost = deferred<never>()
+    const closed = new AbortController()
+    const signal = AbortSignal.any([lease.signal, life.aborting])
+    setMaxListeners(0, signal) // one listener for each message that waits for a retry
+    const handling = life.activity('handle messages')
+    const suspects = hasCrashed ? prefetch : 0
+    const feed: Feed = { topic, partition, lease, suspects, signal, handling, lose: lost.reject }
+    scheduler.open(feed)
     let subscription: Subscription | undefined
     try {
-      subscription = await this.#broker.subscribe({ topic, group, partition, prefetch, from }, (delivery) =>
-        this.#worker.accept(served, delivery),
+      subscription = await broker.subscribe({ topic, group, partition, prefetch, from }, (delivery) =>
+        scheduler.accept(feed, delivery),
       )
-      this.#served = served
-      await orAbort(Promise.race([subscription.done, lost]), stop).catch((error: unknown) => {
+      this.#feed = feed
+      onRead()
+      if (reading.failures > 0)
+        life.clock.sleep(STEADY_MS, closed.signal).then(
+          () => reading.succeeded(),
+          () => {},
+        )
+      await orAbort(Promise.race([subscription.done, lost.promise]), stop).catch((error: unknown) => {
         if (!stop.aborted) throw error
       })
-      if (!stop.aborted) throw new Error('the broker ended the subscription')
+      if (!stop.aborted) throw new Error('the broker has ended the subscription')
     } finally {
-      this.#served = undefined
-      // What runs may still commit, and its acknowledgement counts while the subscription is open.
-      await this.#worker.drop(served)
+      closed.abort()
+      this.#feed = undefined
+      // Running handlers may still commit. Their acknowledgments count while the subscription is open.
+      await scheduler.drop(feed)
+      handling.ended()
       await subscription?.close().catch((error: unknown) => {
-        this.#consumer.log.warn('a subscription could not be closed', { topic, partition, error })
+        life.log.warn('could not close a subscription', { topic, partition, error })
       })
-      // Until a subscription stood, nobody has taken up what the crash left.
-      if (subscription !== undefined || !afterCrash) {
-        await this.#store
+      // Without a subscription nobody has received the messages that were in flight in the crash.
+      if (subscription !== undefined || !hasCrashed) {
+        await store
           .transaction((tx) => closeSession(tx, session), { timeoutMs: CLOSE_MS })
           .catch((error: unknown) => {
-            this.#consumer.log.warn('the end of a session could not be stored', { topic, partition, error })
+            life.log.warn('could not store the end of a session; the next reader counts some attempts', {
+              topic,
+              partition,
+              error,
+            })
           })
       }
     }

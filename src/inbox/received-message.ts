@@ -1,28 +1,27 @@
 import { createHash } from 'node:crypto'
 import type { Message } from '../broker/index.ts'
-import { isHoldfastError } from '../core/errors.ts'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { isName } from '../core/options.ts'
 import { checkSchema, type SchemaOutput, type StandardSchemaV1 } from '../core/standard-schema.ts'
-import { MessageInvalidError } from './errors.ts'
 
-/** A message as handlers see it: the payload parsed and, where the topic has a schema, checked and shaped by it. */
+/** A message as handlers receive it. The payload is parsed, and is the output of the topic's schema if there is one. */
 export interface ReceivedMessage<Payload = unknown> extends Omit<Message, 'payload'> {
   readonly payload: Payload
 }
 
 export interface InboxTopic {
-  /** What arrives must fit; zod, valibot and arktype schemas have this form. What does not fit becomes a dead letter. */
+  /** A schema of zod, valibot or arktype. A message that does not fit becomes a dead letter. */
   readonly schema?: StandardSchemaV1
   /**
-   * What happens to the later messages of a key while one keeps failing. `block` (the default): they wait, so order
-   * holds, until it succeeds or becomes a dead letter. `skip`: the failing one is set aside and retried beside them.
+   * The treatment of later messages of a key while one keeps failing. With `block` (default) they wait, in order, until it
+   * succeeds or becomes a dead letter. With `skip` they are handled, and the failing one is retried outside the order.
    */
   readonly onPoison?: 'block' | 'skip'
 }
 
 export type InboxTopics = Readonly<Record<string, InboxTopic>>
 
-/** The payload's type on topic `Name`: the output of its schema, or unknown. */
+/** The type of the payload on topic `Name`: the output of its schema, or unknown. */
 export type PayloadOf<Topics extends InboxTopics, Name extends string> = Name extends keyof Topics
   ? Topics[Name] extends { readonly schema: infer Schema }
     ? SchemaOutput<Schema>
@@ -30,8 +29,8 @@ export type PayloadOf<Topics extends InboxTopics, Name extends string> = Name ex
   : unknown
 
 /**
- * Parses and checks what arrived.
- * @throws MessageInvalidError with the path of each field that does not fit; values are not repeated
+ * Parses the payload and checks it.
+ * @throws MESSAGE_INVALID with the path of each field that does not fit, but never its value
  */
 export async function receive(
   message: Message,
@@ -44,30 +43,34 @@ export async function receive(
     return { ...message, payload: await checkSchema(`message of ${message.topic}`, topic.schema, parsed) }
   } catch (error) {
     if (!isHoldfastError(error)) throw error
-    throw new MessageInvalidError(error.message, { cause: error })
+    throw new HoldfastError('MESSAGE_INVALID', { reason: error.message }, { cause: error })
   }
 }
 
 function parse({ topic, payload }: Message, limitBytes: number): unknown {
   if (typeof payload !== 'string') {
-    throw new MessageInvalidError(`message of ${topic}: the payload must be JSON text, got ${typeof payload}`)
+    throw new HoldfastError('MESSAGE_INVALID', {
+      reason: `message of ${topic}: payload must be JSON text, got ${typeof payload}`,
+    })
   }
   const bytes = Buffer.byteLength(payload)
   if (bytes > limitBytes) {
-    throw new MessageInvalidError(`message of ${topic}: ${bytes} bytes of JSON, the limit is ${limitBytes}`)
+    throw new HoldfastError('MESSAGE_INVALID', {
+      reason: `message of ${topic}: payload has ${bytes} bytes, but the limit is ${limitBytes}`,
+    })
   }
   try {
     return JSON.parse(payload)
   } catch {
-    // The parser's own text repeats pieces of the payload.
-    throw new MessageInvalidError(`message of ${topic}: not valid JSON`)
+    // The message of the parser contains parts of the payload.
+    throw new HoldfastError('MESSAGE_INVALID', { reason: `message of ${topic}: payload is not valid JSON` })
   }
 }
 
 /**
- * A message that a store can hold. A producer that is not ours may send what no text column takes (NUL, unpaired
- * surrogates, no id or one of a megabyte); `message` is then one that can be stored as a dead letter, and `fault` says
- * why. An id that cannot be kept is replaced by one made of the whole message: two without an id are two messages.
+ * Returns a message that can be stored. Other producers may send text that no column accepts (NUL, unpaired surrogates),
+ * or an id that is missing or too long. `fault` then has the reason, and `message` can be stored as a dead letter. An
+ * unusable id is replaced by a hash of the whole message, so that two messages without an id stay two messages.
  */
 export function storable(message: Message): {
   readonly message: Message

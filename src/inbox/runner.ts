@@ -1,63 +1,69 @@
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import type { OwnTransaction, Store } from '../store/index.ts'
-import { countAttempt, forgetAttempts } from './attempts.ts'
+import type { Life } from '../worker/background.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
-import { buryMessage } from './dead-letter.ts'
-import { MessageInvalidError } from './errors.ts'
+import { countAttempt, deleteAttempts } from './crash-records.ts'
+import { storeDeadLetter } from './dead-letter.ts'
 import { effectOf, type Handled, handleBatch, handleMessage, type InboxRules } from './handle.ts'
-import { isTrouble, type NextStep, nextStep } from './next-step.ts'
-import type { Ending, Retried, Served, Work } from './work.ts'
+import { isStoreFailure, type NextStep, nextStep } from './next-step.ts'
+import type { Ending, Feed, Retried, Work } from './work.ts'
 
-export interface RunnerFigures {
+export interface Totals {
   handled: number
+  /** Messages that the group had handled before. */
   duplicates: number
+  /** Failed attempts that were followed by another one. */
   retries: number
   deadLetters: number
 }
 
-/** Takes one message, or one batch, through its transaction, and says what is to become of it. Nothing here rejects. */
+/** Handles one message, or one batch, in a transaction, and returns what the scheduler does next. Never rejects. */
 export class Runner {
-  readonly figures: RunnerFigures = { handled: 0, duplicates: 0, retries: 0, deadLetters: 0 }
+  readonly #life: Life
   readonly #store: Store
   readonly #rules: InboxRules
   readonly #options: ResolvedConsumer
+  readonly #totals: Totals
 
-  constructor(store: Store, rules: InboxRules, options: ResolvedConsumer) {
+  constructor(life: Life, store: Store, rules: InboxRules, options: ResolvedConsumer, totals: Totals) {
+    this.#life = life
     this.#store = store
     this.#rules = rules
     this.#options = options
+    this.#totals = totals
   }
 
-  async run(served: Served, work: Work): Promise<Ending> {
-    if (work.retried !== undefined) return this.#runRetried(served, work, work.retried)
+  async run(feed: Feed, work: Work): Promise<Ending> {
+    if (work.retried !== undefined) return this.#runRetried(feed, work, work.retried)
     try {
-      if (!(await this.#count(served, work))) return { kind: 'alone' }
+      if (!(await this.#count(feed, work))) return { kind: 'alone' }
       if (work.attempt > this.#options.retry.attemptsMax) {
-        throw new MessageInvalidError(
-          `the process ended while this message was being handled, ${work.attempt - 1} attempts after the first`,
-        )
+        throw new HoldfastError('MESSAGE_INVALID', {
+          reason: `the process ended ${work.attempt} times while it handled this message`,
+        })
       }
-      if (work.fault !== undefined) throw new MessageInvalidError(work.fault)
-      const handled = await this.#transaction(served, async (tx) => {
-        const outcome = await this.#handle(tx, served, work)
-        if (work.hasRow) await forgetAttempts(tx, effectOf(this.#options.group, work.message))
-        return outcome
+      if (work.fault !== undefined) throw new HoldfastError('MESSAGE_INVALID', { reason: work.fault })
+      const handled = await this.#transaction(feed, async (tx) => {
+        const result = await this.#handle(tx, feed, work)
+        if (work.hasRow) await deleteAttempts(tx, effectOf(this.#options.group, work.message))
+        return result
       })
-      this.#tally(handled)
+      this.#add(handled)
       await failpoint('inbox.consume.committed')
       work.delivery.ack()
       await failpoint('inbox.consume.acked')
       return { kind: 'settled' }
     } catch (error) {
-      return this.#afterFailure(served, work, error)
+      return this.#afterFailure(feed, work, error)
     }
   }
 
-  /** One transaction for all. Should it fail, the messages go one by one, which finds the one at fault. */
-  async runBatch(served: Served, works: readonly Work[]): Promise<Ending> {
-    const { group, batchHandler, log } = this.#options
+  /** Handles all messages in one transaction. If it fails, they are handled one by one, which finds the failing one. */
+  async runBatch(feed: Feed, works: readonly Work[]): Promise<Ending> {
+    const { group, batchHandler } = this.#options
     try {
-      const handled = await this.#transaction(served, (tx) =>
+      const handled = await this.#transaction(feed, (tx) =>
         handleBatch(
           tx,
           works.map((work) => work.message),
@@ -69,33 +75,34 @@ export class Runner {
             }
           },
           this.#rules,
-          { group, lease: served.lease },
+          { group, lease: feed.lease },
         ),
       )
-      this.figures.handled += handled
-      this.figures.duplicates += works.length - handled
+      this.#totals.handled += handled
+      this.#totals.duplicates += works.length - handled
       await failpoint('inbox.consume.committed')
       for (const work of works) work.delivery.ack()
       await failpoint('inbox.consume.acked')
       return { kind: 'settled' }
     } catch (error) {
-      if (served.signal.aborted) return { kind: 'dropped' }
+      if (feed.signal.aborted) return { kind: 'dropped' }
       if (isStale(error)) {
-        served.lose(error)
+        feed.lose(error)
         return { kind: 'dropped' }
       }
-      log.warn('a batch failed; its messages are handled one by one', {
-        topic: served.topic,
-        size: works.length,
+      this.#life.log.warn('a batch failed; its messages are handled one by one', {
+        topic: feed.topic,
+        messages: works.length,
+        firstId: works[0]?.message.id,
         error,
       })
-      // Not an attempt of any one of them; `counted` also keeps them out of the next batch.
+      // This was not an attempt of a single message. `counted` also keeps the messages out of the next batch.
       for (const work of works) work.counted = true
       return { kind: 'singly' }
     }
   }
 
-  #handle(tx: OwnTransaction, served: Served, work: Work): Promise<Handled<unknown>> {
+  #handle(tx: OwnTransaction, feed: Feed, work: Work): Promise<Handled<unknown>> {
     const { group, handler, batchHandler } = this.#options
     const context = { signal: tx.signal, attempt: work.attempt }
     return handleMessage(
@@ -110,16 +117,16 @@ export class Runner {
         }
       },
       this.#rules,
-      { group, lease: served.lease, again: work.retried !== undefined },
+      { group, lease: feed.lease, isRetried: work.retried !== undefined },
     )
   }
 
-  /** An error of an `afterCommit` hook cannot undo what is committed, so it is said and not thrown. */
-  async #transaction<T>(served: Served, run: (tx: OwnTransaction) => Promise<T>): Promise<T> {
-    const { handlerTimeoutMs, isolation, log } = this.#options
+  /** Logs an error of an `afterCommit` hook instead of throwing it, because the transaction is committed. */
+  async #transaction<T>(feed: Feed, run: (tx: OwnTransaction) => Promise<T>): Promise<T> {
+    const { handlerTimeoutMs, isolation } = this.#options
     let committed: { readonly result: T } | undefined
     try {
-      return await this.#store.transaction(
+      const result = await this.#store.transaction(
         async (tx) => {
           const result = await run(tx)
           tx.afterCommit(() => {
@@ -128,28 +135,26 @@ export class Runner {
           return result
         },
         {
-          signal: served.signal,
+          signal: feed.signal,
           timeoutMs: handlerTimeoutMs,
           ...(isolation === undefined ? {} : { isolation }),
         },
       )
+      if (feed.handling.failures > 0) feed.handling.succeeded()
+      return result
     } catch (error) {
       if (committed === undefined) throw error
-      log.warn('a hook failed after a message was handled', { topic: served.topic, error })
+      this.#life.log.warn('an afterCommit hook failed; the message is handled', { topic: feed.topic, error })
       return committed.result
     }
   }
 
-  /**
-   * From the second delivery or attempt on, each attempt is counted before it begins, so that a message which kills
-   * its process becomes a dead letter in the end. A crash blames all that ran at the time; whoever was blamed before
-   * runs alone, so that the next crash blames the one. False: it must run alone first, and is not counted yet.
-   */
-  async #count(served: Served, work: Work): Promise<boolean> {
-    if (work.counted || (work.attempt === 1 && !work.again)) return true
+  /** Counts the attempt if that is needed. Returns false if the message must run alone first. See crash-records.ts. */
+  async #count(feed: Feed, work: Work): Promise<boolean> {
+    if (work.counted || (work.attempt === 1 && !work.redelivered)) return true
     const effect = effectOf(this.#options.group, work.message)
     const recount = work.alone || work.attempt > 1
-    const attempts = await this.#transaction(served, (tx) =>
+    const attempts = await this.#transaction(feed, (tx) =>
       countAttempt(tx, { effect, first: work.attempt, recount }),
     )
     work.hasRow = true
@@ -160,92 +165,104 @@ export class Runner {
     return true
   }
 
-  async #afterFailure(served: Served, work: Work, error: unknown): Promise<Ending> {
-    if (served.signal.aborted) return { kind: 'dropped' }
-    const { log, retry } = this.#options
+  async #afterFailure(feed: Feed, work: Work, error: unknown): Promise<Ending> {
+    if (feed.signal.aborted) return { kind: 'dropped' }
+    const { retry } = this.#options
     const step = this.#stepAfter(work, error)
-    const fields = { ...nameOf(work), error }
     switch (step.kind) {
       case 'lost':
-        served.lose(error)
+        feed.lose(error)
         return { kind: 'dropped' }
       case 'dead-letter':
-        return this.#bury(served, work, error)
-      case 'again':
-        log.warn('the store could not take part in handling a message; tried again', {
-          ...fields,
-          waitMs: step.waitMs,
-        })
-        return { kind: 'wait', waitMs: step.waitMs }
+        return this.#storeDeadLetter(feed, work, error)
+      case 'store-failed':
+        feed.handling.failed(error, nameOf(work))
+        return { kind: 'wait', waitMs: this.#life.pauseMs(step.failures, retry) }
       case 'retry': {
-        log.warn('a handler failed', { ...fields, attemptsMax: retry.attemptsMax, waitMs: step.waitMs })
-        this.figures.retries += 1
+        const waitMs = this.#life.pauseMs(step.failures, retry)
+        this.#life.log.warn('a handler failed; the message is retried', {
+          ...nameOf(work),
+          attemptsMax: retry.attemptsMax,
+          waitMs: Math.round(waitMs),
+          error,
+        })
+        this.#totals.retries += 1
         work.attempt += 1
         work.counted = false
         const skip = this.#rules.topics[work.message.topic]?.onPoison === 'skip'
-        return { kind: skip ? 'aside' : 'wait', waitMs: step.waitMs }
+        return { kind: skip ? 'aside' : 'wait', waitMs }
       }
     }
   }
 
   #stepAfter(work: Work, error: unknown): NextStep {
-    work.troubles = isTrouble(error) ? work.troubles + 1 : 0
-    const { attempt, troubles } = work
-    return nextStep({ error, attempt, troubles }, this.#options.retry, this.#store.clock)
+    work.storeFailures = isStoreFailure(error) ? work.storeFailures + 1 : 0
+    const { attempt, storeFailures } = work
+    return nextStep({ error, attempt, storeFailures }, this.#options.retry.attemptsMax)
   }
 
-  /** Gives the message up. Should that fail too, it starts again: nothing is lost. */
-  async #bury(served: Served, work: Work, error: unknown): Promise<Ending> {
-    const { group, broker, log, retry } = this.#options
-    const fields = nameOf(work)
+  /** If the dead letter cannot be stored, the message stays with the broker and is handled again. */
+  async #storeDeadLetter(feed: Feed, work: Work, error: unknown): Promise<Ending> {
+    const { group, broker, retry } = this.#options
+    const { log } = this.#life
     try {
-      const buried = await this.#transaction(served, async (tx) => {
-        if (work.hasRow) await forgetAttempts(tx, effectOf(group, work.message))
-        return buryMessage(tx, work.message, {
+      const isStored = await this.#transaction(feed, async (tx) => {
+        if (work.hasRow) await deleteAttempts(tx, effectOf(group, work.message))
+        return storeDeadLetter(tx, work.message, {
           group,
-          lease: served.lease,
+          lease: feed.lease,
           partitions: broker.partitions,
           attempts: Math.min(work.attempt, retry.attemptsMax),
           error,
         })
       })
-      if (buried) this.figures.deadLetters += 1
-      log.error('a message became a dead letter', { ...fields, error })
+      if (isStored) this.#totals.deadLetters += 1
+      log.error('a message became a dead letter; fix the cause, then run "holdfast dead-letters retry"', {
+        ...nameOf(work),
+        error,
+      })
       await failpoint('inbox.consume.buried')
       work.delivery.ack()
       return { kind: 'settled' }
     } catch (second) {
-      if (served.signal.aborted) return { kind: 'dropped' }
+      if (feed.signal.aborted) return { kind: 'dropped' }
       const step = this.#stepAfter(work, second)
       if (step.kind === 'lost') {
-        served.lose(second)
+        feed.lose(second)
         return { kind: 'dropped' }
       }
-      log.error('a dead letter could not be stored; the message stays with the broker', {
-        ...fields,
+      log.error('could not store a dead letter; the message is handled again', {
+        ...nameOf(work),
         error: second,
+        handlerError: error,
       })
-      return { kind: 'wait', waitMs: step.kind === 'dead-letter' ? retry.capMs : step.waitMs }
+      const failures = step.kind === 'dead-letter' ? retry.attemptsMax : step.failures
+      return { kind: 'wait', waitMs: this.#life.pauseMs(failures, retry) }
     }
   }
 
-  /** One attempt per request. */
-  async #runRetried(served: Served, work: Work, retried: Retried): Promise<Ending> {
-    const { log } = this.#options
+  /** Makes one attempt for each request. */
+  async #runRetried(feed: Feed, work: Work, retried: Retried): Promise<Ending> {
+    const { log } = this.#life
     try {
       if (!(await retried.begin())) return { kind: 'settled' }
       await failpoint('inbox.retry.begun')
-      const handled = await this.#transaction(served, async (tx) => {
+      const handled = await this.#transaction(feed, async (tx) => {
         if (!(await retried.claim(tx))) return { kind: 'duplicate' } as const
-        return this.#handle(tx, served, work)
+        return this.#handle(tx, feed, work)
       })
-      this.#tally(handled)
+      this.#add(handled)
       await failpoint('inbox.retry.committed')
     } catch (error) {
-      log.warn('the retry of a dead letter failed', { ...nameOf(work), error })
-      const interrupted = served.signal.aborted || isTrouble(error) || isStale(error)
-      await (interrupted ? retried.interrupted() : retried.failed(error)).catch((second: unknown) => {
-        log.error('the failure of a retried dead letter could not be stored', {
+      const isInterrupted = feed.signal.aborted || isStoreFailure(error) || isStale(error)
+      log.warn(
+        isInterrupted
+          ? 'the retry of a dead letter was interrupted; it is retried again'
+          : 'the retry of a dead letter failed; it stays a dead letter',
+        { ...nameOf(work), error },
+      )
+      await (isInterrupted ? retried.interrupted() : retried.failed(error)).catch((second: unknown) => {
+        log.error('could not store that the retry of a dead letter failed; request the retry again', {
           ...nameOf(work),
           error: second,
         })
@@ -256,9 +273,9 @@ export class Runner {
     return { kind: 'settled' }
   }
 
-  #tally({ kind }: Handled<unknown>): void {
-    if (kind === 'handled') this.figures.handled += 1
-    else this.figures.duplicates += 1
+  #add({ kind }: Handled<unknown>): void {
+    if (kind === 'handled') this.#totals.handled += 1
+    else this.#totals.duplicates += 1
   }
 }
 
@@ -267,10 +284,10 @@ function nameOf({ message, attempt }: Work): { topic: string; id: string; attemp
 }
 
 function isStale(error: unknown): boolean {
-  return (error as { code?: unknown } | undefined)?.code === 'STALE_EPOCH'
+  return isHoldfastError(error, 'STALE_EPOCH')
 }
 
-/** A stale epoch that a handler met is about a lease of its own: a failure, and not the loss of the partition. */
+/** A stale epoch that a handler throws belongs to another lease, so this partition is not lost. */
 function ofHandler(error: unknown): unknown {
   return isStale(error) ? new Error((error as Error).message, { cause: error }) : error
 }

@@ -1,90 +1,95 @@
 import type { Delivery, Message } from '../broker/index.ts'
 import type { LeaseRef } from '../lease/index.ts'
 import type { OwnTransaction } from '../store/index.ts'
+import type { Activity } from '../worker/background.ts'
 
-/** Where work comes from: one subscription to one partition, under one epoch of its lease. */
-export interface Served {
+/** The source of messages: one subscription to one partition, under one epoch of its lease. */
+export interface Feed {
   readonly topic: string
   readonly partition: number
   readonly lease: LeaseRef
-  /** So many of the messages still to come may have been under way when the process of the former holder died. */
-  doubtful: number
-  /** Fires when the work must stop: the lease is lost, or a stop has waited long enough. */
+  /** This many of the next messages may have been in flight when the process of the previous holder died. */
+  suspects: number
+  /** Fires if handlers must stop: the lease is lost, or `stop` has waited for `drainMs`. */
   readonly signal: AbortSignal
-  /** The store said that another process has the partition, before the keeper of the lease noticed. */
+  /** Reports failures of the store while a message was handled. */
+  readonly handling: Activity
+  /** Reports that another process has the partition, before the keeper of the lease has noticed it. */
   lose(error: unknown): void
 }
 
-/** One message in hand. */
+/** One message in flight. */
 export interface Work {
   readonly message: Message
   readonly delivery: Pick<Delivery, 'ack'>
-  /** Delivered before, or may have been. */
-  readonly again: boolean
-  /** Why the message cannot be stored as it came; undefined where it can. */
+  /** The message was delivered before, or may have been. */
+  readonly redelivered: boolean
+  /** Why the message cannot be stored as it is. Undefined if it can. */
   readonly fault: string | undefined
   readonly retried: Retried | undefined
-  /** The number of the attempt that comes next, or runs. */
+  /** The number of the attempt that runs or comes next. */
   attempt: number
-  /** Failures of the store in a row. */
-  troubles: number
-  /** True when `attempt` stands in `inbox_attempt`, or need not. */
+  /** Consecutive failures of the store. */
+  storeFailures: number
+  /** True if `attempt` is stored in `inbox_attempt`, or needs no row there. */
   counted: boolean
-  /** True when a row in `inbox_attempt` must go. */
+  /** True if `inbox_attempt` has a row that must be deleted. */
   hasRow: boolean
-  /** Was under way in more than one crash: runs with nothing beside it, so that only the culprit is blamed. */
+  /** The message was in flight in more than one crash. It runs alone, so that the next crash blames only the culprit. */
   alone: boolean
 }
 
-/** How a dead letter that comes again differs from a message of the broker; see dead-letter-retries.ts. */
+/** How a retried dead letter differs from a message of the broker. See dead-letter-retries.ts. */
 export interface Retried {
   /** Attempts before this one. */
   readonly attempts: number
-  /** Right before the handler starts. False: there is nothing to do any more. */
+  /** Called right before the handler. Returns false if the request no longer exists. */
   begin(): Promise<boolean>
-  /** In the handling transaction, in place of the effect row. False: somebody else dealt with it. */
+  /** Called in the handling transaction, instead of the insert of the effect row. Returns false if the letter is gone. */
   claim(tx: OwnTransaction): Promise<boolean>
   /** The handler failed. */
   failed(error: unknown): Promise<void>
-  /** The handler was not at fault: the lease was lost, the consumer stops, the store is in trouble. */
+  /** The attempt ended for another reason: the lease was lost, the consumer stops, or the store failed. */
   interrupted(): Promise<void>
-  /** It is no longer in hand. */
+  /** The letter is no longer in flight. */
   ended(): void
 }
 
-export function newWork(given: Pick<Work, 'message' | 'delivery' | 'again' | 'fault' | 'retried'>): Work {
+export function newWork(
+  given: Pick<Work, 'message' | 'delivery' | 'redelivered' | 'fault' | 'retried'>,
+): Work {
   return {
     ...given,
     attempt: 1 + (given.retried?.attempts ?? 0),
-    troubles: 0,
+    storeFailures: 0,
     counted: false,
     hasRow: false,
     alone: false,
   }
 }
 
-/** New messages only may stand in a batch: what failed, or was delivered before, goes one by one. */
+/** Batches contain only new messages. A message that has failed or was delivered before is handled alone. */
 export function mayBatch(work: Work): boolean {
   return (
     work.attempt === 1 &&
     !work.counted &&
-    !work.again &&
+    !work.redelivered &&
     work.retried === undefined &&
     work.fault === undefined
   )
 }
 
-/** What the worker is to do with a message, or with the messages of a batch, after a run. */
+/** The scheduler's next step with a message, or with the messages of a batch, after an attempt. */
 export type Ending =
-  /** Done with for good. */
+  /** The message is finished. */
   | { readonly kind: 'settled' }
-  /** Run it when nothing else runs. */
+  /** Run it again while nothing else runs. */
   | { readonly kind: 'alone' }
   /** Run the messages of the batch one by one. */
   | { readonly kind: 'singly' }
-  /** Run it again later; later messages of the key wait behind it. */
+  /** Run it again after a pause. Later messages of the key wait. */
   | { readonly kind: 'wait'; readonly waitMs: number }
-  /** Run it again later, beside the other messages of its key. */
+  /** Run it again after a pause. Later messages of the key do not wait. */
   | { readonly kind: 'aside'; readonly waitMs: number }
-  /** The partition is no longer ours; the broker delivers it again. */
+  /** The partition is lost. The broker delivers the message again. */
   | { readonly kind: 'dropped' }

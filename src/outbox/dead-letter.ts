@@ -6,28 +6,28 @@ import { isTransaction } from '../store/arguments.ts'
 import type { InsertColumn } from '../store/dialect.ts'
 import type { Transaction } from '../store/transaction.ts'
 
-/** A message that was given up, with what is known about why. */
+/** A message that failed permanently, and the reason. */
 export interface NewDeadLetter {
-  /** Whose it is: `outbox/<name>`, `inbox/<group>`. */
+  /** `outbox/<name>` or `inbox/<group>`. */
   readonly source: string
   readonly message: Pick<Message, 'id' | 'topic' | 'key' | 'payload' | 'headers'> & {
     readonly publishedAtMs: number | null
   }
   readonly attempts: number
   readonly error: unknown
-  /** The partition of the outbox that it goes back to when it is retried; null for the inbox. */
+  /** The partition of the outbox to which a retry returns the message. Null for an inbox. */
   readonly partition?: number | null
 }
 
 const COLUMNS: readonly InsertColumn[] = [
   { name: 'id', type: 'text' },
   { name: 'source', type: 'text' },
-  { name: 'partition', type: 'integer' },
+  { name: 'partition_no', type: 'integer' },
   { name: 'attempts', type: 'integer' },
   { name: 'published_at_ms', type: 'bigint' },
   { name: 'message_id', type: 'text' },
   { name: 'topic', type: 'text' },
-  { name: 'key', type: 'text' },
+  { name: 'message_key', type: 'text' },
   { name: 'payload', type: 'text' },
   { name: 'headers', type: 'text' },
   { name: 'reason', type: 'text' },
@@ -35,7 +35,7 @@ const COLUMNS: readonly InsertColumn[] = [
   { name: 'stack', type: 'text' },
 ]
 
-/** Records one dead letter in `tx`, so that it stands or falls with what else the transaction does. Gives its id. */
+/** Stores one dead letter in the transaction. Returns its id. */
 export async function putDeadLetter(tx: Transaction, letter: NewDeadLetter): Promise<string> {
   checkArguments(
     'putDeadLetter',
@@ -54,7 +54,7 @@ export async function putDeadLetter(tx: Transaction, letter: NewDeadLetter): Pro
   return id as string
 }
 
-/** Records dead letters by one statement. */
+/** Stores dead letters with one statement. Returns their ids. */
 export async function putDeadLetters(tx: Transaction, letters: readonly NewDeadLetter[]): Promise<string[]> {
   const { store } = tx
   const rows = letters.map(({ source, message, attempts, error, partition = null }) => {
@@ -83,7 +83,7 @@ const REASON_MAX = 1_000
 const STACK_MAX = 8_000
 const CAUSES_MAX = 5
 
-/** Text about an error that any database can keep: bounded, without NUL and unpaired surrogates. */
+/** Describes an error as text that any database can store: of limited length, without NUL and unpaired surrogates. */
 export function describeError(error: unknown): {
   reason: string
   errorCode: string | null
@@ -107,7 +107,7 @@ function storable(text: string, lengthMax: number): string {
   return text.slice(0, lengthMax).replaceAll('\0', '\u2400').toWellFormed()
 }
 
-/** What is thrown may be anything, and an object without a prototype has no text. */
+/** Any value can be thrown, and `String` fails for an object without a prototype. */
 function textOf(thrown: unknown): string {
   try {
     return String(thrown)

@@ -13,13 +13,13 @@ import type { InsertColumn } from '../store/dialect.ts'
 import { type Sql, type SqlValue, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
-import { outboxOf } from './source.ts'
+import { outboxOf } from './tables.ts'
 import { wakeRelays } from './wake.ts'
 
-/** A message that was given up. */
+/** A message that failed permanently. */
 export interface DeadLetter {
   readonly id: string
-  /** Whose it is: `outbox/<name>` or `inbox/<group>`. */
+  /** `outbox/<name>` or `inbox/<group>`. */
   readonly source: string
   readonly topic: string
   readonly key: string | null
@@ -34,41 +34,42 @@ export interface DeadLetter {
   /** On the store's clock. */
   readonly failedAtMs: number
   readonly publishedAtMs: number | null
-  /** True while an inbox's dead letter waits for its consumer to handle it again. */
+  /** True while a dead letter of an inbox waits for its consumer, which handles it again. */
   readonly retryRequested: boolean
 }
 
-/** All that is given must match. */
+/** Selects the dead letters that match all given fields. */
 export interface DeadLetterFilter {
   readonly ids?: readonly string[]
   readonly source?: string
   readonly topic?: string
   readonly key?: string
-  /** Only those that failed at least this long ago, on the store's clock. 0 matches all. */
+  /** Minimum age on the store's clock. 0 matches all. */
   readonly olderThanMs?: number
-  /** At most this many, those that failed first. `list`: default 100. `retry` and `purge`: default all. */
+  /** Selects the oldest. Default 100 for `list`; no limit for `retry` and `purge`. */
   readonly limit?: number
 }
 
 export interface DeadLetterChange {
-  /** How many were changed, or with `dryRun` would be. */
+  /** The number of changed dead letters, or with `dryRun` the number that would change. */
   readonly count: number
 }
 
 export interface DeadLetters {
-  /** Shape: those that failed first come first. Bounds: `limit`. */
+  /** Returns the oldest first. */
   list(filter?: DeadLetterFilter): Promise<DeadLetter[]>
   show(id: string): Promise<DeadLetter | undefined>
   /**
-   * Sends them on their way again, with all attempts before them. One of an outbox goes back into it, behind the
-   * messages of its key that are there; one of an inbox is marked, and its consumer picks it up.
+   * Retries the messages, with all their attempts again. A dead letter of an outbox returns to it, behind the waiting
+   * messages of its key. A dead letter of an inbox is marked, and its consumer handles the message again.
    *
-   * Bounds: transactions of 500, and no more than there are at the call. When it rejects, those of earlier transactions are on their way.
+   * Changes 500 per transaction, and only dead letters that exist at the time of the call. If it rejects, earlier
+   * transactions stay committed.
    */
   retry(filter: DeadLetterFilter, options?: { readonly dryRun?: boolean }): Promise<DeadLetterChange>
   /**
-   * Deletes them for good.
-   * @throws ConfigError for an empty filter; `{ olderThanMs: 0 }` means all
+   * Deletes the dead letters.
+   * @throws CONFIG_INVALID for an empty filter; `{ olderThanMs: 0 }` means all
    */
   purge(filter: DeadLetterFilter, options?: { readonly dryRun?: boolean }): Promise<DeadLetterChange>
 }
@@ -144,7 +145,7 @@ function matching(store: Store, { ids, source, topic, key, olderThanMs }: DeadLe
     ids !== undefined && dialect.isOneOf(sql.ident('id'), 'text', ids),
     source !== undefined && sql`source = ${source}`,
     topic !== undefined && sql`topic = ${topic}`,
-    key !== undefined && sql`key = ${key}`,
+    key !== undefined && sql`message_key = ${key}`,
     olderThanMs !== undefined && sql`failed_at_ms <= ${dialect.nowMs} - ${Math.ceil(olderThanMs)}`,
   ].filter((clause) => clause !== false)
   return sql.join(clauses, ' and ')
@@ -153,14 +154,14 @@ function matching(store: Store, { ids, source, topic, key, olderThanMs }: DeadLe
 interface LetterRow {
   readonly id: string
   readonly source: string
-  readonly partition: number | null
+  readonly partition_no: number | null
   readonly attempts: number
   readonly retry_requested: number
   readonly failed_at_ms: SqlValue
   readonly published_at_ms: SqlValue
   readonly message_id: string
   readonly topic: string
-  readonly key: string | null
+  readonly message_key: string | null
   readonly payload: string
   readonly headers: string | null
   readonly reason: string
@@ -172,7 +173,7 @@ async function read(store: Store, where: Sql, limit: number): Promise<DeadLetter
   const rows = await store.transaction(
     (tx) =>
       tx.query<LetterRow>(
-        sql`select id, source, partition, attempts, retry_requested, failed_at_ms, published_at_ms, message_id, topic, key, payload, headers, reason, error_code, stack from ${store.table('dead_letter')} where ${where} order by failed_at_ms, id limit ${limit}`,
+        sql`select id, source, partition_no, attempts, retry_requested, failed_at_ms, published_at_ms, message_id, topic, message_key, payload, headers, reason, error_code, stack from ${store.table('dead_letter')} where ${where} order by failed_at_ms, id limit ${limit}`,
       ),
     { readOnly: true, isolation: 'read-committed' },
   )
@@ -180,7 +181,7 @@ async function read(store: Store, where: Sql, limit: number): Promise<DeadLetter
     id: row.id,
     source: row.source,
     topic: row.topic,
-    key: row.key,
+    key: row.message_key,
     messageId: row.message_id,
     payload: row.payload,
     headers: row.headers === null ? {} : JSON.parse(row.headers),
@@ -206,7 +207,7 @@ async function change(
   const [row] = await store.query<{ letters: unknown }>(
     sql`select count(*) as letters from ${store.table('dead_letter')} where ${where}`,
   )
-  // No more than there are now: one that is retried and fails again meanwhile is not taken a second time.
+  // A message that is retried and fails again meanwhile is not retried a second time.
   const meant = Math.min(limit, Number(row?.letters))
   if (dryRun) return { count: meant }
   let count = 0
@@ -229,7 +230,7 @@ async function change(
   return { count }
 }
 
-/** Another that retries or purges at the same time keeps what it has locked. */
+/** Skips dead letters that a concurrent `retry` or `purge` has locked. */
 function lockLetters(tx: Transaction, where: Sql, limit: number): Promise<Locked[]> {
   const { dialect } = tx.store
   return tx.query<Locked>(
@@ -256,10 +257,10 @@ const NAMED: readonly InsertColumn[] = [
   { name: 'name', type: 'text' },
 ]
 
-/** The payloads stay in the database on the way. */
+/** Copies within the database, so that no payload travels to this process. */
 async function putBack(tx: Transaction, letters: readonly Locked[]): Promise<void> {
   const { store } = tx
-  const columns = sql.raw('partition, message_id, topic, key, payload, headers')
+  const columns = sql.raw('partition_no, message_id, topic, message_key, payload, headers')
   const named = store.dialect.rowsAs(
     'named',
     NAMED,

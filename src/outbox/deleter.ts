@@ -1,62 +1,63 @@
-import { Bell } from '../core/background.ts'
-import { backoffMs } from '../core/backoff.ts'
-import { isForPeople } from '../core/errors.ts'
+import { Bell } from '../core/bell.ts'
+import { isPermanent } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
-import type { SqlValue } from '../store/sql.ts'
+import type { Activity } from '../worker/background.ts'
 import type { Partition } from './partition.ts'
 import type { RelayContext } from './relay-context.ts'
 import { deleteMessages, findStanding, lockFree, type ReadyRow, type RowPlace } from './relay-statements.ts'
-import { TROUBLE_BACKOFF } from './trouble.ts'
 
-/** Rows deleted by one transaction. */
+/** Limit of the rows that one transaction deletes, unless a single batch has more. */
 const DELETE_MAX = 5_000
 
 /**
- * Deletes begin at least this far apart, unless a batch of rows waits: each is a COMMIT, and thousands of messages a
- * second then share them. What a crash finds undeleted is sent again.
+ * Minimum time between the starts of two deletes, unless a whole batch of rows waits. Each delete is a COMMIT, so
+ * thousands of messages per second share them. Rows that a crash leaves undeleted are published again.
  */
 const DELETE_EVERY_MS = 10
 
-/** How long rows that another transaction has locked are left alone. */
+/** Wait before another attempt at rows that another transaction has locked. */
 const DELETE_AGAIN_MS = 1_000
 
-/** Bounded, since the rows may be locked by a process that was frozen. */
+/** Limited, because a suspended process may hold locks on the rows. */
 export const DELETE_OPTIONS = { isolation: 'read-committed', timeoutMs: 2_000 } as const
 
-/** Messages of one partition that the broker stored. */
+/** Messages of one partition that the broker has stored. */
 interface Stored {
   readonly partition: Partition
   readonly rows: readonly RowPlace[]
-  /** Some of them were locked by another transaction the last time. */
-  readonly contended: boolean
+  /** Another transaction had locked some of them during the last attempt. */
+  readonly isContended: boolean
 }
 
-const NONE_STUCK: ReadonlySet<string> = new Set()
+const NONE: ReadonlySet<string> = new Set()
 
-/** Deletes what the broker stored, beside the reads and publishes, so that a slow COMMIT delays neither. */
+/** Deletes messages that the broker has stored, concurrently with reads and publishes, so that a slow COMMIT delays neither. */
 export class Deleter {
   readonly #context: RelayContext
+  readonly #deleting: Activity
   readonly #queue: Stored[] = []
+  readonly #enough = new Bell()
   #running: Promise<void> | undefined
   #waiting = 0
   #nextAtMs = 0
-  readonly #enough = new Bell()
 
   constructor(context: RelayContext) {
     this.#context = context
+    // Below the usual limit, because `stop` waits for the deletes.
+    this.#deleting = context.life.activity('delete published messages', { capMs: 1_000 })
   }
 
-  /** Leaves `rows` out of the reads from now on, and deletes them soon. */
+  /** Excludes `rows` from all further reads, and deletes them soon. */
   add(partition: Partition, rows: readonly ReadyRow[]): void {
-    // The places alone, so that payloads are not kept until the delete.
-    const places: RowPlace[] = rows.map((row) => ({ partition: row.partition, sequence: row.sequence }))
+    // Only the places, so that the payloads do not stay in memory until the delete.
+    const places: RowPlace[] = rows.map((row) => ({ partition_no: row.partition_no, sequence: row.sequence }))
     for (const { sequence } of places) partition.deleting.add(sequence)
     this.#waiting += places.length
     if (this.#waiting >= this.#context.options.batchSize) this.#enough.ring()
-    this.#push({ partition, rows: places, contended: false })
+    this.#push({ partition, rows: places, isContended: false })
   }
 
-  /** Fulfils when the queue is empty, or when the relay waits no longer. */
+  /** Resolves when the queue is empty. */
   async settled(): Promise<void> {
     await this.#running
   }
@@ -66,38 +67,41 @@ export class Deleter {
     this.#running ??= this.#run()
   }
 
-  /** One transaction deletes all that was stored since the last one began. Never rejects. */
+  /** One transaction deletes all rows that were added since the start of the last one. Never rejects. */
   async #run(): Promise<void> {
-    const { store, options, life } = this.#context
-    for (let tries = 1; this.#queue.length > 0; ) {
+    const { life, bell } = this.#context
+    while (this.#queue.length > 0) {
       await this.#gather()
       const batch = this.#nextBatch()
-      const rows = batch.length === 1 ? (batch[0] as Stored).rows : batch.flatMap((b) => b.rows)
-      let stuck: ReadonlySet<string>
+      const rows = batch.flatMap((stored) => stored.rows)
+      let locked: ReadonlySet<string>
       try {
-        stuck = await this.#delete(rows, batch.some((b) => b.contended) || tries > 1)
+        const isContended = this.#deleting.failures > 0 || batch.some((stored) => stored.isContended)
+        locked = await this.#delete(rows, isContended)
         await failpoint('outbox.relay.deleted')
+        this.#deleting.succeeded()
       } catch (error) {
-        // They stay in hand, so they are not sent again by this relay; after a crash they are, which is the promise.
-        if (life.aborted || isForPeople(error)) break
-        options.log.warn('the relay could not delete what the broker stored and tries again', { error })
-        await this.#pause(backoffMs(tries++, TROUBLE_BACKOFF, store.clock))
+        // The rows stay excluded. The next holder of the partition publishes them again.
+        if (isPermanent(error) || batch.every(({ partition }) => partition.signal.aborted)) {
+          this.#drop(batch)
+          continue
+        }
+        await life.clock.sleep(this.#deleting.failed(error), life.aborting).catch(() => {})
         continue
       }
-      tries = 1
       this.#queue.splice(0, batch.length)
-      for (const stored of batch) this.#deleted(stored, stuck)
-      this.#context.bell.ring()
+      for (const stored of batch) this.#deleted(stored, locked)
+      bell.ring()
     }
     this.#running = undefined
   }
 
-  /** Waits a moment for more, when the last delete was a moment ago. */
+  /** Waits for more rows if the last delete has just started. */
   async #gather(): Promise<void> {
-    const { store, options, life } = this.#context
-    const waitMs = this.#nextAtMs - store.clock.monotonic()
-    if (waitMs > 0 && this.#waiting < options.batchSize && !life.stopping) await this.#enough.wait(waitMs)
-    this.#nextAtMs = store.clock.monotonic() + DELETE_EVERY_MS
+    const { life, options } = this.#context
+    const waitMs = this.#nextAtMs - life.clock.monotonic()
+    if (waitMs > 0 && this.#waiting < options.batchSize) await this.#enough.wait(waitMs, life.stopping)
+    this.#nextAtMs = life.clock.monotonic() + DELETE_EVERY_MS
     this.#waiting = 0
   }
 
@@ -109,54 +113,47 @@ export class Deleter {
     return this.#queue.slice(0, taken)
   }
 
-  #deleted({ partition, rows, contended }: Stored, stuck: ReadonlySet<string>): void {
-    if (!contended) this.#context.counts.inHand -= rows.length
-    if (stuck.size === 0) {
-      partition.deleted(rows)
-      return
-    }
-    partition.deleted(rows.filter((row) => !stuck.has(String(row.sequence))))
-    const left = rows.filter((row) => stuck.has(String(row.sequence)))
-    if (left.length > 0) void this.#again({ partition, rows: left, contended: true })
+  #drop(batch: readonly Stored[]): void {
+    this.#queue.splice(0, batch.length)
+    for (const { rows, isContended } of batch) if (!isContended) this.#context.inFlight -= rows.length
+    this.#deleting.ended()
   }
 
-  /** They count no longer as in hand, but are not read again either while this relay holds the partition. */
-  async #again(stored: Stored): Promise<void> {
-    await this.#pause(DELETE_AGAIN_MS)
-    if (this.#context.life.stopping || stored.partition.aborter.signal.aborted) return
-    this.#push(stored)
+  #deleted({ partition, rows, isContended }: Stored, locked: ReadonlySet<string>): void {
+    if (!isContended) this.#context.inFlight -= rows.length
+    const isLocked = ({ sequence }: RowPlace): boolean => locked.size > 0 && locked.has(String(sequence))
+    const left = rows.filter(isLocked)
+    partition.deleted(left.length === 0 ? rows : rows.filter((row) => !isLocked(row)))
+    if (left.length > 0) void this.#retryLater({ partition, rows: left, isContended: true })
   }
 
-  async #pause(ms: number): Promise<void> {
-    const { clock } = this.#context.store
-    const endMs = clock.monotonic() + ms
-    // Once at least: a store that refuses at once would otherwise keep the event loop from everything else.
-    do await clock.sleep(Math.min(50, ms))
-    while (!this.#context.life.stopping && clock.monotonic() < endMs)
+  /** Locked rows do not count as in flight, but stay excluded from the reads while this relay holds the partition. */
+  async #retryLater(stored: Stored): Promise<void> {
+    const { clock, stopping } = this.#context.life
+    await clock.sleep(DELETE_AGAIN_MS, stopping).catch(() => {})
+    if (stopping.aborted || stored.partition.signal.aborted) stored.partition.deleted(stored.rows)
+    else this.#push(stored)
   }
 
   /**
-   * Deletes the rows and gives the numbers of those that it could not.
+   * Deletes the rows and returns the sequence numbers of the rows that remain.
    *
-   * A process that was frozen in this very transaction, and whose partition this relay took over, keeps its locks on
-   * rows that are stored by now a second time. Rather than wait for it, `aroundLocks` leaves them.
+   * A process may be suspended during this transaction. If another relay then takes over the partition and publishes the
+   * rows again, the suspended process still holds locks on them. With `skipLocked`, the delete leaves such rows alone
+   * instead of waiting for the locks.
    */
-  async #delete(rows: readonly RowPlace[], aroundLocks: boolean): Promise<ReadonlySet<string>> {
+  async #delete(rows: readonly RowPlace[], skipLocked: boolean): Promise<ReadonlySet<string>> {
     const { store, outbox } = this.#context
     return store.transaction(async (tx) => {
-      if (!aroundLocks) {
+      if (!skipLocked) {
         await tx.execute(deleteMessages(store, outbox.name, rows))
         await failpoint('outbox.relay.deleting')
-        return NONE_STUCK
+        return NONE
       }
-      const free = await tx.query<{ partition: number; sequence: SqlValue }>(
-        lockFree(store, outbox.name, rows),
-      )
+      const free = await tx.query<RowPlace>(lockFree(store, outbox.name, rows))
       if (free.length > 0) await tx.execute(deleteMessages(store, outbox.name, free))
-      const standing = await tx.query<{ partition: number; sequence: SqlValue }>(
-        findStanding(store, outbox.name, rows),
-      )
-      return new Set(standing.map((row) => String(row.sequence)))
+      const remaining = await tx.query<RowPlace>(findStanding(store, outbox.name, rows))
+      return new Set(remaining.map((row) => String(row.sequence)))
     }, DELETE_OPTIONS)
   }
 }

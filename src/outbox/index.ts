@@ -7,11 +7,10 @@ export {
   type DeadLetters,
   deadLetters,
 } from './dead-letters.ts'
-export { RelayStoppedError } from './errors.ts'
+export type { RelayFigures } from './figures.ts'
 export type { OutboundMessage, PayloadOf, TopicName, TopicOptions, Topics } from './message.ts'
 export { createOutbox, type Outbox, type OutboxFigures, type Published } from './outbox.ts'
 export type { OutboxOptions } from './outbox-options.ts'
 export type { Relay } from './relay.ts'
-export type { RelayFigures } from './relay-figures.ts'
 export type { RelayOptions } from './relay-options.ts'
 export { deadLetterTables, outboxTables } from './tables.ts'

@@ -1,22 +1,22 @@
 import { createHash, randomUUID } from 'node:crypto'
 import { partitionOf } from '../broker/partition.ts'
-import { ConfigError, PayloadError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { encodeJson } from '../core/json.ts'
 import { type Check, isName, show } from '../core/options.ts'
 import { checkSchema, type SchemaInput, type StandardSchemaV1 } from '../core/standard-schema.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
 
 export interface TopicOptions {
-  /** What the payload must fit, in the Standard Schema form (zod, valibot, arktype). It describes the payload as sent. */
+  /** A Standard Schema (zod, valibot, arktype) that checks the payload. It describes the payload as it is published. */
   readonly schema?: StandardSchemaV1
   /**
-   * What happens to the later messages of a key while one of them keeps failing. `block` (the default): they wait, so
-   * the order holds. `skip`: they go on, and the failing one is tried again beside them.
+   * What happens to later messages of a key while one of its messages fails. `block` (default): they wait, which keeps the
+   * order. `skip`: they overtake it.
    */
   readonly onFailure?: 'block' | 'skip'
   /**
-   * `publish` (the default): transactions that truly run at the same time have no order. `commit`: publishing takes a
-   * lock per key until COMMIT, so that the messages of a key go out in the order of the commits.
+   * `publish` (default): messages of concurrent transactions have no order. `commit`: publishing locks the key until
+   * COMMIT, so that the messages of a key are published in the order of the commits.
    */
   readonly order?: 'publish' | 'commit'
   /** Attempts before a message becomes a dead letter. Default: the relay's `retry.attemptsMax`. */
@@ -25,30 +25,30 @@ export interface TopicOptions {
 
 export type Topics = Readonly<Record<string, TopicOptions>>
 
-/** The payload that a topic takes: its schema's input, or anything that has a JSON form. */
+/** The payload of a topic: the input of its schema, or any JSON value. */
 export type PayloadOf<T extends Topics, Name extends string> = Name extends keyof T
   ? T[Name] extends { readonly schema: infer S extends StandardSchemaV1 }
     ? SchemaInput<S>
     : unknown
   : unknown
 
-/** A declared topic (offered by the editor), or any other name. */
+/** A declared topic, which editors suggest, or any other name. */
 export type TopicName<T extends Topics> = (keyof T & string) | (string & {})
 
 export interface OutboundMessage<Name extends string = string, Payload = unknown> {
   readonly topic: Name
-  /** Messages of one key keep their order, across topics. Without a key a message has no order. */
+  /** Messages with the same key keep their order, across topics. Messages without a key have no order. */
   readonly key?: string | null
   readonly payload: Payload
-  /** `traceparent` and `baggage` pass through like any other. */
+  /** Passed on unchanged, including `traceparent` and `baggage`. */
   readonly headers?: Readonly<Record<string, string>>
-  /** What consumers de-duplicate on. Default: a random UUID. */
+  /** Consumers drop duplicates by this id. Default: a random UUID. */
   readonly id?: string
-  /** Delivered this much later, on the store's clock, and outside the order of its key. Default 0. */
+  /** Delay on the store's clock. A delayed message is outside the order of its key. Default 0. */
   readonly deliverAfterMs?: number
 }
 
-/** A message that passed every check, as it goes into the table. */
+/** A checked message, as it is stored. */
 export interface OutboxRow {
   readonly partition: number
   readonly id: string
@@ -57,7 +57,7 @@ export interface OutboxRow {
   readonly payload: string
   readonly headers: string | null
   readonly delayMs: number
-  /** Set where the topic asks for the order of commits. */
+  /** Set if the topic has `order: 'commit'`. */
   readonly lockId: bigint | undefined
 }
 
@@ -66,9 +66,8 @@ const TEN_YEARS_MS = 315_576_000_000
 const HEADERS_LIMIT_BYTES = 16_384
 
 /**
- * Checks a message and encodes it. Nothing has been queued when this throws. Stays synchronous where the schema does.
- *
- * @throws PayloadError for a payload or headers that do not fit; ConfigError for anything else, all problems at once
+ * Checks a message and encodes it. Returns a promise only if the schema does.
+ * @throws PAYLOAD_INVALID for an invalid payload or headers; CONFIG_INVALID for anything else, with all problems
  */
 export function checkMessage(
   options: ResolvedOutboxOptions,
@@ -83,7 +82,10 @@ export function checkMessage(
 
 function checkEnvelope(options: ResolvedOutboxOptions, message: OutboundMessage): void {
   if (typeof message !== 'object' || message === null) {
-    throw new ConfigError('outbox.publish', [`the message must be an object, got ${show(message)}`])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'outbox.publish',
+      problems: [`the message must be an object, got ${show(message)}`],
+    })
   }
   const { topic, key, id, deliverAfterMs } = message
   const problems: Check[] = []
@@ -100,10 +102,11 @@ function checkEnvelope(options: ResolvedOutboxOptions, message: OutboundMessage)
   if (id !== undefined) problems.push(isName('id', id))
   if (deliverAfterMs !== undefined) problems.push(isDelay(deliverAfterMs))
   const found = problems.filter((p) => p !== true)
-  if (found.length > 0) throw new ConfigError('outbox.publish', found)
+  if (found.length > 0)
+    throw new HoldfastError('CONFIG_INVALID', { subject: 'outbox.publish', problems: found })
 }
 
-/** Delays are kept in the table, not by a timer, so they may be long. */
+/** Delays may be long, because the table keeps them and no timer waits. */
 function isDelay(value: number): Check {
   return (
     (typeof value === 'number' && value >= 0 && value <= TEN_YEARS_MS) ||
@@ -112,8 +115,8 @@ function isDelay(value: number): Check {
 }
 
 /**
- * The payload is stored as it was given, not as the schema returned it: a schema may transform, and the consumer,
- * who checks with the same schema, must meet what its input describes.
+ * Stores the payload as it was given, and not the output of the schema. A schema may transform its input, and the consumer
+ * checks the payload with the same schema.
  */
 function toRow(options: ResolvedOutboxOptions, message: OutboundMessage): OutboxRow {
   const { topic, key = null, id = randomUUID(), payload, headers, deliverAfterMs = 0 } = message
@@ -133,7 +136,10 @@ function toRow(options: ResolvedOutboxOptions, message: OutboundMessage): Outbox
 function encodeHeaders(topic: string, headers: Readonly<Record<string, string>>): string | null {
   const subject = `headers of "${topic}"`
   if (typeof headers !== 'object' || headers === null || Array.isArray(headers)) {
-    throw new PayloadError(subject, [{ path: '$', message: 'must be an object of strings' }])
+    throw new HoldfastError('PAYLOAD_INVALID', {
+      subject: subject,
+      issues: [{ path: '$', message: 'must be an object of strings' }],
+    })
   }
   const entries = Object.entries(headers)
   if (entries.length === 0) return null
@@ -143,11 +149,11 @@ function encodeHeaders(topic: string, headers: Readonly<Record<string, string>>)
       path: `$[${JSON.stringify(name)}]`,
       message: `must be a string, got ${typeof value}`,
     }))
-  if (issues.length > 0) throw new PayloadError(subject, issues)
+  if (issues.length > 0) throw new HoldfastError('PAYLOAD_INVALID', { subject: subject, issues: issues })
   return encodeJson(subject, headers, HEADERS_LIMIT_BYTES)
 }
 
-/** 63 bits of a hash: two keys that meet in it wait for each other, which costs time and never order. */
+/** A 64-bit hash. Two keys with the same hash wait for each other, which costs time but does not affect the order. */
 function lockIdOf(name: string, key: string): bigint {
   const digest = createHash('sha256').update(`holdfast/outbox\0${name}\0${key}`).digest()
   return BigInt.asIntN(64, digest.readBigUInt64BE(0))

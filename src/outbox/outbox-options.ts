@@ -1,90 +1,79 @@
-import { type Log, silentLog } from '../core/log.ts'
-import { type Check, checkOptions, isCount, isName, isObject, isSchema, show } from '../core/options.ts'
+import * as v from 'valibot'
+import type { Logger } from '../core/log.ts'
+import {
+  count,
+  type EntriesOf,
+  flag,
+  log,
+  oneOf,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../core/option-schemas.ts'
+import { isSchema } from '../core/options.ts'
+import type { StandardSchemaV1 } from '../core/standard-schema.ts'
 import type { TopicOptions, Topics } from './message.ts'
 
 export interface OutboxOptions<T extends Topics = Topics> {
-  /** What each topic takes and how it behaves. */
-  readonly topics?: T
-  /** Topics that are not declared. Default: `refuse` where topics are declared (a misspelt one is found), else `allow`. */
-  readonly otherTopics?: 'allow' | 'refuse'
-  /** Tells several outboxes in one store apart. Default `default`. */
-  readonly name?: string
+  readonly topics?: T | undefined
   /**
-   * How many parts relays can share. Fixed for the life of an outbox: changing it while messages wait moves keys to
-   * other partitions. Default 16.
+   * What `publish` does with a topic that is not in `topics`. Default: `refuse` if `topics` is given, because the name may
+   * be misspelled, else `allow`.
    */
-  readonly partitions?: number
-  /** The most UTF-8 bytes that one payload may have as JSON. Default 1 MiB. */
-  readonly payloadLimitBytes?: number
+  readonly otherTopics?: 'allow' | 'refuse' | undefined
+  /** Distinguishes several outboxes in one store. Default `default`. */
+  readonly name?: string | undefined
   /**
-   * PostgreSQL: announces each commit of this process to relays with `listen`, by a NOTIFY after the COMMIT and outside
-   * of the transaction. Default false, which leaves other processes to their poll.
+   * The number of partitions that relays can share. All processes must configure the same number. It can only change while
+   * the outbox is empty. Default 16.
    */
-  readonly notify?: boolean
-  /** Told of announcements that failed. */
-  readonly log?: Log
+  readonly partitions?: number | undefined
+  /** Limit of one payload as JSON, in UTF-8 bytes. Default 1 MiB. */
+  readonly payloadLimitBytes?: number | undefined
+  /**
+   * PostgreSQL: notifies relays with `listen` in other processes of each commit. The NOTIFY follows the COMMIT, outside of
+   * the transaction. Default false: other processes find the messages by polling.
+   */
+  readonly notify?: boolean | undefined
+  /** Receives a warning if notifications fail. */
+  readonly log?: Logger | undefined
 }
 
-export interface ResolvedOutboxOptions {
-  readonly name: string
-  readonly partitions: number
-  readonly payloadLimitBytes: number
-  readonly notify: boolean
-  readonly log: Log
-  readonly otherTopics: 'allow' | 'refuse'
-  readonly topics: ReadonlyMap<string, TopicOptions>
+const topicEntries = {
+  schema: v.optional(
+    valueThat<StandardSchemaV1>('a Standard Schema, such as one of zod, valibot or arktype', (value) => {
+      return isSchema('schema', value as StandardSchemaV1) === true
+    }),
+  ),
+  onFailure: v.optional(oneOf('block', 'skip')),
+  order: v.optional(oneOf('publish', 'commit')),
+  attemptsMax: v.optional(count(1, 1_000_000)),
+} satisfies EntriesOf<TopicOptions>
+
+const Topic = v.strictObject(topicEntries, ({ expected }) =>
+  expected === 'never'
+    ? `is not an option (known: ${Object.keys(topicEntries).join(', ')})`
+    : 'must be an object',
+)
+
+const Options = v.object({
+  topics: v.optional(v.record(storedName(), Topic, 'must be an object')),
+  otherTopics: v.optional(oneOf('allow', 'refuse')),
+  name: v.optional(storedName(100), 'default'),
+  partitions: v.optional(count(1, 1024), 16),
+  payloadLimitBytes: v.optional(count(1, 268_435_456), 1_048_576),
+  notify: v.optional(flag, false),
+  log,
+} satisfies EntriesOf<OutboxOptions>)
+
+/** @throws CONFIG_INVALID */
+export function resolveOutboxOptions(given: OutboxOptions) {
+  const { topics, ...options } = resolveOptions('createOutbox', Options, given)
+  return {
+    ...options,
+    otherTopics: options.otherTopics ?? (topics === undefined ? 'allow' : 'refuse'),
+    topics: new Map<string, TopicOptions>(Object.entries((topics ?? {}) as Topics)),
+  }
 }
 
-/** @throws ConfigError with every problem */
-export function resolveOutboxOptions(given: OutboxOptions): ResolvedOutboxOptions {
-  const { name = 'default', partitions = 16, payloadLimitBytes = 1_048_576, topics = {} } = given
-  const { notify = false, log = silentLog } = given
-  const { otherTopics = given.topics === undefined ? 'allow' : 'refuse' } = given
-  checkOptions(
-    'createOutbox',
-    given,
-    ['topics', 'otherTopics', 'name', 'partitions', 'payloadLimitBytes', 'notify', 'log'],
-    [
-      isName('name', name, 100),
-      isCount('partitions', partitions, 1, 1024),
-      isCount('payloadLimitBytes', payloadLimitBytes, 1, 268_435_456),
-      ['allow', 'refuse'].includes(otherTopics) ||
-        `otherTopics must be allow or refuse, got ${show(otherTopics)}`,
-      typeof notify === 'boolean' || 'notify must be true or false',
-      isObject('topics', topics),
-      ...Object.entries(topics ?? {}).flatMap(([topic, options]) => checkTopic(topic, options)),
-    ],
-  )
-  return Object.freeze({
-    name,
-    partitions,
-    payloadLimitBytes,
-    notify,
-    log,
-    otherTopics,
-    topics: new Map(Object.entries(topics)),
-  })
-}
-
-const TOPIC_OPTIONS = ['schema', 'onFailure', 'order', 'attemptsMax']
-
-function checkTopic(topic: string, options: TopicOptions): Check[] {
-  const at = (name: string): string => `topics[${JSON.stringify(topic)}].${name}`
-  const object = isObject(`topics[${JSON.stringify(topic)}]`, options)
-  if (object !== true) return [object]
-  const { schema, onFailure, order, attemptsMax } = options
-  return [
-    isName('a topic', topic),
-    ...Object.keys(options)
-      .filter((name) => !TOPIC_OPTIONS.includes(name))
-      .map((name) => `unknown option ${at(name)} (known: ${TOPIC_OPTIONS.join(', ')})`),
-    schema === undefined || isSchema(at('schema'), schema),
-    onFailure === undefined ||
-      ['block', 'skip'].includes(onFailure) ||
-      `${at('onFailure')} must be block or skip, got ${show(onFailure)}`,
-    order === undefined ||
-      ['publish', 'commit'].includes(order) ||
-      `${at('order')} must be publish or commit, got ${show(order)}`,
-    attemptsMax === undefined || isCount(at('attemptsMax'), attemptsMax, 1, 1_000_000),
-  ]
-}
+export type ResolvedOutboxOptions = ReturnType<typeof resolveOutboxOptions>

@@ -1,10 +1,11 @@
-import { ConfigError, UnsupportedError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import { checkArguments, isObject } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'
-import type { Flush, Row, SyncTransaction, Transaction } from '../store/transaction.ts'
-import { Announcer } from './announcer.ts'
+import type { Flush, SyncTransaction, Transaction } from '../store/transaction.ts'
+import { Announcer } from './announcements.ts'
+import { Rate } from './figures.ts'
 import {
   checkMessage,
   type OutboundMessage,
@@ -14,34 +15,25 @@ import {
   type Topics,
 } from './message.ts'
 import { type OutboxOptions, type ResolvedOutboxOptions, resolveOutboxOptions } from './outbox-options.ts'
-import { Rate } from './rate.ts'
 import { OutboxRelay, type Relay } from './relay.ts'
 import type { RelayOptions } from './relay-options.ts'
-import { sourceOf } from './source.ts'
-import {
-  countDeadLetters,
-  countLater,
-  type FirstRow,
-  insertFirst,
-  insertLater,
-  insertMessages,
-  readBacklog,
-} from './statements.ts'
-import { expectAtRelays, offerOfRelays, wakeRelays } from './wake.ts'
+import { countDeadLetters, countLater, insertLater, insertMessages, readBacklog } from './statements.ts'
+import { sourceOf } from './tables.ts'
+import { expectAtRelays, wakeRelays } from './wake.ts'
 
-/** What was published; consumers de-duplicate on the id. */
+/** Identifies a published message. Consumers drop duplicates by this id. */
 export interface Published {
   readonly id: string
 }
 
-/** The state of an outbox. Counts and ages come from the store; rates and totals are those of this process. */
+/** The state of an outbox. Counts and ages come from the store. Rates and totals are those of this process. */
 export interface OutboxFigures {
   readonly name: string
-  /** Messages that are ready and not yet with the broker, those of blocked keys included. */
+  /** Messages that are ready and that the broker does not have yet, including those that wait for a retry. */
   readonly backlog: number
-  /** Age of the oldest of them on the store's clock, which is the lag; 0 when there is none. */
+  /** Age of the oldest of them on the store's clock. 0 if there is none. */
   readonly oldestAgeMs: number
-  /** Delayed messages, and those of `skip` topics that wait for another attempt. */
+  /** Delayed messages, and messages of `skip` topics that wait for a retry. */
   readonly later: number
   readonly deadLetters: number
   readonly published: number
@@ -56,11 +48,11 @@ export interface Outbox<T extends Topics = any> {
   readonly name: string
 
   /**
-   * Checks a message and queues it; all that one transaction queued is inserted by one statement right before COMMIT.
+   * Checks a message and queues it. One statement inserts all messages of the transaction directly before COMMIT.
    *
-   * Guarantee: once the transaction is committed the broker gets the message at least once; when it is not, never.
-   * Order: docs/explanation/ordering.md. Where a schema is asynchronous, await each call to keep the order of calls.
-   * @throws PayloadError with the path of each field that does not fit; ConfigError. Nothing was queued then.
+   * Guarantee: if the transaction commits, the broker receives the message at least once. If it does not, never.
+   * Order: docs/explanation/ordering.md. If a schema is asynchronous, await each call to keep the order of the calls.
+   * @throws PAYLOAD_INVALID with the path of each invalid field; CONFIG_INVALID. Nothing was queued then.
    */
   publish<Name extends TopicName<T>>(
     tx: Transaction,
@@ -68,9 +60,9 @@ export interface Outbox<T extends Topics = any> {
   ): Promise<Published>
 
   /**
-   * Whether `publish` would take this message in a transaction of `store`: for a message that is sent later, by a
-   * transaction that must not fail.
-   * @throws what `publish` would throw
+   * Checks a message like `publish`, without queuing it. Use it for a message that a later transaction publishes, if that
+   * transaction must not fail.
+   * @throws the errors of `publish`
    */
   check<Name extends TopicName<T>>(
     store: Store,
@@ -78,9 +70,9 @@ export interface Outbox<T extends Topics = any> {
   ): Promise<void>
 
   /**
-   * `publish` for a synchronous SQLite transaction: inserts at once. Call `committed()` after the COMMIT, or let the
-   * relay's poll find the messages.
-   * @throws PayloadError; ConfigError, also when the topic's schema is asynchronous; UnsupportedError in `store.transaction`
+   * Publishes in a synchronous SQLite transaction. Inserts immediately. Call `committed()` after the COMMIT; otherwise the
+   * relay finds the messages by polling.
+   * @throws PAYLOAD_INVALID; CONFIG_INVALID, also if the schema of the topic is asynchronous; UNSUPPORTED in `store.transaction`
    */
   publishSync<Name extends TopicName<T>>(
     tx: SyncTransaction,
@@ -92,14 +84,14 @@ export interface Outbox<T extends Topics = any> {
   ): Published[]
 
   /**
-   * Wakes the relays of this process, and with `notify` those of others; for transactions whose COMMIT Holdfast does
-   * not see.
+   * Wakes the relays of this process, and with `notify` those of other processes. Call it after a COMMIT that Holdfast
+   * does not see.
    */
   committed(): void
 
   /**
-   * Starts a relay, which hands messages to the broker until it is stopped.
-   * @throws ConfigError with every problem of the options; UnsupportedError for `listen` where the database cannot
+   * Starts a relay, which publishes messages to the broker until it is stopped. The database may become available later.
+   * @throws CONFIG_INVALID; UNSUPPORTED for `listen` if the database does not support it
    */
   relay(options: RelayOptions): Relay
 
@@ -107,8 +99,8 @@ export interface Outbox<T extends Topics = any> {
 }
 
 /**
- * Makes an outbox on the tables of `store`. Does no I/O.
- * @throws ConfigError with every problem of the options; UnsupportedError for `notify` where the database cannot
+ * Returns an outbox on the tables of `store`. Uses no I/O.
+ * @throws CONFIG_INVALID; UNSUPPORTED for `notify` if the database does not support it
  */
 export function createOutbox<const T extends Topics = Topics>(
   store: Store,
@@ -158,18 +150,20 @@ class StoreOutbox implements Outbox {
   ): Published | Published[] {
     this.#assertOwn(tx)
     if (tx.executeSync === undefined) {
-      throw new UnsupportedError(
-        'outbox.publishSync is for the synchronous transactions of joinSync: await outbox.publish here',
-      )
+      throw new HoldfastError('UNSUPPORTED', {
+        reason:
+          'outbox.publishSync is for the synchronous transactions of joinSync: await outbox.publish here',
+      })
     }
     const messages = Array.isArray(given) ? (given as readonly OutboundMessage[]) : [given as OutboundMessage]
     const rows = messages.map((message) => {
       const row = checkMessage(this.#options, message)
       if (row instanceof Promise) {
         row.catch(() => {})
-        throw new ConfigError('outbox.publishSync', [
-          `the schema of "${message.topic}" is asynchronous; use publish`,
-        ])
+        throw new HoldfastError('CONFIG_INVALID', {
+          subject: 'outbox.publishSync',
+          problems: [`the schema of "${message.topic}" is asynchronous; use publish`],
+        })
       }
       return row
     })
@@ -218,18 +212,14 @@ class StoreOutbox implements Outbox {
     )
   }
 
-  /** One function per outbox, since the transaction groups what is queued by the function it is queued for. */
+  /** One function per outbox, because the transaction groups the queued messages by this function. */
   readonly #flush: Flush<OutboxRow> = async (tx, rows) => {
     const { dialect } = tx.store
     const { ready, later } = byTime(rows)
     const lockIds = new Set(ready.flatMap((row) => (row.lockId === undefined ? [] : [row.lockId])))
-    // Before the sequence numbers are drawn: the next writer of the key draws its own only after our COMMIT.
+    // Before the database assigns the sequence numbers, so that the next writer of the key gets its number after this COMMIT.
     if (lockIds.size > 0 && dialect.lockIds !== undefined) await tx.query(dialect.lockIds([...lockIds]))
-    const offer = tx.joined ? undefined : offerOfRelays(tx.store, this.name, ready)
-    const insertAndLook = offer && insertFirst(tx.store, this.name, ready)
-    const insertReady =
-      insertAndLook ?? (ready.length > 0 ? insertMessages(tx.store, this.name, ready) : undefined)
-    let found: readonly FirstRow[] = []
+    const insertReady = ready.length > 0 ? insertMessages(tx.store, this.name, ready) : undefined
     const insertDelayed = later.length > 0 ? insertLater(tx.store, this.name, later) : undefined
     if (insertReady !== undefined && insertDelayed !== undefined) await tx.execute(insertDelayed)
     if (tx.joined) {
@@ -239,16 +229,11 @@ class StoreOutbox implements Outbox {
       const partitions = later.length > 0 ? undefined : ready.map((row) => row.partition)
       tx.afterCommit(() => {
         this.#published.add(rows.length)
-        const taken = offer?.take(ready, found) ?? false
-        if (!taken || later.length > 0) this.#wake(partitions)
+        this.#wake(partitions)
       })
     }
     await failpoint('outbox.publish.flushed')
-    if (insertAndLook === undefined) return insertReady ?? insertDelayed
-    const onRows = (rows: readonly Row[]): void => {
-      found = rows as unknown as FirstRow[]
-    }
-    return { statement: insertAndLook, onRows }
+    return insertReady ?? insertDelayed
   }
 
   #wake(partitions: readonly number[] | undefined): void {
@@ -258,11 +243,14 @@ class StoreOutbox implements Outbox {
 
   #assertOwn(tx: { readonly store: Store }): void {
     if (tx?.store !== this.#store) {
-      throw new ConfigError('outbox.publish', [
-        tx?.store === undefined
-          ? 'the first argument must be the transaction, whose rows the message commits with'
-          : 'the transaction belongs to another store than the outbox; a message must commit with the rows it tells about',
-      ])
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: 'outbox.publish',
+        problems: [
+          tx?.store === undefined
+            ? 'the first argument must be the transaction with which the message commits'
+            : 'the transaction and the outbox belong to different stores, so the message could not commit with the transaction',
+        ],
+      })
     }
   }
 }

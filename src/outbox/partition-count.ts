@@ -1,46 +1,52 @@
-import { ConfigError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { OwnTransaction } from '../store/transaction.ts'
+import { sourceOf } from './tables.ts'
 
 interface OutboxParts {
   readonly name: string
-  /** The scope of the leases on its partitions. */
-  readonly source: string
   readonly partitions: number
 }
 
+/** A lock on the tables, for example of a migration, must not stop the relay without a log line. */
+const LIMIT_MS = 5_000
+
 /**
- * Remembers how many partitions an outbox has, and refuses a relay that was told another number: its messages would
- * wait in partitions that it does not know, and keys would be in two partitions at once.
+ * Stores the number of partitions of an outbox. Refuses a relay with another number, because messages in the partitions
+ * that it does not know would wait forever, and the messages of one key would be in two partitions.
  *
- * The number is the owner of one row among the leases that never runs. It changes when the outbox is empty and no relay
- * holds a partition. A relay that starts at that very moment may miss the change; partitions are leased by their own
- * numbers, so no two relays then hold the same one.
- * @throws ConfigError
+ * The number is stored as the owner of a row in the lease table that never expires. It can change while the outbox is
+ * empty and no relay holds a partition.
+ * @throws CONFIG_INVALID
  */
-export async function agreeOnPartitions(store: Store, parts: OutboxParts): Promise<void> {
-  const scope = `${parts.source}/partitions`
+export async function agreeOnPartitions(store: Store, { name, partitions }: OutboxParts): Promise<void> {
+  const scope = `${sourceOf(name)}/partitions`
   const which = sql`scope = ${scope} and name = ${NAME}`
   const owner = sql`select owner from ${store.table('lease')} where ${which}`
-  // Without a lock where nothing changes, which is nearly always: a process frozen in here then stops nobody.
-  const [known] = await store.read<{ owner: string }>(owner)
-  if (Number(known?.owner) === parts.partitions) return
+  // First without a lock, so that a process that is suspended here blocks nobody.
+  const [known] = await store.transaction((tx) => tx.query<{ owner: string }>(owner), {
+    readOnly: true,
+    isolation: 'read-committed',
+    timeoutMs: LIMIT_MS,
+  })
+  if (Number(known?.owner) === partitions) return
   await store.transaction(
     async (tx) => {
-      const row = [scope, NAME, String(parts.partitions), 0, 0]
+      const row = [scope, NAME, String(partitions), 0, 0]
       await tx.execute(
         store.dialect.insertRows(store.table('lease'), COLUMNS, [row], { onConflict: 'ignore' }),
       )
       const [found] = await tx.query<{ owner: string }>(sql`${owner}${store.dialect.forUpdate()}`)
-      const remembered = Number(found?.owner)
-      if (remembered === parts.partitions) return
-      if (await isInUse(tx, parts)) throw disagreement(parts, remembered)
-      await tx.execute(
-        sql`update ${store.table('lease')} set owner = ${String(parts.partitions)} where ${which}`,
-      )
+      const stored = Number(found?.owner)
+      if (stored === partitions) return
+      if (await isInUse(tx, name)) {
+        const problem = `the outbox "${name}" has ${stored} partitions, but this process is configured with ${partitions}; configure the same number everywhere, or stop all relays and empty the outbox before the change`
+        throw new HoldfastError('CONFIG_INVALID', { subject: 'createOutbox', problems: [problem] })
+      }
+      await tx.execute(sql`update ${store.table('lease')} set owner = ${String(partitions)} where ${which}`)
     },
-    { isolation: 'read-committed' },
+    { isolation: 'read-committed', timeoutMs: LIMIT_MS },
   )
 }
 
@@ -54,16 +60,10 @@ const COLUMNS = [
   { name: 'until_ms', type: 'bigint' },
 ] as const
 
-async function isInUse(tx: OwnTransaction, { name, source }: OutboxParts): Promise<boolean> {
+async function isInUse(tx: OwnTransaction, name: string): Promise<boolean> {
   const { store } = tx
   const rows = await tx.query(
-    sql`select 1 as used from ${store.table('outbox')} where name = ${name} union all select 1 from ${store.table('outbox_later')} where name = ${name} union all select 1 from ${store.table('lease')} where scope = ${source} and until_ms > ${store.dialect.nowMs} limit 1`,
+    sql`select 1 as used from ${store.table('outbox')} where name = ${name} union all select 1 from ${store.table('outbox_later')} where name = ${name} union all select 1 from ${store.table('lease')} where scope = ${sourceOf(name)} and until_ms > ${store.dialect.nowMs} limit 1`,
   )
   return rows.length > 0
-}
-
-function disagreement({ name, partitions }: OutboxParts, remembered: number): ConfigError {
-  return new ConfigError('createOutbox', [
-    `the outbox "${name}" has ${remembered} partitions, and this process was told ${partitions}: give all processes the same number, or stop all relays and let the outbox run empty before the change`,
-  ])
 }

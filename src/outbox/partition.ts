@@ -1,59 +1,62 @@
+import { deferred } from '../core/deferred.ts'
 import type { HeldLease } from '../lease/index.ts'
 import type { SqlValue } from '../store/sql.ts'
+import type { Activity, Life } from '../worker/background.ts'
+import type { LeasedPart } from '../worker/run-partitions.ts'
 import type { ReadyRow, RowPlace } from './relay-statements.ts'
 import { Silences } from './silences.ts'
 
-/** Keys of one partition that may wait for another attempt at a time; past that the whole partition waits. */
+/** Limit of the keys of one partition that wait for a retry. Above it, the whole partition waits. */
 export const BLOCKED_KEYS_MAX = 1_000
 
 /**
- * What a relay knows of a partition that it holds. Times are on the monotonic clock.
+ * The state of a partition that this relay holds. Times are on the monotonic clock.
  *
- * A partition is read again only when the publish of what was read before has settled; that is what keeps the order
- * within it, whatever the order in which transactions commit.
+ * Invariant: the relay reads a partition again only after the publish of the previous read has settled. This keeps the
+ * order within the partition, whatever the order in which transactions commit.
  */
-export class Partition {
+export class Partition implements LeasedPart {
   readonly id: number
   readonly lease: HeldLease
-  /** Fires when the lease is lost or the relay stops without waiting any longer. */
-  readonly aborter = new AbortController()
-  /** True while messages of it are with the broker or their failure is being recorded. */
+  /** Fires if the lease is lost, or if the relay stops without waiting any longer. */
+  readonly signal: AbortSignal
+  readonly publishing: Activity
+  /** True while its messages are at the broker, or a failure is being stored. */
   busy = false
   /** There may be messages that have not been read. */
   dirty = true
-  /** Reads of it that have begun. */
-  reads = 0
-  /** True while it is being read. */
-  reading = false
-  /** Stored by the broker, not yet deleted. */
+  /** Messages that the broker has stored and that are not deleted yet. */
   readonly deleting = new Set<SqlValue>()
   readonly silences = new Silences()
   #pausedUntilMs = 0
   /** Keys whose first message failed, with the time of its next attempt. */
   readonly #blocked = new Map<string, number>()
-  /** Messages without a key that others go before, by their sequence, with the time until when. */
+  /** Messages without a key that later messages overtake until the given time, by sequence. */
   readonly #avoided = new Map<SqlValue, number>()
   #nextUnblockMs = Number.POSITIVE_INFINITY
-  /** Set while it is about to go to another relay: nothing more is read then. */
-  #left: (() => void) | undefined
+  readonly #drained = deferred<void>()
+  #isLeaving = false
 
-  constructor(id: number, lease: HeldLease) {
-    this.id = id
+  constructor(lease: HeldLease, life: Life) {
+    this.id = Number(lease.name)
     this.lease = lease
+    this.signal = AbortSignal.any([lease.signal, life.aborting])
+    this.publishing = life.activity('publish to the broker')
+    this.signal.addEventListener('abort', () => this.#settle(), { once: true })
   }
 
   get blockedKeys(): readonly string[] {
     return this.#blocked.size === 0 ? NONE : [...this.#blocked.keys()]
   }
 
-  /** Rows that the next read leaves out. */
+  /** The rows that the next read excludes. */
   *exceptSequences(): Iterable<SqlValue> {
     yield* this.deleting
     if (this.#avoided.size > 0) yield* this.#avoided.keys()
   }
 
   get isLeaving(): boolean {
-    return this.#left !== undefined
+    return this.#isLeaving
   }
 
   get blockedCount(): number {
@@ -66,58 +69,40 @@ export class Partition {
 
   isReadable(nowMs: number): boolean {
     return (
-      this.dirty &&
-      !this.busy &&
-      this.#left === undefined &&
-      nowMs >= this.#pausedUntilMs &&
-      !this.aborter.signal.aborted
+      this.dirty && !this.busy && !this.#isLeaving && nowMs >= this.#pausedUntilMs && !this.signal.aborted
     )
   }
 
-  /** True when nothing of it is known that is not delivered and deleted. */
-  isAtRest(nowMs: number): boolean {
-    return (
-      !this.dirty &&
-      !this.busy &&
-      !this.reading &&
-      this.deleting.size === 0 &&
-      this.#blocked.size === 0 &&
-      this.#avoided.size === 0 &&
-      this.#left === undefined &&
-      nowMs >= this.#pausedUntilMs &&
-      !this.aborter.signal.aborted &&
-      this.lease.isHeld()
-    )
+  /**
+   * Reads nothing more. Resolves when the messages in flight are published and deleted, so that the next relay does not
+   * find them, or after the lease was lost.
+   */
+  drain(): Promise<void> {
+    this.#isLeaving = true
+    this.#settle()
+    return this.#drained.promise
   }
 
-  /** Nothing more is read. Fulfils when what is in hand is published and deleted, or the lease is lost. */
-  leave(): Promise<void> {
-    return new Promise((resolve) => {
-      this.#left = resolve
-      this.#tellWhenIdle()
-    })
-  }
-
-  /** The publish that made it busy has settled. */
-  landed(): void {
+  /** Call this when a publish and the handling of its failures have ended. */
+  published(): void {
     this.busy = false
-    this.#tellWhenIdle()
+    this.#settle()
   }
 
+  /** Call this when these rows are deleted, or when the relay no longer tries to delete them. */
   deleted(rows: readonly RowPlace[]): void {
     for (const row of rows) this.deleting.delete(row.sequence)
-    this.#tellWhenIdle()
+    this.#settle()
   }
 
-  abort(reason: unknown): void {
-    this.aborter.abort(reason)
-    this.#left?.()
+  #settle(): void {
+    const isLost = this.signal.aborted
+    if (isLost) this.publishing.ended()
+    if (this.busy) return
+    if (isLost || (this.#isLeaving && this.deleting.size === 0)) this.#drained.resolve()
   }
 
-  #tellWhenIdle(): void {
-    if (!this.busy && this.deleting.size === 0) this.#left?.()
-  }
-
+  /** Excludes a key from the reads until the next attempt at its first message. */
   block(key: string, untilMs: number): void {
     this.#blocked.set(key, untilMs)
     this.#nextUnblockMs = Math.min(this.#nextUnblockMs, untilMs)
@@ -125,14 +110,20 @@ export class Partition {
       this.#pausedUntilMs = Math.max(this.#pausedUntilMs, this.#nextUnblockMs)
   }
 
-  /** Lets others of the partition go before this message. Others of its key still wait for it. */
+  /** Lets other messages of the partition overtake this one. Messages with the same key still wait for it. */
   avoid(row: ReadyRow, untilMs: number): void {
-    if (row.key !== null) {
-      this.block(row.key, untilMs)
+    if (row.message_key !== null) {
+      this.block(row.message_key, untilMs)
       return
     }
     this.#avoided.set(row.sequence, untilMs)
     this.#nextUnblockMs = Math.min(this.#nextUnblockMs, untilMs)
+  }
+
+  /** Call this after a read without a result. A failure to publish is then over, for example because of a purge. */
+  foundEmpty(): void {
+    if (this.publishing.failures > 0 && this.#blocked.size === 0 && this.#avoided.size === 0)
+      this.publishing.ended()
   }
 
   pause(untilMs: number): void {
@@ -140,7 +131,7 @@ export class Partition {
     this.#nextUnblockMs = Math.min(this.#nextUnblockMs, untilMs)
   }
 
-  /** Lets go of the keys whose time has come. */
+  /** Includes the keys and messages again whose time has come. */
   unblock(nowMs: number): void {
     if (nowMs < this.#nextUnblockMs) return
     let next = this.#pausedUntilMs > nowMs ? this.#pausedUntilMs : Number.POSITIVE_INFINITY
@@ -157,16 +148,16 @@ export class Partition {
   }
 
   /**
-   * The rows that may go now. A row whose next attempt is not due blocks its key (the attempt was made by a relay that
-   * held the partition before), and so the later rows of that key are left out too.
+   * Returns the rows that may be published now. A row whose next attempt is not due blocks its key, so later rows of the
+   * key are excluded too. Such an attempt was made by the relay that held the partition before.
    */
   admit(rows: readonly ReadyRow[], nowMs: number): readonly ReadyRow[] {
     if (!rows.some((row) => row.wait_ms !== null && Number(row.wait_ms) > 0)) return rows
     return rows.filter((row) => {
-      if (row.key !== null && this.#blocked.has(row.key)) return false
+      if (row.message_key !== null && this.#blocked.has(row.message_key)) return false
       const waitMs = row.wait_ms === null ? 0 : Number(row.wait_ms)
       if (waitMs <= 0) return true
-      if (row.key !== null) this.block(row.key, nowMs + waitMs)
+      if (row.message_key !== null) this.block(row.message_key, nowMs + waitMs)
       return false
     })
   }

@@ -1,32 +1,31 @@
 import { failpoint } from '../core/failpoint.ts'
 import type { SqlValue } from '../store/sql.ts'
-import { cutLarge, fetchLarge, LARGE_BYTES_MAX } from './large-payloads.ts'
 import type { Partition } from './partition.ts'
-import type { PartitionTable } from './partition-table.ts'
 import type { RelayContext } from './relay-context.ts'
-import type { ReadyRow, readReady } from './relay-statements.ts'
+import { type ReadyRow, readPayloads, type readReady } from './relay-statements.ts'
 
-/** Rows that a read may leave out at no cost worth naming. */
+/** A read can exclude this many rows at a negligible cost. */
 const EXCEPTIONS_FEW = 200
 
-/** What one read found of one partition. */
+/** Limit of the large payloads that one read fetches. A single payload may be larger. */
+export const LARGE_BYTES_MAX = 8_388_608
+
+/** The rows that one read found in one partition. */
 export interface Chunk {
   readonly partition: Partition
   /** Ascending by sequence, not empty. */
   readonly rows: readonly ReadyRow[]
 }
 
-/** Reads what may go next, of several partitions by one statement. One read at a time. */
+/** Reads the next messages of several partitions with one statement. One read at a time. */
 export class Reader {
   readonly #context: RelayContext
-  readonly #partitions: PartitionTable
   readonly #readReady: typeof readReady
-  /** Where the next read begins, so that each partition is served first in turn. */
+  /** The partition at which the next read begins, so that each partition is served first in turn. */
   #turn = 0
 
-  constructor(context: RelayContext, partitions: PartitionTable, read: typeof readReady) {
+  constructor(context: RelayContext, read: typeof readReady) {
     this.#context = context
-    this.#partitions = partitions
     this.#readReady = read
   }
 
@@ -37,94 +36,116 @@ export class Reader {
     const exceptSequences: SqlValue[] = []
     const exceptKeys: string[] = []
     for (const partition of served) {
-      // Before the read, so that a commit that rings while it runs is not lost.
+      // Before the read, so that a commit during the read marks the partition again.
       partition.dirty = false
-      partition.reading = true
-      partition.reads++
       for (const sequence of partition.exceptSequences()) exceptSequences.push(sequence)
       exceptKeys.push(...partition.blockedKeys)
     }
     counts.reads++
-    let rows: ReadyRow[]
     try {
       const request = {
         name: outbox.name,
-        partitions: served.map((p) => p.id),
+        partitions: served.map(({ id }) => id),
         limit: options.batchSize,
         exceptSequences,
         exceptKeys,
       }
-      rows = await store.read<ReadyRow>(this.#readReady(store, request))
+      const rows = await store.read<ReadyRow>(this.#readReady(store, request))
+      await failpoint('outbox.relay.read')
+      const chunks = inOrder(served, rows)
+      if (rows.length >= options.batchSize) this.#markRest(served, rows)
+      else for (const partition of served) if (!chunks.has(partition)) partition.foundEmpty()
+      if (rows.length === 0) counts.emptyReads++
+      return rows.some(isCut) ? await this.#fetchLarge(chunks) : toChunks(chunks)
     } catch (error) {
       for (const partition of served) partition.dirty = true
       throw error
-    } finally {
-      for (const partition of served) partition.reading = false
     }
-    await failpoint('outbox.relay.read')
-    if (rows.length === 0) {
-      counts.emptyReads++
-      return []
-    }
-    if (rows.length >= options.batchSize) this.#markRest(served, rows)
-    if (rows.some((row) => row.large_bytes !== null)) rows = await this.#readLarge(served, rows)
-    return inOrder(served, byPartition(rows))
   }
 
-  async #readLarge(served: readonly Partition[], found: readonly ReadyRow[]): Promise<ReadyRow[]> {
+  /** Fetches the payloads that the read has omitted, up to `LARGE_BYTES_MAX`. Later rows stay for the next read. */
+  async #fetchLarge(chunks: ReadonlyMap<Partition, readonly ReadyRow[]>): Promise<readonly Chunk[]> {
     const { store, outbox } = this.#context
-    const { rows, cut } = cutLarge(found, LARGE_BYTES_MAX)
-    for (const partition of served) partition.dirty ||= cut.has(partition.id)
-    try {
-      return await fetchLarge(store, outbox.name, rows)
-    } catch (error) {
-      for (const partition of served) partition.dirty = true
-      throw error
+    const fitting = new Map<Partition, readonly ReadyRow[]>()
+    let bytes = 0
+    for (const [partition, rows] of chunks) {
+      const end = rows.findIndex((row) => {
+        const large = largeBytes(row)
+        if (large > 0 && bytes > 0 && bytes + large > LARGE_BYTES_MAX) return true
+        bytes += large
+        return false
+      })
+      if (end !== -1) partition.dirty = true
+      fitting.set(partition, end === -1 ? rows : rows.slice(0, end))
     }
+    const places = [...fitting.values()].flatMap((rows) => rows.filter(isCut))
+    const found = await store.read<{ sequence: unknown; payload: string }>(
+      readPayloads(store, outbox.name, places),
+    )
+    const payloads = new Map(found.map((row) => [String(row.sequence), row.payload]))
+    for (const [partition, rows] of fitting) {
+      // A row without a payload was deleted after the first read.
+      const whole = rows.map((row) =>
+        isCut(row) ? { ...row, payload: payloads.get(String(row.sequence)) ?? null } : row,
+      )
+      fitting.set(
+        partition,
+        whole.filter((row) => row.payload !== null),
+      )
+    }
+    return toChunks(fitting)
   }
 
-  /** Those behind the last one that was served, and the last one itself, may have more. */
+  /** If the limit was reached, the last partition of the result and all partitions after it may have more rows. */
   #markRest(served: readonly Partition[], rows: readonly ReadyRow[]): void {
     const { lateral } = this.#context.store.dialect
-    const last = lateral ? served.findIndex((p) => p.id === rows.at(-1)?.partition) : 0
+    const last = lateral ? served.findIndex(({ id }) => id === rows.at(-1)?.partition_no) : 0
     for (const partition of served.slice(last)) partition.dirty = true
   }
 
   #nextServed(nowMs: number): readonly Partition[] {
-    const all = [...this.#partitions.all()].filter((p) => p.isReadable(nowMs)).sort((a, b) => a.id - b.id)
-    // After large batches, those whose deletes are done come first: they need no exceptions, and the others will be so
-    // in a moment.
-    const exceptions = all.reduce((sum, p) => sum + p.deleting.size, 0)
-    const clean = exceptions <= EXCEPTIONS_FEW ? all : all.filter((p) => p.deleting.size === 0)
+    const all = [...this.#context.partitions.values()]
+      .filter((partition) => partition.isReadable(nowMs))
+      .sort((a, b) => a.id - b.id)
+    // After large batches, partitions without pending deletes come first, because their reads exclude nothing.
+    const exceptions = all.reduce((sum, partition) => sum + partition.deleting.size, 0)
+    const clean = exceptions <= EXCEPTIONS_FEW ? all : all.filter(({ deleting }) => deleting.size === 0)
     const readable = clean.length > 0 ? clean : all
     if (readable.length <= 1) return readable
-    const turn = readable.findIndex((p) => p.id >= this.#turn)
-    const first = Math.max(0, turn)
+    const first = Math.max(
+      0,
+      readable.findIndex(({ id }) => id >= this.#turn),
+    )
     this.#turn = ((readable[first] as Partition).id + 1) % this.#context.outbox.partitions
     return [...readable.slice(first), ...readable.slice(0, first)]
   }
 }
 
-function inOrder(served: readonly Partition[], found: ReadonlyMap<number, ReadyRow[]>): Chunk[] {
-  const chunks: Chunk[] = []
+/** The size of a payload that the read has omitted because it is large, else 0. */
+export function largeBytes(row: ReadyRow): number {
+  return row.large_bytes === null ? 0 : Number(row.large_bytes)
+}
+
+function isCut(row: ReadyRow): boolean {
+  return row.payload === null
+}
+
+/** Returns the rows by partition, in the order in which the partitions are served. */
+function inOrder(served: readonly Partition[], rows: readonly ReadyRow[]): Map<Partition, ReadyRow[]> {
+  const found = new Map<number, ReadyRow[]>()
+  for (const row of rows) {
+    const chunk = found.get(row.partition_no)
+    if (chunk === undefined) found.set(row.partition_no, [row])
+    else chunk.push(row)
+  }
+  const chunks = new Map<Partition, ReadyRow[]>()
   for (const partition of served) {
-    const rows = found.get(partition.id)
-    if (rows !== undefined) chunks.push({ partition, rows })
+    const chunk = found.get(partition.id)
+    if (chunk !== undefined) chunks.set(partition, chunk)
   }
   return chunks
 }
 
-function byPartition(rows: readonly ReadyRow[]): Map<number, ReadyRow[]> {
-  const chunks = new Map<number, ReadyRow[]>()
-  let id: number | undefined
-  let chunk: ReadyRow[] = []
-  for (const row of rows) {
-    if (row.partition !== id) {
-      id = row.partition
-      chunk = chunks.get(id) ?? []
-      chunks.set(id, chunk)
-    }
-    chunk.push(row)
-  }
-  return chunks
+function toChunks(chunks: ReadonlyMap<Partition, readonly ReadyRow[]>): readonly Chunk[] {
+  return [...chunks].flatMap(([partition, rows]) => (rows.length === 0 ? [] : [{ partition, rows }]))
 }

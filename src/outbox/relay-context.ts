@@ -1,28 +1,32 @@
-import type { Bell } from '../core/background.ts'
+import type { Bell } from '../core/bell.ts'
 import type { Store } from '../store/store.ts'
+import type { Activity, Life } from '../worker/background.ts'
+import type { RelayCounts } from './figures.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
-import type { RelayCounts } from './relay-figures.ts'
+import type { Partition } from './partition.ts'
 import type { ResolvedRelayOptions } from './relay-options.ts'
-import type { Trouble } from './trouble.ts'
 
-/** What the parts of one relay share. */
+/** The state that the parts of a running relay share. */
 export interface RelayContext {
   readonly store: Store
   readonly outbox: ResolvedOutboxOptions
   readonly options: ResolvedRelayOptions
-  /** The scope of its leases and the source of its dead letters. */
-  readonly source: string
-  readonly owner: string
+  readonly life: Life
   readonly counts: RelayCounts
-  readonly trouble: Trouble
-  /** Wakes the loop; rung by each part when something has changed. */
+  /** Wakes the loop. Each part rings it after a change. */
   readonly bell: Bell
-  readonly life: RelayLife
-}
-
-export interface RelayLife {
-  /** Nothing new is begun. */
-  stopping: boolean
-  /** What is in hand is not waited for any longer. */
-  aborted: boolean
+  /** The partitions that this relay holds, by number. */
+  readonly partitions: Map<number, Partition>
+  /** Reads of the outbox, and writes about messages that the broker refused. */
+  readonly access: Activity
+  /** Messages in flight: being published, or stored by the broker and not yet deleted. */
+  inFlight: number
+  /** Bytes of the large payloads that are being published. */
+  largeBytes: number
+  /** Refused messages are logged again after this time, on the monotonic clock. */
+  nextRefusalLogAtMs: number
+  /** When to look for delayed messages again, on the monotonic clock. */
+  nextLaterAtMs: number
+  /** The last failure of store or broker since the last `drainOnce`, which rejects with it. */
+  lastError: unknown
 }

@@ -1,236 +1,372 @@
-import { isForPeople } from '../core/errors.ts'
+/**
+ * The loop of a relay. It holds a share of the partitions, asks `nextRelayStep` for the next step, and runs it.
+ *
+ * One read runs at a time. Publishes run concurrently, one per partition, and deletes run beside them. The loop reads
+ * after a commit of its own process, after an announcement, and by polling.
+ */
+import { Bell } from '../core/bell.ts'
+import { type Deferred, deferred } from '../core/deferred.ts'
+import { HoldfastError, isPermanent } from '../core/errors.ts'
 import { PollPace } from '../core/poll-pace.ts'
-import type { ChunkPublisher } from './chunk-publisher.ts'
-import { DirectHand, type Offer } from './direct.ts'
-import { DrainWaiters } from './drain-waiters.ts'
-import { RelayStoppedError } from './errors.ts'
-import { LARGE_BYTES_MAX } from './large-payloads.ts'
-import { LATER_POLL_MS, type LaterMover } from './later-mover.ts'
-import type { OutboxRow } from './message.ts'
-import type { PartitionTable } from './partition-table.ts'
-import type { Chunk, Reader } from './reader.ts'
-import { RecentIds } from './recent-ids.ts'
+import type { HeldLease } from '../lease/index.ts'
+import { listLeases } from '../lease/index.ts'
+import type { Listener } from '../store/listener.ts'
+import type { Store } from '../store/store.ts'
+import type { Life } from '../worker/background.ts'
+import { runPartitions } from '../worker/run-partitions.ts'
+import { runTogether } from '../worker/run-together.ts'
+import { listenForCommits } from './announcements.ts'
+import { LATER_POLL_MS, moveDue } from './delayed.ts'
+import { Deleter } from './deleter.ts'
+import type { RelayCounts } from './figures.ts'
+import type { ResolvedOutboxOptions } from './outbox-options.ts'
+import { Partition } from './partition.ts'
+import { Publisher } from './publisher.ts'
+import { type Chunk, LARGE_BYTES_MAX, Reader } from './reader.ts'
 import type { RelayContext } from './relay-context.ts'
-import { type Glance, glance } from './relay-statements.ts'
+import type { ResolvedRelayOptions } from './relay-options.ts'
+import { type Glance, glance, type readReady } from './relay-statements.ts'
 import { nextRelayStep, type RelayState } from './relay-step.ts'
-import type { LocalRelay } from './wake.ts'
+import { sourceOf } from './tables.ts'
+import { addRelay, type LocalRelay } from './wake.ts'
 
-/** Timers end at 2^31 ms; waking this often costs nothing. */
+/** Longest wait between two steps. A timer cannot exceed 2^31 ms. */
 const WAIT_MAX_MS = 60_000
 
 /**
- * Reads that find little begin at least this far apart, so that thousands of commits a second share reads instead of
- * paying for one each. A commit that comes alone is read at once.
+ * Shortest time between the start of a read that returned fewer than `FEW` rows and the next read. Thousands of commits
+ * per second then share reads. A commit after a pause is read immediately.
  */
 const READ_EVERY_MS = 2
 
-/** What counts as little. */
 const FEW = 100
 
-/** From this pause on, a poll first asks whether there is anything, ready or delayed, by one statement. */
+/** If the pause between polls is at least this long, a poll first checks for ready and delayed messages in one statement. */
 const GLANCE_FROM_MS = 100
 
-interface RelayParts {
-  readonly partitions: PartitionTable
-  readonly reader: Reader
-  readonly publisher: ChunkPublisher
-  readonly later: LaterMover
-  /** Commits of other processes are heard of, so that the poll is only a safety net. */
-  readonly isListening: () => boolean
+/** Limit of the ids that `expect` remembers. */
+const OWN_IDS_MAX = 4_000
+
+/** Interval at which `drainOnce` checks if all partitions have a holder. */
+const HOLDERS_EVERY_MS = 50
+
+export interface RelayLoopOptions {
+  readonly store: Store
+  readonly outbox: ResolvedOutboxOptions
+  readonly options: ResolvedRelayOptions
+  readonly counts: RelayCounts
+  /** Must be unique. */
+  readonly owner: string
+  readonly readReady: typeof readReady
 }
 
-/**
- * The thin part: carries out what `nextRelayStep` decides. Reads are made one at a time by this loop; publishes run
- * beside it, one per partition; deletes are gathered by a loop of their own.
- */
 export class RelayLoop implements LocalRelay {
   readonly #context: RelayContext
-  readonly #parts: RelayParts
+  readonly #owner: string
+  readonly #reader: Reader
+  readonly #publisher: Publisher
+  readonly #deleter: Deleter
+  readonly #listener: Listener | undefined
   readonly #pace = new PollPace()
+  /** Rung for each partition that this relay gains. */
+  readonly #gained = new Bell()
+  #allHeld: Promise<void> | undefined
+  /** The relay does not use the store before this time, because it was unavailable. */
+  #resumeAtMs = 0
   #nextReadAtMs = 0
-  readonly #waiters = new DrainWaiters()
-  /** Of this process, the last ones. */
-  readonly #own = new RecentIds()
-  readonly #direct: DirectHand
+  /** Settles when the relay is idle. Undefined if nobody waits for that. */
+  #idle: Deferred<void> | undefined
+  /** Ids of messages that this process published recently. */
+  readonly #ownIds = new Set<string>()
 
-  constructor(context: RelayContext, parts: RelayParts) {
-    this.#context = context
-    this.#parts = parts
-    this.#direct = new DirectHand(context, (chunk) => parts.publisher.send(chunk))
-  }
-
-  /** Ends when the relay is told to stop. @throws what waiting cannot mend */
-  async run(): Promise<void> {
-    while ((await this.#step()) !== 'end');
-    this.#waiters.reject(new RelayStoppedError())
-  }
-
-  /** Runs until nothing is left that could go now. */
-  async runUntilIdle(): Promise<void> {
-    const idle = this.untilIdle()
-    idle.catch(() => {})
-    while (this.#waiters.size > 0) {
-      if ((await this.#step()) === 'end') this.#waiters.reject(new RelayStoppedError())
+  constructor(life: Life, { owner, readReady, ...given }: RelayLoopOptions) {
+    const { store, outbox, options } = given
+    this.#context = {
+      ...given,
+      life,
+      bell: new Bell(),
+      partitions: new Map(),
+      access: life.activity('access the outbox'),
+      inFlight: 0,
+      largeBytes: 0,
+      nextRefusalLogAtMs: 0,
+      nextLaterAtMs: 0,
+      lastError: undefined,
     }
-    await idle
+    this.#owner = owner
+    this.#deleter = new Deleter(this.#context)
+    this.#publisher = new Publisher(this.#context, this.#deleter)
+    this.#reader = new Reader(this.#context, readReady)
+    if (options.listen !== undefined)
+      this.#listener = listenForCommits(store, {
+        name: outbox.name,
+        open: options.listen,
+        log: life.log,
+        onHeard: (partitions) => {
+          if (partitions === undefined) this.#pace.lookNow()
+          this.wake(partitions)
+        },
+      })
   }
 
-  /** Fulfils when a look at everything, begun after this call, has left nothing that could go; `run` is running. */
-  untilIdle(): Promise<void> {
-    this.#context.trouble.forget()
-    this.#parts.later.nextAtMs = 0
+  get partitions(): ReadonlyMap<number, Partition> {
+    return this.#context.partitions
+  }
+
+  get inFlight(): number {
+    return this.#context.inFlight
+  }
+
+  /** Returns after the relay was stopped and the messages in flight were handled. @throws errors that a retry cannot fix */
+  async run(): Promise<void> {
+    const { store, outbox, life, options } = this.#context
+    const leave = addRelay(store, outbox.name, this)
+    this.#listener?.start()
+    const leases = {
+      scope: sourceOf(outbox.name),
+      names: Array.from({ length: outbox.partitions }, (_, id) => String(id)),
+      owner: this.#owner,
+      ttlMs: options.ttlMs,
+      // At each renewal, so that an idle relay needs one short transaction for both.
+      lookEveryMs: options.ttlMs / 2,
+      share: !options.manual,
+      drainMs: DRAIN_MS,
+      open: (lease: HeldLease) => this.#open(lease),
+    }
+    let failure: unknown = new HoldfastError('RELAY_STOPPED', undefined)
+    try {
+      await runTogether(
+        life,
+        (inner) => runPartitions(inner, store, leases),
+        (inner) => this.#runSteps(inner),
+      )
+    } catch (error) {
+      failure = error
+      throw error
+    } finally {
+      leave()
+      await this.#listener?.stop()
+      await this.#deleter.settled()
+      this.#endDrain(failure)
+    }
+  }
+
+  /** Resolves when no message is left that can be published now. @throws the last failure of store or broker */
+  idle(): Promise<void> {
+    this.#idle ??= deferred()
+    return this.#idle.promise
+  }
+
+  /** Like `idle`, but first waits until each partition has a holder, and then polls and retries immediately. */
+  async pollUntilIdle(): Promise<void> {
+    await this.#untilAllHeld()
+    const { partitions, bell } = this.#context
+    this.#context.lastError = undefined
+    this.#context.nextLaterAtMs = 0
+    this.#resumeAtMs = 0
+    for (const partition of partitions.values()) partition.pause(0)
     this.#pace.lookNow()
-    this.#context.bell.ring()
-    return this.#waiters.wait()
-  }
-
-  /** Tells those who wait for the relay to be idle that it ended. */
-  fail(error: unknown): void {
-    this.#waiters.reject(error)
+    bell.ring()
+    return this.idle()
   }
 
   expect(id: string): void {
-    this.#own.add(id)
+    // A forgotten id only makes the relay poll faster for a moment.
+    if (this.#ownIds.size >= OWN_IDS_MAX) this.#ownIds.clear()
+    this.#ownIds.add(id)
   }
 
-  offer(rows: readonly OutboxRow[]): Offer | undefined {
-    return this.#direct.offer(this.#parts.partitions.get(rows[0]?.partition as number), rows)
-  }
-
-  /** Messages of these partitions were committed; undefined means any, and delayed ones. True when all are held here. */
-  wake(partitions: readonly number[] | undefined): boolean {
-    if (partitions === undefined) {
-      this.#parts.partitions.markAll()
-      this.#parts.later.nextAtMs = 0
-    } else {
-      this.#parts.partitions.mark(partitions)
+  /**
+   * Reads these partitions soon, because messages were committed there. Undefined means all partitions and delayed
+   * messages. Returns true if this relay holds all of them.
+   */
+  wake(ids: readonly number[] | undefined): boolean {
+    const { partitions, outbox, bell } = this.#context
+    if (ids === undefined) this.#context.nextLaterAtMs = 0
+    let held = 0
+    for (const id of ids ?? partitions.keys()) {
+      const partition = partitions.get(id)
+      if (partition === undefined) continue
+      partition.dirty = true
+      if (!partition.isLeaving) held++
     }
-    this.#context.bell.ring()
-    return this.#parts.partitions.holds(partitions)
+    bell.ring()
+    return held === (ids?.length ?? outbox.partitions)
   }
 
-  /** Like `wake`, for what was committed elsewhere; undefined means that something may have been missed. */
-  hear(partitions: readonly number[] | undefined): void {
-    if (partitions === undefined) this.#pace.lookNow()
-    this.wake(partitions)
+  #open(lease: HeldLease): Partition {
+    const { partitions, life, bell } = this.#context
+    const partition = new Partition(lease, life)
+    partitions.set(partition.id, partition)
+    lease.signal.addEventListener('abort', () => {
+      if (partitions.get(partition.id) === partition) partitions.delete(partition.id)
+      bell.ring()
+    })
+    this.#gained.ring()
+    bell.ring()
+    return partition
   }
 
-  async #step(): Promise<'end' | undefined> {
-    const { store, counts, options, bell } = this.#context
-    this.#parts.partitions.throwIfFailed()
-    const nowMs = store.clock.monotonic()
-    const state = this.#state(nowMs)
+  /** Resolves when each partition has a holder: this relay or another one. */
+  #untilAllHeld(): Promise<void> {
+    this.#allHeld ??= this.#watchHolders().finally(() => {
+      this.#allHeld = undefined
+    })
+    return this.#allHeld
+  }
+
+  async #watchHolders(): Promise<void> {
+    const { store, outbox, partitions, life } = this.#context
+    const scope = sourceOf(outbox.name)
+    while (partitions.size < outbox.partitions && !life.stopping.aborted) {
+      await this.#gained.wait(HOLDERS_EVERY_MS, life.stopping)
+      if (partitions.size === outbox.partitions) return
+      const leases = await listLeases(store, { scope, limit: outbox.partitions })
+      if (leases.filter((lease) => lease.running).length === outbox.partitions) return
+    }
+  }
+
+  async #runSteps({ stopping }: Life): Promise<void> {
+    // A manual relay takes no step before it holds all free partitions, so that each drain polls once.
+    if (this.#context.options.manual) await this.#untilAllHeld()
+    while (!stopping.aborted) await this.#step(stopping)
+  }
+
+  async #step(stopping: AbortSignal): Promise<void> {
+    const { life, partitions, options, bell } = this.#context
+    const nowMs = life.clock.monotonic()
+    const state = this.#state(stopping.aborted, nowMs)
     const step = nextRelayStep(state, nowMs)
     switch (step.kind) {
       case 'end':
-        return 'end'
+        return
       case 'unblock':
-        this.#parts.partitions.unblock(nowMs)
+        for (const partition of partitions.values()) partition.unblock(nowMs)
         return
       case 'move-due':
-        await this.#withTrouble(() => this.#parts.later.move())
+        if (await this.#access(() => moveDue(this.#context))) this.#markAll()
         return
       case 'poll': {
         const isQuiet = state.readable === 0 && this.#pace.pauseMs >= GLANCE_FROM_MS
-        const empty = isQuiet && (await this.#withTrouble(() => this.#glance())) !== true
-        const found = !empty && (await this.#poll())
+        const isEmpty = isQuiet && (await this.#access(() => this.#glance())) !== true
+        const found = !isEmpty && (await this.#poll())
         const { pollMinMs: minMs, pollMaxMs, pollMaxListeningMs } = options
-        const maxMs = this.#parts.isListening() ? pollMaxListeningMs : pollMaxMs
-        this.#pace.looked(found, store.clock.monotonic(), { minMs, maxMs })
+        const maxMs = this.#listener?.working ? pollMaxListeningMs : pollMaxMs
+        this.#pace.looked(found, life.clock.monotonic(), { minMs, maxMs })
         return
       }
       case 'read':
-        await this.#withTrouble(() => this.#read())
+        await this.#access(() => this.#read())
         return
       case 'wait':
-        // What is readable either waits a moment for company, and comes yet, or waits for the trouble to end.
+        // Readable partitions are either read after a short pause, or wait until the store is available again.
         if (
-          counts.inHand === 0 &&
-          this.#parts.publisher.idle &&
+          this.#context.inFlight === 0 &&
+          this.#publisher.isIdle &&
           (state.readable === 0 || nowMs < state.resumeAtMs)
-        ) {
-          this.#endDrain()
-        }
-        await bell.wait(Math.min(step.untilMs - nowMs, WAIT_MAX_MS))
+        )
+          this.#endDrain(this.#context.lastError)
+        await bell.wait(Math.min(step.untilMs - nowMs, WAIT_MAX_MS), stopping)
     }
   }
 
-  #endDrain(): void {
-    const { last } = this.#context.trouble
-    if (last === undefined) this.#waiters.resolve()
-    else this.#waiters.reject(last)
+  /** Settles the promises of `idle`. */
+  #endDrain(error: unknown): void {
+    const idle = this.#idle
+    this.#idle = undefined
+    if (error === undefined) idle?.resolve()
+    else idle?.reject(error)
   }
 
-  #state(nowMs: number): RelayState {
-    const { life, counts, options, trouble } = this.#context
+  #state(isStopping: boolean, nowMs: number): RelayState {
+    const { partitions, options, inFlight, largeBytes, nextLaterAtMs } = this.#context
     let readable = 0
     let nextUnblockAtMs = Number.POSITIVE_INFINITY
-    for (const partition of this.#parts.partitions.all()) {
+    for (const partition of partitions.values()) {
       if (partition.isReadable(nowMs)) readable++
       nextUnblockAtMs = Math.min(nextUnblockAtMs, partition.nextUnblockMs)
     }
-    const { batchSize, inFlight } = options
+    const batchesMax = options.inFlight - 1
     return {
-      stopping: life.stopping,
-      inHand: counts.inHand,
-      inHandMax: batchSize * (inFlight - 1),
-      largeBytes: counts.largeBytes,
-      largeBytesMax: LARGE_BYTES_MAX * (inFlight - 1),
+      isStopping,
+      inFlight,
+      inFlightMax: options.batchSize * batchesMax,
+      largeBytes,
+      largeBytesMax: LARGE_BYTES_MAX * batchesMax,
       readable,
-      resumeAtMs: trouble.resumeAtMs,
+      resumeAtMs: this.#resumeAtMs,
       nextReadAtMs: this.#nextReadAtMs,
-      nextPollAtMs: this.#parts.partitions.size === 0 ? Number.POSITIVE_INFINITY : this.#pace.nextAtMs,
-      nextLaterAtMs:
-        this.#parts.partitions.size === 0 ? Number.POSITIVE_INFINITY : this.#parts.later.nextAtMs,
+      nextPollAtMs: partitions.size === 0 ? Number.POSITIVE_INFINITY : this.#pace.nextAtMs,
+      nextLaterAtMs: partitions.size === 0 ? Number.POSITIVE_INFINITY : nextLaterAtMs,
       nextUnblockAtMs,
     }
   }
 
-  /** Runs a step that needs the store; when the store is out of reach, the relay waits and goes on. */
-  async #withTrouble<T>(step: () => Promise<T>): Promise<T | undefined> {
+  /** Runs a step that needs the store. If the store is unavailable, the relay pauses and then continues. */
+  async #access<T>(step: () => Promise<T>): Promise<T | undefined> {
+    const { life, access } = this.#context
     try {
-      return await step()
+      const result = await step()
+      access.succeeded()
+      return result
     } catch (error) {
-      if (isForPeople(error)) throw error
-      this.#context.trouble.meet('the relay could not read the outbox and tries again', error)
+      if (isPermanent(error)) throw error
+      this.#context.lastError = error
+      this.#resumeAtMs = life.clock.monotonic() + access.failed(error)
       return undefined
     }
   }
 
-  /** Reads all partitions; true when another process had published something. */
+  /** Marks all partitions as unread. Returns those that were marked before. */
+  #markAll(): ReadonlySet<Partition> {
+    const before = new Set<Partition>()
+    for (const partition of this.#context.partitions.values()) {
+      if (partition.dirty) before.add(partition)
+      partition.dirty = true
+    }
+    return before
+  }
+
+  /** Reads all partitions. Returns true if it found messages of another process. */
   async #poll(): Promise<boolean> {
-    const announced = this.#parts.partitions.markAll()
-    const chunks = (await this.#withTrouble(() => this.#read())) ?? []
-    // What a commit of this process announced, or is about to, says nothing of other processes.
+    const announced = this.#markAll()
+    const chunks = (await this.#access(() => this.#read())) ?? []
+    // Messages of this process do not count, whether or not their commit has been announced yet.
     return chunks.some(
       ({ partition, rows }) =>
-        !announced.has(partition) && rows.some((row) => !this.#own.has(row.message_id)),
+        !announced.has(partition) && rows.some((row) => !this.#ownIds.has(row.message_id)),
     )
   }
 
-  /** True when there is anything to read. Spares the look for delayed messages too: it is the same statement. */
+  /** Returns true if there is a message to read. The same statement finds the next delayed message. */
   async #glance(): Promise<boolean> {
-    const { store, outbox, counts } = this.#context
-    const { later, partitions } = this.#parts
-    const askedAtMs = store.clock.monotonic()
-    // Before the read, as in `move`. The next glance comes well before that, unless something was found.
-    later.nextAtMs = askedAtMs + 2 * this.#pace.pauseMs + LATER_POLL_MS
+    const context = this.#context
+    const { store, outbox, counts, partitions } = context
+    // Set before the read, as in `moveDue`. The next glance is earlier, unless this one finds a message.
+    context.nextLaterAtMs = store.clock.monotonic() + 2 * this.#pace.pauseMs + LATER_POLL_MS
     counts.reads++
-    const [seen] = await store.read<Glance>(glance(store, outbox.name, partitions.ids()))
-    if (seen?.later_ms != null) later.lookBy(store.clock.monotonic() + Math.max(0, Number(seen.later_ms)))
+    const [seen] = await store.read<Glance>(glance(store, outbox.name, [...partitions.keys()]))
+    if (seen?.later_ms != null) {
+      const dueAtMs = store.clock.monotonic() + Math.max(0, Number(seen.later_ms))
+      context.nextLaterAtMs = Math.min(context.nextLaterAtMs, dueAtMs)
+    }
     const isReady = Number(seen?.ready) === 1
     if (!isReady) counts.emptyReads++
     return isReady
   }
 
-  /** Reads once and sends on its way what was found. */
+  /** Reads once and publishes the result. */
   async #read(): Promise<readonly Chunk[]> {
     const { clock } = this.#context.store
-    const beganMs = clock.monotonic()
-    const chunks = await this.#parts.reader.read()
+    const startedMs = clock.monotonic()
+    const chunks = await this.#reader.read()
     const found = chunks.reduce((sum, { rows }) => sum + rows.length, 0)
-    this.#nextReadAtMs = found < Math.min(FEW, this.#context.options.batchSize) ? beganMs + READ_EVERY_MS : 0
-    for (const chunk of chunks) this.#parts.publisher.send(chunk)
+    const isFew = found < Math.min(FEW, this.#context.options.batchSize)
+    this.#nextReadAtMs = isFew ? startedMs + READ_EVERY_MS : 0
+    for (const chunk of chunks) this.#publisher.send(chunk)
     return chunks
   }
 }
+
+/** Default of `stop`, and the limit for the work in flight on a partition that goes to another relay. */
+export const DRAIN_MS = 5_000

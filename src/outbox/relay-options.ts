@@ -1,137 +1,105 @@
+import * as v from 'valibot'
 import type { Broker } from '../broker/broker.ts'
 import type { Backoff } from '../core/backoff.ts'
-import { type Log, silentLog } from '../core/log.ts'
+import type { Logger } from '../core/log.ts'
 import {
-  type Check,
-  checkArguments,
-  checkOptions,
+  abortSignal,
+  count,
+  durationMs,
+  type EntriesOf,
+  flag,
+  functionOf,
   isAtMost,
-  isCount,
-  isDuration,
-  isName,
-  isObject,
-} from '../core/options.ts'
+  log,
+  objectWith,
+  resolveOptions,
+  storedName,
+} from '../core/option-schemas.ts'
+import { leaseTtlMs } from '../lease/acquire.ts'
+import { OWNER_LABEL_MAX } from '../lease/owner.ts'
 import type { OpenListenClient } from '../store/listener.ts'
+
+export interface RelayRetry extends Backoff {
+  /** Attempts before a message becomes a dead letter. */
+  readonly attemptsMax: number
+}
 
 export interface RelayOptions {
   readonly broker: Broker
-  /** Messages read, published and deleted at a time. Default 1 000. */
-  readonly batchSize?: number
-  /** Batches that may be on their way (being published or deleted) at once. Default 4. */
-  readonly inFlight?: number
-  /** Pause between two looks for messages of other processes, while they come and shortly after. Default 2. */
-  readonly pollMinMs?: number
+  /** Messages that are read, published and deleted together. Default 1,000. */
+  readonly batchSize?: number | undefined
+  /** Batches in flight (being published or deleted). Default 4. */
+  readonly inFlight?: number | undefined
+  /** Pause between two polls for messages of other processes, while such messages arrive and shortly after. Default 2. */
+  readonly pollMinMs?: number | undefined
   /**
-   * The longest pause. A pause is a fifth of the time in which none came, up to this. Default 1 000, and 5 000 while
-   * `listen` works. Commits of this process wake the relay at once.
+   * The longest pause between two polls. A pause is a fifth of the time since the last message. Default 1,000, or 5,000
+   * while `listen` works. Commits of this process wake the relay immediately.
    */
-  readonly pollMaxMs?: number
+  readonly pollMaxMs?: number | undefined
   /**
-   * PostgreSQL: opens a connected `pg` client that nothing else uses, over which the relay hears of commits of
-   * processes whose outbox has `notify`. Opened again when it breaks; the poll goes on beside it.
+   * PostgreSQL: opens a connected `pg` client that nothing else uses. Through it the relay is notified of commits of
+   * processes whose outbox has `notify`. If the connection breaks, the relay opens another one, and polls meanwhile.
    */
-  readonly listen?: OpenListenClient
-  /** After a crash another relay takes over once this long has passed. Default 5 000. */
-  readonly ttlMs?: number
-  /** Tells relays apart in `holdfast status`. Default: host name, process id and a random part. */
-  readonly owner?: string
-  readonly retry?: {
-    /** Wait before the second attempt, about. Default 200. Doubles each time. */
-    readonly baseMs?: number
-    /** The longest wait. Default 60 000. */
-    readonly capMs?: number
-    /** Attempts before a message becomes a dead letter, where its topic does not say. Default 20. */
-    readonly attemptsMax?: number
-  }
-  /** `true`: nothing runs by itself, and only `drainOnce()` works; for tests and serverless functions. Default false. */
-  readonly manual?: boolean
-  readonly log?: Log
-  /** Stops the relay when it fires, as `stop()` does. */
-  readonly signal?: AbortSignal
+  readonly listen?: OpenListenClient | undefined
+  /** The partitions of a killed relay are taken over after this time. Default 5,000. */
+  readonly ttlMs?: number | undefined
+  /** A label, shown in `holdfast status`. Two relays with the same label are different owners. Default: host and process id. */
+  readonly owner?: string | undefined
+  /** Retries of messages that the broker refuses. Default: `{ baseMs: 200, capMs: 60_000, attemptsMax: 20 }`. */
+  readonly retry?: Partial<RelayRetry> | undefined
+  /** With false, the relay starts when `start()` is called. Default true. */
+  readonly autostart?: boolean | undefined
+  /** With true, nothing runs in the background, and only `drainOnce()` works: for tests and serverless functions. Default false. */
+  readonly manual?: boolean | undefined
+  readonly log?: Logger | undefined
+  /** Calls `stop()` if it fires. */
+  readonly signal?: AbortSignal | undefined
 }
 
-export interface ResolvedRelayOptions {
-  readonly broker: Broker
-  readonly batchSize: number
-  readonly inFlight: number
-  readonly pollMinMs: number
-  readonly pollMaxMs: number
-  /** In place of `pollMaxMs` while `listen` works. */
-  readonly pollMaxListeningMs: number
-  readonly listen: OpenListenClient | undefined
-  readonly ttlMs: number
-  readonly owner: string | undefined
-  readonly backoff: Backoff
-  readonly attemptsMax: number
-  readonly manual: boolean
-  readonly log: Log
-  readonly signal: AbortSignal | undefined
-}
+const Options = v.pipe(
+  v.object({
+    broker: objectWith<Broker>('a broker', 'publish'),
+    batchSize: v.optional(count(1, 10_000), 1_000),
+    inFlight: v.optional(count(1, 64), 4),
+    pollMinMs: v.optional(durationMs(), 2),
+    pollMaxMs: v.optional(durationMs()),
+    listen: v.optional(functionOf<OpenListenClient>()),
+    ttlMs: v.optional(leaseTtlMs, 5_000),
+    owner: v.optional(storedName(OWNER_LABEL_MAX)),
+    retry: v.optional(
+      v.pipe(
+        v.object({
+          attemptsMax: v.optional(count(1, 1_000_000), 20),
+          baseMs: v.optional(durationMs(), 200),
+          capMs: v.optional(durationMs(), 60_000),
+        } satisfies EntriesOf<RelayRetry>),
+        isAtMost('baseMs', 'capMs'),
+      ),
+      {},
+    ),
+    autostart: v.optional(flag, true),
+    manual: v.optional(flag, false),
+    log,
+    signal: v.optional(abortSignal),
+  } satisfies EntriesOf<RelayOptions>),
+  isAtMost('pollMinMs', 'pollMaxMs'),
+  v.check(({ manual, listen }) => !manual || listen === undefined, 'listen has no effect on a manual relay'),
+)
 
 const POLL_MAX_MS = 1_000
 const POLL_MAX_LISTENING_MS = 5_000
 
-const KNOWN = [
-  'broker',
-  'batchSize',
-  'inFlight',
-  'pollMinMs',
-  'pollMaxMs',
-  'listen',
-  'ttlMs',
-  'owner',
-  'retry',
-  'manual',
-  'log',
-  'signal',
-]
-
-/** @throws ConfigError with every problem */
-export function resolveRelayOptions(given: RelayOptions): ResolvedRelayOptions {
-  checkArguments(
-    'outbox.relay',
-    isObject('options', given),
-    given?.retry === undefined || isObject('retry', given.retry),
-  )
-  const { broker, batchSize = 1_000, inFlight = 4, pollMinMs = 2, ttlMs = 5_000 } = given
-  const { pollMaxMs = POLL_MAX_MS, listen } = given
-  const { owner, retry = {}, manual = false, log = silentLog, signal } = given
-  const { baseMs = 200, capMs = 60_000, attemptsMax = 20 } = retry
-  const checks: Check[] = [
-    typeof broker?.publish === 'function' || 'broker must be a Broker',
-    isCount('batchSize', batchSize, 1, 10_000),
-    isCount('inFlight', inFlight, 1, 64),
-    isDuration('pollMinMs', pollMinMs),
-    isDuration('pollMaxMs', pollMaxMs),
-    isAtMost('pollMinMs', pollMinMs, 'pollMaxMs', pollMaxMs),
-    isDuration('ttlMs', ttlMs),
-    owner === undefined || isName('owner', owner),
-    isDuration('retry.baseMs', baseMs),
-    isDuration('retry.capMs', capMs),
-    isAtMost('retry.baseMs', baseMs, 'retry.capMs', capMs),
-    isCount('retry.attemptsMax', attemptsMax, 1, 1_000_000),
-    ...Object.keys(retry)
-      .filter((name) => !['baseMs', 'capMs', 'attemptsMax'].includes(name))
-      .map((name) => `unknown option "retry.${name}" (known: baseMs, capMs, attemptsMax)`),
-    listen === undefined || typeof listen === 'function' || 'listen must be a function that opens a client',
-    !(manual === true && listen !== undefined) || 'listen is of no use to a manual relay',
-    typeof manual === 'boolean' || 'manual must be true or false',
-  ]
-  checkOptions('outbox.relay', given, KNOWN, checks)
-  return Object.freeze({
-    broker,
-    batchSize,
-    inFlight,
-    pollMinMs,
-    pollMaxMs,
-    pollMaxListeningMs: given.pollMaxMs ?? POLL_MAX_LISTENING_MS,
-    listen,
-    ttlMs,
-    owner,
-    backoff: { baseMs, capMs },
-    attemptsMax,
-    manual,
-    log,
-    signal,
-  })
+/** @throws CONFIG_INVALID */
+export function resolveRelayOptions(given: RelayOptions) {
+  const options = resolveOptions('outbox.relay', Options, given)
+  const { pollMinMs, pollMaxMs } = options
+  return {
+    ...options,
+    pollMaxMs: pollMaxMs ?? Math.max(POLL_MAX_MS, pollMinMs),
+    /** Replaces `pollMaxMs` while `listen` works. */
+    pollMaxListeningMs: pollMaxMs ?? Math.max(POLL_MAX_LISTENING_MS, pollMinMs),
+  }
 }
+
+export type ResolvedRelayOptions = ReturnType<typeof resolveRelayOptions>

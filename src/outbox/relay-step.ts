@@ -1,18 +1,18 @@
 /** What the relay knows when it decides. Times are on the monotonic clock; Infinity means never. */
 export interface RelayState {
-  readonly stopping: boolean
-  /** Messages on their way: being published, or stored by the broker and not yet deleted. */
-  readonly inHand: number
-  /** A read of a whole batch is made only when this many or fewer are in hand. */
-  readonly inHandMax: number
-  /** Bytes of large payloads that are being published, and how many of them leave room for a read. */
+  readonly isStopping: boolean
+  /** Messages that are being published, or that the broker has stored and that are not deleted yet. */
+  readonly inFlight: number
+  /** The relay reads a further batch if at most this many messages are in flight. */
+  readonly inFlightMax: number
+  /** Bytes of the large payloads that are being published, with the same limit. */
   readonly largeBytes: number
   readonly largeBytesMax: number
-  /** Partitions that may have messages and that nothing is being published from. */
+  /** Partitions that may have messages and from which nothing is being published. */
   readonly readable: number
-  /** While the broker or the store is out of reach, nothing is read before this. */
+  /** While the store is unavailable, the relay does not use it before this time. */
   readonly resumeAtMs: number
-  /** A short while after the last read, unless that left something behind. */
+  /** Shortly after the last read, unless more messages wait. */
   readonly nextReadAtMs: number
   readonly nextPollAtMs: number
   /** When the next delayed message may be due. */
@@ -30,20 +30,21 @@ export type RelayStep =
   | { readonly kind: 'wait'; readonly untilMs: number }
 
 /**
- * Decides what the relay does next. No clock, no I/O, so a test can list every case.
+ * Returns the relay's next step. Uses no clock and no I/O.
  *
- * `read` reads the partitions that were said to have messages; `poll` reads all, for messages of other processes.
- * Delayed messages come first, since moving them is rare and bounded; a read of a busy outbox would starve them.
+ * `read` reads the partitions in which messages were announced. `poll` reads all partitions, for messages of other
+ * processes. Delayed messages come first, because moving them is rare and limited, and a busy outbox would otherwise
+ * delay them further.
  */
 export function nextRelayStep(state: RelayState, nowMs: number): RelayStep {
-  if (state.stopping) return { kind: 'end' }
+  if (state.isStopping) return { kind: 'end' }
   if (nowMs >= state.nextUnblockAtMs) return { kind: 'unblock' }
   if (nowMs < state.resumeAtMs) return { kind: 'wait', untilMs: state.resumeAtMs }
   if (nowMs >= state.nextLaterAtMs) return { kind: 'move-due' }
-  const hasRoom = state.inHand <= state.inHandMax && state.largeBytes <= state.largeBytesMax
+  const hasRoom = state.inFlight <= state.inFlightMax && state.largeBytes <= state.largeBytesMax
   if (hasRoom && nowMs >= state.nextPollAtMs) return { kind: 'poll' }
   if (hasRoom && state.readable > 0 && nowMs >= state.nextReadAtMs) return { kind: 'read' }
-  // Without room, the end of a publish or a delete rings.
+  // Without room, the end of a publish or a delete rings the bell.
   const untilMs = Math.min(
     state.nextUnblockAtMs,
     state.nextLaterAtMs,

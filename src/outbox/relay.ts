@@ -1,62 +1,51 @@
-import { orAbort, throwIfAborted } from '../core/abort.ts'
-import { type Background, Bell, drainMsOf } from '../core/background.ts'
+import * as v from 'valibot'
+import { aborted, anySignal, orAbort, throwIfAborted } from '../core/abort.ts'
 import { deferred } from '../core/deferred.ts'
-import { ConfigError } from '../core/errors.ts'
-import { checkOptions, optionsOf } from '../core/options.ts'
-import { leaseTables, uniqueOwner } from '../lease/index.ts'
-import type { Listener } from '../store/listener.ts'
+import { HoldfastError } from '../core/errors.ts'
+import { abortSignal, resolveOptions } from '../core/option-schemas.ts'
+import { leaseTables } from '../lease/index.ts'
+import { uniqueOwner } from '../lease/owner.ts'
 import { requireRevision } from '../store/migrations.ts'
 import type { Store } from '../store/store.ts'
-import { ChunkPublisher } from './chunk-publisher.ts'
-import { Deleter } from './deleter.ts'
-import { RelayStoppedError } from './errors.ts'
-import { FailureRecorder } from './failure-recorder.ts'
-import { LaterMover } from './later-mover.ts'
+import { type Background, background, type Life } from '../worker/background.ts'
+import type { Health } from '../worker/health.ts'
+import { notifyOf } from './announcements.ts'
+import { RelayCounts, type RelayFigures, type RelayRates } from './figures.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
 import { agreeOnPartitions } from './partition-count.ts'
-import { PartitionTable } from './partition-table.ts'
-import { Reader } from './reader.ts'
-import type { RelayContext } from './relay-context.ts'
-import { RelayCounts, type RelayFigures, type RelayRates } from './relay-figures.ts'
-import { relayListener } from './relay-listener.ts'
-import { RelayLoop } from './relay-loop.ts'
+import { DRAIN_MS, RelayLoop, type RelayLoopOptions } from './relay-loop.ts'
 import { type RelayOptions, resolveRelayOptions } from './relay-options.ts'
 import { readReady } from './relay-statements.ts'
-import { sourceOf } from './source.ts'
 import { deadLetterTables, outboxTables } from './tables.ts'
-import { Trouble } from './trouble.ts'
-import { addRelay } from './wake.ts'
 
 export interface Relay extends Background {
   /**
-   * Relays until nothing is left that could go now: what the broker refused, what is delayed, and what partitions of
-   * other relays hold stays. Gives the number of messages that the broker stored meanwhile.
-   * @throws BrokerUnavailableError, or an error of the store, when it could not go on
+   * Publishes until no message is left that can be published now. Delayed messages, messages that wait for a retry, and
+   * partitions of other relays are left out. Returns the number of messages that the broker stored meanwhile. If the relay
+   * has not started yet, for example because the database is late, the call waits. A manual relay does not wait.
+   * @throws BROKER_UNAVAILABLE or an error of the store if the relay could not continue; RELAY_STOPPED
    */
-  drainOnce(options?: { readonly signal?: AbortSignal }): Promise<number>
+  drainOnce(options?: DrainOptions): Promise<number>
   figures(): RelayFigures
 }
 
-/** How long `stop` waits when it is not told. */
-const DRAIN_MS = 5_000
+const DrainOptions = v.object({ signal: v.optional(abortSignal) })
+type DrainOptions = v.InferInput<typeof DrainOptions>
 
-/** Puts the parts of a relay together, starts them and stops them. */
+const TABLES = [outboxTables, deadLetterTables, leaseTables]
+
+/** A lock on the table of revisions, for example of a migration, must not stop the relay without a log line. */
+const CHECK_TABLES = { readOnly: true, isolation: 'read-committed', timeoutMs: 5_000 } as const
+
 export class OutboxRelay implements Relay {
-  readonly #done = deferred<void>()
-  readonly done = this.#done.promise
-  readonly #context: RelayContext
-  readonly #partitions: PartitionTable
-  readonly #publisher: ChunkPublisher
-  readonly #deleter: Deleter
-  readonly #loop: RelayLoop
-  readonly #listener: Listener | undefined
-  readonly #leaveList: () => void
-  #running: Promise<void> | undefined
-  #started: Promise<void> | undefined
-  #stopped: Promise<void> | undefined
-  #checkedTables = false
+  readonly #options: RelayLoopOptions
+  readonly #part: Background
+  #loop: RelayLoop | undefined
+  /** The last drain of a manual relay, and its result. The next drain waits for it. */
+  #drain: Background | undefined
+  #drained: Promise<unknown> = Promise.resolve()
 
-  /** `read` stands in for `readReady` in tests that show what its rules are for. */
+  /** Tests replace `readReady` to show what its rules are for. */
   constructor(
     store: Store,
     outbox: ResolvedOutboxOptions,
@@ -65,144 +54,138 @@ export class OutboxRelay implements Relay {
     read: typeof readReady = readReady,
   ) {
     const options = resolveRelayOptions(given)
-    this.#context = {
+    if (options.listen !== undefined) notifyOf(store, 'relay({ listen })')
+    this.#options = {
       store,
       outbox,
       options,
-      source: sourceOf(outbox.name),
-      owner: options.owner ?? uniqueOwner(),
       counts: new RelayCounts(rates),
-      trouble: new Trouble(store.clock, options.log, outbox.name),
-      bell: new Bell(),
-      life: { stopping: false, aborted: false },
+      owner: uniqueOwner(options.owner),
+      readReady: read,
     }
-    this.#partitions = new PartitionTable(this.#context)
-    this.#deleter = new Deleter(this.#context)
-    const later = new LaterMover(this.#context, this.#partitions)
-    const failures = new FailureRecorder(this.#context, later)
-    this.#publisher = new ChunkPublisher(this.#context, this.#deleter, failures)
-    this.#loop = new RelayLoop(this.#context, {
-      partitions: this.#partitions,
-      reader: new Reader(this.#context, this.#partitions, read),
-      publisher: this.#publisher,
-      later,
-      isListening: () => this.#listener?.working === true,
-    })
-    this.#listener =
-      options.listen && relayListener(this.#context, options.listen, (heard) => this.#loop.hear(heard))
-    this.#leaveList = addRelay(store, outbox.name, this.#loop)
-    const { signal } = options
-    if (signal?.aborted) void this.stop({ drainMs: 0 })
-    else signal?.addEventListener('abort', () => void this.stop({ drainMs: 0 }), { once: true })
-    if (!options.manual && !this.#context.life.stopping) this.#running = this.#runForEver()
+    const { autostart, manual, signal } = options
+    this.#part = this.#background(
+      // A manual relay listens to the signal only during a drain.
+      { autostart: autostart && !manual, signal: manual ? undefined : signal },
+      (life) => this.#run(life),
+    )
   }
 
-  async drainOnce(options: { readonly signal?: AbortSignal } = {}): Promise<number> {
-    checkOptions('relay.drainOnce', optionsOf('relay.drainOnce', options), ['signal'], [])
-    throwIfAborted(options.signal)
-    const { life, counts } = this.#context
-    if (life.stopping) throw new ConfigError('relay.drainOnce', ['the relay was stopped'])
+  get ready(): Promise<void> {
+    return this.#part.ready
+  }
+
+  get done(): Promise<void> {
+    return this.#part.done
+  }
+
+  start(): void {
+    if (!this.#options.options.manual) this.#part.start()
+  }
+
+  health(): Health {
+    return this.#part.health()
+  }
+
+  async drainOnce(given: DrainOptions = {}): Promise<number> {
+    const { signal } = resolveOptions('relay.drainOnce', DrainOptions, given)
+    throwIfAborted(signal)
+    const { counts, options } = this.#options
     const before = counts.relayed
-    await orAbort(this.#context.options.manual ? this.#drainByHand() : this.#drainRunning(), options.signal)
+    if (options.manual) {
+      const drain = this.#drained.then(() => this.#drainByHand(signal))
+      this.#drained = drain.catch(() => {})
+      await drain
+    } else await orAbort(this.#drainRunning(), signal)
     return counts.relayed - before
   }
 
   figures(): RelayFigures {
-    const { owner, counts } = this.#context
-    const { rates, largeBytes, ...numbers } = counts
-    let blockedKeys = 0
-    for (const partition of this.#partitions.all()) blockedKeys += partition.blockedCount
-    const relayedPerSecond = rates.relayed.perSecond()
-    return { owner, partitions: this.#partitions.size, ...numbers, relayedPerSecond, blockedKeys }
+    const { owner, counts } = this.#options
+    const { relayed, relayedPerSecond, retries, deadLetters, reads, emptyReads } = counts
+    const partitions = [...(this.#loop?.partitions.values() ?? [])]
+    return {
+      owner,
+      partitions: partitions.length,
+      relayed,
+      relayedPerSecond,
+      retries,
+      deadLetters,
+      blockedKeys: partitions.reduce((sum, partition) => sum + partition.blockedCount, 0),
+      inFlight: this.#loop?.inFlight ?? 0,
+      reads,
+      emptyReads,
+    }
   }
 
-  stop(options: { readonly drainMs?: number } = {}): Promise<void> {
-    this.#stopped ??= this.#stop(drainMsOf('relay.stop', options, DRAIN_MS))
-    return this.#stopped
+  async stop(options?: { readonly drainMs?: number }): Promise<void> {
+    await Promise.all([this.#part.stop(options), this.#drain?.stop(options)])
+    await this.#drained
   }
 
   [Symbol.asyncDispose](): Promise<void> {
     return this.stop()
   }
 
-  async #stop(drainMs: number): Promise<void> {
-    const { life, bell } = this.#context
-    life.stopping = true
-    this.#leaveList()
-    bell.ring()
-    const abort = (): void => {
-      life.aborted = true
-      this.#partitions.abort(new RelayStoppedError())
-      bell.ring()
-    }
-    const timer = setTimeout(abort, drainMs)
-    try {
-      await this.#listener?.stop()
-      await this.#running?.catch(() => {})
-      await this.#settleInHand()
-    } finally {
-      clearTimeout(timer)
-      abort()
-    }
-    await this.#partitions.release()
-    this.#done.resolve()
+  #background(
+    more: { readonly autostart: boolean; readonly signal: AbortSignal | undefined },
+    run: (life: Life) => Promise<void>,
+  ): Background {
+    const { store, outbox, options } = this.#options
+    const { log } = options
+    return background(
+      {
+        name: 'relay',
+        fields: { outbox: outbox.name },
+        clock: store.clock,
+        // A manual relay starts and stops with each drain, which is not worth a line.
+        log: options.manual ? { ...log, info: log.debug } : log,
+        drainMs: DRAIN_MS,
+        ...more,
+      },
+      run,
+    )
   }
 
-  async #settleInHand(): Promise<void> {
-    await this.#publisher.settled()
-    await this.#deleter.settled()
-  }
-
-  /** `done` rejects when the relay meets what waiting cannot mend: missing tables, options that cannot work. */
-  async #runForEver(): Promise<void> {
-    const { options, outbox, life } = this.#context
-    try {
-      this.#started = this.#hold()
-      await this.#started
-      this.#listener?.start()
-      await this.#loop.run()
-    } catch (error) {
-      options.log.error('the relay ended', { outbox: outbox.name, error })
-      life.stopping = true
-      this.#leaveList()
-      this.#loop.fail(error)
-      await this.#listener?.stop()
-      this.#partitions.abort(error)
-      await this.#settleInHand()
-      await this.#partitions.release().catch(() => {})
-      this.#done.reject(error)
-    }
+  async #run(life: Life, onLoop?: (loop: RelayLoop) => void): Promise<void> {
+    const { store, outbox } = this.#options
+    await store.transaction(async (tx) => {
+      for (const set of TABLES) await requireRevision(tx, set)
+    }, CHECK_TABLES)
+    await agreeOnPartitions(store, outbox)
+    if (life.stopping.aborted) return
+    this.#loop = new RelayLoop(life, this.#options)
+    onLoop?.(this.#loop)
+    await this.#loop.run()
   }
 
   async #drainRunning(): Promise<void> {
-    await this.#started
-    await this.#partitions.ready()
-    await this.#loop.untilIdle()
+    await this.#part.ready
+    if (this.health().state === 'failed') await this.#part.done
+    if (this.health().state === 'stopped') throw new HoldfastError('RELAY_STOPPED', undefined)
+    await this.#loop?.pollUntilIdle()
   }
 
-  async #drainByHand(): Promise<void> {
-    await this.#hold()
+  /** Runs a part until it is idle. It holds all free partitions meanwhile. */
+  async #drainByHand(given: AbortSignal | undefined): Promise<void> {
+    const signal = anySignal(given, this.#options.options.signal)
+    throwIfAborted(signal)
+    if (this.health().state === 'stopped') throw new HoldfastError('RELAY_STOPPED', undefined)
+    const idle = deferred<void>()
+    const drain = this.#background({ autostart: true, signal }, async (life) => {
+      try {
+        await this.#run(life, (loop) => loop.idle().then(idle.resolve, idle.reject))
+        idle.reject(new HoldfastError('RELAY_STOPPED', undefined))
+      } catch (error) {
+        idle.reject(error)
+        await aborted(life.stopping) // the caller decides about a retry
+      }
+    })
+    this.#drain = drain
     try {
-      await this.#loop.runUntilIdle()
+      await orAbort(idle.promise, signal)
     } finally {
-      await this.#settleInHand()
-      await this.#partitions.release()
+      await drain.stop(signal?.aborted ? { drainMs: 0 } : {})
     }
-  }
-
-  async #hold(): Promise<void> {
-    const { store, options } = this.#context
-    if (!this.#checkedTables) {
-      await store.transaction(async (tx) => {
-        for (const set of [outboxTables, deadLetterTables, leaseTables]) await requireRevision(tx, set)
-      }, READ)
-      const { source, outbox } = this.#context
-      await agreeOnPartitions(store, { name: outbox.name, source, partitions: outbox.partitions })
-      this.#checkedTables = true
-    }
-    this.#partitions.hold()
-    if (options.manual) await this.#partitions.ready()
   }
 }
-
-const READ = { readOnly: true, isolation: 'read-committed' } as const

@@ -1,27 +1,28 @@
 import type { PublishResult } from '../broker/broker.ts'
 import type { ReadyRow } from './relay-statements.ts'
 
-/** A message that was not stored, and why. */
+/** A message that the broker has not stored, and the reason. */
 export interface Refusal {
   readonly row: ReadyRow
   readonly error: unknown
+  /** True if the broker will never accept the message. */
+  readonly isFinal?: boolean | undefined
 }
 
-/** What became of one batch. */
+/** The results of one batch. Later messages of a key whose message failed are in none of the lists. */
 export interface Settled {
-  /** With the broker, to be deleted. */
   readonly stored: ReadyRow[]
-  /** Refused: an attempt to count. At most one per key. */
+  /** Failed attempts, at most one per key. */
   readonly refused: Refusal[]
-  /** The first that got no answer though nothing before it had failed: the broker is in trouble, not the message. */
+  /** The first message without a reply, unless an earlier message of its key failed. The broker may be unavailable. */
   readonly unknown: Refusal | undefined
 }
 
-/** Reads the broker's answers. Messages that stand behind a refused one of their key are in neither list. Pure. */
+/** Sorts the messages of a batch by result. Uses no clock and no I/O. */
 export function settle(rows: readonly ReadyRow[], results: readonly PublishResult[]): Settled {
   const stored: ReadyRow[] = []
-  const refused: Settled['refused'] = []
-  let unknown: Settled['unknown']
+  const refused: Refusal[] = []
+  let unknown: Refusal | undefined
   let failedKeys: Set<string> | undefined
   for (let i = 0; i < rows.length; i++) {
     const row = rows[i] as ReadyRow
@@ -30,13 +31,14 @@ export function settle(rows: readonly ReadyRow[], results: readonly PublishResul
       stored.push(row)
       continue
     }
-    if (row.key !== null) {
-      if (failedKeys?.has(row.key)) continue
+    if (row.message_key !== null) {
+      if (failedKeys?.has(row.message_key)) continue
       failedKeys ??= new Set()
-      failedKeys.add(row.key)
+      failedKeys.add(row.message_key)
     }
-    if (result?.kind === 'refused') refused.push({ row, error: result.error })
-    else unknown ??= { row, error: result?.error ?? new Error('the broker gave no result for the message') }
+    if (result?.kind === 'refused') refused.push({ row, error: result.error, isFinal: result.isFinal })
+    else
+      unknown ??= { row, error: result?.error ?? new Error('the broker returned no result for the message') }
   }
   return { stored, refused, unknown }
 }

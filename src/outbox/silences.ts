@@ -1,36 +1,34 @@
-/** Silences of one message, sent alone, before they may count as its own fault. */
+/** A message without a reply counts as a failed attempt from this time on, if it was published alone each time. */
 const SUSPECT_AFTER = 3
 
-/** Messages of one partition that are under suspicion at a time. */
+/** Limit of the suspects of one partition. */
 const SUSPECTS_MAX = 100
 
 interface Suspect {
   silences: number
-  /** How many messages the relay had handed over at its last silence. */
+  /** Messages that the relay had published at the last silence. */
   relayed: number
 }
 
 export interface Silence {
-  /** The first message of the batch that got no answer. */
+  /** The first message of the batch without a reply. */
   readonly id: string
   /** Messages in the batch. */
   readonly tried: number
-  /** Messages that the relay has handed over so far, in all partitions. */
+  /** Messages that the relay has published so far, in all partitions. */
   readonly relayed: number
 }
 
 /**
- * Tells a message that the broker never answers (each time it breaks the link, say) from a broker that is down, by what
- * happened to other messages.
+ * Distinguishes a message to which the broker never replies, for example because it breaks the connection each time, from
+ * an unavailable broker. The evidence is what happened to other messages.
  *
- * After a silence the next batch is half as large, so that a message at fault ends up alone. Alone, it is a suspect:
- * it is always sent alone from then on, and others of its partition go meanwhile. If others were handed over between
- * two of its silences, the broker was there: that silence counts as a failed attempt. While nothing is handed over,
- * nothing counts, however long that lasts. No clock, no I/O.
+ * After each silence the next batch is half as large, until the message is alone. It is then a suspect: it is published
+ * alone, and other messages of its partition overtake it. If others were published between two of its silences, the
+ * broker was available, so the silence counts as a failed attempt. During an outage nothing is published, so nothing
+ * counts, however long the outage lasts. Uses no clock and no I/O.
  */
 export class Silences {
-  /** In a row, for the back-off. */
-  count = 0
   #batchMax = Number.POSITIVE_INFINITY
   readonly #suspects = new Map<string, Suspect>()
 
@@ -38,7 +36,7 @@ export class Silences {
     return this.#suspects.get(id)?.silences ?? 0
   }
 
-  /** The first of `rows` that may go together. */
+  /** Returns the first messages of `rows` that may be published together. */
   limit<T extends { readonly message_id: string }>(rows: readonly T[]): readonly T[] {
     if (this.#suspects.size === 0) return rows.length > this.#batchMax ? rows.slice(0, this.#batchMax) : rows
     const suspect = rows.findIndex((row) => this.#suspects.has(row.message_id))
@@ -46,33 +44,29 @@ export class Silences {
     return rows.slice(0, Math.min(together, this.#batchMax))
   }
 
-  /** Every message of a batch was answered, by a yes or a no. */
+  /** Call this after a batch in which the broker has stored or refused each message. */
   answered(rows: readonly { readonly message_id: string }[]): void {
-    this.count = 0
     this.#batchMax = this.#batchMax > 10_000 ? Number.POSITIVE_INFINITY : this.#batchMax * 2
     if (this.#suspects.size > 0) for (const row of rows) this.#suspects.delete(row.message_id)
   }
 
   /**
-   * `pause`: try a smaller batch. `avoid`: it was alone; let others of the partition go before it is tried again.
-   * `count`: the fault is its own.
+   * Returns what follows a silence:
+   * - `pause`: try a smaller batch.
+   * - `avoid`: the message was alone; publish others of the partition before it.
+   * - `count`: the message is at fault, so the attempt counts.
    */
-  met({ id, tried, relayed }: Silence): 'pause' | 'avoid' | 'count' {
-    this.count++
+  unanswered({ id, tried, relayed }: Silence): 'pause' | 'avoid' | 'count' {
     this.#batchMax = Math.max(1, Math.floor(tried / 2))
     if (tried > 1) return 'pause'
     const suspect = this.#suspects.get(id) ?? { silences: 0, relayed }
-    const otherWent = relayed > suspect.relayed
+    const isBrokerAvailable = relayed > suspect.relayed
     suspect.silences++
     suspect.relayed = relayed
     this.#suspects.delete(id)
     this.#suspects.set(id, suspect)
-    if (this.#suspects.size > SUSPECTS_MAX) {
-      for (const oldest of this.#suspects.keys()) {
-        this.#suspects.delete(oldest)
-        break
-      }
-    }
-    return otherWent && suspect.silences >= SUSPECT_AFTER ? 'count' : 'avoid'
+    const [oldest] = this.#suspects.keys()
+    if (this.#suspects.size > SUSPECTS_MAX) this.#suspects.delete(oldest as string)
+    return isBrokerAvailable && suspect.silences >= SUSPECT_AFTER ? 'count' : 'avoid'
   }
 }

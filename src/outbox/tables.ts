@@ -1,14 +1,26 @@
 import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
+const PREFIX = 'outbox/'
+
+/** The scope of the leases on an outbox's partitions, and the source of its dead letters. */
+export function sourceOf(name: string): string {
+  return PREFIX + name
+}
+
+/** Returns the outbox of a dead letter, or undefined if the letter is from an inbox. */
+export function outboxOf(source: string): string | undefined {
+  return source.startsWith(PREFIX) ? source.slice(PREFIX.length) : undefined
+}
+
 /**
- * `outbox` holds what is ready, and a row leaves when the broker has stored the message; `outbox_later` holds what is
- * delayed or backed off.
+ * `outbox` has the messages that are ready; the relay deletes a row when the broker has stored the message.
+ * `outbox_later` has delayed messages and those that wait for a retry outside the order of their key.
  *
- * One index per table: each more would be paid by every publishing transaction. The primary key of `outbox` serves the
- * insert (a leaf per partition, so that publishers do not meet on one page), the read in order, and the delete.
- * SQLite has one writer and usually one relay, so there the row id alone serves all three; AUTOINCREMENT keeps a number
- * from coming back, since a relay that lost its lease may still delete by it.
+ * Each table has one index, because every publishing transaction pays for further ones. The primary key of `outbox`
+ * serves the insert (one leaf per partition, so that publishers do not wait for the same page), the ordered read, and the
+ * delete. On SQLite, with one writer and usually one relay, the row id serves all three. AUTOINCREMENT never reuses a
+ * number, because a relay that lost its lease may still delete by number.
  */
 export const outboxTables: TableSet = {
   capability: 'outbox',
@@ -21,7 +33,7 @@ export const outboxTables: TableSet = {
         `create table ${table('outbox_later')} (
   id ${COUNTED[dialect]},
   name text not null,
-  partition integer not null,
+  partition_no integer not null,
   due_at_ms ${bigint} not null,
   attempts integer not null default 0,
   published_at_ms ${bigint} not null default ${NOW[dialect]},
@@ -34,8 +46,8 @@ ${MESSAGE}
 }
 
 /**
- * What was given up, by the outbox and by the inbox (`source` says whose), so that one place shows all. A set of its
- * own, since a database that only consumes has no outbox.
+ * The dead letters of outboxes and inboxes, distinguished by `source`. A separate set of tables, because a database that
+ * only consumes has no outbox.
  */
 export const deadLetterTables: TableSet = {
   capability: 'dead-letter',
@@ -47,7 +59,7 @@ export const deadLetterTables: TableSet = {
         `create table ${table('dead_letter')} (
   id text primary key,
   source text not null,
-  partition integer,
+  partition_no integer,
   attempts integer not null,
   retry_requested integer not null default 0,
   failed_at_ms ${bigint} not null default ${NOW[dialect]},
@@ -68,22 +80,22 @@ const NOW = {
   sqlite: "(cast((julianday('now') - 2440587.5) * 86400000.0 as integer))",
 }
 
-/** A key that counts up. */
+/** A key with ascending numbers. */
 const COUNTED = {
   postgres: 'bigint generated always as identity primary key',
   sqlite: 'integer primary key autoincrement',
 }
 
-/** What a message consists of, besides when it was published. */
+/** The columns of a message, except the time at which it was published. */
 const MESSAGE = `  message_id text not null,
   topic text not null,
-  key text,
+  message_key text,
   payload text not null,
   headers text`
 
 /**
- * Every row is inserted once and deleted once, so the table is small and its dead rows are many: clean up after a
- * fixed number of them rather than after a share of a size that swings.
+ * Every row is inserted once and deleted once, so the table is small and has many dead rows. Autovacuum therefore runs
+ * after a fixed number of dead rows, and not after a share of the varying size.
  */
 const QUEUE_SETTINGS = {
   postgres: ` with (${[
@@ -96,22 +108,22 @@ const QUEUE_SETTINGS = {
   sqlite: '',
 }
 
-/** The two differ in their key; see `outboxTables`. */
+/** The dialects differ in the primary key; see `outboxTables`. */
 const OUTBOX = {
   postgres: (table: string) => `create table ${table} (
   name text not null,
-  partition integer not null,
+  partition_no integer not null,
   sequence bigint generated always as identity,
   attempts integer not null default 0,
   published_at_ms bigint not null default ${NOW.postgres},
   retry_at_ms bigint,
 ${MESSAGE},
-  primary key (name, partition, sequence)
+  primary key (name, partition_no, sequence)
 )${QUEUE_SETTINGS.postgres}`,
   sqlite: (table: string) => `create table ${table} (
   sequence integer primary key autoincrement,
   name text not null,
-  partition integer not null,
+  partition_no integer not null,
   attempts integer not null default 0,
   published_at_ms integer not null default ${NOW.sqlite},
   retry_at_ms integer,

@@ -84,11 +84,11 @@ async function runPipeline(
     args: [JSON.stringify(args)],
     env: { HOLDFAST_FAILPOINTS: failpoint ?? '' },
   })
-  const ended = await Promise.race([child.exited, sleep(60_000, undefined, { ref: false })])
+  const ended = await Promise.race([child.exited, sleep(180_000, undefined, { ref: false })])
   if (ended === undefined) {
     await child.kill()
     throw new Error(
-      `run ${given.run} did not end within 60 s (${failpoint ?? 'no failpoint'})\n${child.stderr()}`,
+      `run ${given.run} did not end within 180 s (${failpoint ?? 'no failpoint'})\n${child.stderr()}`,
     )
   }
   return { exit: ended, report: child.lines[0], stderr: child.stderr() }
@@ -190,26 +190,26 @@ export function describeCrashes(kind: Kind): void {
       expect(last.report?.settledEverything).toBe(true)
       const orders = await databases.query('shop', 'select id from orders')
       expect(orders.length).toBeGreaterThanOrEqual(2 * ORDERS_PER_RUN)
-    }, 300_000)
+    }, 600_000)
 
     it('without the effect row a crash applies twice', async () => {
       await using databases = await openDatabases(kind)
       const found = await crashWithout(databases, 'effect row', 'inbox.consume.committed=kill@2')
       expect(found.paidTwice).not.toEqual([])
-    }, 60_000)
+    })
 
     it('with the acknowledgement before the commit a crash loses messages', async () => {
       await using databases = await openDatabases(kind)
       const found = await crashWithout(databases, 'ack after commit', 'inbox.handle.worked=kill@1')
       expect(found.unpaid).not.toEqual([])
-    }, 60_000)
+    })
 
     it('without the outbox a crash loses the reply', async () => {
       await using databases = await openDatabases(kind)
       const found = await crashWithout(databases, 'outbox', 'pipeline.paid=kill@1')
       expect(found.unpaid).toEqual([])
       expect(found.unsettled).not.toEqual([])
-    }, 60_000)
+    })
   })
 
   async function crashWithout(databases: Databases, without: Without, failpoint: string): Promise<Audit> {

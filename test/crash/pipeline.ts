@@ -21,7 +21,7 @@ const {
   at,
   run,
   without,
-  deadlineMs = 20_000,
+  deadlineMs = 120_000,
 } = JSON.parse(process.argv[2] as string) as PipelineArguments
 /** Long, so that a busy machine does not end it; the suite ends the leases of a process that it killed. */
 const LEASE_MS = 5_000

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises'
-import type { OwnTransaction, Store } from 'holdfast'
+import { type OwnTransaction, type Store, silentLog } from 'holdfast'
 import type { Broker, Message } from 'holdfast/broker'
 import { createInbox } from 'holdfast/inbox'
 import { listLeases } from 'holdfast/lease'
@@ -11,12 +11,13 @@ import { z } from 'zod'
 import { until } from '../support/wait.ts'
 import { applied, apply, stores } from './stores.ts'
 
-/** A consumer's options; its retries are quick. */
+/** Options of a consumer that retries quickly. */
 const ledger = {
   topic: 'paid',
   group: 'ledger',
-  ttlMs: 10_000, // nothing here waits for one to run out
+  ttlMs: 10_000, // no test waits for a lease to expire
   retry: { baseMs: 5, capMs: 20, attemptsMax: 3 },
+  log: silentLog,
 } as const
 
 function send(broker: Broker, messages: readonly Message[]) {
@@ -54,7 +55,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     expect(consumer.figures()).toMatchObject({
       handled: 200,
       duplicates: 0,
-      inHand: 0,
+      inFlight: 0,
       running: 0,
       partitions: 4,
     })
@@ -191,7 +192,13 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     expect(notes).toContain('m0 after 0')
     expect(notes).toContain('m2 after 3')
     expect(await letters(store)).toEqual([
-      { source: 'inbox/ledger', message_id: 'm1', attempts: 3, reason: 'Error: never works', key: 'k' },
+      {
+        source: 'inbox/ledger',
+        message_id: 'm1',
+        attempts: 3,
+        reason: 'Error: never works',
+        message_key: 'k',
+      },
     ])
     expect(broker.unsettled('paid', 'ledger')).toBe(0)
     expect(await store.query('select 1 from holdfast_inbox_attempt')).toEqual([])
@@ -443,19 +450,6 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     await until(async () => (await store.query('select 1 from holdfast_effect')).length === 0)
   })
 
-  it('says what to do when the tables are missing', async () => {
-    await using opened = await open()
-    const { store } = opened
-    await store.execute(`update holdfast_revision set revision = 0 where capability = 'inbox'`)
-    await using broker = memoryBroker()
-    const consumer = createInbox(store).consumer({ broker, topic: 't', group: 'g', handler: async () => {} })
-    await expect(consumer.done).rejects.toMatchObject({
-      code: 'SCHEMA_REVISION',
-      message: expect.stringContaining('holdfast migrate'),
-    })
-    await expect(consumer.drainUntilIdle()).rejects.toMatchObject({ code: 'SCHEMA_REVISION' })
-  })
-
   it('works over a store as the queue, from publish to handler', async () => {
     await using opened = await open()
     const { store } = opened
@@ -481,11 +475,11 @@ interface Letter {
   readonly message_id: string
   readonly attempts: number
   readonly reason: string
-  readonly key: string | null
+  readonly message_key: string | null
 }
 
 function letters(store: Parameters<typeof applied>[0]): Promise<Letter[]> {
   return store.query<Letter>(
-    'select source, message_id, attempts, reason, key from holdfast_dead_letter order by message_id',
+    'select source, message_id, attempts, reason, message_key from holdfast_dead_letter order by message_id',
   )
 }

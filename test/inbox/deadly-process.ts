@@ -25,12 +25,9 @@ createInbox(store).consumer({
     await tx.execute(sql`insert into applied (message_id, note) values (${id}, ${id})`)
   },
 })
-await until(
-  async () => {
-    const { groups } = await queue.figures()
-    return groups.every((group) => group.backlog === 0)
-  },
-  { deadlineMs: 20_000 },
-)
+await until(async () => {
+  const { groups } = await queue.figures()
+  return groups.every((group) => group.backlog === 0)
+})
 process.stdout.write(`${JSON.stringify({ done: true })}\n`)
 process.exit(0)

@@ -1,18 +1,19 @@
-import { type Store, sql } from 'holdfast'
+import { type Store, silentLog, sql } from 'holdfast'
 import { type Broker, directBroker, type Message } from 'holdfast/broker'
-import { StaleEpochError } from 'holdfast/effects'
 import { createInbox } from 'holdfast/inbox'
 import { putDeadLetter } from 'holdfast/outbox'
 import { memoryBroker, testMessage } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
-import { askAgain, takeRequest } from '../../src/inbox/dead-letter.ts'
+import { HoldfastError } from '../../src/core/errors.ts'
+import { restoreRequest, takeRequest } from '../../src/inbox/dead-letter.ts'
 import { applied, apply, stores } from './stores.ts'
 
 const quick = {
   topic: 'paid',
   group: 'ledger',
-  ttlMs: 10_000, // nothing here waits for one to run out
+  ttlMs: 10_000, // no test waits for a lease to expire
   retry: { baseMs: 5, capMs: 20, attemptsMax: 2 },
+  log: silentLog,
 }
 
 const send = (broker: Broker, messages: readonly Message[]) =>
@@ -50,7 +51,11 @@ describe.each(stores)('what could stop a consumer, on $name', ({ open }) => {
       broker,
       ...quick,
       handler: async () => {
-        throw new StaleEpochError('lease of the handler', { presented: 1n, current: 2n })
+        throw new HoldfastError('STALE_EPOCH', {
+          subject: 'lease of the handler',
+          presented: 1n,
+          current: 2n,
+        })
       },
     })
     await consumer.drainUntilIdle({ idleMs: 200 })
@@ -63,7 +68,7 @@ describe.each(stores)('what could stop a consumer, on $name', ({ open }) => {
     await using broker = memoryBroker({ partitions: 1 })
     await send(broker, [testMessage({ id: 'm', topic: 'paid' })])
     await store.execute(
-      sql`insert into holdfast_inbox_session (scope, reads_partition, owner) values ('inbox/ledger/paid', 0, 'killed')`,
+      sql`insert into holdfast_inbox_session (scope, partition_no, owner) values ('inbox/ledger/paid', 0, 'killed')`,
     )
     let refusals = 2
     const counted: number[] = []
@@ -92,10 +97,10 @@ describe.each(stores)('what could stop a consumer, on $name', ({ open }) => {
     )
     const look = () => store.query('select attempts, retry_requested from holdfast_dead_letter')
     await store.execute('update holdfast_dead_letter set retry_requested = 1')
-    await store.transaction((tx) => askAgain(tx, id))
+    await store.transaction((tx) => restoreRequest(tx, id))
     expect(await look()).toEqual([{ attempts: 3, retry_requested: 1 }])
     expect(await takeRequest(store, id, AbortSignal.timeout(5_000))).toBe(true)
-    await store.transaction((tx) => askAgain(tx, id))
+    await store.transaction((tx) => restoreRequest(tx, id))
     expect(await look()).toEqual([{ attempts: 3, retry_requested: 1 }])
   })
 })

@@ -22,7 +22,7 @@ const say = (line: object): void => void process.stdout.write(`${JSON.stringify(
 const hear =
   (level: string) =>
   (message: string, fields: Readonly<Record<string, unknown>> = {}): void =>
-    say({ level, message, code: (fields.error as { code?: string } | undefined)?.code })
+    say({ level, message, code: (fields.err as { code?: string } | undefined)?.code })
 const log: Log = { debug: () => {}, info: hear('info'), warn: hear('warn'), error: hear('error') }
 
 const consumer = createInbox(store).consumer({

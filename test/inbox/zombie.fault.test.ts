@@ -36,18 +36,17 @@ describe('a consumer that is stopped in the middle of a message, past its lease'
     })
 
     const zombie = startFixture<Line>(FILE, { args: [JSON.stringify({ kind, at, name: 'zombie', stopAt })] })
-    await until(() => isStopped(zombie.pid), { deadlineMs: 15_000, everyMs: 50, what: 'the zombie to stop' })
+    await until(() => isStopped(zombie.pid), { everyMs: 50, what: 'the zombie to stop' })
     expect(await applied(store)).toEqual([])
 
     const successor = startFixture<Line>(FILE, { args: [JSON.stringify({ kind, at, name: 'successor' })] })
     await until(async () => (await applied(store)).length > 0, {
-      deadlineMs: 15_000,
       what: 'the successor to handle it',
     })
     expect(await applied(store)).toEqual(['successor'])
 
     zombie.thaw()
-    await zombie.line((line) => line.message === 'lease is over', { what: 'the zombie to notice' })
+    await zombie.line((line) => line.code === 'LEASE_LOST', { what: 'the zombie to notice' })
     zombie.send('stop')
     const end = await zombie.line((line) => line.handled !== undefined, { what: 'the zombie to end' })
     expect(end.handled).toBe(0)

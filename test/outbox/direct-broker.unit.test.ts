@@ -1,4 +1,5 @@
 import { directBroker, type Message } from 'holdfast/broker'
+import { manualClock } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 
 const message = (id: string): Message => ({
@@ -57,6 +58,41 @@ describe('directBroker', () => {
     )
     expect(kinds).toBe('ssssssss')
     expect(most).toBe(2)
+  })
+
+  it('refuses a key while a call for it runs beyond its time limit, and continues with others', async () => {
+    const clock = manualClock()
+    const seen: string[] = []
+    let end = (): void => {}
+    let reason: unknown
+    const broker = directBroker({
+      clock,
+      timeoutMs: 1_000,
+      handle: ({ id }, context) => {
+        seen.push(id)
+        if (id !== 'a1' || seen.length > 1) return
+        context.signal.addEventListener('abort', () => {
+          reason = context.signal.reason
+        })
+        return new Promise<void>((resolve) => {
+          end = resolve
+        })
+      },
+    })
+    const send = async (text: string): Promise<string> => {
+      const results = await broker.publish(text.split(' ').map(message), { signal })
+      return results.map((result) => result.kind[0]).join('')
+    }
+    const first = send('a1 a2 b1')
+    await new Promise(setImmediate)
+    await clock.advance(1_000)
+    expect(await first).toBe('rus')
+    expect(reason).toMatchObject({ code: 'HANDLER_TIMEOUT', outcome: 'unknown' })
+    expect(await send('a1 b2')).toBe('rs')
+    end()
+    await new Promise(setImmediate)
+    expect(await send('a1 a2')).toBe('ss')
+    expect(seen).toEqual(['a1', 'b1', 'b2', 'a1', 'a2'])
   })
 
   it('rejects at once when the signal fires, also while a handler hangs', async () => {

@@ -61,7 +61,7 @@ describe('with notify and listen', () => {
     await publish(1)
     await until(() => seen.length === 1)
     expect(relay.figures().reads).toBeGreaterThan(reads)
-    await until(() => relay.figures().inHand === 0)
+    await until(() => relay.figures().inFlight === 0)
   })
 
   it('where the publisher does not notify, the poll finds the message', async () => {
@@ -154,7 +154,7 @@ describe('with notify and listen', () => {
     vi.spyOn(publisher, 'read').mockRejectedValue(new Error('no'))
     await publish(1, { notify: true, log })
     await until(() => warn.mock.calls.length === 1)
-    expect(warn).toHaveBeenCalledWith(expect.stringMatching(/could not be told/), expect.anything())
+    expect(warn).toHaveBeenCalledWith(expect.stringMatching(/could not notify relays/), expect.anything())
   })
 
   it('nothing is announced while a relay of the same process holds the partition', async () => {

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import { PayloadError, type Store, sql } from 'holdfast'
+import { type Store, sql } from 'holdfast'
 import { createOutbox } from 'holdfast/outbox'
 import pg from 'pg'
 import { describe, expect, it } from 'vitest'
@@ -24,11 +24,11 @@ describe.each(storeKinds)('publish on %s', (kind) => {
     store.query<{
       message_id: string
       topic: string
-      key: string | null
+      message_key: string | null
       payload: string
       headers: string | null
     }>(
-      sql`select message_id, topic, key, payload, headers from ${store.table('outbox')} where name = ${name} order by sequence`,
+      sql`select message_id, topic, message_key, payload, headers from ${store.table('outbox')} where name = ${name} order by sequence`,
     )
   const newOutbox = (options: Parameters<typeof createOutbox>[1] = {}) =>
     createOutbox(store, { name: randomUUID(), ...options })
@@ -48,8 +48,8 @@ describe.each(storeKinds)('publish on %s', (kind) => {
     })
     const rows = await rowsOf(outbox.name)
     expect(rows).toMatchObject([
-      { topic: 'a', key: 'k', payload: '{"n":1}', headers: '{"traceparent":"00-1-2-01"}' },
-      { topic: 'b', key: null, payload: 'null', headers: null, message_id: 'my-id' },
+      { topic: 'a', message_key: 'k', payload: '{"n":1}', headers: '{"traceparent":"00-1-2-01"}' },
+      { topic: 'b', message_key: null, payload: 'null', headers: null, message_id: 'my-id' },
     ])
   })
 
@@ -93,7 +93,7 @@ describe.each(storeKinds)('publish on %s', (kind) => {
       await outbox.publish(tx, { ...message, key: 'NULL' })
     })
     const rows = await rowsOf(outbox.name)
-    expect(rows.map((row) => row.key)).toEqual([message.key, 'NULL'])
+    expect(rows.map((row) => row.message_key)).toEqual([message.key, 'NULL'])
     for (const row of rows) {
       expect(row.topic).toBe(topic)
       expect(JSON.parse(row.payload)).toEqual(message.payload)
@@ -138,7 +138,9 @@ describe.each(storeKinds)('publish on %s', (kind) => {
     const outbox = newOutbox()
     await store.transaction(async (tx) => {
       await outbox.publish(tx, { topic: 'a', payload: 1 })
-      await expect(outbox.publish(tx, { topic: 'a', payload: cyclic })).rejects.toThrow(PayloadError)
+      await expect(outbox.publish(tx, { topic: 'a', payload: cyclic })).rejects.toMatchObject({
+        code: 'PAYLOAD_INVALID',
+      })
     })
     expect(await rowsOf(outbox.name)).toHaveLength(1)
   })
@@ -157,10 +159,10 @@ describe.each(storeKinds)('publish on %s', (kind) => {
         topic: 'order.placed',
         payload: { id: 'a', items: [{ n: 'x' }] } as never,
       })
-      await expect(wrong).rejects.toMatchObject({ issues: [{ path: '$.items[0].n' }] })
-      await expect(outbox.publish(tx, { topic: 'slow', payload: { a: 'taken' } })).rejects.toThrow(
-        PayloadError,
-      )
+      await expect(wrong).rejects.toMatchObject({ details: { issues: [{ path: '$.items[0].n' }] } })
+      await expect(outbox.publish(tx, { topic: 'slow', payload: { a: 'taken' } })).rejects.toMatchObject({
+        code: 'PAYLOAD_INVALID',
+      })
       await expect(outbox.publish(tx, { topic: 'order.plced', payload: 1 })).rejects.toThrow(/not declared/)
     })
     expect((await rowsOf(outbox.name)).map((row) => row.topic)).toEqual(['order.placed', 'slow'])
@@ -258,7 +260,7 @@ it('order "commit" makes a second writer of the key wait for the first, and only
   await second
   await first.end()
   const rows = await store.query<{ payload: string }>(
-    sql`select payload from ${store.table('outbox')} where key = 'k' order by sequence`,
+    sql`select payload from ${store.table('outbox')} where message_key = 'k' order by sequence`,
   )
   expect(rows.map((row) => row.payload)).toEqual(['"first"', '"second"'])
 })

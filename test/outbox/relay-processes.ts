@@ -74,7 +74,6 @@ function prepare(kind: StoreKind, ttlMs: number): Scene {
   }
   const drained = (): Promise<unknown> =>
     until(async () => (await countRows(store, 'outbox')) === 0, {
-      deadlineMs: 20_000,
       what: 'the outbox to be empty',
     })
 
@@ -101,7 +100,6 @@ export function describeRelaySharing(kind: StoreKind): void {
       async (count) => {
         const relays = Array.from({ length: count }, () => start())
         await until(async () => (await holders()).size === count, {
-          deadlineMs: 20_000,
           what: 'a share for each',
         })
         await publish(1_000)
@@ -121,7 +119,7 @@ export function describeRelayCrashes(kind: StoreKind): void {
 
     it('after SIGKILL another process takes over within the lease, in order', async () => {
       const first = start()
-      await until(async () => (await holders()).size === 1, { deadlineMs: 20_000 })
+      await until(async () => (await holders()).size === 1)
       const publishing = publish(2_000)
       await first.line((line) => line.event === 'stored')
       await first.kill()
@@ -167,7 +165,7 @@ export function describeRelayZombies(kind: StoreKind): void {
         // session alone is ended.
         const locksStay = place === 'outbox.relay.deleting'
         const zombie = start(`${place}=stop@1`, locksStay ? { PGAPPNAME: 'zombie' } : IDLE_BOUND)
-        await until(async () => (await holders()).size === 1, { deadlineMs: 20_000, what: 'a holder' })
+        await until(async () => (await holders()).size === 1, { what: 'a holder' })
         const publishing = publish(400)
         await until(() => isStopped(zombie.pid), { what: 'the process to freeze' })
         await publishing
@@ -177,7 +175,7 @@ export function describeRelayZombies(kind: StoreKind): void {
             if (locksStay) await store().query(endFrozenKeeper)
             return (await countRows(store(), 'outbox')) <= IN_HAND_MAX
           },
-          { deadlineMs: 20_000, what: 'the successor' },
+          { what: 'the successor' },
         )
         await publish(100)
         zombie.thaw()

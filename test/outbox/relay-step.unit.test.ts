@@ -4,9 +4,9 @@ import { nextRelayStep, type RelayState } from '../../src/outbox/relay-step.ts'
 const never = Number.POSITIVE_INFINITY
 
 const idle: RelayState = {
-  stopping: false,
-  inHand: 0,
-  inHandMax: 100,
+  isStopping: false,
+  inFlight: 0,
+  inFlightMax: 100,
   largeBytes: 0,
   largeBytesMax: 0,
   readable: 0,
@@ -29,8 +29,8 @@ describe('nextRelayStep', () => {
     ],
     ['polls when it is time', {}, 500, { kind: 'poll' }],
     ['a poll also serves what a commit announced', { readable: 1 }, 500, { kind: 'poll' }],
-    ['a full hand reads nothing', { readable: 1, inHand: 101 }, 100, { kind: 'wait', untilMs: 900 }],
-    ['a full hand does not poll either', { inHand: 101 }, 600, { kind: 'wait', untilMs: 900 }],
+    ['a full hand reads nothing', { readable: 1, inFlight: 101 }, 100, { kind: 'wait', untilMs: 900 }],
+    ['a full hand does not poll either', { inFlight: 101 }, 600, { kind: 'wait', untilMs: 900 }],
     ['delayed messages come before reads', { readable: 1 }, 900, { kind: 'move-due' }],
     [
       'a blocked key whose time has come comes first',
@@ -46,7 +46,7 @@ describe('nextRelayStep', () => {
       { kind: 'wait', untilMs: 300 },
     ],
     ['goes on after trouble', { readable: 3, resumeAtMs: 300 }, 300, { kind: 'read' }],
-    ['ends at once when it is stopped', { stopping: true, readable: 3 }, 600, { kind: 'end' }],
+    ['ends at once when it is stopped', { isStopping: true, readable: 3 }, 600, { kind: 'end' }],
     [
       'without partitions it waits to be rung',
       { nextPollAtMs: never, nextLaterAtMs: never },

@@ -1,8 +1,10 @@
+import { AsyncLocalStorage } from 'node:async_hooks'
 import fc from 'fast-check'
-import { type Store, sql } from 'holdfast'
-import { type Broker, BrokerUnavailableError, directBroker, type Message } from 'holdfast/broker'
+import type { Store } from 'holdfast'
+import { type Broker, directBroker, type Message } from 'holdfast/broker'
 import { createOutbox, deadLetters, type Outbox, type RelayOptions } from 'holdfast/outbox'
 import { describe, expect, it } from 'vitest'
+import { HoldfastError } from '../../src/core/errors.ts'
 import { LINGER_MS } from '../../src/core/poll-pace.ts'
 import { openStoreAt } from '../support/store-at.ts'
 import { storeKinds } from '../support/stores.ts'
@@ -59,6 +61,26 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     expect(await relay.drainOnce()).toBe(0)
   })
 
+  it('turns a message that the broker never accepts into a dead letter, and sends the next of its key', async () => {
+    const outbox = createOutbox(store)
+    const seen: string[] = []
+    await publish(
+      outbox,
+      count(3, (payload) => ({ key: 'k', payload })),
+    )
+    await using relay = manual(
+      outbox,
+      ({ payload }) => {
+        seen.push(payload)
+        if (payload === '1') throw new HoldfastError('MESSAGE_INVALID', { reason: 'never' })
+      },
+      { retry: { baseMs: 60_000, capMs: 60_000 } },
+    )
+    await relay.drainOnce()
+    expect(seen).toEqual(['0', '1', '2'])
+    expect(await countRows(store, 'dead_letter')).toBe(1)
+  })
+
   it('is woken by a commit of its own process, long before the next poll', async () => {
     const outbox = createOutbox(store)
     const seen: Message[] = []
@@ -71,7 +93,18 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     // Published through another object for the same outbox, as another module of the application would.
     await publish(createOutbox(store), [{ payload: 1 }])
     await until(() => seen.length === 1)
-    await until(() => relay.figures().inHand === 0)
+    await until(() => relay.figures().inFlight === 0)
+  })
+
+  it('calls the handler outside of the asynchronous context of the request that published', async () => {
+    const context = new AsyncLocalStorage<string>()
+    const outbox = createOutbox(store)
+    const contexts: unknown[] = []
+    await using relay = outbox.relay({ broker: broker(() => contexts.push(context.getStore())) })
+    await relay.drainOnce()
+    await context.run('a request', () => publish(outbox, [{ payload: 1 }]))
+    await until(() => contexts.length === 1)
+    expect(contexts).toEqual([undefined])
   })
 
   it('finds messages of other processes by polling, and polls seldom when there are none', async () => {
@@ -278,7 +311,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     expect([...seenAtMs.keys()].sort()).toEqual(['"now"', '"soon"'])
     // Not before: the store counts in whole milliseconds. Which of the two comes first is up to when the relay looks.
     expect(seenAtMs.get('"soon"')).toBeGreaterThanOrEqual(149)
-    await until(() => relay.figures().inHand === 0)
+    await until(() => relay.figures().inFlight === 0)
     expect(await outbox.figures()).toMatchObject({ later: 1, backlog: 0 })
   })
 
@@ -294,7 +327,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     const flaky: Broker = {
       ...direct,
       publish: async (batch, options) => {
-        if (down-- > 0) throw new BrokerUnavailableError('flaky')
+        if (down-- > 0) throw new HoldfastError('BROKER_UNAVAILABLE', { broker: 'flaky' })
         return direct.publish(batch, options)
       },
     }
@@ -360,14 +393,6 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     expect(await next.drainOnce()).toBe(1)
   })
 
-  it('ends with a remedy when its tables are missing', async () => {
-    await store.execute(sql`drop table ${store.table('dead_letter')}`)
-    await store.execute(sql`delete from ${store.table('revision')} where capability = 'dead-letter'`)
-    const relay = createOutbox(store).relay({ broker: broker(() => {}) })
-    await expect(relay.done).rejects.toMatchObject({ code: 'SCHEMA_REVISION', message: /holdfast migrate/ })
-    await relay.stop()
-  })
-
   it('ends with an error when its store is closed under it', async () => {
     const opened = await openStoreAt(at)
     const outbox = createOutbox(opened.store)
@@ -413,10 +438,10 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     const outbox = createOutbox(store)
     const wrong = { broker: {}, pollMinMs: -1, batchsize: 5, retry: { max: 3 } } as never
     expect(() => outbox.relay(wrong)).toThrow(
-      /unknown option "batchsize".*broker must be.*pollMinMs must be.*unknown option "retry.max"/s,
+      /unknown option "batchsize".*unknown option "retry.max".*broker must be.*pollMinMs must be/s,
     )
     expect(() =>
       createOutbox(store, { topics: { a: { onfailure: 'skip' } as never }, partitions: 0 }),
-    ).toThrow(/partitions must be.*topics\["a"\]\.onfailure/s)
+    ).toThrow(/topics\.a\.onfailure is not an option.*partitions must be/s)
   })
 })

@@ -7,7 +7,8 @@ import { settle } from '../../src/outbox/settle.ts'
 function judge(text: string): string {
   const parts = text.split(' ')
   const rows = parts.map(
-    (part, i) => ({ message_id: `${part[0]}${i}`, key: part[0] === '-' ? null : part[0] }) as ReadyRow,
+    (part, i) =>
+      ({ message_id: `${part[0]}${i}`, message_key: part[0] === '-' ? null : part[0] }) as ReadyRow,
   )
   const kinds: Record<string, PublishResult> = {
     '+': { kind: 'stored' },

@@ -1,4 +1,4 @@
-import type { Store } from 'holdfast'
+import { type Clock, type Store, silentLog, systemClock } from 'holdfast'
 import { type Broker, directBroker, type Message } from 'holdfast/broker'
 import { createOutbox, deadLetters, type Outbox } from 'holdfast/outbox'
 import { describe, expect, it } from 'vitest'
@@ -43,13 +43,10 @@ describe.each(storeKinds)('messages without an answer on %s', (kind) => {
         retry: { baseMs: 1, capMs: 2, attemptsMax: 3 },
       })
       let next = 20
-      await until(
-        async () => {
-          await publish(next++)
-          return relay.figures().deadLetters === 1
-        },
-        { deadlineMs: 20_000 },
-      )
+      await until(async () => {
+        await publish(next++)
+        return relay.figures().deadLetters === 1
+      })
       await until(async () => (await countRows(store, 'outbox')) === 0)
       expect(await deadLetters(store).list()).toMatchObject([{ payload: '10', attempts: 3 }])
       const expected = Array.from({ length: next }, (_, n) => n).filter((n) => n !== 10)
@@ -73,8 +70,23 @@ describe.each(storeKinds)('messages without an answer on %s', (kind) => {
       ),
       retry: { attemptsMax: 1 },
     })
-    await until(() => seen.length === 4, { deadlineMs: 20_000 })
+    await until(() => seen.length === 4)
     expect(relay.figures()).toMatchObject({ deadLetters: 0, retries: 0 })
+  })
+
+  it('reports a broker whose `publish` does not end', async () => {
+    // Half a minute without a reply passes immediately.
+    const sleep: Clock['sleep'] = (ms, signal) => systemClock.sleep(ms === 30_000 ? 1 : ms, signal)
+    const hurried = createOutbox({ ...store, clock: { ...systemClock, sleep } })
+    await publishTo(createOutbox(store), { key: 'k', payload: 1 })
+    const lines: unknown[] = []
+    const log = { ...silentLog, warn: (_message: string, fields?: object) => lines.push(fields) }
+    const broker: Broker = { ...directBroker({ handle: () => {} }), publish: () => new Promise(() => {}) }
+    await using relay = hurried.relay({ broker, log })
+    await until(() => lines.length > 0)
+    expect(lines[0]).toMatchObject({ messages: 1, err: { code: 'BROKER_UNAVAILABLE', outcome: 'unknown' } })
+    expect(relay.health().lastError).toContain('no reply')
+    await relay.stop({ drainMs: 0 })
   })
 
   function publishTo(outbox: Outbox, message: { key: string | null; payload: unknown }) {

@@ -1,0 +1,107 @@
+/**
+ * Finds messages that kill their process, which would otherwise be delivered and kill the next process forever.
+ *
+ * - `inbox_session` has one row for each partition that is being read. A row that the next reader finds shows that the
+ *   previous one has crashed, so that the first messages it receives are suspects: they may have been in flight.
+ * - Each attempt of a suspect is counted in `inbox_attempt` before it begins. After `attemptsMax` the message becomes a
+ *   dead letter.
+ * - A crash blames all messages that ran at the time. A message that was blamed before therefore runs alone, and the next
+ *   crash blames only the culprit.
+ */
+import type { EffectKey } from '../effects/index.ts'
+import { type Sql, sql, type Transaction } from '../store/index.ts'
+
+export interface Session {
+  /** `inbox/<group>/<topic>`, the scope of the lease. */
+  readonly scope: string
+  readonly partition: number
+  readonly owner: string
+}
+
+/** Records that `owner` reads the partition. Returns true if the previous reader has crashed. */
+export async function openSession(tx: Transaction, { scope, partition, owner }: Session): Promise<boolean> {
+  const table = tx.store.table('inbox_session')
+  const found = await tx.execute(
+    sql`update ${table} set owner = ${owner} where scope = ${scope} and partition_no = ${partition}`,
+  )
+  if (found > 0) return true
+  await tx.execute(
+    sql`insert into ${table} (scope, partition_no, owner) values (${scope}, ${partition}, ${owner})`,
+  )
+  return false
+}
+
+/** Records that the owner has stopped reading. Has no effect if another owner reads the partition now. */
+export async function closeSession(tx: Transaction, { scope, partition, owner }: Session): Promise<void> {
+  await tx.execute(
+    sql`delete from ${tx.store.table('inbox_session')}
+      where scope = ${scope} and partition_no = ${partition} and owner = ${owner}`,
+  )
+}
+
+const COLUMNS = [
+  { name: 'scope', type: 'text' },
+  { name: 'id', type: 'text' },
+  { name: 'phase', type: 'text' },
+  { name: 'attempts', type: 'integer' },
+  { name: 'started_at_ms', type: 'bigint' },
+] as const
+
+export interface CountOptions {
+  /** The row has the key of the message's effect row. */
+  readonly effect: Required<EffectKey>
+  /** The number of this attempt if the message has no row yet. */
+  readonly first: number
+  /** False does not count a message that has a row already. */
+  readonly recount: boolean
+}
+
+/** Counts an attempt before it begins. Returns its number, or undefined if it was not counted. */
+export async function countAttempt(
+  tx: Transaction,
+  { effect, first, recount }: CountOptions,
+): Promise<number | undefined> {
+  const table = tx.store.table('inbox_attempt')
+  const nowMs = tx.store.clock.now()
+  const row = [effect.scope, effect.id, effect.phase, first, nowMs]
+  const inserted = await tx.execute(
+    tx.store.dialect.insertRows(table, COLUMNS, [row], { onConflict: 'ignore' }),
+  )
+  if (inserted === 1) return first
+  if (!recount) return undefined
+  await tx.execute(
+    sql`update ${table} set attempts = attempts + 1, started_at_ms = ${nowMs} where ${is(effect)}`,
+  )
+  const [counted] = await tx.query<{ attempts: number }>(
+    sql`select attempts from ${table} where ${is(effect)}`,
+  )
+  return Number(counted?.attempts ?? first)
+}
+
+/** Runs in the transaction that handles the message or makes it a dead letter. */
+export async function deleteAttempts(tx: Transaction, effect: Required<EffectKey>): Promise<void> {
+  await tx.execute(sql`delete from ${tx.store.table('inbox_attempt')} where ${is(effect)}`)
+}
+
+/**
+ * Deletes up to `limit` rows that are older than `olderThanMs`, and returns their number. Rows remain if the broker lost
+ * the message.
+ */
+export async function pruneAttempts(
+  tx: Transaction,
+  { scope, olderThanMs, limit }: { scope: string; olderThanMs: number; limit: number },
+): Promise<number> {
+  const table = tx.store.table('inbox_attempt')
+  const rows = await tx.query<{ id: string }>(
+    sql`select id from ${table} where scope = ${scope} and started_at_ms < ${tx.store.clock.now() - olderThanMs} limit ${limit}`,
+  )
+  if (rows.length === 0) return 0
+  const ids = rows.map((row) => row.id)
+  return tx.execute(
+    sql`delete from ${table} where scope = ${scope} and ${tx.store.dialect.isOneOf(sql.ident('id'), 'text', ids)}`,
+  )
+}
+
+function is({ scope, id, phase }: Required<EffectKey>): Sql {
+  return sql`scope = ${scope} and id = ${id} and phase = ${phase}`
+}

@@ -1,0 +1,168 @@
+import type { Delivery, Message } from '../broker/index.ts'
+import type { Life } from '../worker/background.ts'
+import type { ResolvedConsumer } from './consumer-options.ts'
+import { type Lane, Lanes } from './lanes.ts'
+import { storable } from './received-message.ts'
+import type { Runner } from './runner.ts'
+import { type Ending, type Feed, mayBatch, newWork, type Retried, type Work } from './work.ts'
+
+/**
+ * Decides which message runs next: in order within a key, with at most `concurrency` handlers. The prefetch of the
+ * subscriptions limits the number of messages that wait here.
+ */
+export class Scheduler {
+  /** When a message last arrived or ended, on the monotonic clock. */
+  lastActivityMs: number
+  readonly #life: Life
+  readonly #runner: Runner
+  readonly #options: Pick<ResolvedConsumer, 'concurrency' | 'batchSizeMax'>
+  readonly #lanes = new Lanes<Work, Feed>()
+  readonly #runningOf = new Map<Feed, number>()
+  readonly #onFeedIdle = new Map<Feed, () => void>()
+  #running = 0
+  #isExclusive = false
+
+  constructor(life: Life, runner: Runner, options: Pick<ResolvedConsumer, 'concurrency' | 'batchSizeMax'>) {
+    this.#life = life
+    this.#runner = runner
+    this.#options = options
+    this.lastActivityMs = life.clock.monotonic()
+  }
+
+  /** Messages in flight, including those that run. */
+  get size(): number {
+    return this.#lanes.size
+  }
+
+  /** Handlers that run now. */
+  get running(): number {
+    return this.#running
+  }
+
+  open(feed: Feed): void {
+    this.#lanes.open(feed)
+  }
+
+  /** Drops the waiting messages of `feed`, which the broker delivers again. Resolves when none of its handlers runs. */
+  drop(feed: Feed): Promise<void> {
+    this.#lanes.drop(feed)
+    this.#pump()
+    if (!this.#runningOf.has(feed)) return Promise.resolve()
+    return new Promise((resolve) => this.#onFeedIdle.set(feed, resolve))
+  }
+
+  accept(feed: Feed, delivery: Delivery): void {
+    const redelivered = delivery.redelivered || feed.suspects > 0
+    if (feed.suspects > 0) feed.suspects -= 1
+    this.#push(feed, newWork({ ...storable(delivery.message), delivery, redelivered, retried: undefined }))
+  }
+
+  acceptRetried(feed: Feed, message: Message, retried: Retried): void {
+    const delivery = { ack: () => {} }
+    this.#push(feed, newWork({ message, fault: undefined, delivery, redelivered: true, retried }))
+  }
+
+  #push(feed: Feed, work: Work): void {
+    this.lastActivityMs = this.#life.clock.monotonic()
+    this.#lanes.push(feed, work.message.key, work)
+    this.#pump()
+  }
+
+  /** Starts handlers until all are busy. Starts none if the consumer stops. */
+  #pump(): void {
+    while (!this.#life.stopping.aborted && !this.#isExclusive && this.#running < this.#options.concurrency) {
+      const lane = this.#lanes.peek()
+      if (lane === undefined) return
+      if ((lane.queue[0] as Work).alone) {
+        if (this.#running > 0) return
+        this.#isExclusive = true
+      }
+      this.#start(lane)
+    }
+  }
+
+  #start(lane: Lane<Work, Feed>): void {
+    const feed = lane.owner
+    this.#lanes.take(lane)
+    this.#running += 1
+    this.#runningOf.set(feed, (this.#runningOf.get(feed) ?? 0) + 1)
+    const batch = this.#gather(lane)
+    const works = batch.flatMap((part) => part.works)
+    const run =
+      works.length > 1 ? this.#runner.runBatch(feed, works) : this.#runner.run(feed, lane.queue[0] as Work)
+    run.then((ending) => {
+      for (const part of batch) this.#end(part.lane, part.works.length, ending)
+      this.#running -= 1
+      this.#isExclusive = false
+      this.#ended(feed)
+      this.lastActivityMs = this.#life.clock.monotonic()
+      this.#pump()
+    })
+  }
+
+  #ended(feed: Feed): void {
+    const left = (this.#runningOf.get(feed) ?? 1) - 1
+    if (left > 0) {
+      this.#runningOf.set(feed, left)
+      return
+    }
+    this.#runningOf.delete(feed)
+    this.#onFeedIdle.get(feed)?.()
+    this.#onFeedIdle.delete(feed)
+  }
+
+  /** Returns what runs together: the first message of the lane or, in batches, also new ones of it and of other lanes. */
+  #gather(first: Lane<Work, Feed>): { lane: Lane<Work, Feed>; works: readonly Work[] }[] {
+    const [work] = first.queue as [Work]
+    const { batchSizeMax } = this.#options
+    if (batchSizeMax === 1 || !mayBatch(work)) return [{ lane: first, works: [work] }]
+    let left = batchSizeMax
+    const part = (lane: Lane<Work, Feed>) => {
+      const end = lane.queue.findIndex((w, i) => i === left || !mayBatch(w))
+      const works = lane.queue.slice(0, end === -1 ? undefined : end)
+      left -= works.length
+      return { lane, works }
+    }
+    const batch = [part(first)]
+    for (const lane of this.#lanes.readyOf(first.owner)) {
+      if (left === 0) break
+      if (!mayBatch(lane.queue[0] as Work)) continue
+      this.#lanes.take(lane)
+      batch.push(part(lane))
+    }
+    return batch
+  }
+
+  #end(lane: Lane<Work, Feed>, count: number, ending: Ending): void {
+    switch (ending.kind) {
+      case 'settled':
+        this.#lanes.finish(lane, count)
+        return
+      case 'alone':
+        ;(lane.queue[0] as Work).alone = true
+        this.#lanes.requeue(lane)
+        return
+      case 'singly':
+        this.#lanes.requeue(lane)
+        return
+      case 'wait':
+        this.#wakeLater(lane, ending.waitMs)
+        return
+      case 'aside':
+        this.#wakeLater(this.#lanes.setAside(lane), ending.waitMs)
+        return
+      case 'dropped':
+    }
+  }
+
+  #wakeLater(lane: Lane<Work, Feed>, waitMs: number): void {
+    this.#lanes.park(lane)
+    this.#life.clock.sleep(waitMs, lane.owner.signal).then(
+      () => {
+        this.#lanes.wake(lane)
+        this.#pump()
+      },
+      () => {}, // the partition is lost
+    )
+  }
+}

@@ -1,0 +1,96 @@
+import type { Clock } from '../core/clock.ts'
+
+/** The state of a relay, and its totals since it was created. */
+export interface RelayFigures {
+  readonly owner: string
+  /** Partitions that this relay holds now. */
+  readonly partitions: number
+  /** Messages that the broker stored. */
+  readonly relayed: number
+  readonly relayedPerSecond: number
+  /** Attempts that the broker refused. */
+  readonly retries: number
+  readonly deadLetters: number
+  /** Keys whose later messages wait now. */
+  readonly blockedKeys: number
+  /** Messages in flight now: being published, or stored by the broker and not yet deleted. */
+  readonly inFlight: number
+  /** Reads of the outbox, including `emptyReads`. */
+  readonly reads: number
+  readonly emptyReads: number
+}
+
+/** The rates of an outbox, which all its relays in this process share. */
+export interface RelayRates {
+  readonly relayed: Rate
+  readonly retries: Rate
+}
+
+/** The totals of one relay. */
+export class RelayCounts {
+  relayed = 0
+  retries = 0
+  deadLetters = 0
+  reads = 0
+  emptyReads = 0
+  readonly #rates: RelayRates
+
+  constructor(rates: RelayRates) {
+    this.#rates = rates
+  }
+
+  get relayedPerSecond(): number {
+    return this.#rates.relayed.perSecond()
+  }
+
+  addRelayed(count: number): void {
+    this.relayed += count
+    this.#rates.relayed.add(count)
+  }
+
+  addRetry(): void {
+    this.retries++
+    this.#rates.retries.add(1)
+  }
+}
+
+const WINDOW_SECONDS = 10
+
+/** Counts events and returns their recent rate. */
+export class Rate {
+  /** Since the process started. */
+  total = 0
+  readonly #clock: Clock
+  readonly #startedMs: number
+  readonly #counts = new Array<number>(WINDOW_SECONDS + 1).fill(0)
+  #second: number
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+    this.#startedMs = clock.monotonic()
+    this.#second = Math.floor(this.#startedMs / 1000)
+  }
+
+  add(count: number): void {
+    this.total += count
+    this.#advance()
+    this.#counts[this.#second % this.#counts.length] =
+      (this.#counts[this.#second % this.#counts.length] as number) + count
+  }
+
+  /** Returns the mean of the last ten whole seconds, or of the time since the start if that is shorter. */
+  perSecond(): number {
+    this.#advance()
+    const current = this.#counts[this.#second % this.#counts.length] as number
+    const past = this.#counts.reduce((sum, count) => sum + count, 0) - current
+    const seconds = Math.min(WINDOW_SECONDS, this.#second - Math.floor(this.#startedMs / 1000))
+    return seconds === 0 ? current : past / seconds
+  }
+
+  #advance(): void {
+    const second = Math.floor(this.#clock.monotonic() / 1000)
+    const steps = Math.min(second - this.#second, this.#counts.length)
+    for (let i = 0; i < steps; i++) this.#counts[(second - i) % this.#counts.length] = 0
+    this.#second = second
+  }
+}

@@ -1,0 +1,50 @@
+import { expect, it } from 'vitest'
+import { queueTables, storeQueue } from '../../src/broker/store-queue/index.ts'
+import { silentLog } from '../../src/core/index.ts'
+import { fenceTables } from '../../src/fence/index.ts'
+import { leaseTables } from '../../src/lease/index.ts'
+import { createOutbox, deadLetterTables, outboxTables } from '../../src/outbox/index.ts'
+import { migrate } from '../../src/store/migrations.ts'
+import { sql } from '../../src/store/sql.ts'
+import { openStore } from '../broker/store-queue-stores.ts'
+import { tempFolder } from '../support/files.ts'
+import { keepState } from '../support/go-back.ts'
+import { until } from '../support/wait.ts'
+
+it('sends new messages after the outbox was restored and its queue was not', async () => {
+  const folder = tempFolder('restored')
+  const url = `sqlite:${folder.file('outbox.db')}`
+  const [own, shared] = [openStore(url), openStore(`sqlite:${folder.file('queue.db')}`)]
+  try {
+    await migrate(own.store, [outboxTables, deadLetterTables, leaseTables])
+    await migrate(shared.store, [queueTables, fenceTables])
+    const outbox = createOutbox(own.store)
+    const publish = (id: string) =>
+      own.store.transaction((tx) => outbox.publish(tx, { topic: 't', key: 'k', id, payload: 1 }))
+    /** Each relay acquires the lease under the next epoch. */
+    const relayOnce = async (id: string): Promise<void> => {
+      await using broker = storeQueue(shared.store, { source: 'orders' })
+      await using relay = outbox.relay({ broker })
+      await publish(id)
+      await relay.drainOnce()
+    }
+    await relayOnce('old 0')
+    const goBack = await keepState(url)
+    for (let i = 1; i < 4; i++) await relayOnce(`old ${i}`)
+    await goBack()
+
+    await using broker = storeQueue(shared.store, { source: 'orders' })
+    await using _relay = outbox.relay({ broker, log: silentLog })
+    for (let i = 0; i < 3; i++) await publish(`new ${i}`)
+    const stored = () =>
+      shared.store.query<{ message_id: string }>(
+        sql`select message_id from ${shared.store.table('queue_message')} where message_id like 'new%' order by log_offset`,
+      )
+    await until(async () => (await stored()).length >= 3, { deadlineMs: 30_000 })
+    expect((await stored()).map((row) => row.message_id)).toEqual(['new 0', 'new 1', 'new 2'])
+  } finally {
+    await own.close()
+    await shared.close()
+    folder.remove()
+  }
+})
