@@ -1,4 +1,4 @@
-import { HoldfastError } from '../core/errors.ts'
+import { OlderError } from '../core/errors.ts'
 import { checkArguments, checkOptions, isBoolean, isName, isObject, isText } from '../core/options.ts'
 
 /** What a refusal says beside its reason: small, and JSON. */
@@ -8,7 +8,7 @@ export type RefusalDetails = Readonly<Record<string, unknown>>
  * The business says no: not enough money, sold out. Throw it from the work of a step to tell a refusal from a fault.
  * Nothing of the step was applied, and trying again will not help: the saga goes back.
  */
-export class StepRefusedError extends HoldfastError {
+export class StepRefusedError extends OlderError {
   static {
     this.prototype.name = 'StepRefusedError'
   }
@@ -44,7 +44,7 @@ export class StepRefusedError extends HoldfastError {
 }
 
 /** The step was undone (or its try cancelled), possibly before it had ever come; it is too late for it now. */
-export class StepUndoneError extends HoldfastError {
+export class StepUndoneError extends OlderError {
   static {
     this.prototype.name = 'StepUndoneError'
   }
@@ -57,7 +57,7 @@ export class StepUndoneError extends HoldfastError {
 }
 
 /** A try that is confirmed cannot be cancelled. */
-export class StepConfirmedError extends HoldfastError {
+export class StepConfirmedError extends OlderError {
   static {
     this.prototype.name = 'StepConfirmedError'
   }
@@ -70,7 +70,7 @@ export class StepConfirmedError extends HoldfastError {
 }
 
 /** There is no try to confirm: it never came, was refused, or came longer ago than the window. */
-export class StepNotTriedError extends HoldfastError {
+export class StepNotTriedError extends OlderError {
   static {
     this.prototype.name = 'StepNotTriedError'
   }

@@ -1,4 +1,4 @@
-import { StaleEpochError } from '../effects/index.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { type Sql, type Store, sql, type Transaction } from '../store/index.ts'
 import { nameOf, type StepCall, type StepPhase } from './step.ts'
 
@@ -21,7 +21,7 @@ export function keyOf(step: string, phase: StepPhase): string {
  * them can wait in a circle. The update changes no indexed column, so it adds no entry to any index.
  *
  * (A WITH of two inserts says the same and takes PostgreSQL twice the time.)
- * @throws StaleEpochError when the gate has seen a newer epoch; what was inserted is taken out again
+ * @throws STALE_EPOCH when the gate has seen a newer epoch; what was inserted is taken out again
  */
 export async function passGate(
   tx: Transaction,
@@ -106,7 +106,8 @@ async function refuse(tx: Transaction, scope: string, call: StepCall): Promise<n
   const [gate] = await tx.query<{ epoch: string | number | bigint }>(
     sql`select epoch from ${tx.store.table('effect')} where scope = ${scope} and id = ${call.saga} and phase = ''`,
   )
-  throw new StaleEpochError(nameOf(call), {
+  throw new HoldfastError('STALE_EPOCH', {
+    subject: nameOf(call),
     presented: call.epoch,
     current: gate === undefined ? undefined : BigInt(gate.epoch),
   })

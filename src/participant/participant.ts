@@ -1,4 +1,4 @@
-import { isHoldfastError } from '../core/errors.ts'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import {
   checkArguments,
@@ -11,13 +11,7 @@ import {
 } from '../core/options.ts'
 import { pruneEffects } from '../effects/index.ts'
 import { isStore, isTransaction } from '../store/arguments.ts'
-import {
-  type OwnTransaction,
-  SerializationError,
-  type Store,
-  type Transaction,
-  type TransactionOptions,
-} from '../store/index.ts'
+import type { OwnTransaction, Store, Transaction, TransactionOptions } from '../store/index.ts'
 import type { StepRefusedError } from './errors.ts'
 import { findRows, forgetRows, keyOf, passGate } from './gate.ts'
 import { storeResults } from './results.ts'
@@ -66,8 +60,8 @@ export interface Participant {
    * transaction has ended.
    * What `work` throws passes through, and nothing is recorded: let it end the transaction.
    * Bounds: one statement before `work`, and one with COMMIT when it gave a result. A result of at most 1 000 000 bytes as JSON.
-   * @throws StaleEpochError, StepUndoneError, StepConfirmedError, StepNotTriedError; StepRefusedError when it was refused
-   * before; PayloadError for a result that JSON cannot hold
+   * @throws STALE_EPOCH, StepUndoneError, StepConfirmedError, StepNotTriedError; StepRefusedError when it was refused
+   * before; PAYLOAD_INVALID for a result that JSON cannot hold
    */
   run<Result>(
     tx: Transaction,
@@ -88,7 +82,7 @@ export interface Participant {
   /**
    * Makes the call's epoch the one that was seen here for the saga, and does nothing else: from the COMMIT on, older ones
    * are refused. Waits for a call of the saga that is under way.
-   * @throws StaleEpochError when a newer one was seen
+   * @throws STALE_EPOCH when a newer one was seen
    */
   advance(tx: Transaction, call: StepCall): Promise<void>
 
@@ -96,7 +90,7 @@ export interface Participant {
   prune(options?: { readonly signal?: AbortSignal }): Promise<number>
 }
 
-/** @throws ConfigError for options that cannot work */
+/** @throws CONFIG_INVALID for options that cannot work */
 export function createParticipant(store: Store, options: ParticipantOptions = {}): Participant {
   checkArguments('createParticipant', isStore(store), isObject('options', options))
   const { name = 'default', windowMs = 30 * 86_400_000 } = options
@@ -166,7 +160,9 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
     )
     const verdict = judge(call, inserted, found)
     if (verdict.kind === 'again')
-      throw new SerializationError({ cause: new Error('the step was forgotten meanwhile') })
+      throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
+        cause: new Error('the step was forgotten meanwhile'),
+      })
     return { verdict, inserted }
   }
 

@@ -7,7 +7,7 @@ export const STEP_PHASES: readonly StepPhase[] = ['do', 'undo', 'try', 'confirm'
 
 /** Names one call of one step: the same four values again are a repetition. */
 export interface StepCall {
-  /** The saga's id, unique among all callers of the participant. At most 500 characters. */
+  /** The saga's id, unique among all callers of the participant. At most 400 characters. */
   readonly saga: string
   /** The step's name, unique within the saga. At most 150 characters. */
   readonly step: string
@@ -16,7 +16,7 @@ export interface StepCall {
   readonly epoch: bigint
 }
 
-export const SAGA_MAX = 500
+export const SAGA_MAX = 400
 export const STEP_MAX = 150
 
 export function stepChecks({ saga, step, phase, epoch }: StepCall): Check[] {

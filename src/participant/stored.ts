@@ -23,7 +23,7 @@ export function readStored(text: string | null): Stored {
   return { kind: 'result', text }
 }
 
-/** @throws PayloadError for a result that JSON cannot hold, or of more than 1 000 000 bytes */
+/** @throws PAYLOAD_INVALID for a result that JSON cannot hold, or of more than 1 000 000 bytes */
 export function encodeResult(what: string, result: unknown): string {
   return encodeJson(`result of ${what}`, result, RESULT_LIMIT_BYTES)
 }

@@ -1,11 +1,9 @@
-/** Fulfils never: what awaits it is given up, and collected. */
+/** Never resolves. The code that awaits it is abandoned and garbage-collected. */
 export const never = <T>(): Promise<T> => new Promise<T>(() => {})
-
-export const nextTurn = (): Promise<void> => new Promise((resolve) => setImmediate(resolve))
 
 interface Wait {
   readonly untilMs: number | undefined
-  /** For people. */
+  /** For operators. */
   readonly what: string
   timer: NodeJS.Timeout | undefined
   go(): void
@@ -13,13 +11,13 @@ interface Wait {
 
 export interface ActivityEvents {
   nowMs(): number
-  /** Nothing of the saga's has run for a turn of the loop. */
+  /** No call of the saga has been active for one turn of the event loop. */
   onQuiet(): void
-  /** Something runs again, after `becomeIdle`. */
+  /** A call is active again after `becomeIdle`. */
   onBusy(): void
 }
 
-/** Counts what runs of one saga, and knows what it waits for. */
+/** Counts the active calls of one saga, and knows what the others wait for. */
 export class Activity {
   readonly #events: ActivityEvents
   readonly #waits = new Set<Wait>()
@@ -27,29 +25,31 @@ export class Activity {
   #idle = false
   #looking = false
   #stopped = false
+  #onQuiet: (() => void)[] = []
 
   constructor(events: ActivityEvents) {
     this.#events = events
-  }
-
-  get busy(): number {
-    return this.#busy
   }
 
   get idle(): boolean {
     return this.#idle
   }
 
+  /** Whether calls are active or waiting, except the caller's. */
+  get hasOthers(): boolean {
+    return this.#busy > 1 || this.#waits.size > 0
+  }
+
   get isWaiting(): boolean {
     return this.#waits.size > 0
   }
 
-  /** What it waits for, for people; null for nothing. */
+  /** What the saga waits for, for operators. Null if it does not wait. */
   get reason(): string | null {
     return [...this.#waits].map((wait) => wait.what).join(', ') || null
   }
 
-  /** When the first of its waits ends by itself. */
+  /** When the first wait ends by itself. */
   get dueMs(): number | undefined {
     const dues = [...this.#waits].flatMap((wait) => wait.untilMs ?? [])
     return dues.length > 0 ? Math.min(...dues) : undefined
@@ -66,6 +66,7 @@ export class Activity {
   leave(): void {
     if (this.#stopped) return
     this.#busy -= 1
+    if (this.#busy <= 1) for (const resolve of this.#onQuiet.splice(0)) resolve()
     if (this.#busy > 0 || this.#looking) return
     this.#looking = true
     setImmediate(() => {
@@ -74,11 +75,16 @@ export class Activity {
     })
   }
 
+  /** Resolves when no call is active except the caller's. */
+  async quiet(): Promise<void> {
+    while (this.#busy > 1) await new Promise<void>((resolve) => this.#onQuiet.push(resolve))
+  }
+
   becomeIdle(): void {
     this.#idle = true
   }
 
-  /** Waits until then, or until woken; rejects with the signal's reason. Counts as doing nothing. */
+  /** Waits until the time, or until `poke`. Rejects with the signal's reason. The call is not active meanwhile. */
   async wait(untilMs: number | undefined, what: string, signal: AbortSignal): Promise<void> {
     signal.throwIfAborted()
     const wait: Wait = { untilMs, what, timer: undefined, go: () => {} }
@@ -104,12 +110,12 @@ export class Activity {
     }
   }
 
-  /** Lets everything that waits look again. */
+  /** Lets everything that waits check again. */
   poke(): void {
     for (const { go } of [...this.#waits]) go()
   }
 
-  /** Nothing is counted or told any more: what its waits do when they are aborted later changes nothing. */
+  /** Ends all counting and all events. */
   stop(): void {
     this.#stopped = true
     for (const wait of this.#waits) clearTimeout(wait.timer)

@@ -1,68 +1,107 @@
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { failpoint } from '../core/failpoint.ts'
 import { StepTimeoutError } from './errors.ts'
+import { isNotApplied } from './policy.ts'
 
 export interface AttemptContext {
+  /** The saga's id. */
   readonly saga: string
+  /** The saga's name for participants, such as `order-7~k3f9`. An id that is used again gets another one. */
+  readonly caller: string
   readonly step: string
-  /** The same for every attempt of this step of this saga; its undo has one of its own. */
+  /** The same for every attempt at this call. Its compensation has another one. */
   readonly key: string
-  /** From the lease: an attempt of a later owner has a higher one. */
+  /** From the lease: attempts of a later holder have a higher epoch. */
   readonly epoch: bigint
-  /** 1 for the first. */
+  /** 1 for the first attempt. */
   readonly attempt: number
   readonly signal: AbortSignal
 }
 
 export type Phase = 'do' | 'undo' | 'try' | 'confirm' | 'cancel'
 
-/** What a step is known by in the journal's attempts and in keys: its undo has a name of its own. */
+/** The name of a step's phase in keys. */
 export function nameOf(step: string, phase: Phase): string {
   return phase === 'do' || phase === 'try' ? step : `${step}:${phase}`
 }
 
+/** The work of a step, while it runs. Calls of the saga's code are rejected there. */
+export interface Inside {
+  readonly saga: string
+  readonly key: string
+  /** How many ids and random numbers the work has drawn. */
+  drawn: number
+}
+
+export const inside = new AsyncLocalStorage<Inside>()
+
 export interface Bounds {
   readonly timeoutMs: number
-  /** Once aborted, `work` is still waited for, for at most so long. */
+  /** How long to wait for the work after its signal has fired. */
   readonly abandonMs: number
   readonly signal: AbortSignal
 }
 
 /**
- * One attempt, with its time-out.
- * @throws what `work` throws; StepTimeoutError; the signal's reason when `work` did not end within `abandonMs` of it
+ * One attempt. After the time-out, or if `signal` fires, the attempt is aborted and awaited for at most `abandonMs`. A result that
+ * arrives until then is returned.
+ * @throws what `work` throws, or AbortedError
  */
 export async function attemptOnce<T>(
-  about: Omit<AttemptContext, 'signal'> & { readonly phase: Phase },
+  context: Omit<AttemptContext, 'signal'> & { readonly phase: Phase },
   { timeoutMs, abandonMs, signal }: Bounds,
   work: (context: AttemptContext) => T | Promise<T>,
 ): Promise<T> {
-  const { phase, ...rest } = about
+  signal.throwIfAborted()
+  const { phase, ...about } = context
   const controller = new AbortController()
-  const context: AttemptContext = { ...rest, signal: controller.signal }
   let abandon: NodeJS.Timeout | undefined
-  let timer: NodeJS.Timeout | undefined
-  let onAbort!: () => void
-  const cut = new Promise<never>((_, reject) => {
-    onAbort = () => {
-      controller.abort(signal.reason)
-      abandon = setTimeout(() => reject(signal.reason), abandonMs)
-    }
-    signal.addEventListener('abort', onAbort, { once: true })
-    timer = setTimeout(() => {
-      const error = new StepTimeoutError(`${phase} of step "${rest.step}"`, timeoutMs)
-      controller.abort(error)
-      reject(error)
-    }, timeoutMs)
+  let reject!: (error: AbortedError) => void
+  const abandoned = new Promise<never>((_, no) => {
+    reject = no
   })
-  cut.catch(() => {})
+  abandoned.catch(() => {})
+  const stop = (reason: unknown): void => {
+    if (controller.signal.aborted) return
+    controller.abort(reason)
+    abandon = setTimeout(() => reject(new AbortedError(reason, running)), abandonMs)
+  }
+  const onAbort = (): void => stop(signal.reason)
+  signal.addEventListener('abort', onAbort, { once: true })
+  const timer = setTimeout(
+    () => stop(new StepTimeoutError(`${phase} of step "${about.step}"`, timeoutMs)),
+    timeoutMs,
+  )
+  let running: Promise<T> | undefined
   try {
     await failpoint('saga.step.before')
-    const value = await Promise.race([work(context), cut])
+    running = inside.run({ saga: about.caller, key: about.key, drawn: 0 }, async () =>
+      work({ ...about, signal: controller.signal }),
+    )
+    const value = await Promise.race([running, abandoned])
     await failpoint('saga.step.after')
     return value
+  } catch (error) {
+    const { aborted, reason } = controller.signal
+    if (!aborted || error instanceof AbortedError) throw error
+    // An answer of the participant is more specific than the reason for which the attempt was aborted.
+    throw error !== reason && isNotApplied(error) ? error : new AbortedError(reason, undefined)
   } finally {
     clearTimeout(timer)
     clearTimeout(abandon)
     signal.removeEventListener('abort', onAbort)
+  }
+}
+
+/** The attempt was aborted, so its outcome is unknown. */
+export class AbortedError extends Error {
+  override readonly cause: unknown
+  /** The attempt itself, if it ignores its signal and still runs. */
+  readonly running: Promise<unknown> | undefined
+
+  constructor(cause: unknown, running: Promise<unknown> | undefined) {
+    super('the attempt was aborted')
+    this.cause = cause
+    this.running = running
   }
 }

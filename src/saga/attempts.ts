@@ -1,61 +1,89 @@
+import { isHoldfastError } from '../core/errors.ts'
 import { never } from './activity.ts'
-import { type AttemptContext, attemptOnce, nameOf, type Phase } from './attempt.ts'
+import { AbortedError, type AttemptContext, attemptOnce, nameOf, type Phase } from './attempt.ts'
 import { describeThrown } from './errors.ts'
-import { isFinal, isNotApplied, type ResolvedPolicy, waitMs } from './policy.ts'
+import { isFinal, isNotApplied, isUnavailable, type ResolvedPolicy, waitMs } from './policy.ts'
+import { type CallRow, STAGE } from './rows.ts'
 import type { SagaRun } from './run.ts'
 
 export type Tried<T> =
   | { readonly kind: 'done'; readonly value: T }
-  | { readonly kind: 'failed'; readonly error: unknown; readonly unknown: boolean }
+  | {
+      readonly kind: 'failed'
+      readonly error: unknown
+      /** An attempt may have had its effect. */
+      readonly unknown: boolean
+    }
+
+export interface AttemptBounds {
+  readonly policy: ResolvedPolicy
+  readonly timeoutMs: number
+  readonly signal: AbortSignal
+}
 
 /**
- * Tries until it works or fails for good; each failure that is followed by another try is recorded, so that the count
- * and the wait survive the process. `unknown` in `what`: it may have had its effect before the first try.
- * @throws the signal's reason when aborted
+ * Attempts one phase of a call until it succeeds or fails permanently. A failure that is followed by a retry is recorded in the
+ * call's row, so that the number of attempts and the time of the next one survive the process.
  */
 export async function attempts<T>(
   run: SagaRun,
-  what: { readonly step: string; readonly phase: Phase; readonly unknown?: boolean },
-  { policy, timeoutMs, signal }: { policy: ResolvedPolicy; timeoutMs: number; signal: AbortSignal },
+  given: CallRow,
+  phase: Phase,
+  { policy, timeoutMs, signal }: AttemptBounds,
   work: (context: AttemptContext) => T | Promise<T>,
 ): Promise<Tried<T>> {
-  const { step, phase } = what
-  const { env, history } = run
-  const name = nameOf(step, phase)
-  const again = `another try of ${phase} "${step}"`
-  const about = { saga: run.id, step, phase, key: `${run.id}/${name}`, epoch: env.guard.epoch }
-  const before = history.attemptsOf(name)
-  let { unknown = false } = what
-  const { retryAtMs = 0 } = JSON.parse(before.at(-1)?.data ?? '{}') as { retryAtMs?: number }
-  if (retryAtMs > env.nowMs()) await run.wait(retryAtMs, again, signal)
-  if (phase === 'do' || phase === 'try') run.begun.add(step)
-  for (let attempt = before.length + 1; ; attempt++) {
+  const { env } = run
+  const { position, step } = given
+  const caller = given.caller ?? run.identity
+  const about = { saga: run.id, caller, step, phase, key: `${caller}/${nameOf(step, phase)}` }
+  let row = given
+  const isForward = row.stage === STAGE.begun
+  let unknown = isForward && row.outcome === 'failed'
+  for (;;) {
+    if (row.dueAtMs !== null && row.dueAtMs > env.nowMs())
+      await run.wait(row.dueAtMs, `retry of ${phase} "${step}"`, signal).catch(() => {})
+    await run.durable()
+    if (!isForward && run.mustPark()) return never()
+    if (signal.aborted) return { kind: 'failed', error: signal.reason, unknown }
     let error: unknown
     try {
-      const bounds = { timeoutMs, abandonMs: env.abandonMs, signal }
-      const value = await attemptOnce({ ...about, attempt }, bounds, work)
+      const context = { ...about, epoch: env.guard.epoch, attempt: row.attempts + 1 }
+      const value = await attemptOnce(context, { timeoutMs, abandonMs: env.abandonMs, signal }, (attempt) => {
+        const running = (async () => work(attempt))()
+        if (isForward) run.keep(position, running)
+        return running
+      })
       if (run.over) return never()
       return { kind: 'done', value }
     } catch (thrown) {
-      error = thrown
+      const isAborted = thrown instanceof AbortedError
+      if (isAborted && thrown.running !== undefined) run.abandon(position, thrown.running)
+      error = isAborted ? thrown.cause : thrown
+      unknown ||= isAborted || !isNotApplied(error)
     }
-    if (run.over) return never()
-    signal.throwIfAborted()
-    if ((error as { code?: string } | undefined)?.code === 'STALE_EPOCH') {
-      run.stuck(step, phase, error, { unknown })
-      return never()
-    }
-    unknown ||= !isNotApplied(error)
-    if (attempt >= policy.attemptsMax || isFinal(error, policy)) return { kind: 'failed', error, unknown }
-    const untilMs = Math.ceil(env.nowMs() + waitMs(attempt, error, policy, env.store.clock))
-    const failed = {
-      error: describeThrown(error),
-      retryAtMs: untilMs,
-      unknown,
-      phase,
-    }
-    run.append('attempt', name, -1, JSON.stringify(failed))
-    await run.wait(untilMs, again, signal)
-    await run.durable()
+    if (run.over || (await isSuperseded(run, error))) return never()
+    const attempt = row.attempts + 1
+    const failures = row.failures + (isUnavailable(error) ? 0 : 1)
+    if (signal.aborted || failures >= policy.attemptsMax || isFinal(error, policy))
+      return { kind: 'failed', error, unknown }
+    row = run.put({
+      ...row,
+      attempts: attempt,
+      failures,
+      dueAtMs: Math.ceil(env.nowMs() + waitMs(attempt, error, policy, env.store.clock)),
+      error: JSON.stringify(describeThrown(error)),
+      outcome: isForward ? (unknown ? 'failed' : null) : row.outcome,
+    })
   }
+}
+
+/**
+ * A participant has seen a newer epoch. Either another runner holds the partition now, or the store has lost its latest commits and
+ * with them the newest epochs. In the second case the partition gets a higher epoch, and the saga is loaded again.
+ */
+async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
+  if (!isHoldfastError(error, 'STALE_EPOCH') || error.details.current === undefined) return false
+  await run.env.raiseEpoch(error.details.current)
+  run.lose(error)
+  return true
 }

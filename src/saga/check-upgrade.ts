@@ -3,11 +3,15 @@ import { checkArguments } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import { Branch } from './branch.ts'
-import { type DueRow, readEntries, toSagaRow } from './claim.ts'
+import { Barriers } from './barriers.ts'
+import { contextOf } from './calls/context-of.ts'
+import { Place } from './calls/place.ts'
+import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from './claim.ts'
 import { SagaChangedError } from './errors.ts'
 import { execute } from './execute.ts'
 import { Journal } from './journal.ts'
+import { readCalls } from './journal-statements.ts'
+import type { CallRow, SagaRow } from './rows.ts'
 import { SagaRun } from './run.ts'
 import type { AnySaga } from './runner-options.ts'
 import { decodeValue } from './value.ts'
@@ -26,8 +30,8 @@ export interface UpgradeReport {
 const BATCH = 200
 
 /**
- * Replays the history of every saga that has not ended against the given code, and says what no longer fits. Nothing is
- * run and nothing is written: a call that the journal does not answer is where a replay ends.
+ * Replays every unfinished saga with the given code and reports where the code does not fit the journal, also for calls in flight.
+ * Runs nothing and writes nothing: a replay ends at the first call without a row.
  */
 export async function checkUpgrade(store: Store, sagas: readonly AnySaga[]): Promise<UpgradeReport> {
   checkArguments(
@@ -41,27 +45,21 @@ export async function checkUpgrade(store: Store, sagas: readonly AnySaga[]): Pro
   let checked = 0
   let after = ''
   for (;;) {
-    const rows = await store.read<DueRow>(
-      sql`select id, name, partition, state, held, cancel, admitted, priority, started_at_ms, deadline_at_ms, parent_id, flow_key, input
-        from ${store.table('saga')} where ended_at_ms is null and id > ${after} order by id limit ${BATCH}`,
+    const rows = await store.read<StoredSaga>(
+      sql`select ${SAGA_COLUMNS} from ${store.table('saga')} where ended_at_ms is null and id > ${after} order by id limit ${BATCH}`,
     )
     if (rows.length === 0) return { checked, problems }
-    after = (rows.at(-1) as DueRow).id
-    const entries = await store.transaction(
-      (tx) =>
-        readEntries(
-          tx,
-          rows.map((row) => row.id),
-        ),
-      { readOnly: true },
-    )
-    for (const row of rows) {
+    after = (rows.at(-1) as StoredSaga).id
+    const sagas = rows.map(toSagaRow)
+    const incarnations = sagas.map(({ incarnation }) => incarnation)
+    const calls = await store.transaction((tx) => readCalls(tx, incarnations), { readOnly: true })
+    for (const row of sagas) {
       checked += 1
       const definition = known.get(row.name)
       const problem =
         definition === undefined
           ? `the module has no saga "${row.name}"`
-          : await replay(store, definition, row, entries.get(row.id) ?? [])
+          : await replay(store, definition, row, calls.get(row.incarnation) ?? [])
       if (problem !== undefined) problems.push({ id: row.id, name: row.name, problem })
     }
   }
@@ -70,33 +68,35 @@ export async function checkUpgrade(store: Store, sagas: readonly AnySaga[]): Pro
 async function replay(
   store: Store,
   definition: AnySaga,
-  row: DueRow,
-  entries: ConstructorParameters<typeof SagaRun>[2]['entries'],
+  row: SagaRow,
+  calls: readonly CallRow[],
 ): Promise<string | undefined> {
   const run = new SagaRun(
-    toSagaRow(row),
+    row,
     {
       store,
       journal: new Journal(store, () => false, { inFlightMax: 1, batchMax: 1, log: silentLog }),
       guard: { partition: row.partition, epoch: 0n },
+      barriers: new Barriers(),
       log: silentLog,
       parkAfterMs: 0,
       abandonMs: 0,
       alwaysReplay: false,
       dry: true,
       nowMs: () => Number.MAX_SAFE_INTEGER,
+      raiseEpoch: async () => {},
       onOver: () => {},
       onIdle: () => {},
-      besideEnd: () => undefined,
+      besideLeaving: () => undefined,
     },
-    { entries, signals: [], claimed: true },
+    { calls, signals: [] },
   )
-  const root = Branch.root(run, { lastMs: Number(row.started_at_ms) })
-  void execute(run, root, async () => definition.code(root as never, decodeValue(row.input)))
-  // All that the journal answers is answered within microtasks, and what follows a turn of the loop within a few.
+  const root = new Place(run, { path: '', signal: run.abort, forward: false, lastMs: row.startedAtMs })
+  void execute(run, root, async () => definition.code(contextOf(root), decodeValue(row.input)))
+  // Recorded results are returned within microtasks, and what follows a turn of the event loop within a few turns.
   for (let turn = 0; turn < 5; turn++) await new Promise((resolve) => setImmediate(resolve))
   if (run.changed !== undefined) return run.changed.message
-  const left = run.history.unanswered()
+  const left = run.unasked
   if (left === undefined) return undefined
   return new SagaChangedError(run.id, 'the end of the code', `${left.kind} "${left.step}"`, 'no such call')
     .message

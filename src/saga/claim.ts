@@ -1,240 +1,245 @@
-/** Taking up sagas: the statements, one per function. */
+/** How a runner finds and loads sagas. One statement per function. */
 import type { HeldLease } from '../lease/index.ts'
 import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import type { OwnTransaction, TransactionBase } from '../store/transaction.ts'
-import {
-  type Entry,
-  type EntryKind,
-  IN_HAND,
-  type SagaRow,
-  type SagaState,
-  scopeOfPartition,
-} from './entry.ts'
+import type { OwnTransaction } from '../store/transaction.ts'
 import { admit } from './flow.ts'
-import type { Saga } from './saga.ts'
+import { readCalls } from './journal-statements.ts'
+import { type CallRow, type SagaRow, type SagaState, STAGE, scopeOfPartition } from './rows.ts'
+import type { AnySaga } from './runner-options.ts'
 import { readSignals, type Signal } from './signals.ts'
-import { isSuspect, SUSPECT_WAIT_MS, takeOneSuspect } from './suspects.ts'
 
 export interface Claimed {
   readonly row: SagaRow
-  readonly entries: readonly Entry[]
+  readonly calls: readonly CallRow[]
   readonly signals: readonly Signal[]
-  /** It may be what killed the process that ran it. */
-  readonly suspect?: boolean
 }
 
-export interface ClaimRequest {
-  readonly held: readonly HeldLease[]
-  /** The sagas that this runner knows, by name. */
-  readonly known: ReadonlyMap<string, Saga<never, unknown>>
-  readonly limit: number
-  /** Whether one that may kill the process can be taken. */
-  readonly suspectMayRun: boolean
-  /** `leave`: its row is about to be written, so it is not touched. `poke`: it is in memory and only wants news. */
-  whatOf(id: string): 'take' | 'poke' | 'leave'
+export interface Event {
+  readonly id: string
+  readonly incarnation: number
+  readonly cancel: boolean
+  readonly count: number
+  readonly signals: readonly Signal[]
 }
 
-export interface ClaimAnswer {
-  readonly taken: readonly Claimed[]
-  /** Of sagas in memory: what was sent to them, and whether they are to be cancelled. */
-  readonly news: readonly {
-    readonly id: string
-    readonly cancel: boolean
-    readonly signals: readonly Signal[]
-  }[]
+export interface Look {
+  readonly isDue: boolean
+  readonly hasEvents: boolean
+  readonly nowMs: number
 }
 
-/** True when something in these partitions is due. One read, beside any writer. */
-export async function isAnythingDue(
-  store: Store,
-  partitions: readonly string[],
-  names: readonly string[],
-): Promise<{ readonly due: boolean; readonly nowMs: number }> {
-  const { dialect } = store
-  const due = sql`select 1 from ${store.table('saga')} where ${inPartitions(store, partitions)}
-    and wake_at_ms <= ${dialect.nowMs} and ${dialect.isOneOf(sql.ident('name'), 'text', names)} limit 1`
-  const [row] = await store.read<{ now_ms: unknown; due: unknown }>(
-    sql`select ${dialect.nowMs} as now_ms, (${due}) as due`,
+/** Reads whether these partitions have sagas to load, or events for sagas in memory. */
+export async function look(store: Store, partitions: readonly string[]): Promise<Look> {
+  const { dialect, table } = store
+  const here = inPartitions(store, partitions)
+  const due = sql`select 1 from ${table('saga')} where ${here} and poll_at_ms <= ${dialect.nowMs} limit 1`
+  const events = sql`select 1 from ${table('saga')} where ${here} and ${IN_MEMORY} and events > 0 limit 1`
+  const [row] = await store.read<{ now_ms: unknown; due: unknown; events: unknown }>(
+    sql`select ${dialect.nowMs} as now_ms, (${due}) as due, (${events}) as events`,
   )
-  return { due: row?.due !== null && row?.due !== undefined, nowMs: Number(row?.now_ms) }
+  return {
+    isDue: (row?.due ?? null) !== null,
+    hasEvents: (row?.events ?? null) !== null,
+    nowMs: Number(row?.now_ms),
+  }
+}
+
+const EVENTS_MAX = 1_000
+
+/** The condition repeats that of the index. */
+const IN_MEMORY = sql.raw('held_epoch is not null and ended_at_ms is null')
+
+/** Reads the events of sagas in memory. They stay unread until `markRead`. */
+export async function readEvents(store: Store, partitions: readonly string[]): Promise<Event[]> {
+  const rows = await store.read<{ id: string; incarnation: unknown; cancel: unknown; events: unknown }>(
+    sql`select id, incarnation, cancel, events from ${store.table('saga')} where ${inPartitions(store, partitions)} and ${IN_MEMORY}
+      and events > 0 limit ${EVENTS_MAX}`,
+  )
+  if (rows.length === 0) return []
+  const ids = rows.map((row) => row.id)
+  const signals = await store.transaction((tx) => readSignals(tx, ids), { readOnly: true })
+  return rows.map(({ id, incarnation, cancel, events }) => ({
+    id,
+    incarnation: Number(incarnation),
+    cancel: Number(cancel) === 1,
+    count: Number(events),
+    signals: signals.get(id) ?? [],
+  }))
+}
+
+/** Events that were sent since `readEvents` stay unread. */
+export async function markRead(store: Store, events: readonly Event[]): Promise<void> {
+  const { dialect, table } = store
+  for (const count of new Set(events.map((event) => event.count))) {
+    const ids = events.filter((event) => event.count === count).map(({ id }) => id)
+    await store.execute(
+      sql`update ${table('saga')} set events = 0 where ${dialect.isOneOf(sql.ident('id'), 'text', ids)} and events = ${count}`,
+    )
+  }
 }
 
 /**
- * Takes what is due in these partitions, the most urgent first, and reads its history.
- *
- * The leases are read FOR KEY SHARE first, so that nothing is taken in a partition that has changed hands. Rows that
- * somebody else has locked (a signal that is being sent) are left for the next time instead of being waited for. The
- * signals are read after the row is taken: who sends one later wakes the saga again.
+ * Loads sagas that are due, the most urgent first. The leases are read FOR KEY SHARE, so that nothing is loaded from a partition
+ * that has another holder.
  */
-export async function claim(store: Store, request: ClaimRequest): Promise<ClaimAnswer> {
+export function claim(
+  store: Store,
+  {
+    held,
+    known,
+    limit,
+    canLoad,
+  }: {
+    readonly held: readonly HeldLease[]
+    readonly known: ReadonlyMap<string, AnySaga>
+    readonly limit: number
+    readonly canLoad: (row: SagaRow) => boolean
+  },
+): Promise<Claimed[]> {
   return store.transaction(
     async (tx) => {
-      const partitions = await heldPartitions(tx, request.held)
-      if (partitions.length === 0) return { taken: [], news: [] }
-      const due = await lockDue(tx, partitions, [...request.known.keys()], request.limit)
-      const what = new Map(due.map((row) => [row.id, request.whatOf(row.id)]))
-      const fresh = due.filter((row) => what.get(row.id) === 'take')
-      const admitted = await admit(tx, fresh, request.known)
-      const candidates = fresh.filter((row) => admitted.has(row.id))
-      const history = await readEntries(
-        tx,
-        candidates.map((row) => row.id),
-      )
-      const { taken, putOff } = takeOneSuspect(
-        candidates.map((row) => {
-          const entries = history.get(row.id) ?? []
-          return { row, entries, suspect: isSuspect(Number(row.held) === 1, entries) }
-        }),
-        request.suspectMayRun,
-      )
-      for (const { row } of putOff) await putOffFor(tx, row.id, SUSPECT_WAIT_MS)
-      const poked = due.filter((row) => what.get(row.id) === 'poke')
-      const ids = [...taken.map(({ row }) => row.id), ...poked.map((row) => row.id)]
-      if (ids.length === 0) return { taken: [], news: [] }
-      await markHeld(tx, ids)
-      const signals = await readSignals(tx, ids)
-      return {
-        taken: taken.map(({ row, entries, suspect }) => ({
-          row: toSagaRow(row),
-          entries,
-          suspect,
-          signals: signals.get(row.id) ?? [],
-        })),
-        news: poked.map((row) => ({
-          id: row.id,
-          cancel: Number(row.cancel) === 1,
-          signals: signals.get(row.id) ?? [],
-        })),
+      const epochs = await validEpochs(tx, held)
+      if (epochs.size === 0) return []
+      const due = (await lockDue(tx, [...epochs.keys()], limit)).filter(canLoad)
+      const rows = await admit(tx, due, known)
+      if (rows.length === 0) return []
+      const ids = rows.map((row) => row.id)
+      for (const [partition, epoch] of epochs) {
+        const own = rows.filter((row) => row.partition === partition).map((row) => row.id)
+        if (own.length > 0) await markHeld(tx, own, epoch)
       }
+      const calls = await readCalls(
+        tx,
+        rows.map((row) => row.incarnation),
+      )
+      const signals = await readSignals(tx, ids)
+      return rows.map((row) => ({
+        row,
+        calls: calls.get(row.incarnation) ?? [],
+        signals: signals.get(row.id) ?? [],
+      }))
     },
     { isolation: 'read-committed', urgent: true },
   )
 }
 
-/** What is in hand in these partitions becomes due at once. Its rows stay `held`, which tells of a former holder. */
-export function releaseInHand(store: Store, partitions: readonly string[]): Promise<number> {
-  return store.execute(
-    sql`update ${store.table('saga')} set wake_at_ms = 0 where ${inPartitions(store, partitions)} and wake_at_ms = ${IN_HAND}`,
-  )
-}
-
-async function heldPartitions(tx: OwnTransaction, held: readonly HeldLease[]): Promise<string[]> {
-  const { store } = tx
-  const [first] = held
-  if (first === undefined) return []
+async function validEpochs(tx: OwnTransaction, held: readonly HeldLease[]): Promise<Map<string, bigint>> {
+  const { table, dialect } = tx.store
   const names = held.map((lease) => lease.name)
+  const scopes = [...new Set(names.map(scopeOfPartition))]
   const rows = await tx.query<{ name: string; epoch: string | number | bigint }>(
-    sql`select name, epoch from ${store.table('lease')} where scope = ${scopeOfPartition(first.name)}
-      and ${store.dialect.isOneOf(sql.ident('name'), 'text', names)}${store.dialect.forKeyShare}`,
+    sql`select name, epoch from ${table('lease')} where ${dialect.isOneOf(sql.ident('scope'), 'text', scopes)}
+      and ${dialect.isOneOf(sql.ident('name'), 'text', names)}${dialect.forKeyShare}`,
   )
-  const epochs = new Map(rows.map((row) => [row.name, BigInt(row.epoch)]))
-  return held.filter((lease) => epochs.get(lease.name) === lease.epoch).map((lease) => lease.name)
+  const stored = new Map(rows.map((row) => [row.name, BigInt(row.epoch)]))
+  return new Map(
+    held.filter(({ name, epoch }) => stored.get(name) === epoch).map(({ name, epoch }) => [name, epoch]),
+  )
 }
 
-export interface DueRow {
+export interface StoredSaga {
   readonly id: string
+  readonly incarnation: unknown
   readonly name: string
-  readonly partition: string
+  readonly partition_name: string
   readonly state: SagaState
-  readonly held: number | string
-  readonly cancel: number | string
-  readonly admitted: number | string
-  readonly priority: number | string
-  readonly started_at_ms: number | string
-  readonly deadline_at_ms: number | string | null
+  readonly cancel: unknown
+  readonly crashes: unknown
+  readonly priority: unknown
+  readonly started_at_ms: unknown
+  readonly deadline_at_ms: unknown
   readonly parent_id: string | null
   readonly flow_key: string | null
   readonly input: string | null
+  readonly continues: string | null
 }
 
-function lockDue(
-  tx: OwnTransaction,
-  partitions: readonly string[],
-  names: readonly string[],
-  limit: number,
-): Promise<DueRow[]> {
-  const { store } = tx
-  const { dialect } = store
-  return tx.query<DueRow>(
-    sql`select id, name, partition, state, held, cancel, admitted, priority, started_at_ms, deadline_at_ms, parent_id, flow_key, input
-      from ${store.table('saga')} where ${inPartitions(store, partitions)} and wake_at_ms <= ${dialect.nowMs}
-      and ${dialect.isOneOf(sql.ident('name'), 'text', names)}
-      order by wake_at_ms limit ${limit}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`,
-  )
-}
+export const SAGA_COLUMNS = sql.raw(
+  'id, incarnation, name, partition_name, state, cancel, crashes, priority, started_at_ms, deadline_at_ms, parent_id, flow_key, input, continues',
+)
 
-async function markHeld(tx: OwnTransaction, ids: readonly string[]): Promise<void> {
-  const { store } = tx
-  await tx.execute(
-    sql`update ${store.table('saga')} set held = 1, wake_at_ms = ${IN_HAND}, admitted = 1
-      where ${store.dialect.isOneOf(sql.ident('id'), 'text', ids)}`,
-  )
-}
-
-async function putOffFor(tx: OwnTransaction, id: string, ms: number): Promise<void> {
-  const { dialect } = tx.store
-  await tx.execute(
-    sql`update ${tx.store.table('saga')} set wake_at_ms = ${dialect.nowMs} + ${ms} where id = ${id}`,
-  )
-}
-
-interface EntryRow {
-  readonly saga_id: string
-  readonly seq: number | string
-  readonly kind: EntryKind
-  readonly step: string
-  readonly pos: number | string
-  readonly hash: string | null
-  readonly data: string | null
-  readonly at_ms: number | string
-}
-
-/** The journals of these sagas, each in its order. */
-export async function readEntries(
-  tx: Pick<TransactionBase, 'store' | 'query'>,
-  ids: readonly string[],
-): Promise<Map<string, Entry[]>> {
-  const { store } = tx
-  if (ids.length === 0) return new Map()
-  const rows = await tx.query<EntryRow>(
-    sql`select saga_id, seq, kind, step, pos, hash, data, at_ms from ${store.table('saga_entry')}
-      where ${store.dialect.isOneOf(sql.ident('saga_id'), 'text', ids)} order by saga_id, seq`,
-  )
-  const bySaga = new Map<string, Entry[]>()
-  for (const row of rows) {
-    const list = bySaga.get(row.saga_id) ?? []
-    bySaga.set(row.saga_id, list)
-    list.push({
-      seq: Number(row.seq),
-      kind: row.kind,
-      step: row.step,
-      pos: Number(row.pos),
-      hash: row.hash,
-      data: row.data,
-      atMs: Number(row.at_ms),
-    })
-  }
-  return bySaga
-}
-
-export function toSagaRow(row: DueRow): SagaRow {
+export function toSagaRow(row: StoredSaga): SagaRow {
   return {
     id: row.id,
+    incarnation: Number(row.incarnation),
     name: row.name,
-    partition: row.partition,
+    partition: row.partition_name,
     state: row.state,
     cancel: Number(row.cancel) === 1,
-    interrupted: Number(row.held) === 1,
+    crashes: Number(row.crashes),
     priority: Number(row.priority),
     startedAtMs: Number(row.started_at_ms),
     deadlineAtMs: row.deadline_at_ms === null ? null : Number(row.deadline_at_ms),
     parentId: row.parent_id,
     flowKey: row.flow_key,
     input: row.input,
+    continues: row.continues,
   }
 }
 
+async function lockDue(tx: OwnTransaction, partitions: readonly string[], limit: number): Promise<SagaRow[]> {
+  const { store } = tx
+  const { dialect } = store
+  const rows = await tx.query<StoredSaga>(
+    sql`select ${SAGA_COLUMNS} from ${store.table('saga')} where ${inPartitions(store, partitions)}
+      and poll_at_ms <= ${dialect.nowMs} order by poll_at_ms limit ${limit}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`,
+  )
+  return rows.map(toSagaRow)
+}
+
+async function markHeld(tx: OwnTransaction, ids: readonly string[], epoch: bigint): Promise<void> {
+  const { store } = tx
+  await tx.execute(
+    sql`update ${store.table('saga')} set held_epoch = ${epoch}, begun = 1, events = 0
+      where ${store.dialect.isOneOf(sql.ident('id'), 'text', ids)}`,
+  )
+}
+
+/** The ids of all sagas that a runner should have in memory. */
+export async function readHeld(store: Store, partitions: readonly string[]): Promise<string[]> {
+  const rows = await store.read<{ id: string }>(
+    sql`select id from ${store.table('saga')} where ${inPartitions(store, partitions)} and ${IN_MEMORY}`,
+  )
+  return rows.map((row) => row.id)
+}
+
+/**
+ * Releases sagas that no process has in memory, so that they are loaded. Calls that had begun may have had their effect. Without
+ * `ids`: all sagas of a partition that has a new holder.
+ */
+export async function release(
+  store: Store,
+  partitions: readonly string[],
+  ids?: readonly string[],
+): Promise<number> {
+  const { dialect, table } = store
+  if (ids === undefined && (await readHeld(store, partitions)).length === 0) return 0
+  return store.transaction(
+    async (tx) => {
+      const which = ids === undefined ? sql`` : sql` and ${dialect.isOneOf(sql.ident('id'), 'text', ids)}`
+      const lost = sql`${inPartitions(store, partitions)} and ${IN_MEMORY}${which}`
+      const rows = await tx.query<{ id: string; incarnation: unknown }>(
+        sql`select id, incarnation from ${table('saga')} where ${lost}${dialect.forUpdate()}`,
+      )
+      if (rows.length === 0) return 0
+      const incarnations = rows.map((row) => Number(row.incarnation))
+      await tx.execute(
+        sql`update ${table('saga_call')} set outcome = 'failed' where stage = ${STAGE.begun}
+          and ${dialect.isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`,
+      )
+      return tx.execute(
+        sql`update ${table('saga')} set held_epoch = null, events = 1, crashes = crashes + 1 where ${dialect.isOneOf(
+          sql.ident('id'),
+          'text',
+          rows.map((row) => row.id),
+        )}`,
+      )
+    },
+    { isolation: 'read-committed', urgent: true },
+  )
+}
+
 function inPartitions(store: Store, partitions: readonly string[]): Sql {
-  return store.dialect.isOneOf(sql.ident('partition'), 'text', partitions)
+  return store.dialect.isOneOf(sql.ident('partition_name'), 'text', partitions)
 }

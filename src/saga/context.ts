@@ -21,14 +21,19 @@ export interface StepOptions<Input, Result> {
    * known; never for a step that did not run. It may be called more than once, always with the same key.
    */
   readonly undo?: (context: UndoContext<Input, Result>) => unknown
+  /**
+   * The code continues immediately after a failure with an unknown outcome, while the step is compensated. Default: the code waits,
+   * because it could use the same seat, account or row next.
+   */
+  readonly undoLater?: boolean
   readonly retry?: RetryPolicy
   readonly undoRetry?: RetryPolicy
-  /** Bound of one attempt. Default 60 000. After it the outcome is unknown, and the step is tried again. */
+  /** The limit for one attempt. Default 60,000. After that the outcome is unknown, and the step is retried. */
   readonly timeoutMs?: number
 }
 
 /** Options of a step behind the pivot, where nothing is undone. */
-export type ForwardOptions = Omit<StepOptions<unknown, unknown>, 'undo' | 'undoRetry'>
+export type ForwardOptions = Omit<StepOptions<unknown, unknown>, 'undo' | 'undoLater' | 'undoRetry'>
 
 export interface TransactionStepOptions<Result> extends Omit<StepOptions<undefined, Result>, 'undo'> {
   readonly undo?: (tx: OwnTransaction, context: UndoContext<undefined, Result>) => Promise<unknown>
@@ -54,6 +59,7 @@ export interface Tcc<Tried> {
   readonly confirm: (context: UndoContext<undefined, Tried>) => unknown
   /** Gives the reservation back. */
   readonly cancel: (context: UndoContext<undefined, Tried>) => unknown
+  readonly undoLater?: boolean
   readonly retry?: RetryPolicy
   readonly undoRetry?: RetryPolicy
   readonly timeoutMs?: number
@@ -68,6 +74,7 @@ export interface HttpCall<Result> {
   readonly schema?: StandardSchemaV1<unknown, Result>
   /** True calls the same URL with the phase `undo`, as the participant's middleware expects it. */
   readonly undo?: boolean
+  readonly undoLater?: boolean
   readonly retry?: RetryPolicy
   readonly undoRetry?: RetryPolicy
   readonly timeoutMs?: number
@@ -180,7 +187,7 @@ export interface SagaContext extends Common<SagaContext> {
     name: string,
     saga: Saga<Input, Output>,
     input: Input,
-    options?: Pick<StepOptions<Input, Output>, 'undo' | 'undoRetry'>,
+    options?: Pick<StepOptions<Input, Output>, 'undo' | 'undoRetry' | 'undoLater'>,
   ): Promise<Output>
   /**
    * The step after which there is no way back. Gives the handle to go on with; this one cannot be used any more. While
@@ -219,7 +226,10 @@ export interface ForwardContext extends Common<ForwardContext> {
     work: (transactions: TransactionsOf<Stores>, context: AttemptContext) => Promise<Result>,
     options?: TwoPhaseForwardOptions,
   ): Promise<Result>
-  http<Result = unknown>(name: string, call: Omit<HttpCall<Result>, 'undo' | 'undoRetry'>): Promise<Result>
+  http<Result = unknown>(
+    name: string,
+    call: Omit<HttpCall<Result>, 'undo' | 'undoLater' | 'undoRetry'>,
+  ): Promise<Result>
   message<Reply = unknown>(name: string, call: Omit<MessageCall<Reply>, 'undo'>): Promise<Reply>
   child<Input, Output>(name: string, saga: Saga<Input, Output>, input: Input): Promise<Output>
 }

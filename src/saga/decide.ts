@@ -1,59 +1,79 @@
-/** What an operator decides where a saga cannot: each is one transaction. */
+/** Decisions of operators. Each is one transaction. None of them makes an unknown outcome known. */
 import { checkOptions, isName, isText, optionsOf } from '../core/options.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { OwnTransaction } from '../store/transaction.ts'
-import { readEntries } from './claim.ts'
-import { type Entry, type EntryKind, ID_MAX, type SagaState } from './entry.ts'
-import { type ErrorRecord, SagaNotFoundError, SagaStateError } from './errors.ts'
-import type { StuckData } from './history.ts'
-import { insertSagas } from './journal-statements.ts'
+import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from './claim.ts'
+import { SagaNotFoundError, SagaStateError } from './errors.ts'
+import { insertCalls, insertSagas, readCalls } from './journal-statements.ts'
+import { type CallRow, ID_MAX, identityOf, newIncarnation, type SagaRow, STAGE } from './rows.ts'
+import type { Cause, StuckReason } from './run.ts'
 import { encodeValue } from './value.ts'
 
-/** A stuck saga tries again what it is stuck on, with its tries counted anew. */
+interface Found extends SagaRow {
+  readonly reason: string | null
+  readonly inputHash: string | null
+  readonly hasEnded: boolean
+}
+
+/** The stuck saga continues, and the attempts at its open calls are counted from 0. */
 export function retry(store: Store, id: string): Promise<void> {
   return change(store, async (tx) => {
-    const { entries } = await lockStuck(tx, id)
-    await append(tx, id, entries, [{ kind: 'retried', step: '', pos: -1, hash: null, data: null }])
-    await resume(tx, id, entries.some((e) => e.kind === 'undoing') ? 'undoing' : 'running')
+    const saga = await lockStuck(tx, id)
+    await resume(tx, saga)
   })
 }
 
+/** The stuck saga continues as if the call on which it is stuck had succeeded. */
 export function skipStep(store: Store, id: string, options: { result?: unknown } = {}): Promise<void> {
   const { result } = optionsOf('sagas.skipStep', options)
   checkOptions('sagas.skipStep', options, ['result'], [])
   return change(store, async (tx) => {
-    const { entries, stuck } = await lockStuck(tx, id)
-    if (stuck.step === '')
-      throw new SagaStateError(`saga "${id}" is stuck on no step; retry it, or force its undo`)
-    const forward = stuck.phase === 'do' || stuck.phase === 'try'
-    if (forward && stuck.pos === undefined) throw new SagaStateError(`step "${stuck.step}" cannot be skipped`)
-    const data = encodeValue('the result of a skipped step', result)
-    await append(tx, id, entries, [
-      forward
-        ? { kind: 'step', step: stuck.step, pos: stuck.pos as number, hash: stuck.hash ?? null, data }
-        : { kind: 'skipped', step: stuck.step, pos: -1, hash: null, data: null },
-      { kind: 'retried', step: '', pos: -1, hash: null, data: null },
-    ])
-    await resume(tx, id, entries.some((e) => e.kind === 'undoing') ? 'undoing' : 'running')
+    const saga = await lockStuck(tx, id)
+    const { position, phase } = JSON.parse(saga.reason ?? '{}') as Partial<StuckReason>
+    if (position === undefined)
+      throw new SagaStateError(`saga "${id}" is not stuck on a call; retry it, or force its compensation`)
+    const at = sql`incarnation = ${saga.incarnation} and position = ${position}`
+    const { table, dialect } = tx.store
+    if (phase === 'do' || phase === 'try')
+      await tx.execute(
+        sql`update ${table('saga_call')} set stage = ${STAGE.settled}, outcome = 'done', attempts = 0, failures = 0, settled_at_ms = ${dialect.nowMs},
+          result = ${encodeValue('the result of a skipped step', result)} where ${at} and stage = ${STAGE.begun}`,
+      )
+    else
+      await tx.execute(
+        sql`update ${table('saga_call')} set stage = ${phase === 'confirm' ? STAGE.confirmed : STAGE.compensated}, attempts = 0, failures = 0,
+          finished_at_ms = ${dialect.nowMs} where ${at}`,
+      )
+    await resume(tx, saga)
   })
 }
 
+/** The stuck saga compensates, even if it has passed its pivot. */
 export function forceUndo(store: Store, id: string): Promise<void> {
   return change(store, async (tx) => {
-    const { entries, stuck } = await lockStuck(tx, id)
-    if (entries.some((e) => e.kind === 'undoing')) throw new SagaStateError(`saga "${id}" goes back already`)
-    const error: ErrorRecord = { name: 'Operator', message: 'an operator had it undone' }
-    const unknown = stuck.phase === 'do' || stuck.phase === 'try' ? [stuck.step] : []
-    const data = JSON.stringify({ cause: { kind: 'cancelled', error }, unknown })
-    await append(tx, id, entries, [
-      { kind: 'undoing', step: '', pos: -1, hash: null, data },
-      { kind: 'retried', step: '', pos: -1, hash: null, data: null },
-    ])
-    await resume(tx, id, 'undoing')
+    const saga = await lockStuck(tx, id)
+    const calls = (await readCalls(tx, [saga.incarnation])).get(saga.incarnation) ?? []
+    if (calls.some(({ kind }) => kind === 'compensate'))
+      throw new SagaStateError(`saga "${id}" already compensates; retry it`)
+    const error = { name: 'Operator', message: 'an operator had the saga compensated' }
+    const cause: Cause = { kind: 'cancelled', error }
+    const { table, dialect } = tx.store
+    const order = 1 + Math.max(0, ...calls.map(({ beginOrder }) => beginOrder))
+    await tx.execute(
+      sql`insert into ${table('saga_call')} (incarnation, position, begin_order, stage, kind, step, ids_drawn, outcome, result,
+          attempts, failures, began_at_ms, settled_at_ms)
+        values (${saga.incarnation}, '#compensate', ${order}, ${STAGE.settled}, 'compensate', '', 0, 'done', ${JSON.stringify(cause)},
+          0, 0, ${dialect.nowMs}, ${dialect.nowMs})`,
+    )
+    await resume(tx, saga)
   })
 }
 
+/**
+ * Continues a saga that has ended or is stuck as a new one, from the call `from`. The new saga takes over the effects before that
+ * call, so the original ends permanently. Calls that were compensated run again.
+ */
 export function fork(store: Store, id: string, options: { from: string; newId: string }): Promise<void> {
   const { from, newId } = optionsOf('sagas.fork', options)
   checkOptions(
@@ -63,89 +83,90 @@ export function fork(store: Store, id: string, options: { from: string; newId: s
     [isText('from', from), isName('newId', newId, ID_MAX)],
   )
   return change(store, async (tx) => {
-    const [row] = await tx.query<Record<string, never>>(
-      sql`select * from ${store.table('saga')} where id = ${id}`,
-    )
-    if (row === undefined) throw new SagaNotFoundError(id)
-    const entries = (await readEntries(tx, [id])).get(id) ?? []
-    // A step that never ended has only its tries in the journal.
-    const first =
-      entries.find((entry) => entry.step === from && entry.pos >= 0) ??
-      entries.find((entry) => entry.step === from && TRIED.includes(entry.kind))
-    if (first === undefined) throw noStep(id, from, entries)
-    const [inserted] = await insertSagas(tx, [
+    const saga = await lock(tx, id)
+    if (!saga.hasEnded && saga.state !== 'stuck')
+      throw new SagaStateError(
+        `saga "${id}" is ${saga.state}; only a saga that has ended or is stuck can be forked`,
+      )
+    const { continuedAs } = JSON.parse(saga.reason ?? '{}') as { continuedAs?: string }
+    if (continuedAs !== undefined)
+      throw new SagaStateError(`saga "${id}" was already continued as "${continuedAs}"`)
+    const calls = (await readCalls(tx, [saga.incarnation])).get(saga.incarnation) ?? []
+    const first = calls.find(({ step }) => step === from)
+    if (first === undefined) throw noStep(id, from, calls)
+    const incarnation = newIncarnation()
+    const identity = identityOf(id, saga.incarnation)
+    const inserted = await insertSagas(tx, [
       {
+        ...saga,
         id: newId,
-        name: row.name as unknown as string,
-        partition: row.partition as unknown as string,
-        wakeAtMs: 1,
-        held: 0,
-        priority: Number(row.priority),
-        startedAtMs: Number(row.started_at_ms),
-        deadlineAtMs: null,
+        incarnation,
+        heldEpoch: null,
+        afterMs: 0,
+        timeoutMs: null,
         parentId: null,
-        flowKey: row.flow_key as unknown as string | null,
-        inputHash: row.input_hash as unknown as string | null,
-        input: row.input as unknown as string | null,
+        parentIncarnation: null,
+        continues: saga.continues ?? identity,
       },
     ])
-    if (inserted === undefined) throw new SagaStateError(`there is a saga "${newId}" already`)
-    const kept = entries.filter(
-      (entry) =>
-        entry.seq < first.seq && (entry.pos >= 0 || entry.kind === 'pivot' || entry.kind === 'confirmed'),
+    if (inserted.size === 0) throw new SagaStateError(`a saga "${newId}" already exists`)
+    const kept = calls.filter(
+      ({ beginOrder, stage, kind }) =>
+        beginOrder < first.beginOrder && stage !== STAGE.compensated && kind !== 'compensate',
     )
-    await append(tx, newId, [], kept)
+    await insertCalls(
+      tx,
+      incarnation,
+      kept.map((row) => ({ ...row, caller: row.caller ?? identity })),
+    )
+    const reason = JSON.stringify({ name: 'Fork', message: `continued as "${newId}"`, continuedAs: newId })
+    const { table, dialect } = store
+    await tx.execute(
+      sql`update ${table('saga')} set reason = ${reason}, state = case when state = 'stuck' then 'failed' else state end,
+        ended_at_ms = coalesce(ended_at_ms, ${dialect.nowMs}) where id = ${id}`,
+    )
   })
 }
-
-const TRIED: readonly EntryKind[] = ['attempt', 'stuck']
 
 const change = (store: Store, work: (tx: OwnTransaction) => Promise<void>): Promise<void> =>
   store.transaction(work, { isolation: 'read-committed' })
 
-async function lockStuck(
-  tx: OwnTransaction,
-  id: string,
-): Promise<{ entries: readonly Entry[]; stuck: StuckAt }> {
-  const [row] = await tx.query<{ state: SagaState }>(
-    sql`select state from ${tx.store.table('saga')} where id = ${id}${tx.store.dialect.forUpdate()}`,
+async function lock(tx: OwnTransaction, id: string): Promise<Found> {
+  const { table, dialect } = tx.store
+  const [row] = await tx.query<
+    StoredSaga & { reason: string | null; input_hash: string | null; ended_at_ms: unknown }
+  >(
+    sql`select ${SAGA_COLUMNS}, reason, input_hash, ended_at_ms from ${table('saga')} where id = ${id}${dialect.forUpdate()}`,
   )
   if (row === undefined) throw new SagaNotFoundError(id)
-  if (row.state !== 'stuck') throw new SagaStateError(`saga "${id}" is ${row.state}, not stuck`)
-  const entries = (await readEntries(tx, [id])).get(id) ?? []
-  const last = entries.filter((entry) => entry.kind === 'stuck').at(-1)
-  const data = JSON.parse(last?.data ?? '{}') as Partial<StuckData>
-  return { entries, stuck: { ...data, step: last?.step ?? '' } }
-}
-
-async function append(
-  tx: OwnTransaction,
-  id: string,
-  entries: readonly Entry[],
-  more: readonly Omit<Entry, 'seq' | 'atMs'>[],
-) {
-  let seq = Math.max(0, ...entries.map((entry) => entry.seq))
-  for (const entry of more) {
-    seq += 1
-    await tx.execute(
-      sql`insert into ${tx.store.table('saga_entry')} (saga_id, seq, kind, step, pos, hash, data, at_ms)
-          values (${id}, ${seq}, ${entry.kind}, ${entry.step}, ${entry.pos}, ${entry.hash}, ${entry.data}, ${tx.store.dialect.nowMs})`,
-    )
+  return {
+    ...toSagaRow(row),
+    reason: row.reason,
+    inputHash: row.input_hash,
+    hasEnded: row.ended_at_ms !== null,
   }
 }
 
-async function resume(tx: OwnTransaction, id: string, state: 'running' | 'undoing'): Promise<void> {
+async function lockStuck(tx: OwnTransaction, id: string): Promise<Found> {
+  const saga = await lock(tx, id)
+  if (saga.state !== 'stuck') throw new SagaStateError(`saga "${id}" is ${saga.state}, not stuck`)
+  return saga
+}
+
+async function resume(tx: OwnTransaction, { id, incarnation }: Found): Promise<void> {
+  const { table } = tx.store
   await tx.execute(
-    sql`update ${tx.store.table('saga')} set state = ${state}, wake_at_ms = 0, held = 0, reason = null where id = ${id}`,
+    sql`update ${table('saga_call')} set attempts = 0, failures = 0, due_at_ms = null where incarnation = ${incarnation} and attempts > 0`,
+  )
+  await tx.execute(
+    sql`update ${table('saga')} set events = 1, reason = null, crashes = 0, state = case when exists (select 1 from
+      ${table('saga_call')} where incarnation = ${incarnation} and kind = 'compensate') then 'undoing' else 'running' end where id = ${id}`,
   )
 }
 
-type StuckAt = Partial<StuckData> & { readonly step: string }
-
-function noStep(id: string, step: string, entries: readonly Entry[]): SagaStateError {
-  const named = entries.filter((entry) => entry.pos >= 0 || TRIED.includes(entry.kind))
-  const steps = [...new Set(named.map((entry) => `"${entry.step}"`))]
+function noStep(id: string, step: string, calls: readonly CallRow[]): SagaStateError {
+  const steps = [...new Set(calls.filter(({ step }) => step !== '').map(({ step }) => `"${step}"`))]
   return new SagaStateError(
-    `saga "${id}" has no step "${step}" in its journal, which has ${steps.join(', ') || 'none yet'}`,
+    `saga "${id}" has not made a call "${step}"; its calls are ${steps.join(', ') || 'none yet'}`,
   )
 }

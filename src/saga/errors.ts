@@ -1,4 +1,4 @@
-import { HoldfastError, type Outcome } from '../core/errors.ts'
+import { OlderError, type Outcome } from '../core/errors.ts'
 
 /** What is stored of an error: enough for a person, and for code that looks at `code`. */
 export interface ErrorRecord {
@@ -10,7 +10,7 @@ export interface ErrorRecord {
 }
 
 /** The saga ended without success; what it had done was given back. */
-export class SagaFailedError extends HoldfastError {
+export class SagaFailedError extends OlderError {
   static {
     this.prototype.name = 'SagaFailedError'
   }
@@ -27,7 +27,7 @@ export class SagaFailedError extends HoldfastError {
 }
 
 /** The saga was cancelled, or ran out of its time; what it had done was, or is being, given back. */
-export class SagaCancelledError extends HoldfastError {
+export class SagaCancelledError extends OlderError {
   static {
     this.prototype.name = 'SagaCancelledError'
   }
@@ -42,7 +42,7 @@ export class SagaCancelledError extends HoldfastError {
 }
 
 /** The saga cannot go on by itself, forwards or backwards: a person has to look. */
-export class SagaStuckError extends HoldfastError {
+export class SagaStuckError extends OlderError {
   static {
     this.prototype.name = 'SagaStuckError'
   }
@@ -57,7 +57,7 @@ export class SagaStuckError extends HoldfastError {
 }
 
 /** No saga has this id, or it was purged. */
-export class SagaNotFoundError extends HoldfastError {
+export class SagaNotFoundError extends OlderError {
   static {
     this.prototype.name = 'SagaNotFoundError'
   }
@@ -70,7 +70,7 @@ export class SagaNotFoundError extends HoldfastError {
 }
 
 /** Another saga, or one with another input, was started under this id. */
-export class SagaIdTakenError extends HoldfastError {
+export class SagaIdTakenError extends OlderError {
   static {
     this.prototype.name = 'SagaIdTakenError'
   }
@@ -83,7 +83,7 @@ export class SagaIdTakenError extends HoldfastError {
 }
 
 /** What an operator asked for does not go with the state of the saga. */
-export class SagaStateError extends HoldfastError {
+export class SagaStateError extends OlderError {
   static {
     this.prototype.name = 'SagaStateError'
   }
@@ -92,7 +92,7 @@ export class SagaStateError extends HoldfastError {
 }
 
 /** The code no longer does what the journal says it did. The message shows both sides. */
-export class SagaChangedError extends HoldfastError {
+export class SagaChangedError extends OlderError {
   static {
     this.prototype.name = 'SagaChangedError'
   }
@@ -111,7 +111,7 @@ export class SagaChangedError extends HoldfastError {
 }
 
 /** The saga is past its pivot: nothing is undone any more, and the handle from before it cannot be used. */
-export class PivotPassedError extends HoldfastError {
+export class PivotPassedError extends OlderError {
   static {
     this.prototype.name = 'PivotPassedError'
   }
@@ -124,7 +124,7 @@ export class PivotPassedError extends HoldfastError {
 }
 
 /** A step took longer than its `timeoutMs`; whether its effect happened is not known. */
-export class StepTimeoutError extends HoldfastError {
+export class StepTimeoutError extends OlderError {
   static {
     this.prototype.name = 'StepTimeoutError'
   }
@@ -137,7 +137,7 @@ export class StepTimeoutError extends HoldfastError {
 }
 
 /** A wait for a signal, an event or a reply took longer than its `timeoutMs`. */
-export class WaitTimeoutError extends HoldfastError {
+export class WaitTimeoutError extends OlderError {
   static {
     this.prototype.name = 'WaitTimeoutError'
   }
@@ -149,8 +149,8 @@ export class WaitTimeoutError extends HoldfastError {
   }
 }
 
-/** An error that was recorded in the journal, as the saga's code meets it when it is replayed. */
-export class StepFailedError extends HoldfastError {
+/** A call failed permanently. The journal has its `error`, which is also the `cause`, so both are the same on replay. */
+export class StepFailedError extends OlderError {
   static {
     this.prototype.name = 'StepFailedError'
   }
@@ -159,8 +159,10 @@ export class StepFailedError extends HoldfastError {
   readonly step: string
   readonly error: ErrorRecord
 
-  constructor(step: string, error: ErrorRecord, options?: ErrorOptions) {
-    super(`step "${step}" failed: ${error.message}`, options)
+  constructor(step: string, error: ErrorRecord) {
+    super(`step "${step}" failed: ${error.message}`, {
+      cause: Object.assign(new Error(error.message), error),
+    })
     this.step = step
     this.error = error
     this.outcome = error.outcome ?? 'unknown'

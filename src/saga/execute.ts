@@ -1,47 +1,50 @@
 import { failpoint } from '../core/failpoint.ts'
-import type { Branch } from './branch.ts'
+import type { Place } from './calls/place.ts'
+import { compensate, compensated, confirmAll } from './compensate.ts'
 import { describeThrown, SagaCancelledError, SagaChangedError } from './errors.ts'
-import type { Cause } from './history.ts'
-import type { SagaRun } from './run.ts'
-import { confirmAll, undoAll } from './settle.ts'
+import { type CallRow, STAGE } from './rows.ts'
+import type { Cause, SagaRun } from './run.ts'
 import { encodeValue } from './value.ts'
 
-/** A saga whose process died so often in a row, with nothing added, is given to a person. */
-const INTERRUPTIONS_MAX = 5
+/** After so many crashes in a row without progress, an operator has to decide about the saga. */
+const CRASHES_MAX = 6
 
 type Settled =
   | { readonly kind: 'returned'; readonly output: unknown }
   | { readonly kind: 'threw'; readonly error: unknown }
 
-/** Runs the saga's code, then what follows from how it ended. Never rejects. */
-export async function execute(run: SagaRun, root: Branch, code: () => Promise<unknown>): Promise<void> {
+/** Runs the saga's code, then completes or compensates the saga. Never rejects. */
+export async function execute(run: SagaRun, root: Place, code: () => Promise<unknown>): Promise<void> {
   run.enter()
   try {
     if (!run.env.dry && !prepare(run)) return
     const ended = await runCode(run, code)
-    root.close()
+    root.close('ended')
     await finish(run, ended)
   } catch (error) {
     if (run.over) return
-    run.env.log.error('a saga could not be carried on', { saga: run.id, error })
-    run.stuck('', 'do', error)
+    run.stuck(error, undefined)
   }
 }
 
-/** False when the saga is not to be run any more. */
+/** Returns false if the code must not run. */
 function prepare(run: SagaRun): boolean {
-  const { row, history } = run
-  if (row.interrupted) {
-    if (history.interruptions >= INTERRUPTIONS_MAX) {
-      const died = `its process died ${history.interruptions + 1} times in a row while it ran`
-      run.stuck('', 'do', new Error(died))
-      return false
-    }
-    history.interrupt(run.append('interrupted', '', -1, null).seq)
+  const { crashes, cancel, deadlineAtMs } = run.row
+  if (crashes >= CRASHES_MAX) {
+    const died = `its runner died, or lost its lease, ${crashes} times in a row while the saga ran`
+    run.stuck(new Error(died), undefined)
+    return false
   }
-  if (row.cancel) run.cancel('it was cancelled')
-  if (row.deadlineAtMs !== null) run.armDeadline(row.deadlineAtMs)
-  return true
+  const { compensation } = run
+  if (compensation !== undefined) run.stopSteps(new SagaCancelledError(run.id, compensation.error.message))
+  else {
+    if (cancel) run.cancel('it was cancelled')
+    if (deadlineAtMs !== null) run.armDeadline(deadlineAtMs)
+  }
+  const isUntouched = [...run.calls].length === 0
+  if (run.compensation === undefined || !isUntouched) return true
+  void endCompensated(run, run.compensation)
+  return false
 }
 
 async function runCode(run: SagaRun, code: () => Promise<unknown>): Promise<Settled> {
@@ -53,42 +56,47 @@ async function runCode(run: SagaRun, code: () => Promise<unknown>): Promise<Sett
     }
   })()
   const { abort } = run
+  let timer: NodeJS.Timeout | undefined
+  let giveUp!: () => void
   const abandoned = new Promise<Settled>((resolve) => {
-    const giveUp = (): void => {
-      setTimeout(() => resolve({ kind: 'threw', error: run.abort.reason }), run.env.abandonMs * 2).unref()
+    giveUp = () => {
+      timer = setTimeout(() => resolve({ kind: 'threw', error: abort.reason }), run.env.abandonMs * 2)
     }
     if (abort.aborted) giveUp()
     else abort.addEventListener('abort', giveUp, { once: true })
   })
-  // The code has this run's own turn: it does not count as a step under way.
-  run.leave()
-  const settled = await Promise.race([running, abandoned])
-  run.enter()
-  return settled
+  try {
+    return await run.pause(Promise.race([running, abandoned]))
+  } finally {
+    abort.removeEventListener('abort', giveUp)
+    clearTimeout(timer)
+  }
 }
 
 async function finish(run: SagaRun, ended: Settled): Promise<void> {
   if (run.over) return
-  const { history } = run
-  if (ended.kind === 'threw' && !history.pivotPassed)
-    run.stopSteps(new SagaCancelledError(run.id, 'it failed'))
-  await run.quiesce()
+  // Calls that the code does not await end first. Those that only wait are aborted then.
+  if (ended.kind === 'returned') await run.quiet()
+  if (run.hasCalls && !run.pivotPassed) run.stopSteps(new SagaCancelledError(run.id, 'its code has ended'))
+  await run.quiet()
   if (run.over) return
   run.settle()
-  const left = history.unanswered()
+  const left = run.unasked
   if (left !== undefined) {
-    const what = `${left.kind} "${left.step}"`
-    run.codeChanged(new SagaChangedError(run.id, 'the end of the code', what, 'no such call'))
+    const recorded = `${left.kind} "${left.step}"`
+    run.codeChanged(new SagaChangedError(run.id, 'the end of the code', recorded, 'no such call'))
   }
   if (run.over || run.env.dry) return
-  const cause = history.turn?.cause ?? run.cancelled
-  if (cause !== undefined) return goBack(run, cause)
+  const cause = run.compensation
+  if (cause !== undefined) return compensateAll(run, cause)
   const output = ended.kind === 'returned' ? encodeOutput(run.id, ended.output) : ended
   if ('error' in output) {
-    if (history.pivotPassed) return run.stuck('', 'do', output.error)
-    return goBack(run, { kind: 'failed', error: describeThrown(output.error) })
+    if (run.pivotPassed) return run.stuck(output.error, undefined)
+    return compensateAll(run, { kind: 'failed', error: describeThrown(output.error) })
   }
-  if (!(await confirmAll(run, ''))) return
+  // A saga ends only when nothing is owed.
+  if (!(await compensate(run, [...run.calls], { isReversed: false })) || !(await compensated(run))) return
+  if (!(await confirmAll(run))) return
   await run.end({ state: 'completed', output: output.text, reason: null })
 }
 
@@ -103,12 +111,31 @@ function encodeOutput(
   }
 }
 
-async function goBack(run: SagaRun, cause: Cause): Promise<void> {
-  if (run.history.turn === undefined) {
-    run.turn({ cause, unknown: [...new Set(run.unknown)] })
-    await failpoint('saga.turn')
-  }
-  if (!(await undoAll(run, run.undos))) return
-  const reason = JSON.stringify(cause.error)
-  await run.end({ state: cause.kind === 'cancelled' ? 'cancelled' : 'failed', output: null, reason })
+async function compensateAll(run: SagaRun, cause: Cause): Promise<void> {
+  run.compensate(cause)
+  for (const row of [...run.calls]) if (mayHaveEffect(run, row)) run.put({ ...row, ...ABANDONED })
+  await failpoint('saga.turn')
+  if (!(await compensate(run, [...run.calls], { isReversed: true })) || !(await compensated(run))) return
+  await endCompensated(run, cause)
+}
+
+/** The code has ended without waiting for this call. */
+function mayHaveEffect(run: SagaRun, { stage, position }: CallRow): boolean {
+  return stage === STAGE.begun && run.reversals.has(position)
+}
+
+const ABANDONED = {
+  stage: STAGE.settled,
+  outcome: 'failed',
+  attempts: 0,
+  failures: 0,
+  dueAtMs: null,
+} as const
+
+function endCompensated(run: SagaRun, { kind, error }: Cause): Promise<void> {
+  return run.end({
+    state: kind === 'cancelled' ? 'cancelled' : 'failed',
+    output: null,
+    reason: JSON.stringify(error),
+  })
 }

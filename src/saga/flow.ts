@@ -1,118 +1,143 @@
-/** Limits over all processes: how many of a saga run at a time, in all and for each key, and how many are begun in a while. */
+/** Limits over all processes: how many sagas of one name run concurrently, in total and for each key, and how many begin in a time. */
 import { sql } from '../store/sql.ts'
 import type { OwnTransaction, Transaction } from '../store/transaction.ts'
-import type { DueRow } from './claim.ts'
+import type { SagaRow } from './rows.ts'
+import type { AnySaga } from './runner-options.ts'
 import type { Saga } from './saga.ts'
 
-/** A saga that found no place is looked at again after this, or when one of its kind ends. */
-const WAIT_MS = 1_000
+type Limits = Saga<never, unknown>['options']
 
 /**
- * Which of these sagas may run now; the others are put off. Those without a limit may, as may those that were admitted
- * before.
+ * Returns the sagas that may run now. The others wait in the queue until a saga of their name leaves memory, or until the next
+ * window of their rate. Only sagas in memory occupy places, so a sleeping or stuck saga occupies none.
  *
- * One row per limited saga is locked first, so that two processes cannot both see the last free place.
+ * One row for each limited saga is locked first, so that two processes cannot both take the last place.
  */
 export async function admit(
   tx: OwnTransaction,
-  rows: readonly DueRow[],
-  known: ReadonlyMap<string, Saga<never, unknown>>,
-): Promise<ReadonlySet<string>> {
-  const admitted = new Set<string>()
-  const asking = new Map<string, DueRow[]>()
+  rows: readonly SagaRow[],
+  known: ReadonlyMap<string, AnySaga>,
+): Promise<SagaRow[]> {
+  const asking = new Map<string, SagaRow[]>()
   for (const row of rows) {
-    const definition = known.get(row.name)
-    if (!definition?.isLimited || Number(row.admitted) === 1) admitted.add(row.id)
-    else asking.set(row.name, [...(asking.get(row.name) ?? []), row])
+    // A saga that was cancelled before it began only ends.
+    if (known.get(row.name)?.isLimited === true && !row.cancel)
+      asking.set(row.name, [...(asking.get(row.name) ?? []), row])
   }
-  const putOff: { readonly id: string; readonly untilMs: number | undefined }[] = []
-  // In one order, so that two processes cannot wait for each other in a circle.
+  const refused = new Set<SagaRow>()
+  const queued: string[] = []
+  // In one order, so that two processes cannot deadlock.
   for (const name of [...asking.keys()].sort()) {
-    const { options } = known.get(name) as Saga<never, unknown>
+    const { concurrency = Infinity, concurrencyPerKey, rate } = (known.get(name) as AnySaga).options as Limits
     await lockFlow(tx, name)
-    let left =
-      options.concurrency === undefined ? undefined : options.concurrency - (await countRunning(tx, name))
-    const byKey = new Map<string, number>()
+    let left = concurrency === Infinity ? concurrency : concurrency - (await countHeld(tx, name))
+    const leftOfKey = new Map<string, number>()
     for (const row of asking.get(name) ?? []) {
-      const key = row.flow_key ?? ''
-      if (left !== undefined && left <= 0) {
-        putOff.push({ id: row.id, untilMs: undefined })
+      const key = row.flowKey ?? ''
+      if (concurrencyPerKey !== undefined && !leftOfKey.has(key))
+        leftOfKey.set(key, concurrencyPerKey - (await countHeld(tx, name, key)))
+      if (left <= 0 || (leftOfKey.get(key) ?? 1) <= 0) {
+        refused.add(row)
+        queued.push(row.id)
         continue
       }
-      if (options.concurrencyPerKey !== undefined) {
-        const running = byKey.get(key) ?? (await countRunning(tx, name, key))
-        byKey.set(key, running)
-        if (running >= options.concurrencyPerKey) {
-          putOff.push({ id: row.id, untilMs: undefined })
-          continue
-        }
+      const untilMs = rate && (await takeFromRate(tx, `${name}\n${key}`, rate, row))
+      if (untilMs !== undefined) {
+        refused.add(row)
+        await postpone(tx, row.id, untilMs)
+        continue
       }
-      if (options.rate !== undefined) {
-        const untilMs = await takeFromRate(tx, `${name}\n${key}`, options.rate)
-        if (untilMs !== undefined) {
-          putOff.push({ id: row.id, untilMs })
-          continue
-        }
-      }
-      admitted.add(row.id)
-      byKey.set(key, (byKey.get(key) ?? 0) + 1)
-      if (left !== undefined) left -= 1
+      left -= 1
+      leftOfKey.set(key, (leftOfKey.get(key) ?? 1) - 1)
     }
   }
-  for (const { id, untilMs } of putOff) {
-    const { dialect } = tx.store
-    const at = untilMs === undefined ? sql`${dialect.nowMs} + ${WAIT_MS}` : sql`${untilMs}`
-    await tx.execute(sql`update ${tx.store.table('saga')} set wake_at_ms = ${at} where id = ${id}`)
+  if (queued.length > 0) {
+    const { table, dialect } = tx.store
+    await tx.execute(
+      sql`update ${table('saga')} set queued = 1 where ${dialect.isOneOf(sql.ident('id'), 'text', queued)}`,
+    )
   }
-  return admitted
+  return rows.filter((row) => !refused.has(row))
 }
 
-async function lockFlow(tx: OwnTransaction, key: string): Promise<void> {
+async function postpone(tx: OwnTransaction, id: string, untilMs: number): Promise<void> {
+  await tx.execute(
+    sql`update ${tx.store.table('saga')} set due_at_ms = ${untilMs}, events = 0 where id = ${id}`,
+  )
+}
+
+async function lockFlow(tx: Transaction, key: string): Promise<void> {
   const { store } = tx
   const table = store.table('saga_flow')
   await tx.execute(
-    sql`insert into ${table} (key, window_at_ms, used) values (${key}, 0, 0) on conflict (key) do nothing`,
+    sql`insert into ${table} (flow_key, window_at_ms, used) values (${key}, 0, 0) on conflict (flow_key) do nothing`,
   )
-  await tx.query(sql`select key from ${table} where key = ${key}${store.dialect.forUpdate()}`)
+  await tx.query(sql`select flow_key from ${table} where flow_key = ${key}${store.dialect.forUpdate()}`)
 }
 
-async function countRunning(tx: OwnTransaction, name: string, key?: string): Promise<number> {
+async function countHeld(tx: Transaction, name: string, key?: string): Promise<number> {
   const ofKey = key === undefined ? sql`flow_key is not null` : sql`flow_key = ${key}`
   const [row] = await tx.query<{ n: unknown }>(
-    sql`select count(*) as n from ${tx.store.table('saga')}
-      where name = ${name} and ${ofKey} and ended_at_ms is null and admitted = 1`,
+    sql`select count(*) as n from ${tx.store.table('saga')} where name = ${name} and ${ofKey} and held_epoch is not null`,
   )
   return Number(row?.n)
 }
 
-/** Takes one of the window's places; when none is left, gives the time of the next window. */
+/** Takes a place in the present window. If none is left, returns the time of the next window. Only the first run counts. */
 async function takeFromRate(
   tx: OwnTransaction,
   key: string,
   { limit, perMs }: { readonly limit: number; readonly perMs: number },
+  { id }: SagaRow,
 ): Promise<number | undefined> {
   const { store } = tx
   const table = store.table('saga_flow')
+  const [saga] = await tx.query<{ begun: unknown }>(
+    sql`select begun from ${store.table('saga')} where id = ${id}`,
+  )
+  if (Number(saga?.begun) === 1) return undefined
   await lockFlow(tx, key)
   const [row] = await tx.query<{ window_at_ms: unknown; used: unknown; now_ms: unknown }>(
-    sql`select window_at_ms, used, ${store.dialect.nowMs} as now_ms from ${table} where key = ${key}`,
+    sql`select window_at_ms, used, ${store.dialect.nowMs} as now_ms from ${table} where flow_key = ${key}`,
   )
   const nowMs = Number(row?.now_ms)
   const windowAtMs = Number(row?.window_at_ms)
-  const fresh = nowMs >= windowAtMs + perMs
-  const used = fresh ? 0 : Number(row?.used)
+  const isNew = nowMs >= windowAtMs + perMs
+  const used = isNew ? 0 : Number(row?.used)
   if (used >= limit) return Math.ceil(windowAtMs + perMs)
   await tx.execute(
-    sql`update ${table} set window_at_ms = ${fresh ? nowMs : windowAtMs}, used = ${used + 1} where key = ${key}`,
+    sql`update ${table} set window_at_ms = ${isNew ? nowMs : windowAtMs}, used = ${used + 1} where flow_key = ${key}`,
   )
   return undefined
 }
 
-/** When a limited saga ends: those that wait for a place look again at once. */
-export async function freePlace(tx: Transaction, name: string): Promise<void> {
+/** Gives free places to the sagas that have waited longest. */
+export async function fillPlaces(
+  tx: Transaction,
+  name: string,
+  { concurrency, concurrencyPerKey }: Limits,
+): Promise<void> {
+  const { table, dialect } = tx.store
+  await lockFlow(tx, name)
+  const left = concurrency === undefined ? FILLED_MAX : concurrency - (await countHeld(tx, name))
+  if (left <= 0) return
+  const hasPlace =
+    concurrencyPerKey === undefined
+      ? sql``
+      : sql` and (select count(*) from ${table('saga')} as held where held.name = waiting.name
+          and held.flow_key = waiting.flow_key and held.held_epoch is not null) < ${concurrencyPerKey}`
+  const rows = await tx.query<{ id: string }>(
+    sql`select id from ${table('saga')} as waiting where name = ${name} and queued = 1${hasPlace}
+      order by started_at_ms limit ${Math.min(left, FILLED_MAX)}`,
+  )
+  if (rows.length === 0) return
   await tx.execute(
-    sql`update ${tx.store.table('saga')} set wake_at_ms = started_at_ms - priority * 1000000000000
-      where name = ${name} and flow_key is not null and ended_at_ms is null and admitted = 0
-      and held = 0 and wake_at_ms is not null and wake_at_ms > started_at_ms`,
+    sql`update ${table('saga')} set queued = 0 where ${dialect.isOneOf(
+      sql.ident('id'),
+      'text',
+      rows.map((row) => row.id),
+    )}`,
   )
 }
+
+const FILLED_MAX = 100

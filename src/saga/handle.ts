@@ -4,7 +4,6 @@ import { isStore, isTransaction } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
-import type { SagaState } from './entry.ts'
 import {
   type ErrorRecord,
   SagaCancelledError,
@@ -13,6 +12,7 @@ import {
   SagaStuckError,
 } from './errors.ts'
 import { type Ended, runnersOf } from './local.ts'
+import type { SagaState } from './rows.ts'
 import { insertSignal, requestCancel } from './signals.ts'
 import { decodeValue, encodeValue } from './value.ts'
 

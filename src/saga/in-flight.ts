@@ -4,20 +4,22 @@ import type { TransactionBase } from '../store/transaction.ts'
 import { readReason } from './look.ts'
 import { readStepMs, type StepMs } from './step-ms.ts'
 
-/** What of the sagas has not ended. */
+/** The sagas that have not ended. */
 export interface SagasInFlight {
-  /** Running or going back; those that wait for something included. */
+  /** Sagas that run, wait or compensate. */
   readonly inFlight: number
   readonly stuck: number
-  /** Age of the oldest that has not ended, stuck ones included; 0 without any. */
+  /** The age of the oldest saga that has not ended, including stuck ones. 0 if none exists. */
   readonly oldestAgeMs: number
-  /** In flight, in a partition that no runner holds. */
+  /** Sagas in flight whose partition no runner holds. */
   readonly unheld: number
-  /** Due for more than a minute, in a partition whose runner does not take them up. */
+  /** Sagas that have been due for more than a minute and that the runner of their partition has not loaded. */
   readonly overdue: number
-  /** From one entry of a saga to the next, over the steps of those that ended last; undefined without any. */
+  /** How long the oldest due saga has waited for a runner to load it. 0 if none waits. */
+  readonly oldestDueMs: number
+  /** The duration of steps in the sagas that ended last. Undefined if none has. */
   readonly stepMs: StepMs | undefined
-  /** The stuck ones, oldest first; at most ten. */
+  /** At most ten stuck sagas, oldest first. */
   readonly stuckSagas: readonly {
     readonly id: string
     readonly name: string
@@ -29,11 +31,11 @@ export interface SagasInFlight {
 const OVERDUE_MS = 60_000
 const STUCK_SHOWN = 10
 
-/** Reads by the indexes of what has not ended, so that it costs little however many have. */
+/** Reads through the index of unfinished sagas, so the number of finished ones does not matter. */
 export async function readInFlight(store: Store): Promise<SagasInFlight> {
   return store.transaction(
     async (tx) => {
-      const { inFlight, unheld, overdue, oldestAgeMs } = await countInFlight(tx)
+      const { inFlight, unheld, overdue, oldestAgeMs, oldestDueMs } = await countInFlight(tx)
       const stuck = await readStuck(tx)
       return {
         inFlight,
@@ -41,6 +43,7 @@ export async function readInFlight(store: Store): Promise<SagasInFlight> {
         oldestAgeMs: Math.max(oldestAgeMs, ...stuck.shown.map((saga) => saga.ageMs)),
         unheld,
         overdue,
+        oldestDueMs,
         stepMs: await readStepMs(tx),
         stuckSagas: stuck.shown,
       }
@@ -51,20 +54,22 @@ export async function readInFlight(store: Store): Promise<SagasInFlight> {
 
 async function countInFlight(tx: Pick<TransactionBase, 'store' | 'query'>) {
   const { table, dialect } = tx.store
-  const [row] = await tx.query<Record<'in_flight' | 'oldest' | 'unheld' | 'overdue', unknown>>(
-    // A higher priority is an earlier time to wake, so that alone does not make it overdue.
+  const [row] = await tx.query<Record<'in_flight' | 'oldest' | 'oldest_due' | 'unheld' | 'overdue', unknown>>(
+    // A higher priority counts as an earlier time, so that alone does not make a saga overdue.
     sql`select count(*) as in_flight, max(f.now_ms - f.started_at_ms) as oldest,
+        max(case when f.poll_at_ms <= f.now_ms then f.now_ms - f.due_at_ms end) as oldest_due,
         sum(case when f.is_held then 0 else 1 end) as unheld,
-        sum(case when f.is_held and f.wake_at_ms < f.now_ms - ${OVERDUE_MS} and f.started_at_ms < f.now_ms - ${OVERDUE_MS}
+        sum(case when f.is_held and f.poll_at_ms < f.now_ms - ${OVERDUE_MS} and f.started_at_ms < f.now_ms - ${OVERDUE_MS}
           then 1 else 0 end) as overdue
-      from (select s.wake_at_ms, s.started_at_ms, ${dialect.nowMs} as now_ms,
+      from (select s.poll_at_ms, s.due_at_ms, s.started_at_ms, ${dialect.nowMs} as now_ms,
           coalesce(l.until_ms, 0) > ${dialect.nowMs} as is_held
-        from ${table('saga')} as s left join ${table('lease')} as l on l.name = s.partition and l.scope like 'saga/%'
-        where s.wake_at_ms is not null) as f`,
+        from ${table('saga')} as s left join ${table('lease')} as l on l.name = s.partition_name and l.scope like 'saga/%'
+        where s.ended_at_ms is null and s.state <> 'stuck') as f`,
   )
   return {
     inFlight: Number(row?.in_flight ?? 0),
     oldestAgeMs: Math.max(0, Number(row?.oldest ?? 0)),
+    oldestDueMs: Math.max(0, Number(row?.oldest_due ?? 0)),
     unheld: Number(row?.unheld ?? 0),
     overdue: Number(row?.overdue ?? 0),
   }
@@ -73,11 +78,11 @@ async function countInFlight(tx: Pick<TransactionBase, 'store' | 'query'>) {
 async function readStuck(tx: Pick<TransactionBase, 'store' | 'query'>) {
   const { table, dialect } = tx.store
   const [row] = await tx.query<{ n: unknown }>(
-    sql`select count(*) as n from ${table('saga')} where state = 'stuck'`,
+    sql`select count(*) as n from ${table('saga')} where state = 'stuck' and ended_at_ms is null`,
   )
   const rows = await tx.query<{ id: string; name: string; age_ms: unknown; reason: string | null }>(
     sql`select id, name, ${dialect.nowMs} - started_at_ms as age_ms, reason from ${table('saga')}
-      where state = 'stuck' order by started_at_ms limit ${STUCK_SHOWN}`,
+      where state = 'stuck' and ended_at_ms is null order by started_at_ms limit ${STUCK_SHOWN}`,
   )
   return {
     count: Number(row?.n ?? 0),

@@ -14,7 +14,6 @@ export type {
   TwoPhaseStepOptions,
   UndoContext,
 } from './context.ts'
-export type { Entry, EntryKind, SagaState } from './entry.ts'
 export {
   type ErrorRecord,
   PivotPassedError,
@@ -41,6 +40,7 @@ export {
 } from './operations.ts'
 export type { RetryPolicy } from './policy.ts'
 export type { Recurring } from './recurring.ts'
+export type { CallKind, CallRow, SagaState, Stage } from './rows.ts'
 export { type SagaRunner, type SagaRunnerFigures, sagaRunner } from './runner.ts'
 export type { AnySaga, SagaRunnerOptions } from './runner-options.ts'
 export { type Saga, type SagaOptions, saga } from './saga.ts'

@@ -1,202 +1,234 @@
-/** The statements of the journal: many sagas' starts, entries and changes at once, each under its partition's epoch. */
+/** The statements of the journal. Each writes the rows of many sagas under the epochs of their partitions. */
 import type { InsertColumn } from '../store/dialect.ts'
-import { type Sql, sql } from '../store/sql.ts'
+import { type Sql, type SqlValue, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import type { Transaction } from '../store/transaction.ts'
-import type { Change, Entry, NewSaga } from './entry.ts'
-import { scopeOfPartition } from './entry.ts'
+import type { SyncTransaction, Transaction, TransactionBase } from '../store/transaction.ts'
+import { type CallRow, type NewSaga, type SagaChange, scopeOfPartition } from './rows.ts'
 
-/** The partition and the epoch under which something is written; those of one batch belong to one group. */
+/** The partition and the epoch under which a run writes. */
 export interface Guard {
   readonly partition: string
   readonly epoch: bigint
 }
 
-interface Append extends Guard {
-  readonly sagaId: string
-  readonly entry: Entry
-}
-
-interface RowChange extends Guard {
-  readonly sagaId: string
-  readonly name: string
-  readonly change: Change
-}
-
-export interface Batch {
-  readonly starts: readonly (Guard & { readonly saga: NewSaga })[]
-  readonly appends: readonly Append[]
-  readonly changes: readonly RowChange[]
-}
-
+/** What one run writes. */
 export interface Written {
-  /** True when the partition still has this epoch: what stood under it is written, and nothing else is. */
+  readonly guard: Guard
+  readonly id: string
+  readonly name: string
+  readonly incarnation: number
+  readonly start: NewSaga | undefined
+  readonly calls: readonly CallRow[]
+  readonly change: SagaChange | undefined
+}
+
+export interface BatchResult {
+  /** True if the partition still has this epoch. Otherwise nothing was written under it. */
   holds(guard: Guard): boolean
-  /** Of the batch's starts, those that did not exist before. */
+  /** The ids of the batch's starts that exist now with the incarnation of the batch. */
   readonly started: ReadonlySet<string>
 }
 
-const GUARD: readonly InsertColumn[] = [
-  { name: 'under', type: 'text' },
-  { name: 'under_epoch', type: 'bigint' },
-]
+const TYPES: Readonly<Record<string, InsertColumn['type']>> = Object.fromEntries([
+  ...['begin_order', 'stage', 'ids_drawn', 'attempts', 'failures', 'priority', 'begun'].map((name) => [
+    name,
+    'integer',
+  ]),
+  ...['incarnation', 'parent_incarnation', 'held_epoch', 'guard_epoch'].map((name) => [name, 'bigint']),
+  ...['after_ms', 'timeout_ms', 'started_at_ms', 'due_at_ms', 'ended_at_ms'].map((name) => [name, 'bigint']),
+  ...['began_at_ms', 'settled_at_ms', 'finished_at_ms'].map((name) => [name, 'bigint']),
+])
 
-/** The types of the columns that are no text. */
-const TYPES: Readonly<Record<string, InsertColumn['type']>> = {
-  wake_at_ms: 'bigint',
-  held: 'integer',
-  priority: 'integer',
-  started_at_ms: 'bigint',
-  deadline_at_ms: 'bigint',
-  ended_at_ms: 'bigint',
-  seq: 'integer',
-  pos: 'integer',
-  at_ms: 'bigint',
-}
+const columns = (names: string): readonly InsertColumn[] =>
+  names.split(' ').map((name) => ({ name, type: TYPES[name] ?? 'text' }))
 
-function columns(names: string): readonly InsertColumn[] {
-  return names.split(' ').map((name) => ({ name, type: TYPES[name] ?? 'text' }))
-}
-
+const GUARD = columns('guard guard_epoch')
 const START = columns(
-  'id name partition state wake_at_ms held priority started_at_ms deadline_at_ms parent_id flow_key input_hash input',
+  'id incarnation name partition_name held_epoch priority started_at_ms after_ms timeout_ms parent_id parent_incarnation flow_key input_hash input continues',
 )
-const ENTRY = columns('saga_id seq kind step pos hash data at_ms')
-const CHANGE = columns('id name partition state wake_at_ms held started_at_ms ended_at_ms output reason')
+const CHANGE = columns(
+  'id incarnation name partition_name state held_epoch due_at_ms ended_at_ms output reason started_at_ms',
+)
+const CALL = columns(
+  'incarnation position begin_order stage kind step input_hash ids_drawn outcome result error attempts failures due_at_ms began_at_ms settled_at_ms finished_at_ms caller',
+)
+/** The id of the saga if its start is in the same batch. */
+const STARTS = columns('starts')
 
-function startValues(saga: NewSaga): (string | number | null)[] {
+function startValues(saga: NewSaga): SqlValue[] {
   return [
     saga.id,
+    saga.incarnation,
     saga.name,
     saga.partition,
-    'running',
-    saga.wakeAtMs,
-    saga.held,
+    saga.heldEpoch,
     saga.priority,
     saga.startedAtMs,
-    saga.deadlineAtMs,
+    saga.afterMs,
+    saga.timeoutMs,
     saga.parentId,
+    saga.parentIncarnation,
     saga.flowKey,
     saga.inputHash,
     saga.input,
+    saga.continues,
   ]
 }
 
-function entryValues({ sagaId, entry }: Append): (string | number | null)[] {
-  return [sagaId, entry.seq, entry.kind, entry.step, entry.pos, entry.hash, entry.data, entry.atMs]
+function changeValues({ id, incarnation, name, guard, change }: Written): SqlValue[] {
+  const { state, held, dueAtMs, endedAtMs, output, reason } = change as SagaChange
+  const heldEpoch = held ? guard.epoch : null
+  return [id, incarnation, name, guard.partition, state, heldEpoch, dueAtMs, endedAtMs, output, reason, 0]
 }
 
-function changeValues({ sagaId, name, partition, change }: RowChange): (string | number | null)[] {
-  const { state, wakeAtMs, held, endedAtMs, output, reason } = change
-  return [sagaId, name, partition, state, wakeAtMs, held, 0, endedAtMs, output, reason]
+function callValues(incarnation: number, row: CallRow): SqlValue[] {
+  return [
+    incarnation,
+    row.position,
+    row.beginOrder,
+    row.stage,
+    row.kind,
+    row.step,
+    row.inputHash,
+    row.idsDrawn,
+    row.outcome,
+    row.result,
+    row.error,
+    row.attempts,
+    row.failures,
+    row.dueAtMs,
+    row.beganAtMs,
+    row.settledAtMs,
+    row.finishedAtMs,
+    row.caller,
+  ]
 }
 
-/** Starts sagas that nobody holds yet, in any transaction. Gives the ids of those that did not exist. */
-export async function insertSagas(tx: Transaction, sagas: readonly NewSaga[]): Promise<string[]> {
-  const inserted = await tx.query<{ id: string }>(startStatement(tx.store, sagas))
-  return inserted.map((row) => row.id)
+// --- starts ----------------------------------------------------------------------------------------------------------
+
+const START_NAMES = sql.raw(
+  'id, incarnation, name, partition_name, state, held_epoch, begun, priority, started_at_ms, due_at_ms, deadline_at_ms, parent_id, parent_incarnation, flow_key, input_hash, input, continues',
+)
+
+/** The store's clock decides when a saga starts, unless its runner has already begun. */
+function selectStarts({ dialect: { nowMs } }: Store, from: Sql): Sql {
+  const startedAtMs = sql`coalesce(g.started_at_ms, ${nowMs})`
+  return sql`select g.id, g.incarnation, g.name, g.partition_name, 'running', g.held_epoch,
+    case when g.held_epoch is null then 0 else 1 end, g.priority, ${startedAtMs}, ${startedAtMs} + g.after_ms,
+    ${startedAtMs} + g.after_ms + g.timeout_ms, g.parent_id, g.parent_incarnation, g.flow_key, g.input_hash, g.input, g.continues
+    from ${from} where 1 = 1`
 }
 
-export function startStatement({ dialect, table }: Store, sagas: readonly NewSaga[]): Sql {
-  const names = START.map((c) => c.name)
-  const rows = dialect.rowsAs('s', START, sagas.map(startValues))
-  const selected = sql.join(names.map((name) => sql`s.${sql.ident(name)}`))
-  return dialect.insertSelect(table('saga'), names, sql`select ${selected} from ${rows} where 1 = 1`, {
-    onConflict: 'ignore',
-    returning: ['id'],
-  })
+/** Returns the row also if the batch is sent a second time, but not if another saga has the id. */
+const UNLESS_TAKEN = sql.raw(`on conflict (id) do update set incarnation = current.incarnation
+  where current.incarnation = excluded.incarnation returning id, started_at_ms`)
+
+export function startStatement(store: Store, sagas: readonly NewSaga[]): Sql {
+  const rows = store.dialect.rowsAs('g', START, sagas.map(startValues))
+  return sql`insert into ${store.table('saga')} as current (${START_NAMES}) ${selectStarts(store, rows)} ${UNLESS_TAKEN}`
 }
+
+/** Inserts sagas in any transaction. Returns those that exist now, with the time of their start. */
+export async function insertSagas(
+  tx: Transaction,
+  sagas: readonly NewSaga[],
+): Promise<ReadonlyMap<string, number>> {
+  const rows = await tx.query<{ id: string; started_at_ms: unknown }>(startStatement(tx.store, sagas))
+  return new Map(rows.map((row) => [row.id, Number(row.started_at_ms)]))
+}
+
+export function insertSagaSync(tx: SyncTransaction, saga: NewSaga): boolean {
+  return tx.querySync(startStatement(tx.store, [saga])).length > 0
+}
+
+// --- the batch -------------------------------------------------------------------------------------------------------
 
 /**
- * Everything in one statement, which with nothing beside it is also one commit and one round trip.
+ * Writes everything in one statement, which is also one commit and one round trip.
  *
- * The leases are read FOR KEY SHARE: renewals pass, a take-over waits. Had a take-over come first, this waits for it and
- * then finds another epoch (PostgreSQL looks again at the newest version of a row it had to wait for), and since
- * everything is joined with the leases, nothing is written. So whoever takes over reads all that was ever written under
- * the former epoch, and nothing is added to it later.
+ * The leases are read FOR KEY SHARE, so a takeover waits for the batch. If the takeover came first, the batch waits for it and
+ * then finds another epoch. Since all rows are joined with the leases, nothing is written. The next holder of a partition thus
+ * reads everything that was ever written under the former epoch.
  *
- * Entries are inserted where they are missing: a batch whose answer was lost is sent again as it is. A saga's row is
- * written by INSERT … ON CONFLICT, since that goes by the primary key however small the planner believes the table is.
+ * Calls only move forward and changes need a held saga, so a batch without a reply can be sent again unchanged. The statements
+ * use INSERT … ON CONFLICT, because that always uses the primary key, whatever the planner believes about the table.
  */
-function batchStatement(store: Store, batch: Batch): Sql {
-  const { dialect } = store
-  const guards = distinctGuards(batch)
-  const held = sql`select name, epoch from ${store.table('lease')} where scope = ${scopeOfPartition(guards[0] as string)}
-    and ${dialect.isOneOf(sql.ident('name'), 'text', guards)}${dialect.forKeyShare}`
-  const { starts, appends, changes } = batch
-  const parts: Sql[] = [sql`held as (${held})`]
-  if (starts.length > 0) parts.push(sql`started as (${insertStarts(store, starts, HELD)} returning id)`)
-  if (appends.length > 0) parts.push(sql`appended as (${insertEntries(store, appends, HELD)})`)
+function batchStatement(store: Store, batch: readonly Written[]): Sql {
+  const parts: Sql[] = [sql`held as (${selectHeld(store, batch)}${store.dialect.forKeyShare})`]
+  const starts = batch.filter(({ start }) => start !== undefined)
+  const changes = batch.filter(({ change }) => change !== undefined)
+  if (starts.length > 0) parts.push(sql`started as (${insertStarts(store, starts, HELD)})`)
+  if (batch.some(({ calls }) => calls.length > 0)) {
+    const isStarted =
+      starts.length > 0 ? sql` and (g.starts is null or g.starts in (select id from started))` : sql``
+    parts.push(sql`called as (${upsertCalls(store, batch, sql`${HELD} where 1 = 1${isStarted}`)})`)
+  }
   if (changes.length > 0) parts.push(sql`changed as (${upsertChanges(store, changes, HELD)})`)
   const ids = starts.length > 0 ? sql` union all select id, null from started` : sql``
   return sql`with ${sql.join(parts)} select name, epoch from held${ids}`
 }
 
-const HELD = sql.raw(' join held on held.name = g.under and held.epoch = g.under_epoch')
-const NOBODY = sql.raw('')
+const HELD = sql.raw(' join held on held.name = g.guard and held.epoch = g.guard_epoch')
+const NOTHING = sql.raw('')
 
-function insertStarts(store: Store, starts: Batch['starts'], join: Sql): Sql {
-  const rows = guardedRows(
-    store,
-    START,
-    starts.map((s) => ({ guard: s, values: startValues(s.saga) })),
-  )
-  return sql`insert into ${store.table('saga')} (${namesOf(START)}) select ${columnsOf(START)} from ${rows}${join} where 1 = 1 on conflict (id) do nothing`
+function selectHeld({ dialect, table }: Store, batch: readonly { readonly guard: Guard }[]): Sql {
+  const names = [...new Set(batch.map(({ guard }) => guard.partition))]
+  const scopes = [...new Set(names.map(scopeOfPartition))]
+  return sql`select name, epoch from ${table('lease')} where ${dialect.isOneOf(sql.ident('scope'), 'text', scopes)}
+    and ${dialect.isOneOf(sql.ident('name'), 'text', names)}`
 }
 
-function insertEntries(store: Store, appends: readonly Append[], join: Sql): Sql {
-  const rows = guardedRows(
-    store,
-    ENTRY,
-    appends.map((a) => ({ guard: a, values: entryValues(a) })),
-  )
-  return sql`insert into ${store.table('saga_entry')} (${namesOf(ENTRY)}) select ${columnsOf(ENTRY)} from ${rows}${join} where 1 = 1 on conflict (saga_id, seq) do nothing`
+function insertStarts(store: Store, starts: readonly Written[], join: Sql): Sql {
+  const rows = guarded(store, START, starts, ({ start }) => [startValues(start as NewSaga)])
+  return sql`insert into ${store.table('saga')} as current (${START_NAMES}) ${selectStarts(store, sql`${rows}${join}`)} ${UNLESS_TAKEN}`
 }
 
-/**
- * Somebody who signals or cancels sets `wake_at_ms` to 0, and that is kept: the runner is laying the saga down, or
- * taking it up, without having seen what came.
- */
-function upsertChanges(store: Store, changes: readonly RowChange[], join: Sql): Sql {
-  const rows = guardedRows(
-    store,
-    CHANGE,
-    changes.map((c) => ({ guard: c, values: changeValues(c) })),
+function upsertCalls(store: Store, batch: readonly Written[], joinAndWhere: Sql): Sql {
+  const rows = guarded(store, [...STARTS, ...CALL], batch, ({ incarnation, start, calls }) =>
+    calls.map((row) => [start?.id ?? null, ...callValues(incarnation, row)]),
   )
-  return sql`insert into ${store.table('saga')} as present (${namesOf(CHANGE)}) select ${columnsOf(CHANGE)} from ${rows}${join} where 1 = 1
-    on conflict (id) do update set state = excluded.state, held = excluded.held, ended_at_ms = excluded.ended_at_ms,
-    output = excluded.output, reason = excluded.reason,
-    wake_at_ms = case when excluded.wake_at_ms is not null and present.wake_at_ms = 0 then 0 else excluded.wake_at_ms end`
+  return sql`insert into ${store.table('saga_call')} as current (${sql.names(CALL)})
+    select ${columnsOf(CALL)} from ${rows}${joinAndWhere} ${FORWARD}`
 }
 
-function guardedRows(
+/** A late or repeated write changes nothing. */
+const FORWARD =
+  sql.raw(`on conflict (incarnation, position) do update set stage = excluded.stage, outcome = excluded.outcome,
+  result = excluded.result, error = excluded.error, attempts = excluded.attempts, failures = excluded.failures, due_at_ms = excluded.due_at_ms,
+  settled_at_ms = excluded.settled_at_ms, finished_at_ms = excluded.finished_at_ms
+  where (current.stage, current.attempts) < (excluded.stage, excluded.attempts)`)
+
+/** Only the holder changes a saga that is in memory. After the change that releases it, the same change has no effect. */
+function upsertChanges(store: Store, changes: readonly Written[], join: Sql): Sql {
+  const rows = guarded(store, CHANGE, changes, (written) => [changeValues(written)])
+  return sql`insert into ${store.table('saga')} as current (${sql.names(CHANGE)})
+    select ${columnsOf(CHANGE)} from ${rows}${join} where 1 = 1 on conflict (id) do update set state = excluded.state,
+    held_epoch = excluded.held_epoch, due_at_ms = excluded.due_at_ms, ended_at_ms = excluded.ended_at_ms,
+    output = excluded.output, reason = excluded.reason, crashes = 0
+    where current.incarnation = excluded.incarnation and current.held_epoch is not null`
+}
+
+function guarded(
   store: Store,
-  columns: readonly InsertColumn[],
-  rows: readonly { readonly guard: Guard; readonly values: readonly (string | number | null)[] }[],
+  list: readonly InsertColumn[],
+  batch: readonly Written[],
+  valuesOf: (written: Written) => readonly SqlValue[][],
 ): Sql {
-  return store.dialect.rowsAs(
-    'g',
-    [...GUARD, ...columns],
-    rows.map(({ guard, values }) => [guard.partition, guard.epoch, ...values]),
+  const rows = batch.flatMap((written) =>
+    valuesOf(written).map((values) => [written.guard.partition, written.guard.epoch, ...values]),
   )
+  return store.dialect.rowsAs('g', [...GUARD, ...list], rows)
 }
 
-const namesOf = (columns: readonly InsertColumn[]): Sql => sql.join(columns.map((c) => sql.ident(c.name)))
-const columnsOf = (columns: readonly InsertColumn[]): Sql =>
-  sql.join(columns.map((c) => sql`g.${sql.ident(c.name)}`))
-
-function distinctGuards({ starts, appends, changes }: Batch): string[] {
-  const names = new Set<string>()
-  for (const list of [starts, appends, changes]) for (const { partition } of list) names.add(partition)
-  return [...names]
-}
+const columnsOf = (list: readonly InsertColumn[]): Sql =>
+  sql.join(list.map((c) => sql`g.${sql.ident(c.name)}`))
 
 interface HeldRow {
   readonly name: string
   readonly epoch: string | number | bigint | null
 }
 
-function toWritten(rows: readonly HeldRow[]): Written {
+function toResult(rows: readonly HeldRow[]): BatchResult {
   const held = new Set<string>()
   const started = new Set<string>()
   for (const { name, epoch } of rows) {
@@ -206,33 +238,128 @@ function toWritten(rows: readonly HeldRow[]): Written {
   return { holds: ({ partition, epoch }) => held.has(`${partition}@${epoch}`), started }
 }
 
-/** Writes the batch as a transaction of its own. */
-export async function commitBatch(store: Store, batch: Batch): Promise<Written> {
+/** Writes the batch in a transaction of its own. */
+export async function commitBatch(store: Store, batch: readonly Written[]): Promise<BatchResult> {
   if (store.dialect.writableCte)
-    return toWritten(await store.autocommit<HeldRow>(batchStatement(store, batch), { urgent: true }))
+    return toResult(await store.autocommit<HeldRow>(batchStatement(store, batch), { urgent: true }))
   return store.transaction((tx) => writeBatch(tx, batch), { urgent: true })
 }
 
-/** Writes the batch in a transaction that is open. */
-export async function writeBatch(tx: Transaction, batch: Batch): Promise<Written> {
+/** Writes the batch in an open transaction. */
+export async function writeBatch(tx: Transaction, batch: readonly Written[]): Promise<BatchResult> {
+  const { store } = tx
+  if (store.dialect.writableCte) return toResult(await tx.query<HeldRow>(batchStatement(store, batch)))
+  const { holds } = toResult(await tx.query<HeldRow>(selectHeld(store, batch)))
+  const valid = batch.filter(({ guard }) => holds(guard))
+  const starts = valid.filter(({ start }) => start !== undefined)
+  const started = new Set<string>()
+  if (starts.length > 0)
+    for (const { id } of await tx.query<{ id: string }>(insertStarts(store, starts, NOTHING))) started.add(id)
+  const existing = valid.filter(({ start }) => start === undefined || started.has(start.id))
+  if (existing.some(({ calls }) => calls.length > 0))
+    await tx.execute(upsertCalls(store, existing, sql.raw(' where 1 = 1')))
+  const changes = existing.filter(({ change }) => change !== undefined)
+  if (changes.length > 0) await tx.execute(upsertChanges(store, changes, NOTHING))
+  return { holds, started }
+}
+
+// --- one call --------------------------------------------------------------------------------------------------------
+
+/**
+ * Writes the row of one call, for which several transactions may compete. `conflict`: another transaction has already moved the
+ * row to this stage.
+ */
+export async function writeCall(
+  tx: Transaction,
+  { guard, incarnation }: Pick<Written, 'guard' | 'incarnation'>,
+  row: CallRow,
+): Promise<'written' | 'conflict' | 'stale'> {
   const { store } = tx
   const { dialect } = store
-  if (dialect.writableCte) return toWritten(await tx.query<HeldRow>(batchStatement(store, batch)))
-  const guards = distinctGuards(batch)
-  const rows = await tx.query<HeldRow>(
-    sql`select name, epoch from ${store.table('lease')} where scope = ${scopeOfPartition(guards[0] as string)}
-      and ${dialect.isOneOf(sql.ident('name'), 'text', guards)}`,
-  )
-  const { holds } = toWritten(rows)
-  const starts = batch.starts.filter(holds)
-  const appends = batch.appends.filter(holds)
-  const changes = batch.changes.filter(holds)
-  const started = new Set<string>()
-  if (starts.length > 0) {
-    const inserted = await tx.query<{ id: string }>(sql`${insertStarts(store, starts, NOBODY)} returning id`)
-    for (const { id } of inserted) started.add(id)
+  const rows = dialect.rowsAs('g', CALL, [callValues(incarnation, row)])
+  const insert = (join: Sql): Sql =>
+    sql`insert into ${store.table('saga_call')} as current (${sql.names(CALL)})
+      select ${columnsOf(CALL)} from ${rows}${join} where 1 = 1 ${FORWARD} returning position`
+  const held = sql`${selectHeld(store, [{ guard }])} and epoch = ${guard.epoch}`
+  if (!dialect.writableCte) {
+    if ((await tx.query(held)).length === 0) return 'stale'
+    return (await tx.query(insert(NOTHING))).length > 0 ? 'written' : 'conflict'
   }
-  if (appends.length > 0) await tx.execute(insertEntries(store, appends, NOBODY))
-  if (changes.length > 0) await tx.execute(upsertChanges(store, changes, NOBODY))
-  return { holds, started }
+  const [found] = await tx.query<{ held: unknown; written: unknown }>(
+    sql`with held as (${held}${dialect.forKeyShare}), written as (${insert(sql.raw(' cross join held'))})
+      select (select count(*) from held) as held, (select count(*) from written) as written`,
+  )
+  if (Number(found?.held) === 0) return 'stale'
+  return Number(found?.written) > 0 ? 'written' : 'conflict'
+}
+
+/** Copies calls to another saga. */
+export async function insertCalls(
+  tx: Transaction,
+  incarnation: number,
+  rows: readonly CallRow[],
+): Promise<void> {
+  if (rows.length === 0) return
+  const values = rows.map((row) => callValues(incarnation, row))
+  await tx.execute(tx.store.dialect.insertRows(tx.store.table('saga_call'), CALL, values))
+}
+
+interface StoredCall {
+  readonly incarnation: unknown
+  readonly position: string
+  readonly begin_order: unknown
+  readonly stage: unknown
+  readonly kind: CallRow['kind']
+  readonly step: string
+  readonly input_hash: string | null
+  readonly ids_drawn: unknown
+  readonly outcome: CallRow['outcome']
+  readonly result: string | null
+  readonly error: string | null
+  readonly attempts: unknown
+  readonly failures: unknown
+  readonly due_at_ms: unknown
+  readonly began_at_ms: unknown
+  readonly settled_at_ms: unknown
+  readonly finished_at_ms: unknown
+  readonly caller: string | null
+}
+
+const numberOrNull = (value: unknown): number | null => (value === null ? null : Number(value))
+
+/** Returns the calls of these sagas in the order in which they began, by incarnation. */
+export async function readCalls(
+  tx: Pick<TransactionBase, 'store' | 'query'>,
+  incarnations: readonly number[],
+  position?: string,
+): Promise<Map<number, CallRow[]>> {
+  const { store } = tx
+  const found = new Map<number, CallRow[]>(incarnations.map((incarnation) => [incarnation, []]))
+  if (incarnations.length === 0) return found
+  const rows = await tx.query<StoredCall>(
+    sql`select ${sql.names(CALL)} from ${store.table('saga_call')}
+      where ${store.dialect.isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}
+      ${position === undefined ? NOTHING : sql`and position = ${position}`} order by incarnation, begin_order`,
+  )
+  for (const row of rows)
+    found.get(Number(row.incarnation))?.push({
+      position: row.position,
+      beginOrder: Number(row.begin_order),
+      stage: Number(row.stage) as CallRow['stage'],
+      kind: row.kind,
+      step: row.step,
+      inputHash: row.input_hash,
+      idsDrawn: Number(row.ids_drawn),
+      outcome: row.outcome,
+      result: row.result,
+      error: row.error,
+      attempts: Number(row.attempts),
+      failures: Number(row.failures),
+      dueAtMs: numberOrNull(row.due_at_ms),
+      beganAtMs: Number(row.began_at_ms),
+      settledAtMs: numberOrNull(row.settled_at_ms),
+      finishedAtMs: numberOrNull(row.finished_at_ms),
+      caller: row.caller,
+    })
+  return found
 }

@@ -1,6 +1,6 @@
 import type { Store } from '../store/store.ts'
-import type { NewSaga, SagaState } from './entry.ts'
 import type { Guard } from './journal-statements.ts'
+import type { NewSaga, SagaState } from './rows.ts'
 
 export interface Ended {
   readonly state: SagaState
@@ -8,15 +8,20 @@ export interface Ended {
   readonly reason: string | null
 }
 
-/** What a runner offers to the rest of its process, so that a saga started here runs at once. */
+/** What a runner offers to its process, so that a saga that starts here runs without a delay. */
 export interface LocalRunner {
-  /** A partition held here, when this runner knows the saga and has room for one more. */
+  /** A partition of this saga that the runner holds. */
+  holds(name: string): Guard | undefined
+  /** The same if the runner has room for one more saga. */
   room(name: string): Guard | undefined
-  /** Inserts the saga, already in hand, with the next commit of the journal, and runs it then. */
-  startHeld(saga: NewSaga, guard: Guard): Promise<{ readonly started: boolean }>
-  /** A saga that was committed by another transaction, in a partition that may be held here. */
+  /**
+   * Starts the saga with the next commit of the journal, and runs it if there is room. `exists`: a saga has the id. `rejected`: nothing was written, because the
+   * lease had expired. `unknown`: no reply arrived before the lease expired.
+   */
+  startSaga(saga: NewSaga, guard: Guard): Promise<'started' | 'exists' | 'rejected' | 'unknown'>
+  /** Runs a saga that another transaction has committed. */
   offer(saga: NewSaga): void
-  /** Something has changed for this saga: look at once instead of at the next poll. */
+  /** Polls without a delay, because something has changed for this saga. */
   poke(id: string): void
   /** The end of a saga that is in memory here. */
   ended(id: string): Promise<Ended> | undefined
@@ -24,7 +29,7 @@ export interface LocalRunner {
 
 const runners = new WeakMap<Store, Set<LocalRunner>>()
 
-/** Gives the function that takes the runner off the list again. */
+/** Returns a function that removes the runner. */
 export function addRunner(store: Store, runner: LocalRunner): () => void {
   const list = runners.get(store) ?? new Set()
   runners.set(store, list)

@@ -1,11 +1,11 @@
-/** What there is of sagas, for people: lists, one in full, figures, and why one is not further. Only reads. */
+/** Reads sagas for operators. */
 import { checkOptions, isAge, isCount, isText, optionsOf } from '../core/options.ts'
 import { listLeases } from '../lease/index.ts'
 import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import { readEntries } from './claim.ts'
-import { type Entry, IN_HAND, type SagaState, scopeOfPartition } from './entry.ts'
 import { type ErrorRecord, SagaNotFoundError } from './errors.ts'
+import { readCalls } from './journal-statements.ts'
+import { type CallRow, type SagaState, STAGE, scopeOfPartition } from './rows.ts'
 import { readStepMs, type StepMs } from './step-ms.ts'
 
 export interface SagaInfo {
@@ -15,12 +15,15 @@ export interface SagaInfo {
   readonly partition: string
   readonly startedAtMs: number
   readonly endedAtMs: number | null
-  /** When it is looked at next; null when nobody needs to, or a runner has it in hand. */
-  readonly wakeAtMs: number | null
-  readonly inHand: boolean
+  /** When the saga continues by itself. Null if it waits for an event, runs, or has ended. */
+  readonly dueAtMs: number | null
+  /** A runner has the saga in memory. */
+  readonly inMemory: boolean
+  /** The saga waits for a place under its concurrency limit. */
+  readonly isQueued: boolean
   readonly cancelRequested: boolean
   readonly parentId: string | null
-  /** The error it ended with or is stuck on, or what it waits for. */
+  /** The error with which the saga ended or is stuck, or what it waits for. */
   readonly reason: string | null
 }
 
@@ -28,20 +31,21 @@ export interface SagaFilter {
   readonly ids?: readonly string[]
   readonly name?: string
   readonly state?: SagaState
-  /** Started longer ago than this. */
+  /** Sagas that started longer ago than this. */
   readonly olderThanMs?: number
 }
 
 export interface SagaDetails extends SagaInfo {
   readonly input: string | null
   readonly output: string | null
-  readonly entries: readonly Entry[]
+  /** The journal: all calls in the order in which they began. */
+  readonly entries: readonly CallRow[]
   readonly signals: readonly {
     readonly name: string
     readonly sentAtMs: number
     readonly received: boolean
   }[]
-  /** Why it is where it is, in a sentence. */
+  /** Why the saga is in its present state, as far as the journal proves it. */
   readonly why: string
   readonly nowMs: number
 }
@@ -50,9 +54,9 @@ export interface SagaCounts {
   readonly byState: Readonly<Partial<Record<SagaState, number>>>
   readonly inFlight: number
   readonly stuck: number
-  /** Age of the oldest saga that has not ended. */
+  /** The age of the oldest saga that has not ended. */
   readonly oldestAgeMs: number
-  /** From one entry of a saga to the next, over the steps of those that ended last. */
+  /** The duration of steps in the sagas that ended last. */
   readonly stepMs: StepMs | undefined
 }
 
@@ -64,7 +68,7 @@ export async function listSagas(
   const { limit = 100 } = optionsOf('sagas.list', options)
   checkOptions('sagas.list', options, ['limit'], [isCount('limit', limit, 1, 1_000_000)])
   const rows = await store.read<InfoRow>(
-    sql`select ${INFO} from ${store.table('saga')} where ${filterSql(store, filter)} order by started_at_ms, id limit ${limit}`,
+    sql`select ${INFO} from ${store.table('saga')} where ${filterSql(store, filter)} order by case when state = 'stuck' then 0 when ended_at_ms is null then 1 else 2 end, started_at_ms, id limit ${limit}`,
   )
   return rows.map(toInfo)
 }
@@ -81,13 +85,16 @@ export async function showSaga(store: Store, id: string): Promise<SagaDetails> {
   return store.transaction(
     async (tx) => {
       const [row] = await tx.query<
-        InfoRow & { input: string | null; output: string | null; now_ms: unknown }
+        InfoRow & { incarnation: unknown; input: string | null; output: string | null; now_ms: unknown }
       >(
-        sql`select ${INFO}, input, output, ${store.dialect.nowMs} as now_ms from ${store.table('saga')} where id = ${id}`,
+        sql`select ${INFO}, incarnation, input, output, ${store.dialect.nowMs} as now_ms from ${store.table('saga')} where id = ${id}`,
       )
       if (row === undefined) throw new SagaNotFoundError(id)
-      const entries = (await readEntries(tx, [id])).get(id) ?? []
-      const received = new Set(entries.filter((e) => e.kind === 'signal').map((e) => e.hash))
+      const incarnation = Number(row.incarnation)
+      const entries = (await readCalls(tx, [incarnation])).get(incarnation) ?? []
+      const received = new Set(
+        entries.filter(({ kind }) => kind === 'receive').map(({ inputHash }) => inputHash),
+      )
       const signals = await tx.query<{ number: unknown; name: string; sent_at_ms: unknown }>(
         sql`select number, name, sent_at_ms from ${store.table('saga_signal')} where saga_id = ${id} order by number`,
       )
@@ -103,7 +110,7 @@ export async function showSaga(store: Store, id: string): Promise<SagaDetails> {
           sentAtMs: Number(s.sent_at_ms),
           received: received.has(String(s.number)),
         })),
-        why: await whyOf(store, info, nowMs),
+        why: await whyOf(store, info, entries, nowMs),
         nowMs,
       }
     },
@@ -131,9 +138,10 @@ interface InfoRow {
   readonly id: string
   readonly name: string
   readonly state: SagaState
-  readonly partition: string
-  readonly wake_at_ms: unknown
-  readonly held: unknown
+  readonly partition_name: string
+  readonly due_at_ms: unknown
+  readonly held_epoch: unknown
+  readonly queued: unknown
   readonly cancel: unknown
   readonly started_at_ms: unknown
   readonly ended_at_ms: unknown
@@ -142,20 +150,21 @@ interface InfoRow {
 }
 
 const INFO = sql.raw(
-  'id, name, state, partition, wake_at_ms, held, cancel, started_at_ms, ended_at_ms, parent_id, reason',
+  'id, name, state, partition_name, due_at_ms, held_epoch, queued, cancel, started_at_ms, ended_at_ms, parent_id, reason',
 )
 
 function toInfo(row: InfoRow): SagaInfo {
-  const wakeAtMs = row.wake_at_ms === null ? null : Number(row.wake_at_ms)
+  const inMemory = row.held_epoch !== null
   return {
     id: row.id,
     name: row.name,
     state: row.state,
-    partition: row.partition,
+    partition: row.partition_name,
     startedAtMs: Number(row.started_at_ms),
     endedAtMs: row.ended_at_ms === null ? null : Number(row.ended_at_ms),
-    wakeAtMs: wakeAtMs === null || wakeAtMs >= IN_HAND - 1 ? null : wakeAtMs,
-    inHand: Number(row.held) === 1,
+    dueAtMs: row.due_at_ms === null || inMemory || row.ended_at_ms !== null ? null : Number(row.due_at_ms),
+    inMemory,
+    isQueued: Number(row.queued) === 1,
     cancelRequested: Number(row.cancel) === 1,
     parentId: row.parent_id,
     reason: readReason(row.reason),
@@ -172,7 +181,7 @@ export function readReason(text: string | null): string | null {
   }
 }
 
-/** @throws ConfigError */
+/** @throws CONFIG_INVALID */
 export function checkFilter(filter: SagaFilter): void {
   const { ids, name, state, olderThanMs } = optionsOf('saga filter', filter)
   checkOptions(
@@ -207,25 +216,32 @@ export function filterSql(store: Store, filter: SagaFilter): Sql {
   )
 }
 
-/** Says why a saga is not further than it is. */
-async function whyOf(store: Store, saga: SagaInfo, nowMs: number): Promise<string> {
+async function whyOf(
+  store: Store,
+  saga: SagaInfo,
+  entries: readonly CallRow[],
+  nowMs: number,
+): Promise<string> {
+  const reason = saga.reason ?? 'no reason is recorded'
   switch (saga.state) {
     case 'completed':
-      return 'it has completed'
+      return saga.reason === null ? 'it has completed' : `it has completed; ${saga.reason}`
     case 'failed':
-    case 'cancelled':
-      return `it was given back: ${saga.reason ?? 'no reason is recorded'}`
+    case 'cancelled': {
+      const { length } = entries.filter(({ stage }) => stage === STAGE.compensated)
+      return `it ended as ${saga.state}, with ${length} compensated ${length === 1 ? 'call' : 'calls'}: ${reason}`
+    }
     case 'stuck':
-      return `it is stuck: ${saga.reason ?? 'no reason is recorded'}`
+      return `it is stuck: ${reason}`
   }
-  const scope = scopeOfPartition(saga.partition)
-  const leases = await listLeases(store, { scope })
+  const leases = await listLeases(store, { scope: scopeOfPartition(saga.partition) })
   const lease = leases.find((l) => l.name === saga.partition)
   if (lease?.running !== true)
-    return `no runner holds its partition ${saga.partition}: is a runner of its group running?`
-  if (saga.inHand) return `a runner has it in hand: ${lease.owner}`
+    return `no runner holds its partition ${saga.partition}; start a runner that knows the saga "${saga.name}"`
+  if (saga.inMemory) return `the runner ${lease.owner} has it in memory`
+  if (saga.isQueued) return 'it waits for a place under the concurrency limit of its name'
   const what = saga.reason === null ? '' : `: ${saga.reason}`
-  if (saga.wakeAtMs === null) return `it waits to be woken${what}`
-  if (saga.wakeAtMs > nowMs) return `it waits until ${new Date(saga.wakeAtMs).toISOString()}${what}`
-  return `it is due, and ${lease.owner} has not taken it up: does that runner know the saga "${saga.name}", and has it room?`
+  if (saga.dueAtMs === null) return `it waits for an event${what}`
+  if (saga.dueAtMs > nowMs) return `it waits until ${new Date(saga.dueAtMs).toISOString()}${what}`
+  return `it is due, and the runner ${lease.owner} has not loaded it yet`
 }

@@ -1,27 +1,44 @@
+import type { CallRow } from './rows.ts'
 import type { Signal } from './signals.ts'
 
-/** Signals that have come for a saga and that its code has not asked for yet: by name, in their order. */
+/** The signals of a saga that its code has not received yet, by name and in their order. */
 export class Mailbox {
-  readonly #queues = new Map<string, Signal[]>()
-  readonly #received: Set<number>
+  readonly #signals = new Map<number, Signal>()
+  readonly #received = new Set<number>()
 
-  /** @param received the numbers of those that the journal has */
-  constructor(received: ReadonlySet<number>) {
-    this.#received = new Set(received)
+  constructor(signals: readonly Signal[], calls: readonly CallRow[]) {
+    this.put(signals)
+    for (const { kind, inputHash } of calls)
+      if (kind === 'receive' && inputHash !== null) this.#received.add(Number(inputHash))
   }
 
-  /** Those that came before are passed over. */
+  /** A signal that is put twice counts once. */
   put(signals: readonly Signal[]): void {
-    for (const signal of signals) {
-      if (this.#received.has(signal.number)) continue
-      this.#received.add(signal.number)
-      const queue = this.#queues.get(signal.name)
-      if (queue === undefined) this.#queues.set(signal.name, [signal])
-      else queue.push(signal)
-    }
+    for (const signal of signals) this.#signals.set(signal.number, signal)
   }
 
   take(name: string): Signal | undefined {
-    return this.#queues.get(name)?.shift()
+    let first: Signal | undefined
+    for (const signal of this.#signals.values())
+      if (
+        signal.name === name &&
+        !this.#received.has(signal.number) &&
+        signal.number < (first?.number ?? Infinity)
+      )
+        first = signal
+    if (first !== undefined) this.#received.add(first.number)
+    return first
+  }
+
+  /** Returns the signals that the losers of a race received, unless a later call has received them. */
+  giveBack(lost: readonly CallRow[], calls: Iterable<CallRow>): void {
+    const numbers = new Set(
+      lost.flatMap((row) => (row.kind === 'receive' ? [Number(row.inputHash ?? 0)] : [])),
+    )
+    if (numbers.size === 0) return
+    const others = new Set(lost)
+    for (const row of calls)
+      if (row.kind === 'receive' && !others.has(row)) numbers.delete(Number(row.inputHash ?? 0))
+    for (const number of numbers) this.#received.delete(number)
   }
 }

@@ -1,12 +1,13 @@
 import { createHash } from 'node:crypto'
 import type { Message } from '../broker/index.ts'
-import { ConfigError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { checkArguments, checkOptions, hasMethods, isName, isObject } from '../core/options.ts'
 import type { OutboundMessage, Outbox } from '../outbox/index.ts'
 import { isTransaction } from '../store/arguments.ts'
 import type { Transaction } from '../store/transaction.ts'
 import type { Phase } from './attempt.ts'
 import type { MessageCall } from './context.ts'
+import { parseIdentity } from './rows.ts'
 import type { SagaRun } from './run.ts'
 import { insertSignal } from './signals.ts'
 import { encodeValue } from './value.ts'
@@ -30,9 +31,9 @@ export function stepMessage(
     topic,
     key: key ?? shortened(run.id),
     payload,
-    id: shortened(`${run.id}/${step}:${phase}`),
+    id: shortened(`${run.identity}/${step}:${phase}`),
     headers: {
-      [MESSAGE_HEADERS.saga]: run.id,
+      [MESSAGE_HEADERS.saga]: run.identity,
       [MESSAGE_HEADERS.step]: step,
       [MESSAGE_HEADERS.phase]: phase,
       [MESSAGE_HEADERS.epoch]: `${run.env.guard.epoch}`,
@@ -75,7 +76,10 @@ export async function replyToSaga(
   const saga = message.headers[MESSAGE_HEADERS.saga]
   const step = message.headers[MESSAGE_HEADERS.step]
   if (saga === undefined || step === undefined)
-    throw new ConfigError('replyToSaga', ['the message has no saga'])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'replyToSaga',
+      problems: ['the message has no saga'],
+    })
   await outbox.publish(tx, {
     topic: reply.topic,
     key: shortened(saga),
@@ -85,8 +89,8 @@ export async function replyToSaga(
 }
 
 /**
- * Hands a reply to its saga, in the consumer's transaction. False when the saga has ended or is not known here; a reply
- * that comes twice counts once.
+ * Delivers a reply to its saga in the consumer's transaction. Returns false if the saga has ended or does not exist here. A reply that
+ * is delivered twice counts once.
  */
 export async function deliverReply(
   tx: Transaction,
@@ -101,9 +105,14 @@ export async function deliverReply(
   const saga = message.headers[MESSAGE_HEADERS.saga]
   const step = message.headers[MESSAGE_HEADERS.step]
   if (saga === undefined || step === undefined)
-    throw new ConfigError('deliverReply', ['the message has no saga'])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'deliverReply',
+      problems: ['the message has no saga'],
+    })
+  const identity = parseIdentity(saga)
   return insertSignal(tx, {
-    sagaId: saga,
+    sagaId: identity?.id ?? saga,
+    ...(identity !== undefined && { incarnation: identity.incarnation }),
     name: `reply:${step}`,
     id: message.id,
     payload: encodeValue('a reply', message.payload),

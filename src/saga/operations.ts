@@ -3,7 +3,6 @@ import { isStore } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import { forceUndo, fork, retry, skipStep } from './decide.ts'
-import { ID_MAX } from './entry.ts'
 import {
   checkFilter,
   countSagas,
@@ -16,34 +15,38 @@ import {
   type SagaInfo,
   showSaga,
 } from './look.ts'
-import { isUnasked, purgeEnded, removeSagas } from './retention.ts'
+import { type EndedSaga, isUnasked, purgeEnded, removeSagas } from './retention.ts'
+import { ID_MAX } from './rows.ts'
 import { requestCancel } from './signals.ts'
 
 export type { SagaCounts, SagaDetails, SagaFilter, SagaInfo }
 
-/** What operators do with sagas: look, and decide what a saga cannot decide itself. */
+/** For operators: reads sagas, and makes the decisions that a saga cannot make itself. */
 export interface SagaOperations {
   list(filter?: SagaFilter, options?: { limit?: number }): Promise<SagaInfo[]>
   count(filter?: SagaFilter): Promise<number>
   show(id: string): Promise<SagaDetails>
   figures(): Promise<SagaCounts>
-  /** A stuck saga tries again what it is stuck on, with its tries counted anew. */
+  /** A stuck saga retries the call on which it is stuck. Attempts are counted from 0. */
   retry(id: string): Promise<void>
-  /** A stuck saga goes on as if the step, undo or confirm it is stuck on were done; a step then has given `result`. */
+  /** A stuck saga continues as if the call on which it is stuck had succeeded, with `result` if that is a step. */
   skipStep(id: string, options?: { result?: unknown }): Promise<void>
-  /** A stuck saga goes back, even past its pivot. What was done after the pivot has no undo and stays. */
+  /** A stuck saga compensates, even if it has passed its pivot. Steps after the pivot have no `undo` and keep their effect. */
   forceUndo(id: string): Promise<void>
-  /** Starts a new saga that has the journal of this one up to `from`, which it runs anew, and all that follows. */
+  /**
+   * Continues a saga that has ended or is stuck as a new one, from the call `from`. The original ends permanently. Calls that were
+   * compensated run again.
+   */
   fork(id: string, options: { from: string; newId: string }): Promise<void>
   cancel(id: string): Promise<boolean>
-  /** Removes sagas that have ended, with all that is stored of them. Gives their number. */
+  /** Deletes sagas that have ended, with their calls and signals. Returns their number. */
   purge(filter: SagaFilter): Promise<number>
 }
 
 /** @throws SagaNotFoundError, SagaStateError of each that changes something: then nothing was changed */
 export function sagaOperations(store: Store): SagaOperations {
   checkArguments('sagaOperations', isStore(store))
-  /** Asynchronous, so that what is wrong with the arguments rejects as everything else does. */
+  /** Asynchronous, so that invalid arguments cause a rejection, like all other errors. */
   const of = <T>(what: string, id: string, work: () => Promise<T>) => asked(`sagas.${what}`, id, work)
   return {
     list: (filter, options) => listSagas(store, filter, options),
@@ -60,19 +63,16 @@ export function sagaOperations(store: Store): SagaOperations {
       if (filter.ids === undefined && filter.state === undefined) {
         return purgeEnded(store, {
           olderThanMs: filter.olderThanMs ?? 0,
-          ...(filter.name !== undefined && { name: filter.name }),
+          ...(filter.name !== undefined && { names: [filter.name] }),
         })
       }
       let removed = 0
       for (;;) {
         const count = await store.transaction(async (tx) => {
-          const rows = await tx.query<{ id: string }>(
-            sql`select id from ${store.table('saga')} as ended where ended_at_ms is not null and ${isUnasked(store)} and ${filterSql(store, filter)} limit 1000`,
+          const rows = await tx.query<EndedSaga>(
+            sql`select id, incarnation from ${store.table('saga')} as ended where ended_at_ms is not null and ${isUnasked(store)} and ${filterSql(store, filter)} limit 1000`,
           )
-          await removeSagas(
-            tx,
-            rows.map((row) => row.id),
-          )
+          await removeSagas(tx, rows)
           return rows.length
         })
         removed += count

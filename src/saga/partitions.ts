@@ -1,130 +1,158 @@
-import { backoffMs } from '../core/backoff.ts'
 import { failpoint } from '../core/failpoint.ts'
-import { type HeldLease, keepLeases, type LeaseKeeper } from '../lease/index.ts'
+import type { HeldLease } from '../lease/index.ts'
+import { uniqueOwner } from '../lease/owner.ts'
+import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import { releaseInHand } from './claim.ts'
-import { partitionsOf, scopeOfGroup } from './entry.ts'
+import type { Life } from '../worker/background.ts'
+import { type LeasedPart, runPartitions } from '../worker/run-partitions.ts'
+import { release } from './claim.ts'
 import type { Guard } from './journal-statements.ts'
+import { partitionsOf, scopeOf, scopeOfPartition } from './rows.ts'
 import type { ResolvedRunner } from './runner-options.ts'
 
 export interface PartitionEvents {
-  /** What a former holder had in hand is free, and may be taken up. */
+  /** Sagas of a former holder were released, so this runner may load them. */
   onOpen(): void
-  /** Another runner is to have it: fulfils when nothing of it is in memory any more. */
+  /** Another runner will hold the partition, or this one stops. Resolves when none of its sagas is in memory any more. */
   onDrain(partition: string): Promise<void>
   onLost(lease: HeldLease): void
-  onFailed(error: unknown): void
 }
 
+/** How long a partition waits for its sagas before it goes to another runner. */
 const DRAIN_MS = 5_000
-const RETRY = { baseMs: 50, capMs: 2_000 }
 
 export function guardOf({ name, epoch }: HeldLease): Guard {
   return { partition: name, epoch }
 }
 
-/** The partitions that one runner holds, and which of them it works on. */
+/**
+ * The partitions that one runner holds. Each saga has partitions of its own, for which only runners that know the saga compete. So
+ * several services, and several versions of one service, share a database without configuration.
+ */
 export class Partitions {
+  readonly #life: Life
   readonly #store: Store
   readonly #options: ResolvedRunner
+  readonly #owner: string
   readonly #events: PartitionEvents
-  readonly #keeper: LeaseKeeper
   readonly #leases = new Map<string, HeldLease>()
   readonly #draining = new Set<string>()
-  readonly #halt = new AbortController()
-  #next = 0
+  /** Sagas whose partitions have not been shared yet, and partitions that are being taken over. */
+  readonly #pending = new Set<string>()
 
-  constructor(store: Store, options: ResolvedRunner, events: PartitionEvents) {
+  constructor(life: Life, store: Store, options: ResolvedRunner, events: PartitionEvents) {
+    this.#life = life
     this.#store = store
     this.#options = options
+    this.#owner = uniqueOwner(options.owner)
     this.#events = events
-    const { group, ttlMs, owner, log } = options
-    this.#keeper = keepLeases(store, {
-      scope: scopeOfGroup(group),
-      names: partitionsOf(group),
-      ttlMs,
-      ...(owner !== undefined && { owner }),
-      log,
-      drainMs: DRAIN_MS,
-      onGained: (lease) => void this.#takeOver(lease),
-      onDrain: ({ name }) => {
-        this.#draining.add(name)
-        return events.onDrain(name)
-      },
-      onLost: (lease) => {
+  }
+
+  /** Holds partitions until the runner stops, then waits for their sagas and releases them. */
+  async run(): Promise<void> {
+    const { sagas, ttlMs } = this.#options
+    for (const { name } of sagas) this.#pending.add(scopeOf(name))
+    await Promise.all(
+      sagas.map(({ name }) => {
+        const life = { ...this.#life, started: () => void this.#pending.delete(scopeOf(name)) }
+        return runPartitions(life, this.#store, {
+          scope: scopeOf(name),
+          names: partitionsOf(name),
+          owner: this.#owner,
+          ttlMs,
+          drainMs: DRAIN_MS,
+          open: (lease) => this.#open(lease),
+        })
+      }),
+    )
+  }
+
+  #open(lease: HeldLease): LeasedPart {
+    lease.signal.addEventListener(
+      'abort',
+      () => {
         if (this.#leases.get(lease.name)?.epoch === lease.epoch) this.#leases.delete(lease.name)
         this.#draining.delete(lease.name)
-        events.onLost(lease)
+        this.#events.onLost(lease)
       },
-    })
-    this.#keeper.done.catch((error: unknown) => events.onFailed(error))
+      { once: true },
+    )
+    void this.#takeOver(lease)
+    return {
+      drain: () => {
+        if (lease.isHeld()) this.#draining.add(lease.name)
+        return this.#events.onDrain(lease.name)
+      },
+    }
   }
 
   get count(): number {
     return this.#leases.size
   }
 
-  /** Those whose sagas may be taken up: none after `halt`. */
+  /** True if this runner holds its share of the partitions of each saga. */
+  get isReady(): boolean {
+    return this.#pending.size === 0
+  }
+
+  get isStopping(): boolean {
+    return this.#life.stopping.aborted
+  }
+
+  /** The partitions from which sagas may be loaded. None while the runner stops. */
   open(): HeldLease[] {
-    if (this.#halt.signal.aborted) return []
+    if (this.#life.stopping.aborted) return []
     return [...this.#leases.values()].filter((lease) => this.#isOpen(lease))
   }
 
-  /** The one in which a saga that is started here is to be. */
-  pick(): Guard | undefined {
-    // The same for a while: the fewer are touched, the fewer leases a commit has to look at.
-    const leases = [...this.#leases.values()]
-    for (let i = 0; i < leases.length; i++) {
-      const at = (this.#next + i) % leases.length
-      const lease = leases[at]
-      if (lease === undefined || !this.#isOpen(lease)) continue
-      this.#next = at
-      return guardOf(lease)
+  /** The partition for a saga that starts here. Usually the same one, so that a commit has to check few leases. */
+  pick(saga: string): Guard | undefined {
+    for (const name of partitionsOf(saga)) {
+      const lease = this.#leases.get(name)
+      if (lease !== undefined && this.#isOpen(lease)) return guardOf(lease)
     }
     return undefined
   }
 
-  guardOf(partition: string): Guard | undefined {
-    const lease = this.#leases.get(partition)
-    return lease?.isHeld() ? guardOf(lease) : undefined
-  }
-
-  /** True while the partition is held here under this epoch. */
+  /** True while this runner holds the partition under this epoch. */
   holds({ partition, epoch }: Guard): boolean {
     const lease = this.#leases.get(partition)
     return lease !== undefined && lease.epoch === epoch && lease.isHeld()
   }
 
-  /** Nothing is taken up in any of them any more. */
-  halt(): void {
-    this.#halt.abort()
-  }
-
-  /** Gives them all back. */
-  async release(): Promise<void> {
-    this.halt()
-    await this.#keeper.stop({ drainMs: 0 })
+  /**
+   * Raises the epoch of a partition above one that a participant has seen. That is needed after the store has lost its latest commits.
+   * If another runner holds the partition, nothing changes.
+   */
+  async raiseEpoch({ partition, epoch }: Guard, above: bigint): Promise<void> {
+    await this.#store.execute(
+      sql`update ${this.#store.table('lease')} set epoch = ${above + 1n} where scope = ${scopeOfPartition(partition)}
+        and name = ${partition} and epoch = ${epoch} and epoch <= ${above}`,
+    )
   }
 
   #isOpen(lease: HeldLease): boolean {
     return lease.isHeld() && !this.#draining.has(lease.name)
   }
 
+  /** Releases the sagas that the former holder had in memory. Only then may this runner load sagas of the partition. */
   async #takeOver(lease: HeldLease): Promise<void> {
-    for (let failures = 0; !lease.signal.aborted; ) {
+    const { clock, stopping } = this.#life
+    this.#pending.add(lease.name)
+    const activity = this.#life.activity('take over the sagas of a partition', { capMs: 2_000 })
+    while (lease.isHeld() && !stopping.aborted) {
       try {
         await failpoint('saga.takeover')
-        await releaseInHand(this.#store, [lease.name])
+        await release(this.#store, [lease.name])
+        activity.succeeded()
         break
       } catch (error) {
-        failures += 1
-        const { log } = this.#options
-        log.warn('a partition could not be taken over; trying again', { partition: lease.name, error })
-        const { clock } = this.#store
-        await clock.sleep(backoffMs(failures, RETRY, clock), this.#halt.signal).catch(() => {})
+        await clock.sleep(activity.failed(error, { partition: lease.name }), stopping).catch(() => {})
       }
     }
-    if (!lease.isHeld() || this.#halt.signal.aborted) return
+    activity.ended()
+    this.#pending.delete(lease.name)
+    if (!lease.isHeld() || stopping.aborted) return
     this.#leases.set(lease.name, lease)
     this.#events.onOpen()
   }

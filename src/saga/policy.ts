@@ -4,7 +4,7 @@ import { type Check, isCount, isDuration } from '../core/options.ts'
 
 /** How a step, or its undo, is tried again. */
 export interface RetryPolicy {
-  /** Tries in all. Default 5 for a step, 10 for an undo or a confirm. */
+  /** Attempts in total. Default 5 for a step, 1,000 for a compensation or a confirm. An unavailable participant costs none. */
   readonly attemptsMax?: number
   /** The wait before the second try; each further one doubles, with jitter. Default 200. */
   readonly baseMs?: number
@@ -84,4 +84,10 @@ export function waitMs(
 /** True when the error says that nothing was applied; anything else leaves it open. */
 export function isNotApplied(error: unknown): boolean {
   return (error as { outcome?: unknown } | undefined)?.outcome === 'not-applied'
+}
+
+/** Whether the other side is away or overloaded. That says nothing about the call, so it costs no attempt. */
+export function isUnavailable(error: unknown): boolean {
+  const { code, isUnavailable } = (error ?? {}) as { code?: unknown; isUnavailable?: unknown }
+  return isUnavailable === true || code === 'STORE_UNAVAILABLE'
 }

@@ -1,20 +1,21 @@
 import { Cron } from 'croner'
-import { backoffMs } from '../core/backoff.ts'
-import type { Log } from '../core/log.ts'
+import { isPermanent } from '../core/errors.ts'
 import { type Check, isName, isObject, show } from '../core/options.ts'
+import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
+import type { Life } from '../worker/background.ts'
 import type { AnySaga } from './runner-options.ts'
 
-/** A saga that is started again and again. */
+/** A saga that starts by schedule. */
 export interface Recurring {
-  /** Tells it from the others, and is part of the ids of what it starts. */
+  /** Unique in the database. The ids of the started sagas begin with it. */
   readonly name: string
-  /** Five or six fields, or `@daily` and the like. */
+  /** Five or six fields, or a name such as `@daily`. */
   readonly cron: string
   /** An IANA name. Default: UTC. */
   readonly timezone?: string
   readonly saga: AnySaga
-  /** Given the time of the tick. Default: a saga without input. */
+  /** Returns the input for the saga of a tick. Default: no input. */
   readonly input?: (tick: Date) => unknown
 }
 
@@ -43,52 +44,96 @@ function canParse(cron: string, timezone: string | undefined): boolean {
   }
 }
 
-/** The first tick after `after`; null when there is none. Pure, but for the rules of time zones. */
+/** Returns the first tick after `after`, or null if there is none. */
 export function nextTick(cron: string, timezone: string | undefined, after: Date): Date | null {
   return new Cron(cron, { timezone: timezone ?? 'UTC', paused: true }).nextRun(after)
 }
 
-const RETRY = { baseMs: 100, capMs: 5_000 }
+/** Returns the last tick after `afterMs` and until `nowMs`, or undefined if there is none. */
+export function latestTick(
+  { cron, timezone }: Pick<Recurring, 'cron' | 'timezone'>,
+  afterMs: number,
+  nowMs: number,
+): Date | undefined {
+  const next = (ms: number): Date | undefined => {
+    const tick = nextTick(cron, timezone, new Date(ms))
+    return tick !== null && tick.getTime() <= nowMs ? tick : undefined
+  }
+  let latest = next(afterMs)
+  if (latest === undefined) return undefined
+  // Look back from now in growing steps, because a long outage may have missed millions of ticks.
+  for (let backMs = 1_000; nowMs - backMs > afterMs; backMs *= 2) {
+    const recent = next(nowMs - backMs)
+    if (recent === undefined) continue
+    latest = recent
+    break
+  }
+  for (let tick: Date | undefined = latest; tick !== undefined; tick = next(tick.getTime())) latest = tick
+  return latest
+}
+
+/** The store's clock is read again at least this often. */
+const LOOK_MS = 600_000
 
 /**
- * Starts sagas by the clock. Each tick has one id, so however many processes start it, it is started once. Ticks that
- * pass while no process runs are not made up for.
+ * Starts a saga at each tick by the store's clock. The store remembers the last tick. If ticks were missed because the
+ * database was away or no process ran, the saga starts once, for the last of them. The id of the saga names the tick, so
+ * any number of processes start it once.
  */
-export class Recurrence {
-  readonly stopped: Promise<unknown>
-
-  constructor(store: Store, list: readonly Recurring[], log: Log, signal: AbortSignal) {
-    this.stopped = Promise.all(list.map((one) => run(store, one, log, signal)))
+export async function startRecurring(life: Life, store: Store, recurring: Recurring): Promise<void> {
+  const { name, cron, timezone, saga, input } = recurring
+  const { clock, stopping } = life
+  const activity = life.activity(`start the recurring saga "${name}"`)
+  while (!stopping.aborted) {
+    let waitMs: number
+    try {
+      const { lastMs, nowMs } = await readLastTick(store, name)
+      const tick = latestTick(recurring, lastMs, nowMs)
+      if (tick !== undefined) {
+        const id = `${name}@${tick.toISOString()}`
+        await saga.start(store, input?.(tick), { id }).catch((error: unknown) => {
+          // Another process has started it with another input, for example because `input` uses the time.
+          if ((error as { code?: string }).code !== 'SAGA_ID_TAKEN') throw error
+        })
+        await writeLastTick(store, name, tick)
+      }
+      activity.succeeded()
+      const next = nextTick(cron, timezone, tick ?? new Date(nowMs))
+      if (next === null) return
+      waitMs = Math.min(LOOK_MS, Math.max(1, next.getTime() - nowMs))
+    } catch (error) {
+      if (stopping.aborted) return
+      if (isPermanent(error)) throw error
+      waitMs = activity.failed(error)
+    }
+    await clock.sleep(waitMs, stopping).catch(() => {})
   }
 }
 
-async function run(
-  store: Store,
-  { name, cron, timezone, saga, input }: Recurring,
-  log: Log,
-  signal: AbortSignal,
-) {
-  let after = new Date(store.clock.now())
-  while (!signal.aborted) {
-    const tick = nextTick(cron, timezone, after)
-    if (tick === null) return
-    after = tick
-    try {
-      while (!signal.aborted && store.clock.now() < tick.getTime())
-        await store.clock.sleep(Math.min(tick.getTime() - store.clock.now(), 2_147_483_647), signal)
-    } catch {
-      return // stopped
-    }
-    for (let failures = 0; !signal.aborted; ) {
-      try {
-        await saga.start(store, input?.(tick), { id: `${name}@${tick.toISOString()}` })
-        break
-      } catch (error) {
-        failures += 1
-        log.warn('a recurring saga could not be started; trying again', { name, tick, error })
-        if (failures >= 10) break
-        await store.clock.sleep(backoffMs(failures, RETRY, store.clock), signal).catch(() => {})
-      }
-    }
+/** A schedule that is new to the store begins now. */
+async function readLastTick(store: Store, name: string): Promise<{ lastMs: number; nowMs: number }> {
+  const { dialect } = store
+  const schedule = store.table('saga_schedule')
+  const read = () =>
+    store.read<{ last_ms: number; now_ms: number }>(
+      sql`select last_tick_ms as last_ms, ${dialect.nowMs} as now_ms from ${schedule} where name = ${name}`,
+    )
+  let [row] = await read()
+  if (row === undefined) {
+    const columns = ['name', 'last_tick_ms']
+    await store.execute(
+      dialect.insertSelect(schedule, columns, sql`select ${name}, ${dialect.nowMs}`, {
+        onConflict: 'ignore',
+      }),
+    )
+    row = (await read())[0]
   }
+  return { lastMs: Number(row?.last_ms), nowMs: Number(row?.now_ms) }
+}
+
+async function writeLastTick(store: Store, name: string, tick: Date): Promise<void> {
+  const ms = tick.getTime()
+  await store.execute(
+    sql`update ${store.table('saga_schedule')} set last_tick_ms = ${ms} where name = ${name} and last_tick_ms < ${ms}`,
+  )
 }

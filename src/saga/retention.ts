@@ -1,51 +1,39 @@
-import type { Log } from '../core/log.ts'
 import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { OwnTransaction } from '../store/transaction.ts'
+import type { Life } from '../worker/background.ts'
+import { every } from '../worker/every.ts'
+import type { Barriers } from './barriers.ts'
+import type { AnySaga } from './runner-options.ts'
 
 const EVERY_MS = 60_000
 const BATCH = 1_000
 
-/** Removes ended sagas that are older than `keepMs`, with their journals and signals, in bounded batches. */
-export class Retention {
-  readonly stopped: Promise<void>
+/** A late attempt must find the rows of its participant, so they stay at least for this time. */
+const PARTICIPANT_MS = 30 * 86_400_000
 
-  constructor(
-    store: Store,
-    options: {
-      readonly group: string
-      readonly keepMs: number
-      readonly log: Log
-      readonly signal: AbortSignal
-    },
-  ) {
-    this.stopped = loop(store, options)
-  }
+export interface RetentionOptions {
+  readonly sagas: readonly AnySaga[]
+  readonly barriers: Barriers
+  readonly keepMs: number
 }
 
-async function loop(
-  store: Store,
-  { group, keepMs, log, signal }: { group: string; keepMs: number; log: Log; signal: AbortSignal },
-): Promise<void> {
-  while (!signal.aborted) {
-    try {
-      await store.clock.sleep(EVERY_MS * (0.5 + store.clock.random()), signal)
-      await purgeEnded(store, { olderThanMs: keepMs, group, signal })
-    } catch (error) {
-      if (signal.aborted) return
-      log.warn('ended sagas could not be removed', { error })
-    }
-  }
+/**
+ * Deletes the sagas of a runner that ended longer ago than `keepMs`, in batches. Also deletes what the participants in the
+ * stores of their transactions have recorded for old sagas.
+ */
+export function deleteOldSagas(life: Life, store: Store, options: RetentionOptions): Promise<void> {
+  const { sagas, barriers, keepMs } = options
+  const names = sagas.map(({ name }) => name)
+  return every(life, { name: 'delete old sagas', everyMs: EVERY_MS, isDelayed: true }, async (signal) => {
+    await purgeEnded(store, { olderThanMs: keepMs, names, signal })
+    await barriers.prune({ olderThanMs: Math.max(keepMs, PARTICIPANT_MS), signal })
+  })
 }
 
 export async function purgeEnded(
   store: Store,
-  {
-    olderThanMs,
-    group,
-    name,
-    signal,
-  }: { olderThanMs: number; group?: string; name?: string; signal?: AbortSignal },
+  { olderThanMs, names, signal }: { olderThanMs: number; names?: readonly string[]; signal?: AbortSignal },
 ): Promise<number> {
   let removed = 0
   for (;;) {
@@ -53,15 +41,13 @@ export async function purgeEnded(
     const count = await store.transaction(
       async (tx) => {
         const { dialect } = store
-        const rows = await tx.query<{ id: string }>(
-          sql`select id from ${store.table('saga')} as ended where ended_at_ms < ${dialect.nowMs} - ${Math.floor(olderThanMs)} and ${isUnasked(store)}
-            ${group === undefined ? sql`` : sql` and substr(partition, 1, ${[...group].length + 1}) = ${`${group}/`}`}
-            ${name === undefined ? sql`` : sql` and name = ${name}`} limit ${BATCH}`,
+        const ofNames =
+          names === undefined ? sql`` : sql` and ${dialect.isOneOf(sql.ident('name'), 'text', names)}`
+        const rows = await tx.query<EndedSaga>(
+          sql`select id, incarnation from ${store.table('saga')} as ended where ended_at_ms < ${dialect.nowMs} - ${Math.floor(olderThanMs)}
+            and ${isUnasked(store)}${ofNames} limit ${BATCH}`,
         )
-        await removeSagas(
-          tx,
-          rows.map((row) => row.id),
-        )
+        await removeSagas(tx, rows)
         return rows.length
       },
       { isolation: 'read-committed', ...(signal && { signal }) },
@@ -71,21 +57,28 @@ export async function purgeEnded(
   }
 }
 
-/** Of `ended`: not the child of a saga that may not have seen its end yet. */
+/** True unless `ended` is the child of a saga that may not have read its end yet. */
 export function isUnasked(store: Store): Sql {
   return sql`not exists (select 1 from ${store.table('saga')} as parent
     where parent.id = ended.parent_id and parent.ended_at_ms is null)`
 }
 
-export async function removeSagas(tx: OwnTransaction, ids: readonly string[]): Promise<void> {
-  if (ids.length === 0) return
-  const { store } = tx
-  const { isOneOf } = store.dialect
+export interface EndedSaga {
+  readonly id: string
+  readonly incarnation: unknown
+}
+
+export async function removeSagas(tx: OwnTransaction, sagas: readonly EndedSaga[]): Promise<void> {
+  if (sagas.length === 0) return
+  const { isOneOf } = tx.store.dialect
+  const { table } = tx.store
+  const ids = sagas.map(({ id }) => id)
+  const incarnations = sagas.map(({ incarnation }) => Number(incarnation))
   await tx.execute(
-    sql`delete from ${store.table('saga_entry')} where ${isOneOf(sql.ident('saga_id'), 'text', ids)}`,
+    sql`delete from ${table('saga_call')} where ${isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`,
   )
   await tx.execute(
-    sql`delete from ${store.table('saga_signal')} where ${isOneOf(sql.ident('saga_id'), 'text', ids)}`,
+    sql`delete from ${table('saga_signal')} where ${isOneOf(sql.ident('saga_id'), 'text', ids)}`,
   )
-  await tx.execute(sql`delete from ${store.table('saga')} where ${isOneOf(sql.ident('id'), 'text', ids)}`)
+  await tx.execute(sql`delete from ${table('saga')} where ${isOneOf(sql.ident('id'), 'text', ids)}`)
 }

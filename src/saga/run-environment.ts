@@ -1,29 +1,34 @@
 import type { Log } from '../core/log.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
+import type { Barriers } from './barriers.ts'
 import type { Journal } from './journal.ts'
 import type { Guard } from './journal-statements.ts'
 import type { Ended } from './local.ts'
+import type { SagaState } from './rows.ts'
 import type { SagaRun } from './run.ts'
 
-/** What a run needs of its runner. */
+/** What a run needs from its runner. */
 export interface RunEnvironment {
   readonly store: Store
   readonly journal: Journal
   readonly guard: Guard
+  readonly barriers: Barriers
   readonly log: Log
   readonly parkAfterMs: number
   readonly abandonMs: number
-  /** Lays the saga down after each step, so that every step is followed by a replay. For tests. */
+  /** Parks the saga after each call, so that the code is replayed each time. For tests. */
   readonly alwaysReplay: boolean
-  /** Only looks whether the code still fits the history: nothing runs and nothing is written. */
+  /** Only checks whether the code fits the journal. Nothing runs, and nothing is written. */
   readonly dry: boolean
-  /** The store's clock as far as it is known here. */
+  /** The store's clock. */
   nowMs(): number
-  /** Told when the run is over; the saga itself may not be. */
+  /** Gives the partition an epoch above this one, if this runner still holds it. */
+  raiseEpoch(above: bigint): Promise<void>
+  /** Called when the run has left memory. The saga itself may continue. */
   onOver(run: SagaRun, ended: Ended | undefined): void
-  /** Told when nothing of the run needs the processor any more, and when it does again. */
+  /** Called when the run only waits, and when it continues. */
   onIdle(run: SagaRun, idle: boolean): void
-  /** Statements that go with the end of the saga, in one transaction with it. */
-  besideEnd(run: SagaRun): ((tx: Transaction) => Promise<void>) | undefined
+  /** Statements for the transaction in which the saga leaves memory. */
+  besideLeaving(run: SagaRun, state: SagaState): ((tx: Transaction) => Promise<void>) | undefined
 }

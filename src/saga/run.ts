@@ -1,39 +1,57 @@
 /**
- * One saga in memory: its history, what runs and waits, the way back, and its end. A run is over when the saga has
- * ended, is laid down, is stuck, or when the lease is lost; what is left of the saga's code then waits for ever and is
- * collected.
+ * One saga in the memory of a runner: its rows, its time limits, and how it leaves memory. A run is over when the saga has ended,
+ * is parked or stuck, or when the lease is lost. The rest of the saga's code then waits forever and is garbage-collected.
  */
-import { Activity, never, nextTurn } from './activity.ts'
+import { Activity, never } from './activity.ts'
 import type { Phase } from './attempt.ts'
-import { type Change, type Entry, type EntryKind, IN_HAND, type SagaRow, type SagaState } from './entry.ts'
-import { describeThrown, SagaCancelledError, type SagaChangedError } from './errors.ts'
-import { type Cause, SagaHistory, type StuckData, type Turn } from './history.ts'
-import type { Pending } from './journal.ts'
+import type { Reversal } from './compensate.ts'
+import { describeThrown, type ErrorRecord, SagaCancelledError, type SagaChangedError } from './errors.ts'
+import { AlreadyStarted, type Share, Unanswered, type Writer } from './journal.ts'
+import { keepAttempt } from './late-attempts.ts'
 import type { Ended } from './local.ts'
 import { Mailbox } from './mailbox.ts'
+import { type CallRow, identityOf, type SagaChange, type SagaRow, type SagaState, STAGE } from './rows.ts'
 import type { RunEnvironment } from './run-environment.ts'
-import { CALM, type Confirm, type Undo } from './settle.ts'
 import type { Signal } from './signals.ts'
+
+/** Why a saga compensates. */
+export interface Cause {
+  readonly kind: 'failed' | 'cancelled'
+  readonly error: ErrorRecord
+}
+
+/** What an operator's commands need to know about a stuck saga. */
+export interface StuckReason extends ErrorRecord {
+  /** The call that failed; missing if the saga itself cannot continue. */
+  readonly position?: string
+  readonly phase?: Phase
+}
 
 export class SagaRun {
   readonly row: SagaRow
   readonly env: RunEnvironment
-  readonly history: SagaHistory
-  readonly undos: Undo[] = []
-  readonly confirms: Confirm[] = []
-  /** Steps that were aborted while they may have had an effect. */
-  readonly unknown: string[] = []
-  /** Steps whose work was begun here, and has no entry yet. */
-  readonly begun = new Set<string>()
-  readonly #activity: Activity
+  /** The name of the saga for participants. */
+  readonly identity: string
   readonly mail: Mailbox
-  #root = new AbortController()
-  #cancel: Cause | undefined
-  #pivoting = false
-  /** Why it was to be cancelled while the pivot was under way. */
+  /** How to compensate or confirm each call that the code has made, by position. */
+  readonly reversals = new Map<string, Reversal>()
+  /** Attempts that still run although their outcome was decided. */
+  readonly abandoned = new Map<string, Promise<unknown>>()
+  /** Calls that are being compensated. */
+  readonly reversing = new Map<string, Promise<boolean>>()
+  readonly #calls = new Map<string, CallRow>()
+  /** Positions at which the code has not called anything yet. */
+  readonly #unasked: Set<string>
+  readonly #attempts = new Map<string, Promise<unknown>>()
+  readonly #writer: Writer
+  readonly #activity: Activity
+  readonly #root = new AbortController()
+  #lastOrder = 0
+  #cancelled: Cause | undefined
+  #pivot: 'ahead' | 'begun' | 'passed' = 'ahead'
+  /** Why the saga has to be cancelled if its pivot fails. */
   #afterPivot: string | undefined
-  #loaded: boolean
-  #claimed: boolean
+  #hasProgress: boolean
   #settled = false
   #over = false
   #yielding = false
@@ -45,24 +63,32 @@ export class SagaRun {
   constructor(
     row: SagaRow,
     env: RunEnvironment,
-    found: {
-      readonly entries: readonly Entry[]
-      readonly signals: readonly Signal[]
-      readonly claimed: boolean
-    },
+    found: { readonly calls: readonly CallRow[]; readonly signals: readonly Signal[] },
   ) {
     this.row = row
     this.env = env
-    this.history = new SagaHistory(found.entries)
-    this.#loaded = found.entries.length > 0 || row.interrupted || row.cancel
-    this.#claimed = found.claimed
+    this.identity = identityOf(row.id, row.incarnation)
+    this.#writer = env.journal.writer({
+      guard: env.guard,
+      id: row.id,
+      name: row.name,
+      incarnation: row.incarnation,
+    })
+    for (const call of found.calls) {
+      this.#calls.set(call.position, call)
+      this.#lastOrder = Math.max(this.#lastOrder, call.beginOrder)
+      if (call.kind === 'pivot' && call.stage === STAGE.begun) this.#pivot = 'begun'
+      if (call.kind === 'confirm' || (call.kind === 'pivot' && call.outcome === 'done'))
+        this.#pivot = 'passed'
+    }
+    this.#unasked = new Set(found.calls.filter(isOfCode).map((call) => call.position))
+    this.#hasProgress = row.crashes === 0
+    this.mail = new Mailbox(found.signals, found.calls)
     this.#activity = new Activity({
       nowMs: () => env.nowMs(),
-      onQuiet: () => this.#lookIdle(),
-      onBusy: () => this.#tellIdle(false),
+      onQuiet: () => this.#onQuiet(),
+      onBusy: () => this.#setIdle(false),
     })
-    this.mail = new Mailbox(this.history.received)
-    this.mail.put(found.signals)
   }
 
   get id(): string {
@@ -77,59 +103,103 @@ export class SagaRun {
     return this.#activity.idle
   }
 
-  /** Why it is to go back, where somebody asked for that. */
-  get cancelled(): Cause | undefined {
-    return this.#cancel
-  }
-
-  /** Fires when the saga has to go back, or when the run is over. */
+  /** Fires when the saga has to compensate, or when the run is over. */
   get abort(): AbortSignal {
     return this.#root.signal
   }
 
-  // --- writing -----------------------------------------------------------------------------------------------------
-
-  entry(kind: EntryKind, step: string, pos: number, data: string | null, hash: string | null = null): Entry {
-    return { seq: this.history.nextSeq(), kind, step, pos, hash, data, atMs: this.env.nowMs() }
+  /** Why the saga compensates, if that was decided. */
+  get compensation(): Cause | undefined {
+    const row = this.#calls.get(COMPENSATE)
+    return row === undefined ? this.#cancelled : (JSON.parse(row.result ?? '{}') as Cause)
   }
 
-  /** Puts an entry into the saga's share of the next commit. */
-  append(kind: EntryKind, step: string, pos: number, data: string | null, hash: string | null = null): Entry {
-    const entry = this.entry(kind, step, pos, data, hash)
-    this.share().entries.push(entry)
-    if (this.env.alwaysReplay && pos >= 0) this.#yielding = true
-    return entry
+  get pivotPassed(): boolean {
+    return this.#pivot === 'passed' && !this.#calls.has(COMPENSATE)
   }
 
-  share(): Pending {
-    const share = this.env.journal.share(this.id, this.row.name, this.env.guard)
-    this.claim(share)
-    return share
+  // --- rows --------------------------------------------------------------------------------------------------------
+
+  get calls(): Iterable<CallRow> {
+    return this.#calls.values()
   }
 
-  /** A saga that another transaction started is marked as held by the first thing that is written for it. */
-  claim(share: Pending): void {
-    if (this.#claimed) return
-    this.#claimed = true
-    share.change ??= this.#change({})
+  call(position: string): CallRow | undefined {
+    return this.#calls.get(position)
   }
 
-  /** The saga's own state, with what changes. */
-  #change(change: Partial<Change>): Change {
-    const state: SagaState = this.history.turn === undefined ? 'running' : 'undoing'
-    return { state, wakeAtMs: IN_HAND, held: 1, endedAtMs: null, output: null, reason: null, ...change }
+  /** Returns the row of the call at this position, for the code that is being replayed. */
+  ask(position: string): CallRow | undefined {
+    this.#unasked.delete(position)
+    return this.#calls.get(position)
   }
 
-  /** Fulfils when everything appended so far is durable. What led to an effect must be before the effect begins. */
+  /** Once the code has ended: a recorded call that the code did not make. */
+  get unasked(): CallRow | undefined {
+    for (const position of this.#unasked) {
+      const row = this.#calls.get(position)
+      if (row !== undefined && row.stage < STAGE.compensated) return row
+    }
+    return undefined
+  }
+
+  nextOrder(): number {
+    this.#lastOrder += 1
+    return this.#lastOrder
+  }
+
+  /** Writes the row with the next commit. */
+  put(row: CallRow): CallRow {
+    this.#calls.set(row.position, row)
+    const share = this.#writer.share()
+    share.calls.set(row.position, row)
+    if (row.stage !== STAGE.begun) this.#noteProgress(share)
+    return row
+  }
+
+  /** Takes over a row that a transaction of its own has written. */
+  adopt(row: CallRow): CallRow {
+    this.#calls.set(row.position, row)
+    this.#noteProgress()
+    return row
+  }
+
+  #noteProgress(share?: Share): void {
+    if (this.env.alwaysReplay) this.#yielding = true
+    if (this.#hasProgress) return
+    this.#hasProgress = true
+    const { change } = share ?? this.#writer.share()
+    if (change === undefined) (share ?? this.#writer.share()).change = this.#change({}) // resets the number of crashes
+  }
+
+  /** Statements that commit together with the rows that were put last. */
+  beside(work: Share['beside'][number]): void {
+    this.#writer.share().beside.push(work)
+  }
+
+  startWith(start: NonNullable<Share['start']>): Promise<void> {
+    const share = this.#writer.share()
+    share.start = start
+    return share.durable
+  }
+
+  /** Resolves when everything that was put is durable. Everything that led to an effect must be, before the effect begins. */
   async durable(): Promise<void> {
-    const durable = this.env.journal.durable(this.id)
-    if (durable === undefined) return
     try {
-      await durable
+      await this.#writer.durable()
     } catch (error) {
-      this.#unwritten(error)
+      this.#onRejected(error)
     }
     if (this.#over) await never()
+  }
+
+  get author() {
+    return this.#writer.author
+  }
+
+  #change(change: Partial<SagaChange>): SagaChange {
+    const state: SagaState = this.#calls.has(COMPENSATE) ? 'undoing' : 'running'
+    return { state, held: true, dueAtMs: null, endedAtMs: null, output: null, reason: null, ...change }
   }
 
   // --- what runs and waits -----------------------------------------------------------------------------------------
@@ -142,32 +212,7 @@ export class SagaRun {
     this.#activity.leave()
   }
 
-  /**
-   * To be awaited before anything new is done: lets all that is recorded be taken in, and stops here when the saga goes
-   * back, or the run is over.
-   */
-  async frontier(signal: AbortSignal): Promise<void> {
-    if (this.env.dry) return never()
-    if (this.#loaded) {
-      await nextTurn()
-      this.#loaded = false
-    }
-    if (this.#over) return never()
-    const { turn } = this.history
-    if (this.#yielding && turn === undefined) {
-      this.leave()
-      return never()
-    }
-    if (turn !== undefined) throw new SagaCancelledError(this.id, turn.cause.error.message)
-    signal.throwIfAborted()
-    const { journal } = this.env
-    if (journal.durable(this.id) !== undefined) {
-      await this.durable()
-      signal.throwIfAborted()
-    }
-  }
-
-  /** Waits until then, or until woken; rejects with the signal's reason. Counts as doing nothing. */
+  /** Waits until the time, or until something has happened. Rejects with the signal's reason. The saga may be parked meanwhile. */
   async wait(untilMs: number | undefined, what: string, signal: AbortSignal): Promise<void> {
     if (this.#over) return never()
     try {
@@ -179,21 +224,44 @@ export class SagaRun {
     if (this.#over) return never()
   }
 
-  /** Waits for what is still under way; only this run's own turn is left then. */
-  async quiesce(): Promise<void> {
-    const activity = this.#activity
-    if (activity.busy === 1) {
-      if (this.#loaded) await nextTurn()
-      if (activity.busy === 1) return
-    }
-    const { clock } = this.env.store
-    const untilMs = clock.monotonic() + this.env.abandonMs * 2
-    while (activity.busy > 1 && !this.#over && clock.monotonic() < untilMs) {
-      await new Promise((resolve) => setTimeout(resolve, 2))
+  /** Awaits other calls of the saga. The caller is not active meanwhile, so the saga may be parked. */
+  async pause<T>(others: Promise<T>): Promise<T> {
+    this.leave()
+    try {
+      return await others
+    } finally {
+      this.enter()
     }
   }
 
-  #lookIdle(): void {
+  /** Whether calls are active or waiting, except the caller's. */
+  get hasCalls(): boolean {
+    return this.#activity.hasOthers
+  }
+
+  /** Resolves when only the caller is active. */
+  quiet(): Promise<void> {
+    return this.#activity.quiet()
+  }
+
+  /** Remembers the attempt, in case this run loses its lease before the result is durable. */
+  keep(position: string, attempt: Promise<unknown>): void {
+    this.#attempts.set(position, attempt)
+    attempt.catch(() => {
+      if (this.#attempts.get(position) === attempt) this.#attempts.delete(position)
+    })
+  }
+
+  /** The attempt ignores its signal. If it ends in this process after its compensation, it is compensated again. */
+  abandon(position: string, running: Promise<unknown>): void {
+    this.env.log.warn('an attempt ignores its signal', {
+      saga: this.id,
+      step: this.#calls.get(position)?.step,
+    })
+    this.abandoned.set(position, running)
+  }
+
+  #onQuiet(): void {
     if (this.#yielding) {
       void this.park(this.env.nowMs())
       return
@@ -201,7 +269,7 @@ export class SagaRun {
     const activity = this.#activity
     if (!activity.isWaiting) return // the code awaits something of its own
     activity.becomeIdle()
-    this.#tellIdle(true)
+    this.#setIdle(true)
     const { parkAfterMs } = this.env
     const { dueMs } = activity
     if (dueMs !== undefined && dueMs - this.env.nowMs() <= parkAfterMs) return
@@ -210,69 +278,147 @@ export class SagaRun {
     }, parkAfterMs)
   }
 
-  #tellIdle(idle: boolean): void {
+  #setIdle(idle: boolean): void {
     clearTimeout(this.#parkTimer)
     this.env.onIdle(this, idle)
   }
 
-  /** Lays the saga down: anyone who holds the partition takes it up again when it is due, or is woken. */
-  async park(wakeAtMs: number | undefined): Promise<void> {
-    if (this.#over) return
-    const share = this.share()
-    const { deadlineAtMs } = this.row
-    const latestMs =
-      deadlineAtMs === null || this.history.pivotPassed || this.history.turn !== undefined
-        ? IN_HAND - 1
-        : deadlineAtMs
-    share.change = this.#change({
-      wakeAtMs: Math.floor(Math.min(wakeAtMs ?? latestMs, latestMs)),
-      held: 0,
-      reason: this.#activity.reason,
-    })
-    this.#stop()
-    try {
-      await share.durable
-    } catch {
-      // Lost: whoever took the partition over finds it as it was.
-    }
-    this.env.onOver(this, undefined)
-  }
-
-  /** Stops at the next place where something new would begin, and lays the saga down there. */
+  /** Stops before the next call begins, and parks the saga there. */
   yield(): void {
     this.#yielding = true
     if (this.idle && !this.#over) void this.park(this.env.nowMs())
   }
 
-  /** True when the saga is being laid down, so that nothing more is to be begun. */
-  mustYield(): boolean {
+  /** Never returns if nothing new may begin here, because the saga is being parked. */
+  async mayBegin(): Promise<void> {
+    if (this.#over || this.env.dry) await never()
+    if (!this.#yielding) return
+    this.leave()
+    await never()
+  }
+
+  /** True if the saga is being parked instead of continuing its compensation. */
+  mustPark(): boolean {
     if (!this.#yielding || this.env.alwaysReplay) return false
     void this.park(this.env.nowMs())
     return true
   }
 
-  /** The lease is lost: nothing more is done here. */
+  // --- how a run ends ----------------------------------------------------------------------------------------------
+
+  /** Writes the saga's own row. The run leaves memory only after that. */
+  async #leaveWith(change: SagaChange, ended: Ended | undefined): Promise<boolean> {
+    this.#stop()
+    try {
+      // The row that starts the saga and the one that ends it cannot be written by one statement.
+      for (let share = this.#writer.share(); ; share = this.#writer.share()) {
+        if (share.start === undefined) {
+          share.change = change
+          const beside = this.env.besideLeaving(this, change.state)
+          if (beside !== undefined) share.beside.push(beside)
+          await share.durable
+          break
+        }
+        await share.durable
+      }
+    } catch (error) {
+      if (isLost(error)) this.#forget(error)
+      else await this.#writeStuck(describeThrown(error))
+      return false
+    }
+    this.env.onOver(this, ended)
+    return true
+  }
+
+  /** Parks the saga. The holder of its partition loads it when it is due, or when an event arrives. */
+  async park(dueAtMs: number | undefined): Promise<void> {
+    if (this.#over) return
+    const { deadlineAtMs } = this.row
+    const hasDeadline = deadlineAtMs !== null && this.#pivot !== 'passed' && this.compensation === undefined
+    const earliest = Math.min(dueAtMs ?? Infinity, hasDeadline ? deadlineAtMs : Infinity)
+    const reason = this.#activity.reason
+    await this.#leaveWith(
+      this.#change({ held: false, dueAtMs: earliest === Infinity ? null : Math.floor(earliest), reason }),
+      undefined,
+    )
+  }
+
+  async end(ended: Ended): Promise<void> {
+    if (this.#over) return
+    await this.#leaveWith({ ...ended, held: false, dueAtMs: null, endedAtMs: this.env.nowMs() }, ended)
+  }
+
+  /** An operator has to decide about the saga. `position` is the call that failed. */
+  stuck(error: unknown, at: { readonly position: string; readonly phase: Phase } | undefined): void {
+    if (this.#over) return
+    const record = describeThrown(error)
+    const step = at && this.#calls.get(at.position)?.step
+    const message = at === undefined ? record.message : `${at.phase} of step "${step}": ${record.message}`
+    const reason: StuckReason = { ...record, message, ...at }
+    // Other calls may be in flight. They may have their effect, although their results are not recorded any more.
+    for (const call of this.#inFlight())
+      if (call.position !== at?.position)
+        this.put({ ...call, attempts: call.attempts + 1, outcome: 'failed' })
+    void this.#leaveStuck(reason)
+    this.#root.abort(error)
+  }
+
+  async #leaveStuck(reason: StuckReason): Promise<void> {
+    const text = JSON.stringify(reason)
+    this.#keepAttempts()
+    const isWritten = await this.#leaveWith(this.#change({ state: 'stuck', held: false, reason: text }), {
+      state: 'stuck',
+      output: null,
+      reason: text,
+    })
+    if (isWritten) this.env.log.error('saga is stuck', { saga: this.id, reason: reason.message })
+  }
+
+  /** The database rejects data of the saga. A writer of its own records that, because the saga's writer accepts no more. */
+  async #writeStuck(record: ErrorRecord): Promise<void> {
+    const reason = JSON.stringify(record)
+    const share = this.env.journal.writer(this.author).share()
+    share.change = this.#change({ state: 'stuck', held: false, reason })
+    this.env.log.error('saga is stuck', { saga: this.id, reason: record.message })
+    await share.durable.then(
+      () => this.env.onOver(this, { state: 'stuck', output: null, reason }),
+      (error) => this.#forget(error),
+    )
+  }
+
+  /** A write was rejected. */
+  #onRejected(error: unknown): void {
+    if (this.#over) return
+    if (isLost(error)) this.lose(error)
+    else {
+      this.#stop()
+      this.#root.abort(error)
+      void this.#writeStuck(describeThrown(error))
+    }
+  }
+
+  /** The lease is lost, or the saga exists already. The next holder of the partition continues. */
   lose(reason: unknown): void {
     if (this.#over) return
-    this.#sayLost(reason)
     this.#stop()
     this.#root.abort(reason)
+    this.#forget(reason)
+  }
+
+  #forget(reason: unknown): void {
+    this.#keepAttempts()
+    this.env.log.info('the runner has dropped a saga from memory', { saga: this.id, reason })
     this.env.onOver(this, undefined)
   }
 
-  #sayLost(reason: unknown): void {
-    const { code } = (reason ?? {}) as { code?: string }
-    const { log } = this.env
-    const say =
-      code === 'STALE_EPOCH' || code === 'LEASE_LOST' || code === 'CONFIG_INVALID' ? log.info : log.error
-    say('a saga is not run here any more', { saga: this.id, reason })
+  #inFlight(): CallRow[] {
+    return [...this.#calls.values()].filter(
+      ({ stage, position }) => stage === STAGE.begun && this.#attempts.has(position),
+    )
   }
 
-  /** Stale: another has the saga. Anything else is a refusal of the database, which no repetition mends. */
-  #unwritten(error: unknown): void {
-    const { code } = (error ?? {}) as { code?: string }
-    if (code === 'STALE_EPOCH' || code === 'LEASE_LOST' || this.#over) this.lose(error)
-    else this.stuck('', 'do', error)
+  #keepAttempts(): void {
+    for (const [position, attempt] of this.#attempts) keepAttempt(this.row.incarnation, position, attempt)
   }
 
   #stop(): void {
@@ -281,124 +427,107 @@ export class SagaRun {
     this.#activity.stop()
   }
 
-  // --- what comes from outside -------------------------------------------------------------------------------------
+  // --- cancellation and the pivot ----------------------------------------------------------------------------------
 
-  /** Lets everything that waits look again. */
+  /** Lets everything that waits check again. */
   poke(): void {
     this.#activity.poke()
   }
 
-  /** Cancels, unless the saga is past its pivot or goes back already. */
+  /** Cancels the saga, unless it has passed its pivot or already compensates. */
   cancel(why: string): void {
-    const { pivotPassed, turn } = this.history
-    if (this.#pivoting) this.#afterPivot ??= why
-    const tooLate = pivotPassed || this.#pivoting || turn !== undefined || this.#settled
-    if (tooLate || this.#cancel !== undefined) return
+    if (this.#pivot === 'begun') this.#afterPivot ??= why
+    if (this.#pivot !== 'ahead' || this.compensation !== undefined || this.#settled) return
     const error = new SagaCancelledError(this.id, why)
-    this.#cancel = { kind: 'cancelled', error: describeThrown(error) }
+    this.#cancelled = { kind: 'cancelled', error: describeThrown(error) }
     this.#root.abort(error)
   }
 
-  /**
-   * A pivot that has begun has to be known: from here on nothing cancels, until it has failed. When a cancel came first
-   * and the pivot may have been under way in a crash, the cancel is too late.
-   */
-  beginPivot(): AbortSignal {
-    this.#pivoting = true
-    this.#cancel = undefined
-    if (this.#root.signal.aborted) this.#root = new AbortController()
-    return CALM
+  /** The outcome of a pivot must become known, so nothing cancels the saga until then. */
+  beginPivot(): void {
+    this.#pivot = 'begun'
   }
 
-  /** What came meanwhile holds when the pivot has failed. */
-  endPivot(): void {
-    this.#pivoting = false
-    if (this.#afterPivot !== undefined) this.cancel(this.#afterPivot)
-  }
-
-  passPivot(step: string): void {
-    this.history.pivotPassed = true
-    this.append('pivot', step, -1, null)
+  endPivot(isPassed: boolean): void {
+    this.#pivot = isPassed ? 'passed' : 'ahead'
+    if (!isPassed && this.#afterPivot !== undefined) this.cancel(this.#afterPivot)
   }
 
   armDeadline(deadlineAtMs: number): void {
     const leftMs = deadlineAtMs - this.env.nowMs()
     if (leftMs <= 0) this.cancel('it ran out of its time')
-    else if (leftMs < 2_147_483_647) {
+    else if (leftMs < 2_147_483_647)
       this.#deadlineTimer = setTimeout(() => this.cancel('it ran out of its time'), leftMs)
-    }
   }
 
-  // --- the end -----------------------------------------------------------------------------------------------------
-
-  /** Aborts what is under way, since the code has failed. */
+  /** Aborts all attempts and waits. */
   stopSteps(reason: unknown): void {
     this.#root.abort(reason)
   }
 
-  /** The code has ended: nothing cancels any more, and it is not laid down by itself. */
+  /** The code has ended, so nothing cancels or parks the saga any more. */
   settle(): void {
     this.#settled = true
     clearTimeout(this.#parkTimer)
     clearTimeout(this.#deadlineTimer)
   }
 
-  /** From here on it goes back. */
-  turn(turn: Turn): void {
-    this.history.turn = turn
-    this.append('undoing', '', -1, JSON.stringify(turn))
-    this.share().change = this.#change({ reason: turn.cause.error.message })
+  /** Decides that the saga compensates. From now on no new call begins, also on replay. */
+  compensate(cause: Cause): void {
+    if (this.#calls.has(COMPENSATE)) return
+    this.put(this.#decision(COMPENSATE, 'compensate', JSON.stringify(cause)))
+    const share = this.#writer.share()
+    if (share.start === undefined) share.change = this.#change({ reason: cause.error.message })
+  }
+
+  /** Decides that the saga confirms what it tried, so that it cannot be cancelled any more. */
+  confirm(): void {
+    if (this.#pivot === 'passed') return
+    this.#pivot = 'passed'
+    this.put(this.#decision('#confirm', 'confirm', null))
+  }
+
+  #decision(position: string, kind: CallRow['kind'], result: string | null): CallRow {
+    const nowMs = this.env.nowMs()
+    return {
+      position,
+      beginOrder: this.nextOrder(),
+      stage: STAGE.settled,
+      kind,
+      step: '',
+      inputHash: null,
+      idsDrawn: 0,
+      outcome: 'done',
+      result,
+      error: null,
+      attempts: 0,
+      failures: 0,
+      dueAtMs: null,
+      beganAtMs: nowMs,
+      settledAtMs: nowMs,
+      finishedAtMs: null,
+      caller: null,
+    }
   }
 
   codeChanged(error: SagaChangedError): void {
     this.changed ??= error
-    if (this.env.dry) return
-    this.stuck('', 'do', error)
+    if (!this.env.dry) this.stuck(error, undefined)
   }
+}
 
-  async end(ended: Ended): Promise<void> {
-    const share = this.share()
-    share.change = {
-      ...ended,
-      wakeAtMs: null,
-      held: 0,
-      endedAtMs: this.env.nowMs(),
-    }
-    const beside = this.env.besideEnd(this)
-    if (beside !== undefined) share.beside.push(beside)
-    try {
-      await share.durable
-    } catch (error) {
-      return this.#unwritten(error)
-    }
-    if (this.#over) return
-    this.#stop()
-    this.env.onOver(this, ended)
-  }
+const COMPENSATE = '#compensate'
 
-  /** Gives the saga to a person: nothing is done until one says how to go on. */
-  stuck(step: string, phase: Phase, error: unknown, about: Partial<StuckData> = {}): void {
-    if (this.#over) return
-    const record = describeThrown(error)
-    const at = step === '' ? '' : `${phase} of step "${step}": `
-    const reason = JSON.stringify({ ...record, message: `${at}${record.message}` })
-    const open = [...this.begun].filter((begun) => begun !== step)
-    const data: StuckData = { phase, error: record, ...(open.length > 0 && { open }), ...about }
-    this.append('stuck', step, -1, JSON.stringify(data))
-    const share = this.share()
-    share.change = this.#change({ state: 'stuck', wakeAtMs: null, held: 0, reason })
-    this.#stop()
-    // Said once it is written: a process that was stopped past its lease may believe it of what its successor has done.
-    share.durable.then(
-      () => {
-        this.env.log.error('a saga is stuck', { saga: this.id, step, phase, error })
-        this.env.onOver(this, { state: 'stuck', output: null, reason })
-      },
-      (refused: unknown) => {
-        this.#sayLost(refused)
-        this.env.onOver(this, undefined)
-      },
-    )
-    this.#root.abort(error)
-  }
+function isOfCode({ kind }: CallRow): boolean {
+  return kind !== 'compensate' && kind !== 'confirm'
+}
+
+function isLost(error: unknown): boolean {
+  const { code } = (error ?? {}) as { code?: string }
+  return (
+    code === 'STALE_EPOCH' ||
+    code === 'LEASE_LOST' ||
+    error instanceof AlreadyStarted ||
+    error instanceof Unanswered
+  )
 }

@@ -1,4 +1,5 @@
-import { ConfigError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
+
 import {
   checkArguments,
   checkOptions,
@@ -23,8 +24,6 @@ export interface SagaOptions<Input> {
   readonly timeoutMs?: number
   /** Checked when the saga is started. */
   readonly schema?: StandardSchemaV1<unknown, Input>
-  /** Runners work for one group. Give the sagas of different programs on one database different groups. Default `default`. */
-  readonly group?: string
   /** How many of these run at a time, in all processes together. */
   readonly concurrency?: number
   /** What `concurrencyPerKey` and `rate` are counted by; without it, for all of these sagas together. */
@@ -37,7 +36,6 @@ export interface SagaOptions<Input> {
 interface ResolvedSagaOptions {
   readonly timeoutMs: number | undefined
   readonly schema: StandardSchemaV1<unknown, unknown> | undefined
-  readonly group: string
   readonly concurrency: number | undefined
   readonly key: ((input: never) => string) | undefined
   readonly concurrencyPerKey: number | undefined
@@ -59,13 +57,13 @@ export interface Saga<Input, Output> {
    * Guarantee: idempotent by `id`. A saga that exists is left as it is; another saga or another input under that id is
    * refused. The input must be what JSON holds: plain objects, arrays, strings, finite numbers, booleans, null, and
    * `undefined` as a whole; no bigint, no Date, no class instance, nothing that contains itself, at most 1 MiB.
-   * @throws PayloadError, ConfigError before anything was written; SagaIdTakenError
+   * @throws PAYLOAD_INVALID, CONFIG_INVALID before anything was written; SagaIdTakenError
    */
   start(target: Transaction | Store, input: Input, options?: StartOptions): Promise<SagaHandle<Output>>
   /**
    * `start` in a synchronous SQLite transaction, at once: the saga exists when that commits. A runner finds it at its next
    * poll.
-   * @throws ConfigError for a schema that checks asynchronously
+   * @throws CONFIG_INVALID for a schema that checks asynchronously
    */
   startSync(tx: SyncTransaction, input: Input, options?: StartOptions): SagaHandle<Output>
   /** Starts the saga and awaits its end. */
@@ -78,7 +76,7 @@ export interface Saga<Input, Output> {
  * Defines a saga. Its code is a plain async function, which must do everything that has an effect, or that differs from
  * one run to the next, through `s`: it is run again from its start after a crash or a long wait, and then finds what it
  * did before in the journal.
- * @throws ConfigError with every problem of the options
+ * @throws CONFIG_INVALID with every problem of the options
  */
 export function saga<Input = undefined, Output = void>(
   name: string,
@@ -96,12 +94,7 @@ export function saga<Input = undefined, Output = void>(
     async start(target, input, startOptions = {}) {
       checkArguments(subject, isStoreOrTransaction(target), isObject('options', startOptions))
       const store = isTransaction(target) ? target.store : target
-      const row = await prepareStart(
-        definition as Saga<unknown, unknown>,
-        store.clock.now(),
-        input,
-        startOptions,
-      )
+      const row = await prepareStart(definition as Saga<unknown, unknown>, input, startOptions)
       if (isTransaction(target)) await startIn(target, row)
       else await startAlone(target, row)
       return sagaHandle<Output>(store, row.id)
@@ -112,17 +105,13 @@ export function saga<Input = undefined, Output = void>(
         hasMethods('tx', tx, 'the transaction that store.joinSync gives', 'querySync'),
         isObject('options', startOptions),
       )
-      const row = prepareStart(
-        definition as Saga<unknown, unknown>,
-        tx.store.clock.now(),
-        input,
-        startOptions,
-      )
+      const row = prepareStart(definition as Saga<unknown, unknown>, input, startOptions)
       if (row instanceof Promise) {
         row.catch(() => {})
-        throw new ConfigError(`startSync of saga "${name}"`, [
-          'the schema of the input checks asynchronously; use start',
-        ])
+        throw new HoldfastError('CONFIG_INVALID', {
+          subject: `startSync of saga "${name}"`,
+          problems: ['the schema of the input checks asynchronously; use start'],
+        })
       }
       startSync(tx, row)
       return sagaHandle<Output>(tx.store, row.id)
@@ -148,16 +137,14 @@ function resolveSagaOptions(name: string, code: unknown, given: SagaOptions<unkn
     isFunction('the code', code),
     isObject('options', given),
   )
-  const { timeoutMs, schema, group = 'default', concurrency, key, concurrencyPerKey, rate } = given
+  const { timeoutMs, schema, concurrency, key, concurrencyPerKey, rate } = given
   checkOptions(
     `saga "${name}"`,
     given,
-    ['timeoutMs', 'schema', 'group', 'concurrency', 'key', 'concurrencyPerKey', 'rate'],
+    ['timeoutMs', 'schema', 'concurrency', 'key', 'concurrencyPerKey', 'rate'],
     [
       timeoutMs === undefined || isAge('timeoutMs', timeoutMs),
       schema === undefined || isSchema('schema', schema),
-      isName('group', group, 100),
-      typeof group !== 'string' || !group.includes('/') || 'group must have no "/"',
       concurrency === undefined || isCount('concurrency', concurrency, 1, 1_000_000),
       concurrencyPerKey === undefined || isCount('concurrencyPerKey', concurrencyPerKey, 1, 1_000_000),
       key === undefined || typeof key === 'function' || 'key must be a function of the input',
@@ -169,5 +156,5 @@ function resolveSagaOptions(name: string, code: unknown, given: SagaOptions<unkn
         'rate must be { limit, perMs }, each at least 1',
     ],
   )
-  return { timeoutMs, schema, group, concurrency, key: key as never, concurrencyPerKey, rate }
+  return { timeoutMs, schema, concurrency, key: key as never, concurrencyPerKey, rate }
 }

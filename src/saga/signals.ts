@@ -1,4 +1,4 @@
-/** What is sent to sagas: the statements, one per function. */
+/** What is sent to sagas. One statement per function. */
 import { randomUUID } from 'node:crypto'
 import { sql } from '../store/sql.ts'
 import type { Transaction } from '../store/transaction.ts'
@@ -10,13 +10,15 @@ export interface Signal {
 }
 
 /**
- * Keeps the signal and wakes the saga, in that order: a runner takes the saga's row first and reads the signals then, so
- * it finds this one, or the row is woken after it. False when there is no such saga, or it has ended.
+ * Stores the signal, then counts it in the saga's row. A runner reads the number first and then the signals, so it finds this one, or
+ * the number has grown. Returns false if no such saga exists, or if it has ended.
  */
 export async function insertSignal(
   tx: Transaction,
   signal: {
     readonly sagaId: string
+    /** If given, another saga with this id does not get the signal. */
+    readonly incarnation?: number
     readonly name: string
     readonly id?: string
     readonly payload: string | null
@@ -24,30 +26,34 @@ export async function insertSignal(
 ): Promise<boolean> {
   const { store } = tx
   const { dialect } = store
-  const { sagaId, name, id = randomUUID(), payload } = signal
+  const { sagaId, incarnation, name, id = randomUUID(), payload } = signal
+  const isSame = incarnation === undefined ? sql`` : sql` and incarnation = ${incarnation}`
   await tx.execute(
     dialect.insertSelect(
       store.table('saga_signal'),
       ['saga_id', 'name', 'id', 'payload', 'sent_at_ms'],
-      sql`select id, ${name}, ${id}, ${payload}, ${dialect.nowMs} from ${store.table('saga')} where id = ${sagaId} and ended_at_ms is null`,
+      sql`select id, ${name}, ${id}, ${payload}, ${dialect.nowMs} from ${store.table('saga')} where id = ${sagaId} and ended_at_ms is null${isSame}`,
       { onConflict: 'ignore' },
     ),
   )
-  return wake(tx, sagaId)
+  return announce(tx, sagaId, isSame)
 }
 
-/** True when the saga exists and has not ended. A stuck one stays so: nobody looks at it. */
-export async function wake(tx: Transaction, sagaId: string): Promise<boolean> {
-  const table = tx.store.table('saga')
+/**
+ * Tells the saga's runner that something has happened. A saga that has not begun finds its signals when it begins, so they do not
+ * shorten its delay. Returns false if no such saga exists, or if it has ended.
+ */
+export async function announce(tx: Transaction, sagaId: string, condition = sql``): Promise<boolean> {
   const changed = await tx.execute(
-    sql`update ${table} set wake_at_ms = case when wake_at_ms is null then null else 0 end where id = ${sagaId} and ended_at_ms is null`,
+    sql`update ${tx.store.table('saga')} set events = events + begun where id = ${sagaId} and ended_at_ms is null${condition}`,
   )
   return changed === 1
 }
 
+/** A saga that has not begun ends without a delay, even if it waits for a place under a limit. */
 export async function requestCancel(tx: Transaction, sagaId: string): Promise<boolean> {
   const changed = await tx.execute(
-    sql`update ${tx.store.table('saga')} set cancel = 1, wake_at_ms = case when wake_at_ms is null then null else 0 end
+    sql`update ${tx.store.table('saga')} set cancel = 1, events = events + 1, queued = case when begun = 0 then 0 else queued end
       where id = ${sagaId} and ended_at_ms is null`,
   )
   return changed === 1

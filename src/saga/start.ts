@@ -1,74 +1,72 @@
 import { randomUUID } from 'node:crypto'
 import { partitionOf } from '../broker/partition.ts'
+import { backoffMs } from '../core/backoff.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { checkOptions, isAge, isCount, isName } from '../core/options.ts'
 import { checkSchema } from '../core/standard-schema.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { SyncTransaction, Transaction, TransactionBase } from '../store/transaction.ts'
-import { ID_MAX, IN_HAND, type NewSaga, PARTITIONS } from './entry.ts'
 import { SagaIdTakenError } from './errors.ts'
-import { insertSagas, startStatement } from './journal-statements.ts'
+import { stale } from './journal.ts'
+import { type Guard, insertSagaSync, insertSagas } from './journal-statements.ts'
 import { runnersOf } from './local.ts'
+import { ID_MAX, isReady, type NewSaga, newIncarnation, PARTITIONS, scopeOfPartition } from './rows.ts'
 import type { Saga } from './saga.ts'
 import { encodeValue, hashOf } from './value.ts'
 
 export interface StartOptions {
-  /** Names the saga, and makes starting it idempotent. At most 400 characters. Default: a random one. */
+  /** Names the saga and makes its start idempotent. At most 400 characters. Default: a random id. */
   readonly id?: string
-  /** Higher goes first among those that wait to be taken up. 0 (the default) to 1 000. */
+  /** Sagas with a higher priority begin first if several wait. From 0 (the default) to 1,000. */
   readonly priority?: number
-  /** Starts it so much later, by the clock of this process. */
+  /** Delays the start. Signals that arrive before do not shorten the delay. */
   readonly afterMs?: number
-  /** In place of the definition's: a saga that is not past its pivot by then is undone. */
+  /** Replaces the option of the definition: a saga that has not passed its pivot by then compensates. */
   readonly timeoutMs?: number
 }
 
-/** A higher priority is an earlier time, so that one index serves both. */
-const PRIORITY_MS = 1_000_000_000_000
-
-function rankOf(atMs: number, priority: number): number {
-  return Math.floor(atMs) - priority * PRIORITY_MS
-}
-
-/** The row of a saga that nobody holds. */
+/** A saga that no runner holds. */
 export function newSaga(
   saga: Saga<never, unknown>,
   id: string,
   input: string | null,
   about: {
-    readonly nowMs: number
     readonly parentId?: string
+    readonly parentIncarnation?: number
     readonly priority?: number
     readonly afterMs?: number
     readonly timeoutMs?: number | undefined
     readonly key?: string | undefined
   },
 ): NewSaga {
-  const { nowMs, parentId = null, priority = 0, afterMs = 0, timeoutMs = saga.options.timeoutMs, key } = about
-  const startedAtMs = Math.floor(nowMs)
+  const { parentId = null, parentIncarnation = null, priority = 0, afterMs = 0, key } = about
+  const { timeoutMs = saga.options.timeoutMs } = about
   return {
     id,
+    incarnation: newIncarnation(),
     name: saga.name,
-    partition: `${saga.options.group}/${partitionOf(id, PARTITIONS)}`,
-    wakeAtMs: afterMs > 0 ? Math.floor(nowMs + afterMs) : rankOf(nowMs, priority),
-    held: 0,
+    partition: `${saga.name}/${partitionOf(id, PARTITIONS)}`,
+    heldEpoch: null,
     priority,
-    startedAtMs,
-    deadlineAtMs: timeoutMs === undefined ? null : Math.floor(nowMs + afterMs + timeoutMs),
+    startedAtMs: null,
+    afterMs: Math.floor(afterMs),
+    timeoutMs: timeoutMs === undefined ? null : Math.floor(timeoutMs),
     parentId,
+    parentIncarnation,
     flowKey: saga.isLimited ? (key ?? '') : null,
     inputHash: hashOf(input),
     input,
+    continues: null,
   }
 }
 
 /**
- * Checks the input and the options, and makes the row. Stays synchronous where the schema of the input does.
- * @throws PayloadError, ConfigError; nothing was done then
+ * Checks the input and the options, and makes the row. Synchronous if the schema of the input is.
+ * @throws PAYLOAD_INVALID, CONFIG_INVALID
  */
 export function prepareStart<Input>(
   saga: Saga<Input, unknown>,
-  clockNowMs: number,
   given: Input,
   options: StartOptions,
 ): NewSaga | Promise<NewSaga> {
@@ -87,10 +85,9 @@ export function prepareStart<Input>(
   const { schema, key } = saga.options
   const make = (input: Input): NewSaga =>
     newSaga(saga as Saga<never, unknown>, id, encodeValue(`input of saga "${saga.name}"`, input), {
-      nowMs: clockNowMs,
       priority,
       afterMs,
-      timeoutMs: timeoutMs ?? saga.options.timeoutMs,
+      timeoutMs,
       key: key?.(input as never),
     })
   if (schema === undefined) return make(given)
@@ -98,57 +95,79 @@ export function prepareStart<Input>(
   return checked instanceof Promise ? checked.then(make) : make(checked)
 }
 
-/** Starts a saga in the caller's transaction. */
+/**
+ * Starts a saga in the caller's transaction. If a runner of this process has room, the row already names it, and the saga begins
+ * right after the commit. If the commit does not happen here, the runner finds the row and releases it.
+ */
 export async function startIn(tx: Transaction, row: NewSaga): Promise<void> {
-  const local = localPlace(tx.store, row)
-  const saga = local === undefined ? row : { ...row, partition: local }
-  const [inserted] = await insertSagas(tx, [saga])
-  if (inserted === undefined) {
+  const guard = tx.joined ? undefined : roomFor(tx.store, row)
+  const saga = guard === undefined ? row : { ...row, partition: guard.partition, heldEpoch: guard.epoch }
+  const startedAtMs = (await insertSagas(tx, [saga])).get(saga.id)
+  if (startedAtMs === undefined) {
     await assertSame(tx, saga)
     return
   }
-  if (!tx.joined) {
+  if (!tx.joined)
     tx.afterCommit(() => {
-      for (const runner of runnersOf(tx.store)) runner.offer(saga)
+      for (const runner of runnersOf(tx.store)) runner.offer({ ...saga, startedAtMs })
     })
-  }
 }
 
 export function startSync(tx: SyncTransaction, row: NewSaga): void {
-  const [inserted] = tx.querySync<{ id: string }>(startStatement(tx.store, [row]))
-  if (inserted === undefined) {
-    const [found] = tx.querySync<Existing>(existing(tx.store, row.id))
-    judgeSame(row, found)
-  }
+  if (insertSagaSync(tx, row)) return
+  const [found] = tx.querySync<Existing>(existing(tx.store, row.id))
+  judgeSame(row, found)
 }
 
-/** Starts a saga in a transaction of its own: with the journal's next commit where a runner of this process takes it. */
+/**
+ * Starts a saga with the next commit of the journal if a runner of this process holds a partition of it, else in a transaction. So
+ * thousands of starts need few commits.
+ */
 export async function startAlone(store: Store, row: NewSaga): Promise<void> {
-  if (isReady(row)) {
-    for (const runner of runnersOf(store)) {
-      const guard = runner.room(row.name)
-      if (guard === undefined) continue
-      const saga: NewSaga = { ...row, partition: guard.partition, held: 1, wakeAtMs: IN_HAND }
-      const { started } = await runner.startHeld(saga, guard)
-      if (!started) {
-        await assertSame(store, row)
-        runner.poke(row.id)
-      }
-      return
-    }
+  for (const runner of runnersOf(store)) {
+    const guard = runner.holds(row.name)
+    if (guard === undefined) continue
+    const outcome = await runner.startSaga(row, guard)
+    if (outcome === 'started' || (outcome === 'unknown' && (await findStarted(store, row, guard)))) return
+    if (outcome === 'rejected') break
+    await assertSame(store, row)
+    runner.poke(row.id)
+    return
   }
   await store.transaction((tx) => startIn(tx, row))
 }
 
-function isReady(row: NewSaga): boolean {
-  return row.flowKey === null && row.wakeAtMs <= row.startedAtMs
+/** How long `start` searches for a saga whose start got no reply. */
+const SEARCH_MS = 10_000
+
+/**
+ * Finds out whether a start without a reply was committed. It can still be committed until another epoch of its partition exists.
+ * @throws STALE_EPOCH, outcome `not-applied`, if the saga does not exist and cannot appear any more; COMMIT_UNKNOWN
+ */
+async function findStarted(store: Store, saga: NewSaga, guard: Guard): Promise<boolean> {
+  const { clock } = store
+  const untilMs = clock.monotonic() + SEARCH_MS
+  let cause: unknown
+  for (let looks = 1; clock.monotonic() < untilMs; looks++) {
+    try {
+      const { incarnation, epoch } = await readStart(store, saga.id, guard.partition)
+      if (incarnation !== undefined) return incarnation === saga.incarnation
+      if (epoch !== guard.epoch) break
+    } catch (error) {
+      cause = error
+    }
+    await clock.sleep(backoffMs(looks, { baseMs: 20, capMs: 500 }, clock))
+  }
+  if (clock.monotonic() < untilMs) throw stale({ id: saga.id, guard })
+  const details = { transactionId: randomUUID(), witnessed: false, atMs: clock.now() }
+  throw new HoldfastError('COMMIT_UNKNOWN', details, { cause })
 }
 
-function localPlace(store: Store, row: NewSaga): string | undefined {
+function roomFor(store: Store, row: NewSaga) {
   if (!isReady(row)) return undefined
   for (const runner of runnersOf(store)) {
     const guard = runner.room(row.name)
-    if (guard !== undefined) return guard.partition
+    if (guard !== undefined) return guard
   }
   return undefined
 }
@@ -171,11 +190,28 @@ async function assertSame(
   judgeSame(row, found)
 }
 
-/** Starting again what was started is fine; starting something else under its id is not. */
+/** Starting the same saga again is allowed. Starting another one with its id is not. */
 function judgeSame(row: NewSaga, found: Existing | undefined): void {
-  if (found === undefined) return // purged meanwhile: it has been, and has ended
+  if (found === undefined) return // it has ended and was deleted
   if (found.name !== row.name)
     throw new SagaIdTakenError(row.id, `it is a saga "${found.name}", not "${row.name}"`)
   if (found.input_hash !== row.inputHash)
     throw new SagaIdTakenError(row.id, 'it was started with another input')
+}
+
+/** The incarnation that has the saga's id, and the epoch of its partition. */
+async function readStart(
+  store: Store,
+  id: string,
+  partition: string,
+): Promise<{ readonly incarnation: number | undefined; readonly epoch: bigint }> {
+  const [row] = await store.read<{ incarnation: unknown; epoch: string | number | bigint | null }>(
+    sql`select (select incarnation from ${store.table('saga')} where id = ${id}) as incarnation, (select epoch from
+      ${store.table('lease')} where scope = ${scopeOfPartition(partition)} and name = ${partition}) as epoch`,
+  )
+  const incarnation = row?.incarnation ?? undefined
+  return {
+    incarnation: incarnation === undefined ? undefined : Number(incarnation),
+    epoch: BigInt(row?.epoch ?? 0),
+  }
 }

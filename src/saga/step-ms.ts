@@ -7,17 +7,17 @@ export interface StepMs {
   readonly p95: number
 }
 
-/** Of the 300 sagas that ended last, at most a thousand steps: from the entry before it to that of the step. */
+/** The duration of steps, from their row to their result: at most 1,000 steps of the 300 sagas that ended last. */
 export async function readStepMs(tx: Pick<TransactionBase, 'store' | 'query'>): Promise<StepMs | undefined> {
   const { table } = tx.store
   const rows = await tx.query<{ ms: unknown }>(
-    sql`select e.at_ms - coalesce(p.at_ms, s.started_at_ms) as ms
-      from (select id, started_at_ms from ${table('saga')} where ended_at_ms is not null
-        order by ended_at_ms desc limit 300) as s
-      join ${table('saga_entry')} as e on e.saga_id = s.id and e.kind = 'step'
-      left join ${table('saga_entry')} as p on p.saga_id = s.id and p.seq = e.seq - 1 limit 1000`,
+    sql`select c.settled_at_ms - c.began_at_ms as ms
+      from (select incarnation from ${table('saga')} where ended_at_ms is not null order by ended_at_ms desc limit 300) as s
+      join ${table('saga_call')} as c on c.incarnation = s.incarnation and c.outcome = 'done'
+        and c.kind in ('step', 'transaction', 'two-phase', 'http', 'tcc', 'pivot') limit 1000`,
   )
-  const ms = rows.map((row) => Number(row.ms)).sort((a, b) => a - b)
+  // Runners estimate the store's clock, so a short step can seem to end before it began.
+  const ms = rows.map((row) => Math.max(0, Number(row.ms))).sort((a, b) => a - b)
   if (ms.length === 0) return undefined
   const at = (share: number): number => ms[Math.floor(ms.length * share)] as number
   return { p50: at(0.5), p95: at(0.95) }

@@ -1,13 +1,26 @@
 import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
+/** A key that counts up. */
+const COUNTED = {
+  postgres: 'bigint generated always as identity primary key',
+  sqlite: 'integer primary key autoincrement',
+}
+
+/** A higher priority counts as an earlier time, so that one index orders both. */
+const PRIORITY_MS = '1000000000000'
+
 /**
- * `saga`: one row per saga. `wake_at_ms` is when somebody has to look at it: null once it has ended or is stuck,
- * `IN_HAND` while a runner has it in memory, and else a time on the store's clock, less a share for its priority.
- * `held` is 1 from the moment a runner takes it until it lays it down in good order: what is still held when a
- * partition changes hands may have had a step under way.
- * `saga_entry`: the journal, append only, in order of `seq` within a saga. `saga_signal`: what was sent to a saga.
- * `saga_flow`: one row per limit, locked while admissions under it are counted.
+ * `saga`: one row per saga.
+ * - `due_at_ms`: when the saga continues by itself; null if it waits for an event.
+ * - `events`: the number of signals, cancellations and ends of children that have not been read yet. Signals do not count before
+ *   the saga has `begun`, because they must not start it early.
+ * - `held_epoch`: the epoch under which a runner has the saga in memory.
+ * - `queued`: the saga is due and waits for a place under its concurrency limit.
+ * - `poll_at_ms` follows from these columns: when a runner has to load the saga.
+ *
+ * `saga_call`: one row per call of a saga's code (`CallRow`). `saga_signal`: the signals of a saga. `saga_flow`: one row per
+ * limit, locked while places under it are counted. `saga_schedule`: the last tick of each recurring saga.
  */
 export const sagaTables: TableSet = {
   capability: 'saga',
@@ -18,38 +31,60 @@ export const sagaTables: TableSet = {
       statements: createTables(({ table, index }, { dialect, bigint, clustered }) => [
         `create table ${table('saga')} (
   id text primary key,
+  incarnation ${bigint} not null,
   name text not null,
-  partition text not null,
+  partition_name text not null,
   state text not null,
-  wake_at_ms ${bigint},
-  held integer not null,
+  due_at_ms ${bigint},
+  events integer not null default 0,
+  held_epoch ${bigint},
+  queued integer not null default 0,
+  begun integer not null default 0,
+  crashes integer not null default 0,
   cancel integer not null default 0,
   priority integer not null default 0,
   started_at_ms ${bigint} not null,
   deadline_at_ms ${bigint},
   ended_at_ms ${bigint},
   parent_id text,
+  parent_incarnation ${bigint},
   flow_key text,
-  admitted integer not null default 0,
   input_hash text,
   input text,
+  continues text,
   output text,
-  reason text
+  reason text,
+  poll_at_ms ${bigint} generated always as (case
+    when state not in ('running', 'undoing') or held_epoch is not null or queued = 1 then null
+    when events > 0 then 0
+    when due_at_ms <= started_at_ms then due_at_ms - priority * ${PRIORITY_MS}
+    else due_at_ms end) ${dialect === 'postgres' ? 'stored' : 'virtual'}
 )`,
-        `create index ${index('saga_wake')} on ${table('saga')} (partition, wake_at_ms) where wake_at_ms is not null`,
-        `create index ${index('saga_flow_key')} on ${table('saga')} (name, flow_key) where flow_key is not null and ended_at_ms is null`,
+        `create index ${index('saga_poll')} on ${table('saga')} (partition_name, poll_at_ms) where poll_at_ms is not null`,
+        `create index ${index('saga_unfinished')} on ${table('saga')} (partition_name, held_epoch) where ended_at_ms is null`,
+        `create index ${index('saga_flow_key')} on ${table('saga')} (name, flow_key) where flow_key is not null and held_epoch is not null`,
+        `create index ${index('saga_queued')} on ${table('saga')} (name, started_at_ms) where queued = 1`,
         `create index ${index('saga_ended')} on ${table('saga')} (ended_at_ms) where ended_at_ms is not null`,
-        `create index ${index('saga_stuck')} on ${table('saga')} (state, started_at_ms) where state = 'stuck'`,
-        `create table ${table('saga_entry')} (
-  saga_id text not null,
-  seq integer not null,
+        `create table ${table('saga_call')} (
+  incarnation ${bigint} not null,
+  position text not null,
+  begin_order integer not null,
+  stage integer not null,
   kind text not null,
   step text not null,
-  pos integer not null,
-  hash text,
-  data text,
-  at_ms ${bigint} not null,
-  primary key (saga_id, seq)
+  input_hash text,
+  ids_drawn integer not null,
+  outcome text,
+  result text,
+  error text,
+  attempts integer not null,
+  failures integer not null,
+  due_at_ms ${bigint},
+  began_at_ms ${bigint} not null,
+  settled_at_ms ${bigint},
+  finished_at_ms ${bigint},
+  caller text,
+  primary key (incarnation, position)
 )${clustered}`,
         `create table ${table('saga_signal')} (
   number ${COUNTED[dialect]},
@@ -60,14 +95,9 @@ export const sagaTables: TableSet = {
   sent_at_ms ${bigint} not null,
   unique (saga_id, name, id)
 )`,
-        `create table ${table('saga_flow')} (key text primary key, window_at_ms ${bigint} not null, used integer not null)${clustered}`,
+        `create table ${table('saga_schedule')} (name text primary key, last_tick_ms ${bigint} not null)${clustered}`,
+        `create table ${table('saga_flow')} (flow_key text primary key, window_at_ms ${bigint} not null, used integer not null)${clustered}`,
       ]),
     },
   ],
-}
-
-/** A key that counts up. */
-const COUNTED = {
-  postgres: 'bigint generated always as identity primary key',
-  sqlite: 'integer primary key autoincrement',
 }

@@ -1,6 +1,7 @@
 import * as crypto from 'node:crypto'
 import { canonical } from '../core/canonical.ts'
-import { PayloadError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
+
 import { encodeJson } from '../core/json.ts'
 
 /** The largest input or result, as JSON. */
@@ -9,7 +10,7 @@ const VALUE_LIMIT_BYTES = 1_048_576
 /**
  * Encodes an input or a result. What JSON would change silently is refused, a Date included: on replay it would be
  * text where the type says Date. `undefined` as the whole value is fine and is stored as nothing.
- * @throws PayloadError, outcome `not-applied`
+ * @throws PAYLOAD_INVALID, outcome `not-applied`
  */
 export function encodeValue(subject: string, value: unknown): string | null {
   switch (typeof value) {
@@ -42,9 +43,10 @@ export function hashOf(text: string | null): string | null {
 /** Deep enough for anything that encodeJson then refuses with its own words. */
 function refuseDates(subject: string, value: object, path: string, depth: number): void {
   if (value instanceof Date) {
-    throw new PayloadError(subject, [
-      { path, message: 'a Date has no JSON form; send its toISOString() or its number' },
-    ])
+    throw new HoldfastError('PAYLOAD_INVALID', {
+      subject: subject,
+      issues: [{ path, message: 'a Date has no JSON form; send its toISOString() or its number' }],
+    })
   }
   if (depth > 200) return
   for (const [name, member] of Object.entries(value)) {

@@ -172,7 +172,10 @@ describe.each(stores)('on $name', ({ open }) => {
       call('undo', { epoch: 2n }),
       call('do', { step: 'b', epoch: 2n }),
     ]) {
-      await expect(step(p, late)).rejects.toMatchObject({ code: 'STALE_EPOCH', presented: 2n, current: 3n })
+      await expect(step(p, late)).rejects.toMatchObject({
+        code: 'STALE_EPOCH',
+        details: { presented: 2n, current: 3n },
+      })
     }
     expect(await applied(opened.store)).toEqual(['charge do'])
     expect(await step(p, call('do', { epoch: 3n }))).toMatchObject({ kind: 'repeated' })
@@ -188,7 +191,10 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(await rows(store)).toEqual(before)
     await expect(step(p, call('undo', { epoch: 1n }))).rejects.toMatchObject({ code: 'STALE_EPOCH' })
     const stale = store.transaction((tx) => p.advance(tx, call('undo', { epoch: 1n })))
-    await expect(stale).rejects.toMatchObject({ code: 'STALE_EPOCH', presented: 1n, current: 2n })
+    await expect(stale).rejects.toMatchObject({
+      code: 'STALE_EPOCH',
+      details: { presented: 1n, current: 2n },
+    })
     expect(await step(p, call('undo', { epoch: 2n }))).toMatchObject({ kind: 'done' })
   })
 
@@ -311,7 +317,7 @@ describe('on postgres', () => {
     )
     go()
     await successor
-    expect(await outcome).toMatchObject({ code: 'STALE_EPOCH', presented: 1n, current: 2n })
+    expect(await outcome).toMatchObject({ code: 'STALE_EPOCH', details: { presented: 1n, current: 2n } })
     expect(await applied(opened.store)).toEqual(['successor'])
   })
 

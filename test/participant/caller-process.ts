@@ -19,9 +19,8 @@ const say = (line: object): void => void process.stdout.write(`${JSON.stringify(
 // Bounds how long a stopped process can hold what it has locked.
 const opened = openStoreAt(at, { idle_in_transaction_session_timeout: 700 })
 const { store } = opened
-const lease = await until(
-  () => acquireLease(store, { scope: 'sagas', name: 'order-1', owner: name, ttlMs: 1_000 }),
-  { deadlineMs: 20_000 },
+const lease = await until(() =>
+  acquireLease(store, { scope: 'sagas', name: 'order-1', owner: name, ttlMs: 1_000 }),
 )
 say({ epoch: Number(lease.epoch) })
 if (stopAt !== undefined) failpoints.arm(stopAt, 'stop', { times: 1 })

@@ -86,8 +86,7 @@ describe('callStep', () => {
     })
     await expect(callStep(url, { ...base, phase: 'do', epoch: 1n })).rejects.toMatchObject({
       code: 'STALE_EPOCH',
-      presented: 1n,
-      current: 2n,
+      details: { presented: 1n, current: 2n },
     })
     await callStep(url, { ...base, phase: 'undo' })
     await expect(callStep(url, { ...base, phase: 'do' })).rejects.toMatchObject({ code: 'STEP_UNDONE' })

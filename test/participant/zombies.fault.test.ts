@@ -19,8 +19,7 @@ const SERVING = new URL('./serving-process.ts', import.meta.url)
 const [, pgStore] = stores as [unknown, (typeof stores)[number]]
 
 const start = (options: object) => startFixture<Line>(CALLER, { args: [JSON.stringify(options)] })
-const stopped = (pid: number) =>
-  until(() => isStopped(pid), { deadlineMs: 20_000, everyMs: 50, what: 'the process to stop' })
+const stopped = (pid: number) => until(() => isStopped(pid), { everyMs: 50, what: 'the process to stop' })
 
 describe('a saga runner that is stopped (SIGSTOP) past its lease and goes on (SIGCONT) after its successor was there', () => {
   // Before the barrier, with the gate locked, and with the work done: the last two end with their connection.
@@ -36,7 +35,7 @@ describe('a saga runner that is stopped (SIGSTOP) past its lease and goes on (SI
       const zombie = start({ at, name: 'zombie', step: 'charge', stopAt })
       await stopped(zombie.pid)
       const successor = start({ at, name: 'successor', step })
-      const { kind } = await successor.line((line) => line.kind !== undefined, { deadlineMs: 20_000 })
+      const { kind } = await successor.line((line) => line.kind !== undefined)
       expect(kind).toBe('done')
       zombie.thaw()
       const end = await zombie.line((line) => line.code !== undefined || line.kind !== undefined)
@@ -59,7 +58,7 @@ describe('a saga runner that is stopped (SIGSTOP) past its lease and goes on (SI
       const zombie = start({ at, url: service.url, name: 'zombie', step: 'charge', stopAt: 'send' })
       await stopped(zombie.pid)
       const successor = start({ at, url: service.url, name: 'successor', step })
-      expect(await successor.line((line) => line.kind !== undefined, { deadlineMs: 20_000 })).toMatchObject({
+      expect(await successor.line((line) => line.kind !== undefined)).toMatchObject({
         kind: 'done',
       })
       zombie.thaw()

@@ -1,78 +1,82 @@
-/** Judges what programs left behind, from the program and the participants' tables alone. */
-import type { Node, Program } from './program.ts'
+/** Judges what programs left behind, from the program, the journal and the tables of the participants. */
+import type { CallRow } from 'holdfast/saga'
+import { type Node, type Program, stepsOf } from './program.ts'
+
+/** What became of a program. */
+export interface Outcome {
+  readonly state: string
+  readonly entries: readonly CallRow[]
+  /** `do NAME` and `undo NAME`, each as often as it happened. */
+  readonly effects: readonly string[]
+}
 
 /**
- * What is wrong with the effects of one ended program; empty when nothing is.
- *
- * Each effect once. Completed: every step done, every try confirmed, nothing undone or cancelled. Failed or cancelled:
- * whatever was done was undone, nothing is confirmed and no pivot was passed, nothing was undone that was not done
- * unless its outcome could be unknown (a local step), and nothing stands behind a step that was refused. What a step over
- * both stores did in one it did in the other, whatever became of the saga.
+ * Returns what is wrong with the effects of one ended program. Each effect happens at most once. A call whose row is `done` has its
+ * effect, unless it was compensated. Completed: nothing is owed, and every try is confirmed. Failed or cancelled: nothing remains.
  */
-export function judge(program: Program, state: string, effects: readonly string[]): string[] {
+export function judge(program: Program, { state, entries, effects }: Outcome): string[] {
   const problems: string[] = []
   const counts = new Map<string, number>()
   for (const effect of effects) counts.set(effect, (counts.get(effect) ?? 0) + 1)
   for (const [effect, n] of counts) if (n > 1) problems.push(`"${effect}" happened ${n} times`)
   const has = (effect: string): boolean => counts.has(effect)
-  const all = flat(program.nodes)
-  for (const { name } of all.filter((node) => node.kind === 'both')) {
-    for (const what of [`do ${name}`, `undo ${name}`]) {
-      if (has(what) !== has(`${what} in the other`)) problems.push(`"${what}" stands in one store only`)
-    }
+  const rowOf = (name: string): CallRow | undefined =>
+    entries.find(({ step }) => step === name || step.endsWith(`/${name}`))
+  const isKept = (name: string): boolean => {
+    const row = rowOf(name)
+    return row?.outcome === 'done' && row.stage !== 2
   }
-  const refused = all.filter((node) => 'fails' in node && node.fails === 'refused')
+
   if (state === 'stuck') problems.push('it is stuck')
-  else if (state === 'completed') {
-    if (refused.length > 0) problems.push(`it completed though ${refused[0]?.name} refuses`)
-    if (program.throws) problems.push('it completed though it throws')
-    for (const node of all) {
-      if (isStep(node) || node.kind === 'pivot') {
-        if (!has(`do ${node.name}`)) problems.push(`${node.name} was not done`)
-        if (has(`undo ${node.name}`)) problems.push(`${node.name} was undone`)
-      }
-      if (node.kind === 'tcc') {
-        if (!has(`confirm ${node.name}`)) problems.push(`${node.name} was not confirmed`)
-        if (has(`cancel ${node.name}`)) problems.push(`${node.name} was cancelled`)
-      }
+  else if (!['completed', 'failed', 'cancelled'].includes(state)) problems.push(`it is still ${state}`)
+  const reasons = program.nodes.filter(mustFail)
+  if (state === 'completed' && (reasons.length > 0 || program.throws))
+    problems.push(`it completed, although ${reasons[0]?.name ?? 'the code'} fails`)
+  if (state === 'failed' && reasons.length === 0 && !program.throws)
+    problems.push('it failed without a reason')
+
+  for (const node of program.nodes) {
+    for (const { kind, name, fails } of stepsOf(node)) {
+      const [done, undone] = [has(`do ${name}`), has(`undo ${name}`)]
+      const kept = isKept(node.kind === 'child' ? node.name : name)
+      if (kind === 'both')
+        for (const what of [`do ${name}`, `undo ${name}`])
+          if (has(what) !== has(`${what} in the other`)) problems.push(`"${what}" happened in one store only`)
+      if (kept && state !== 'completed') problems.push(`${name} keeps its effect`)
+      if (kept && !done) problems.push(`${name} is done, but has no effect`)
+      if (kept && undone) problems.push(`${name} was undone`)
+      if (!kept && done && !undone) problems.push(`${name} was done and not undone`)
+      if (!done && undone && kind !== 'local') problems.push(`${name} was undone and not done`)
+      if (done && fails === 'refused') problems.push(`${name} was done, although it refuses`)
     }
-  } else if (state === 'failed' || state === 'cancelled') {
-    if (state === 'failed' && refused.length === 0 && !program.throws)
-      problems.push('it failed for no reason')
-    for (const node of all) {
-      if (isStep(node)) {
-        const done = has(`do ${node.name}`)
-        const undone = has(`undo ${node.name}`)
-        if (done && !undone) problems.push(`${node.name} was done and not undone`)
-        if (!done && undone && node.kind !== 'local') problems.push(`${node.name} was undone and not done`)
-        if (done && node.fails === 'refused') problems.push(`${node.name} was done though it refuses`)
-      }
-      if (node.kind === 'tcc') {
-        if (has(`confirm ${node.name}`)) problems.push(`${node.name} was confirmed`)
-        if (has(`try ${node.name}`) && !has(`cancel ${node.name}`))
-          problems.push(`${node.name} was tried and not cancelled`)
-      }
-      if (node.kind === 'pivot' && has(`do ${node.name}`))
-        problems.push(`it went back past its pivot ${node.name}`)
+    const isDecisive = node.kind !== 'race' && node.kind !== 'patch' && node.kind !== 'try'
+    if (state === 'completed' && isDecisive)
+      for (const { name } of stepsOf(node)) if (!has(`do ${name}`)) problems.push(`${name} was not done`)
+    if (node.kind === 'tcc') {
+      const [tried, confirmed, cancelled] = ['try', 'confirm', 'cancel'].map((what) =>
+        has(`${what} ${node.name}`),
+      )
+      if (confirmed !== (state === 'completed'))
+        problems.push(`${node.name} was ${confirmed ? '' : 'not '}confirmed`)
+      if (state === 'completed' ? cancelled : tried && !cancelled)
+        problems.push(`${node.name} was ${cancelled ? '' : 'not '}cancelled`)
     }
-    const order = program.nodes
-    const firstRefused = order.findIndex((node) => 'fails' in node && node.fails === 'refused')
-    if (firstRefused >= 0) {
-      for (const node of flat(order.slice(firstRefused + 1))) {
-        if (has(`do ${node.name}`) || has(`try ${node.name}`))
-          problems.push(`${node.name} was done after a refusal`)
-      }
-    }
-  } else problems.push(`it is still ${state}`)
+    if (node.kind === 'pivot' && has(`do ${node.name}`) !== (state === 'completed'))
+      problems.push(`the pivot ${node.name} does not agree with the end`)
+  }
   return problems
 }
 
-function flat(nodes: readonly Node[]): Node[] {
-  return nodes.flatMap((node) =>
-    node.kind === 'all' ? node.branches.flatMap((branch) => flat(branch)) : [node],
-  )
+/** Whether the code fails here, whatever happens. */
+function mustFail(node: Node): boolean {
+  if (node.kind === 'all' || node.kind === 'child')
+    return stepsOf(node).some(({ fails }) => fails === 'refused')
+  return 'fails' in node && node.fails === 'refused'
 }
 
-function isStep(node: Node): node is Extract<Node, { fails: string }> {
-  return 'fails' in node
+/** The names of the steps that have no compensation. */
+export function afterPivot({ nodes }: Program): ReadonlySet<string> {
+  const pivot = nodes.findIndex(({ kind }) => kind === 'pivot')
+  const rest = pivot < 0 ? [] : nodes.slice(pivot)
+  return new Set(rest.flatMap((node) => [node.name, ...stepsOf(node).map(({ name }) => name)]))
 }

@@ -1,19 +1,12 @@
-import { type OwnTransaction, type Store, sql } from 'holdfast'
+import { type OwnTransaction, sql } from 'holdfast'
 import { saga } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
 import { until } from '../support/wait.ts'
 import { reusedStores as stores } from './reused.ts'
-import { effectsOf, quick, startRunner } from './stores.ts'
+import { effectsOf, journalOf, quick, startRunner } from './stores.ts'
 
 const note = (tx: OwnTransaction, id: string, what: string) =>
   tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)
-
-async function inHistory(store: Store, id: string): Promise<string[]> {
-  const rows = await store.query<{ kind: string; step: string }>(
-    sql`select kind, step from ${store.table('saga_entry')} where saga_id = ${id} order by seq`,
-  )
-  return rows.map((row) => `${row.kind} ${row.step}`.trim())
-}
 
 describe.each(stores)('sagas on $name', ({ open }) => {
   it('run their steps in order, give each result on, and end with a result', async () => {
@@ -33,8 +26,8 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     })
     await using _runner = await startRunner(store, [add])
     expect(await add.run(store, { a: 1 }, { id: 'x' })).toBe(30)
-    expect(keys).toEqual(['x/first', 'x/second'])
-    expect(await inHistory(store, 'x')).toEqual(['step first', 'step second'])
+    expect(keys).toEqual([expect.stringMatching(/^x~\w+\/first$/), expect.stringMatching(/^x~\w+\/second$/)])
+    expect(await journalOf(store, 'x')).toEqual(['first done', 'second done'])
     const again = await add.start(store, { a: 1 }, { id: 'x' })
     expect(await again.result()).toBe(30)
     expect(keys.length).toBe(2)
@@ -86,16 +79,14 @@ describe.each(stores)('sagas on $name', ({ open }) => {
       code: 'SAGA_FAILED',
       message: expect.stringContaining('none left'),
     })
-    expect(undone).toEqual([['trip/flight:undo', { seat: 7 }]])
+    expect(undone).toEqual([[expect.stringMatching(/^trip~\w+\/flight:undo$/), { seat: 7 }]])
     expect(await effectsOf(store, 'trip')).toEqual(['room', 'no room'])
     expect(await handle.state()).toBe('failed')
-    expect(await inHistory(store, 'trip')).toEqual([
-      'step flight',
-      'step hotel',
-      'failed car',
-      'undoing',
-      'undone hotel',
-      'undone flight',
+    expect(await journalOf(store, 'trip')).toEqual([
+      'flight done compensated',
+      'hotel done compensated',
+      'car refused',
+      'compensate done',
     ])
   })
 
@@ -115,12 +106,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     await using _runner = await startRunner(store, [pay])
     await expect(pay.run(store, undefined, { id: 'p' })).rejects.toMatchObject({ code: 'SAGA_FAILED' })
     expect(undone).toEqual(['unknown'])
-    expect(await inHistory(store, 'p')).toEqual([
-      'attempt charge',
-      'failed charge',
-      'undoing',
-      'undone charge',
-    ])
+    expect(await journalOf(store, 'p')).toEqual(['charge failed compensated', 'compensate done'])
   })
 
   it('try a step again until it works, and stop a step that takes too long', async () => {
@@ -132,7 +118,8 @@ describe.each(stores)('sagas on $name', ({ open }) => {
         'slow',
         async ({ signal, attempt }) => {
           tries += 1
-          if (attempt < 3) await new Promise((resolve) => signal.addEventListener('abort', resolve))
+          if (attempt < 3)
+            await new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)))
           return attempt
         },
         { timeoutMs: 30, retry: quick },
@@ -219,7 +206,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     })
     await using _runner = await startRunner(store, [order])
     const back = await order.start(store, false, { id: 'back' })
-    await until(async () => (await inHistory(store, 'back')).length === 1)
+    await until(async () => (await journalOf(store, 'back')).includes('long begun'))
     await back.cancel()
     await expect(back.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
     expect(log).toEqual(['undo a'])
@@ -227,7 +214,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     await expect(late.result()).rejects.toThrow('ran out of its time')
     expect(await late.state()).toBe('cancelled')
     const past = await order.start(store, true, { id: 'past' })
-    await until(async () => (await inHistory(store, 'past')).includes('step long'))
+    await until(async () => (await journalOf(store, 'past')).includes('long done'))
     await past.cancel()
     await past.signal('go on')
     expect(await past.result()).toBe('done')
@@ -291,7 +278,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     expect(await trip.run(store, false, { id: 'ok' })).toEqual({ flight: 'LH1', hotel: 12 })
     await expect(trip.run(store, true, { id: 'no' })).rejects.toThrow('full')
     expect(log).toEqual(['undo flight'])
-    expect(await inHistory(store, 'ok')).toContain('step book/hotel/reserve')
+    expect(await journalOf(store, 'ok')).toContain('book/hotel/reserve done')
   })
 
   it('undo the step of a branch that was stopped while its effect may have happened', async () => {
@@ -322,7 +309,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     await using _runner = await startRunner(store, [book])
     const handle = await book.start(store, undefined, { id: 'both' })
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
-    expect(undone).toEqual([['both/both/card/charge:undo', undefined]])
+    expect(undone).toEqual([[expect.stringMatching(/^both~\w+\/both\/card\/charge:undo$/), undefined]])
   })
 
   it('race branches, and undo those that lose at once', async () => {

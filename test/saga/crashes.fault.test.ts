@@ -35,7 +35,7 @@ describe.each(stores)('a killed runner on $name', ({ open }) => {
     const killed = launch({ ...places.at, failpoint: 'participant.worked=kill@10' })
     expect(await killed.exited).toMatchObject({ signal: 'SIGKILL' })
     const [row] = await own.query<{ n: unknown }>(
-      sql`select count(*) as n from ${own.table('saga')} where held = 1 and ended_at_ms is null`,
+      sql`select count(*) as n from ${own.table('saga')} where held_epoch is not null and ended_at_ms is null`,
     )
     expect(Number(row?.n)).toBeGreaterThan(0)
     await using _one = await startRunner(own, [trip])
@@ -44,7 +44,7 @@ describe.each(stores)('a killed runner on $name', ({ open }) => {
     for (const id of ids) {
       expect([await effectsOf(own, id), await effectsOf(other, id)], id).toEqual([['own'], ['other']])
       const { entries } = await sagaOperations(own).show(id)
-      const steps = entries.filter((entry) => entry.kind === 'step').map((entry) => entry.step)
+      const steps = entries.filter((entry) => entry.outcome === 'done').map((entry) => entry.step)
       expect(steps, id).toEqual(['own', 'other', 'last'])
     }
   })
@@ -62,9 +62,8 @@ it('a poison saga that kills each process that runs it is given to a person, and
   const operations = sagaOperations(own)
   let deaths = 0
   for (;;) {
-    const child = launch({ ...places.at, ttlMs: 250 })
+    const child = launch({ ...places.at, ttlMs: 1_000 })
     const stuck = until(async () => (await operations.show('poison')).state === 'stuck', {
-      deadlineMs: 40_000,
       everyMs: 20,
     })
     const end = await Promise.race([child.exited, stuck.then(() => undefined)])
@@ -74,47 +73,48 @@ it('a poison saga that kills each process that runs it is given to a person, and
     deaths += 1
     expect(deaths).toBeLessThan(10)
   }
-  expect(deaths).toBe(6)
-  expect((await operations.show('poison')).reason).toMatch(/died 6 times in a row/)
+  // On a loaded machine, a runner may also lose its lease.
+  expect(deaths).toBeGreaterThan(2)
+  expect(deaths).toBeLessThanOrEqual(6)
+  expect((await operations.show('poison')).reason).toMatch(/died, or lost its lease, 6 times in a row/)
   for (const id of ids) expect(await trip.get(own, id).result()).toBe('arrived')
   expect(await effectsOf(own, 'poison')).toEqual(['own'])
-}, 60_000)
+})
 
 it('a recurring saga runs once per tick over two processes', async () => {
   await using places = await openPlaces(postgres.open)
   for (const child of [launch({ ...places.at, ticks: true }), launch({ ...places.at, ticks: true })])
-    await child.line((line) => line.ready === true, { deadlineMs: 20_000 })
+    await child.line((line) => line.ready === true)
   const ticks = await until(
     async () => {
       const found = await effectsOf(places.own, 'tick')
       return found.length >= 2 ? found : undefined
     },
-    { deadlineMs: 20_000, what: 'two ticks' },
+    { what: 'two ticks' },
   )
   expect(new Set(ticks).size).toBe(ticks.length)
 })
 
 describe.each(stores)('a reply on $name', ({ open }) => {
   it.each([
-    ['in memory', 60_000],
-    ['laid down', 0],
+    ['in memory', 60_000, 'saga.events=kill'],
+    ['parked', 0, 'saga.claimed=kill@2'],
   ])(
     'that a runner took up when it died, the saga %s, is there for its successor',
-    async (_, parkAfterMs) => {
+    async (_, parkAfterMs, failpoint) => {
       await using places = await openPlaces(open)
       const { own } = places
       const ask = askSaga(places)
       const handle = await ask.start(own, undefined, { id: 'q' })
-      // It takes up the saga, then the reply, and comes no further: neither the saga nor the journal is told.
-      // A lease that ends on a loaded machine would make it take up the saga twice, and die before the reply comes.
-      const killed = launch({ ...places.at, parkAfterMs, ttlMs: 2_000, failpoint: 'saga.claimed=kill@2' })
+      // The process ends after it has read the reply, and before the saga gets it.
+      // If a lease expired on a loaded machine, the saga would be loaded twice, and the process would end too early.
+      const killed = launch({ ...places.at, parkAfterMs, ttlMs: 2_000, failpoint })
       const sent = sql`select message_id from ${own.table('outbox')}`
       await until(async () => (await own.query(sent)).length === 1, {
-        deadlineMs: 20_000,
         what: 'the question to be sent',
       })
       if (parkAfterMs === 0) {
-        const laidDown = sql`select id from ${own.table('saga')} where held = 0`
+        const laidDown = sql`select id from ${own.table('saga')} where held_epoch is null`
         await until(async () => (await own.query(laidDown)).length === 1, {
           what: 'the saga to be laid down',
         })

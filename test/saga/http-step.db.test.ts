@@ -61,7 +61,7 @@ const amounts = async (id: string) => [
 /** The calls that the participant's marks tell of. */
 async function calls(id: string): Promise<string[]> {
   const rows = await accounts.query<{ phase: string }>(
-    sql`select phase from holdfast_effect where id = ${id} and phase <> '' order by phase`,
+    sql`select phase from holdfast_effect where id like ${`${id}~%`} and phase <> '' order by phase`,
   )
   return rows.map((row) => row.phase)
 }
@@ -78,7 +78,7 @@ function network(lose: { readonly answers?: number; readonly requests?: number }
   const send: typeof fetch = async (url, init) => {
     const headers = new Headers(init?.headers)
     sent.push({
-      key: headers.get('idempotency-key'),
+      key: headers.get('idempotency-key')?.replace(/~\w+\//, '/') ?? null,
       epoch: headers.get(STEP_HEADERS.epoch),
       authorization: headers.get('authorization'),
     })

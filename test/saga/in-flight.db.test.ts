@@ -19,7 +19,9 @@ const stuck = saga('stuck', async (s) => {
   throw new Error('no')
 })
 const waits = saga('waits', (s) => s.receive('go'))
-const unknown = saga('unknown', async () => 1)
+const busy = saga('busy', (s) =>
+  s.step('work', ({ signal }) => new Promise((resolve) => signal.addEventListener('abort', resolve))),
+)
 
 const levels = async (store: Store) =>
   judgeSagas(await readSagaFacts(store)).map(({ level, check }) => `${level} ${check}`)
@@ -34,6 +36,7 @@ describe.each(stores)('what is in flight, on $name', ({ open }) => {
       oldestAgeMs: 0,
       unheld: 0,
       overdue: 0,
+      oldestDueMs: 0,
       stepMs: undefined,
       stuckSagas: [],
     })
@@ -52,19 +55,25 @@ describe.each(stores)('what is in flight, on $name', ({ open }) => {
     expect(found.stepMs?.p50).toBeGreaterThanOrEqual(0)
     expect(await levels(store)).toEqual(['warning sagas-stuck'])
 
-    // Of an urgent saga the time to wake lies far back from the start; only its age makes it overdue.
-    await unknown.start(store, undefined, { id: 'u', priority: 1_000 })
-    expect(await readInFlight(store)).toMatchObject({ inFlight: 2, overdue: 0 })
+    // The priority of a saga counts as an earlier time. Only its age makes it overdue.
+    await runner.stop()
+    const full = await startRunner(store, [fine, waits, busy], { concurrency: 1 })
+    await busy.start(store, undefined)
+    await fine.start(store, undefined, { id: 'u', priority: 1_000 })
+    await until(async () => (await readInFlight(store)).unheld === 0, { what: 'the runner to hold all' })
+    expect(await readInFlight(store)).toMatchObject({ inFlight: 3, overdue: 0 })
     await store.execute(
-      sql`update ${store.table('saga')} set started_at_ms = started_at_ms - 120000 where id = ${'u'}`,
+      sql`update ${store.table('saga')} set started_at_ms = started_at_ms - 120000,
+        due_at_ms = due_at_ms - 120000 where id = ${'u'}`,
     )
     const late = await readInFlight(store)
-    expect(late).toMatchObject({ inFlight: 2, overdue: 1 })
+    expect(late).toMatchObject({ inFlight: 3, overdue: 1 })
     expect(late.oldestAgeMs).toBeGreaterThanOrEqual(120_000)
+    expect(late.oldestDueMs).toBeGreaterThanOrEqual(120_000)
     expect(await levels(store)).toEqual(['warning sagas-stuck', 'warning sagas-overdue'])
 
-    await runner.stop()
-    expect(await readInFlight(store)).toMatchObject({ inFlight: 2, unheld: 2, overdue: 0 })
+    await full.stop({ drainMs: 0 })
+    expect(await readInFlight(store)).toMatchObject({ inFlight: 3, unheld: 3, overdue: 0 })
   })
 })
 

@@ -3,9 +3,9 @@ import { type Sql, type Store, sql } from 'holdfast'
 import { postgresDialect } from 'holdfast/postgres'
 import { describe, expect, it } from 'vitest'
 import { silentLog } from '../../src/core/log.ts'
-import type { Entry } from '../../src/saga/entry.ts'
-import { Journal } from '../../src/saga/journal.ts'
+import { Journal, type Writer } from '../../src/saga/journal.ts'
 import type { Guard } from '../../src/saga/journal-statements.ts'
+import type { CallRow } from '../../src/saga/rows.ts'
 
 interface Sent {
   /** The sagas whose entries it has, each with its entries. */
@@ -40,6 +40,7 @@ function journalOn({ inFlightMax = 1, batchMax = 100 } = {}) {
   const journal = new Journal(store, () => held, { inFlightMax, batchMax, log: silentLog })
   const ends: string[] = []
   let count = 0
+  const writers = new Map<string, Writer>()
   return {
     journal,
     sent,
@@ -49,21 +50,16 @@ function journalOn({ inFlightMax = 1, batchMax = 100 } = {}) {
       held = false
     },
     append(sagaId: string, guard = HERE): void {
-      const share = journal.share(sagaId, 'saga', guard)
+      const id = `${sagaId}@${guard.partition}`
+      const writer = writers.get(id) ?? journal.writer({ guard, id: sagaId, name: 'saga', incarnation: 1 })
+      writers.set(id, writer)
+      const share = writer.share()
       count += 1
-      const entry: Entry = {
-        seq: count,
-        kind: 'step',
-        step: `${sagaId}#${count}`,
-        pos: count,
-        hash: null,
-        data: null,
-        atMs: 0,
-      }
-      share.entries.push(entry)
+      const row = { step: `${sagaId}#${count}`, position: `${count}` } as CallRow
+      share.calls.set(row.position, row)
       share.durable.then(
-        () => ends.push(entry.step),
-        (error: { code: string }) => ends.push(`${entry.step} ${error.code}`),
+        () => ends.push(row.step),
+        (error: { code: string }) => ends.push(`${row.step} ${error.code ?? error.constructor.name}`),
       )
     },
   }
@@ -140,11 +136,11 @@ describe('group commit', () => {
       sent[3]?.answer()
       await turns()
       expect([...ends].sort()).toEqual(['a#1', `b#2 ${code}`, 'c#3'])
+      // What follows may depend on the rejected rows.
       append('b')
       await turns()
-      sent[4]?.answer()
-      await turns()
-      expect(ends).toContain('b#4')
+      expect(sent.length).toBe(4)
+      expect(ends).toContain(`b#4 ${code}`)
     },
   )
 
@@ -187,24 +183,6 @@ describe('group commit', () => {
     append('a')
     await turns()
     expect(sent.length).toBe(1)
-    expect(ends).toEqual(['a#1 STALE_EPOCH', 'a#2 STALE_EPOCH'])
-  })
-
-  it('a share that was taken out waits for what is under way, and can be put back before what came later', async () => {
-    const { journal, sent, append } = journalOn()
-    append('a')
-    await turns()
-    append('a')
-    const taking = journal.take('a')
-    sent[0]?.answer()
-    const taken = await taking
-    expect(taken?.entries.map((entry) => entry.step)).toEqual(['a#2'])
-    append('a')
-    if (taken !== undefined) journal.putBack(taken)
-    await turns()
-    expect(entriesOf(sent).slice(1)).toEqual([['a#2', 'a#3']])
-    sent[1]?.answer()
-    await journal.drained()
-    expect(journal.durable('a')).toBeUndefined()
+    expect(ends).toEqual(['a#1 Unanswered', 'a#2 Unanswered'])
   })
 })

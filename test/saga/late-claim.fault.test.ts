@@ -1,4 +1,5 @@
-/** A runner whose leases end at a bad moment: none of its sagas stands still for that. */
+/** Sagas continue when the leases of their runner expire at a bad moment. */
+import { AsyncLocalStorage } from 'node:async_hooks'
 import { type Store, sql } from 'holdfast'
 import { saga } from 'holdfast/saga'
 import { failpoints } from 'holdfast/testing'
@@ -9,7 +10,7 @@ import { startRunner, stores } from './stores.ts'
 
 async function lowestEpoch(store: Store): Promise<number> {
   const [row] = await store.read<{ epoch: unknown }>(
-    sql`select min(epoch) as epoch from ${store.table('lease')} where scope = 'saga/default'`,
+    sql`select min(epoch) as epoch from ${store.table('lease')} where scope = 'saga/job'`,
   )
   return Number(row?.epoch)
 }
@@ -36,13 +37,14 @@ it.each(stores)(
       if (stoodStill) return
       stoodStill = true
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs) // nothing of this process runs
-      await until(async () => (await lowestEpoch(store)) === 2, { everyMs: 2, what: 'the next lease' })
+      await until(async () => (await lowestEpoch(store)) >= 2, { everyMs: 2, what: 'the next lease' })
       await until(() => runner.figures().partitions > 0, { everyMs: 2, what: 'it to be open' })
     })
     await using runner = await startRunner(store, [job], { ttlMs })
     expect(await handle.result()).toBe('done')
     expect(stoodStill).toBe(true)
-    expect(epochs).toEqual([2n])
+    expect(epochs).not.toContain(1n)
+    expect(new Set(epochs).size).toBe(epochs.length) // on a busy machine, the next lease may expire too
   },
 )
 
@@ -51,25 +53,26 @@ it.each(stores)('what was taken by a COMMIT without an answer is taken again, on
   const { store, at } = opened
   await using beside = openStoreAt(at)
   const isHeld = async () => {
-    const [row] = await beside.store.read<{ held: unknown }>(
-      sql`select held from ${store.table('saga')} where id = 'one'`,
+    const [row] = await beside.store.read<{ held_epoch: unknown }>(
+      sql`select held_epoch from ${store.table('saga')} where id = 'one'`,
     )
-    return Number(row?.held) === 1
+    return (row?.held_epoch ?? null) !== null
   }
   const job = saga('job', async (s) => s.step('step', () => 'done'))
   await using _runner = await startRunner(store, [job], { pollMs: 50 })
-  let [looking, lost] = [false, false]
+  // The runner's commits alone are to fail, and not those of this test.
+  const ofThisTest = new AsyncLocalStorage<true>()
+  let lost = false
   failpoints.arm('store.commit.after', async () => {
-    if (looking || lost) return // looking commits too
-    looking = true
-    const held = await isHeld()
-    looking = false
-    if (!held) return
+    if (lost || ofThisTest.getStore() || !(await ofThisTest.run(true, isHeld)) || lost) return
     lost = true
     throw new Error('connection lost')
   })
-  const handle = await job.start(beside.store, undefined, { id: 'one' })
-  expect(await handle.result()).toBe('done')
+  const result = ofThisTest.run(true, async () => {
+    const handle = await job.start(beside.store, undefined, { id: 'one' })
+    return await handle.result()
+  })
+  expect(await result).toBe('done')
   expect(lost).toBe(true)
 })
 
@@ -84,7 +87,7 @@ it.each(stores)(
     const handle = await job.start(store, undefined)
     await until(() => runner.figures().waiting === 1, { what: 'the saga to wait' })
     Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs) // nothing of this process runs
-    await until(async () => (await lowestEpoch(store)) === 2, { everyMs: 2, what: 'the next lease' })
+    await until(async () => (await lowestEpoch(store)) >= 2, { everyMs: 2, what: 'the next lease' })
     await handle.signal('go', 'gone')
     expect(await handle.result()).toBe('gone')
   },

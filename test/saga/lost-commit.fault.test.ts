@@ -108,8 +108,8 @@ it.each([
       )
       expect(await toldOf(direct, id), id).toEqual(how === 'completes' ? ['do'] : ['do', 'undo'])
       const shown = await sagaOperations(direct).show(id)
-      const entries = shown.entries.filter((entry) => entry.kind !== 'attempt')
-      expect(new Set(entries.map((entry) => `${entry.kind} ${entry.step}`)).size, id).toBe(entries.length)
+      const steps = shown.entries.map((entry) => entry.step)
+      expect(new Set(steps).size, id).toBe(steps.length)
     }
     cutting.arm(0, mode)
     expect(cutting.cuts).toBeGreaterThan(6)
@@ -120,7 +120,7 @@ it.each([
 /** What was published for it; a copy has the id of its original, by which consumers tell. */
 async function toldOf(store: Store, id: string): Promise<string[]> {
   const rows = await store.query<{ message_id: string }>(
-    sql`select distinct message_id from ${store.table('outbox')} where key = ${id} order by message_id`,
+    sql`select distinct message_id from ${store.table('outbox')} where message_key = ${id} order by message_id`,
   )
   return rows.map((row) => row.message_id.split(':').at(-1) as string)
 }

@@ -78,7 +78,7 @@ function describeMessages(name: string, open: () => Promise<World>): void {
         dishes.map((dish) => order.run(store, { dish }, { id: `of ${dish}` })),
       )
       expect(results).toEqual(dishes.map((dish) => dish.length))
-      await until(() => replies.delivered.length === 12, { deadlineMs: 20_000, what: 'every reply to come' })
+      await until(() => replies.delivered.length === 12, { what: 'every reply to come' })
       for (const dish of dishes) expect(await effectsOf(kitchenStore, `of ${dish}`)).toEqual([`do ${dish}`])
       // A saga that has ended does not take what comes late.
       expect(await deliverReply0(store, 'of soup')).toBe(false)
@@ -184,7 +184,7 @@ describe.each(stores)('what cannot be sent, on $name', ({ open }) => {
     })
     await using _runner = await startRunner(store, [ask])
     // At the place where the ids are cut, half of a letter would be left.
-    const ids = ['a', 'b'].map((first) => `${first}${'💶'.repeat(199)}`)
+    const ids = ['a', 'b'].map((first) => `${first}${'💶'.repeat(189)}`)
     await Promise.all(ids.map((id) => ask.run(store, undefined, { id })))
     const rows = await store.query<{ message_id: string }>(
       sql`select message_id from ${store.table('outbox')}`,

@@ -90,7 +90,7 @@ export function kitchen(
       try {
         await participant.run(tx, call, async () => {
           await tx.execute(
-            sql`insert into effects (saga, what) values (${call.saga}, ${`${call.phase} ${dish}`})`,
+            sql`insert into effects (saga, what) values (${call.saga.replace(/~\w+$/, '')}, ${`${call.phase} ${dish}`})`,
           )
         })
       } catch (error) {

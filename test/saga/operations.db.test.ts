@@ -3,7 +3,7 @@ import { sql } from 'holdfast'
 import { checkUpgrade, saga, sagaOperations } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
 import { deferred } from '../../src/core/deferred.ts'
-import { nextTick } from '../../src/saga/recurring.ts'
+import { latestTick, nextTick } from '../../src/saga/recurring.ts'
 import { holdfast } from '../cli/run.ts'
 import { tempFolder } from '../support/files.ts'
 import { until } from '../support/wait.ts'
@@ -39,7 +39,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     const shown = await cli('show', 'retry')
     expect(shown.out).toContain('it is stuck: do of step "ship": the gate is closed')
     expect(shown.out).toMatch(
-      /✓ {2}hold[\s\S]*▲ {2}pay pivot[\s\S]*· {2}ship: a try failed[\s\S]*■ {2}stuck at ship/,
+      /✓ {2}hold[\s\S]*▲ {2}pay \(pivot\) → 7[\s\S]*· {2}ship: begun; .*; 2 failed attempts, the last: the gate is closed/,
     )
     expect((await cli('list', '--state', 'stuck', '--json')).json().sagas.length).toBe(3)
     // An id that is not there, or not stuck, is told before anything is done to those beside it.
@@ -56,10 +56,6 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     expect((await cli('retry', '--all', '--dry-run')).out).toContain('3 sagas would be told to try again')
     expect((await cli('skip-step', 'skip', '--result', '"by hand"')).code).toBe(0)
     expect(await handles[1]?.result()).toBe('by hand')
-    expect((await cli('fork', 'back', '--from', 'ship', '--to', 'again')).code).toBe(0)
-    await expect(order.get(store, 'again').result()).rejects.toMatchObject({ code: 'SAGA_STUCK' })
-    expect((await cli('skip-step', 'again')).code).toBe(0)
-    expect(await order.get(store, 'again').result()).toBeUndefined()
     expect((await cli('force-undo', 'back')).code).toBe(0)
     await expect(handles[2]?.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
     expect(log).toEqual(['undo back'])
@@ -68,9 +64,9 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     expect(await handles[0]?.result()).toBe('shipped')
     expect((await cli('retry', 'retry')).err).toContain('not stuck')
     expect((await cli('show', 'nobody')).err).toContain('there is no saga')
-    expect((await cli('purge', '--all')).out).toBe('removed 4 sagas\n')
+    expect((await cli('purge', '--all')).out).toBe('removed 3 sagas\n')
     const [left] = await store.query<{ n: unknown }>(
-      sql`select count(*) as n from ${store.table('saga_entry')}`,
+      sql`select count(*) as n from ${store.table('saga_call')}`,
     )
     expect(Number(left?.n)).toBe(0)
   })
@@ -88,17 +84,18 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     await using runner = await startRunner(store, [ask])
     const handle = await ask.start(store, undefined, { id: 'q' })
     await until(() => runner.figures().inMemory === 0)
-    expect((await cli('show', 'q')).out).toContain('it waits to be woken: signal "answer"')
+    expect((await cli('show', 'q')).out).toContain('it waits for an event: signal "answer"')
     expect((await cli('signal', 'q', 'answer', '42')).code).toBe(0)
     expect(await handle.result()).toEqual([1, 42])
     expect((await cli('fork', 'q', '--from', 'answer', '--to', 'q2')).code).toBe(0)
     await cli('signal', 'q2', 'answer', '43')
     expect(await ask.get(store, 'q2').result()).toEqual([1, 43])
-    await cli('fork', 'q', '--from', 'first', '--to', 'q3')
+    expect((await cli('fork', 'q', '--from', 'first', '--to', 'q3')).err).toContain('continued as "q2"')
+    await cli('fork', 'q2', '--from', 'first', '--to', 'q3')
     await cli('signal', 'q3', 'answer', '44')
     expect(await ask.get(store, 'q3').result()).toEqual([2, 44])
-    for (const id of ['', 'x'.repeat(401)]) {
-      const { code, err } = await cli('fork', 'q', '--from', 'first', '--to', id)
+    for (const id of ['', 'x'.repeat(381)]) {
+      const { code, err } = await cli('fork', 'q3', '--from', 'first', '--to', id)
       expect([code, err]).toEqual([64, expect.stringMatching(/fork: newId must /)])
     }
     await ask.start(store, undefined, { id: 'c' })
@@ -236,8 +233,31 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     ]
     await using _a = await startRunner(store, [tick], { recurring })
     await using _b = await startRunner(store, [tick], { recurring })
-    await until(() => ticks.length >= 2, { deadlineMs: 15_000 })
+    await until(() => ticks.length >= 2)
     expect(new Set(ticks).size).toBe(ticks.length)
+  })
+
+  it('a recurring saga starts once after ticks were missed, for the last of them', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const ticks: string[] = []
+    const tick = saga('tick', async (s, at: string) => s.step('note', () => void ticks.push(at)))
+    const recurring = [{ name: 'yearly', cron: '0 0 1 1 *', saga: tick, input: (t: Date) => t.toISOString() }]
+    const missedSince = Date.UTC(2000, 5, 1)
+    await store.execute(
+      sql`insert into ${store.table('saga_schedule')} (name, last_tick_ms) values ('yearly', ${missedSince})`,
+    )
+    await using _a = await startRunner(store, [tick], { recurring })
+    await using _b = await startRunner(store, [tick], { recurring })
+    await until(() => ticks.length > 0)
+    const lastMs = await until(async () => {
+      const [row] = await store.query<{ ms: number }>(
+        sql`select last_tick_ms as ms from ${store.table('saga_schedule')}`,
+      )
+      return Number(row?.ms) > missedSince ? Number(row?.ms) : undefined
+    })
+    expect(ticks).toEqual([new Date(lastMs).toISOString()])
+    expect(Date.now() - Date.parse(ticks[0] as string)).toBeLessThan(366 * 86_400_000)
   })
 
   it('check-upgrade from the command line reads a module, and ends with 1 when something would break', async () => {
@@ -273,4 +293,31 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
 it('ticks follow the time zone', () => {
   const after = new Date('2026-03-28T12:00:00Z')
   expect(nextTick('0 9 * * *', 'Europe/Berlin', after)?.toISOString()).toBe('2026-03-29T07:00:00.000Z')
+})
+
+it.each([
+  ['no tick was missed', '0 3 * * *', '2026-05-01T03:00:00Z', '2026-05-01T12:00:00Z', undefined],
+  [
+    'one tick was missed',
+    '0 3 * * *',
+    '2026-05-01T03:00:00Z',
+    '2026-05-02T03:00:00Z',
+    '2026-05-02T03:00:00.000Z',
+  ],
+  [
+    'months of seconds were missed',
+    '* * * * * *',
+    '2026-01-01T00:00:00Z',
+    '2026-05-02T03:00:05Z',
+    '2026-05-02T03:00:05.000Z',
+  ],
+  [
+    'the last of few ticks is long ago',
+    '0 0 1 1 *',
+    '2020-06-01T00:00:00Z',
+    '2026-12-31T00:00:00Z',
+    '2026-01-01T00:00:00.000Z',
+  ],
+])('the latest tick is found if %s', (_, cron, last, now, expected) => {
+  expect(latestTick({ cron }, Date.parse(last), Date.parse(now))?.toISOString()).toBe(expected)
 })

@@ -8,8 +8,9 @@ import { pgbouncerServer } from '../support/pgbouncer.ts'
 import { describeWith } from '../support/servers.ts'
 import { until } from '../support/wait.ts'
 import { judge } from './audit.ts'
-import { idOf, makeProgram, signalsOf, toSaga } from './program.ts'
+import { idOf, makeProgram, signalsOf, toChild, toSaga } from './program.ts'
 import { effectsOf, startRunner, stores } from './stores.ts'
+import { recordTrace } from './trace.ts'
 
 const [, onPostgres] = stores as [unknown, (typeof stores)[number]]
 const PROGRAMS = 60
@@ -24,25 +25,27 @@ describeWith(await pgbouncerServer(), 'sagas behind PgBouncer in transaction mod
     const places = { own: own.store, other: other.store, twoPhase: undefined }
     for (const { store } of [opened, second])
       await store.execute('create table calls (call_key text primary key)')
+    await recordTrace(opened.store)
     const definition = toSaga(places)
-    await using _one = await startRunner(own.store, [definition])
-    await using _two = await startRunner(own.store, [definition])
+    const sagas = [definition, toChild(places)]
+    await using _one = await startRunner(own.store, sagas)
+    await using _two = await startRunner(own.store, sagas)
     const programs = Array.from({ length: PROGRAMS }, (_, i) => makeProgram(SEED + i, { twoPhase: false }))
     for (const program of programs) {
       const handle = await definition.start(own.store, program.seed, { id: idOf(program) })
       for (const signal of signalsOf(program)) await handle.signal(signal, 1, { id: signal })
     }
     await until(async () => (await unfinished(opened.store)) === 0, {
-      deadlineMs: 25_000,
       everyMs: 50,
       what: 'the programs to end',
     })
     const problems: string[] = []
     for (const program of programs) {
       const id = idOf(program)
-      const { state } = await sagaOperations(opened.store).show(id)
+      const { state, entries } = await sagaOperations(opened.store).show(id)
       const effects = [...(await effectsOf(opened.store, id)), ...(await effectsOf(second.store, id))]
-      for (const problem of judge(program, state, effects)) problems.push(`seed ${program.seed}: ${problem}`)
+      for (const problem of judge(program, { state, entries, effects }))
+        problems.push(`seed ${program.seed}: ${problem}`)
     }
     expect(problems).toEqual([])
   })

@@ -5,17 +5,32 @@
  */
 import { type OwnTransaction, type Store, sql } from 'holdfast'
 import { StepRefusedError } from 'holdfast/participant'
-import { type ForwardContext, type Saga, type SagaContext, saga } from 'holdfast/saga'
+import { type AttemptContext, type ForwardContext, type Saga, type SagaContext, saga } from 'holdfast/saga'
 import { seededRandom } from 'holdfast/testing'
 import type { TwoPhase } from 'holdfast/two-phase'
+import { traceAttempt } from './trace.ts'
+
+export interface Step {
+  /** `both`: one transaction over both stores. */
+  readonly kind: 'local' | 'own' | 'other' | 'both'
+  readonly name: string
+  /**
+   * `lost`: the step has its effect, but each attempt fails with an unknown outcome. `late`: the first attempt ignores its signal and
+   * takes effect after its time-out.
+   */
+  readonly fails: 'never' | 'once' | 'refused' | 'lost' | 'late'
+}
 
 export type Node =
-  | {
-      /** `both`: one transaction over both stores. */
-      readonly kind: 'local' | 'own' | 'other' | 'both'
-      readonly name: string
-      readonly fails: 'never' | 'once' | 'refused'
-    }
+  | Step
+  /** The code catches the failure of the first step and runs the second one. */
+  | { readonly kind: 'try'; readonly name: string; readonly steps: readonly [Step, Step] }
+  /** Two branches. The code continues with the first one that ends. */
+  | { readonly kind: 'race'; readonly name: string; readonly branches: readonly (readonly Node[])[] }
+  /** Another saga with one step. */
+  | { readonly kind: 'child'; readonly name: string; readonly step: Step }
+  /** A step that the second version of the code has added. */
+  | { readonly kind: 'patch'; readonly name: string; readonly step: Step }
   | { readonly kind: 'tcc'; readonly name: string }
   | { readonly kind: 'sleep'; readonly name: string; readonly ms: number }
   | { readonly kind: 'receive'; readonly name: string }
@@ -43,18 +58,39 @@ export function makeProgram(seed: number, { twoPhase }: { readonly twoPhase: boo
   const pick = <T>(list: readonly T[]): T => list[Math.floor(random() * list.length)] as T
   let count = 0
   let pivoted = false
-  const step = (): Node => {
+  const step = (): Step => {
     const name = `s${++count}`
     const fails = pivoted
       ? pick(['never', 'never', 'once'] as const)
-      : pick(['never', 'never', 'never', 'once', 'refused'] as const)
+      : pick(['never', 'never', 'never', 'once', 'late', 'refused'] as const)
     return { kind: pick(kinds), name, fails }
+  }
+  const sure = (): Step => ({ ...step(), fails: 'never' })
+  const attempt = (): Node => {
+    const first = {
+      ...step(),
+      kind: pick(['local', 'other'] as const),
+      fails: pick(['lost', 'refused', 'never'] as const),
+    }
+    return { kind: 'try', name: `c${++count}`, steps: [first, sure()] }
+  }
+  const race = (): Node => {
+    const rival: Node =
+      random() < 0.5 ? sure() : { kind: 'sleep', name: `w${++count}`, ms: Math.floor(random() * 30) }
+    return { kind: 'race', name: `x${++count}`, branches: [[sure(), sure()], [rival]] }
+  }
+  const child = (): Node => {
+    const inner = { ...step(), kind: 'other', fails: pick(['never', 'never', 'refused'] as const) } as const
+    return { kind: 'child', name: `k${++count}`, step: inner }
   }
   const nodes: Node[] = []
   const length = 1 + Math.floor(random() * 5)
   for (let i = 0; i < length; i++) {
     const dice = random()
-    if (dice < 0.6) nodes.push(step())
+    if (dice < 0.36) nodes.push(step())
+    else if (dice < 0.42) nodes.push({ kind: 'patch', name: `v${++count}`, step: sure() })
+    else if (dice < 0.6 && !pivoted) nodes.push(pick([attempt, race, child])())
+    else if (dice < 0.6) nodes.push(step())
     else if (dice < 0.68) nodes.push({ kind: 'sleep', name: `w${++count}`, ms: Math.floor(random() * 15) })
     else if (dice < 0.76) nodes.push({ kind: 'receive', name: `r${++count}` })
     else if (dice < 0.84 && !pivoted) nodes.push({ kind: 'tcc', name: `t${++count}` })
@@ -73,6 +109,14 @@ export function makeProgram(seed: number, { twoPhase }: { readonly twoPhase: boo
 
 export const idOf = (program: Program): string => `program-${program.seed}`
 
+/** All steps of a node, also those of its branches. */
+export function stepsOf(node: Node): Step[] {
+  if ('branches' in node) return node.branches.flatMap((branch) => branch.flatMap(stepsOf))
+  if (node.kind === 'try') return [...node.steps]
+  if (node.kind === 'child' || node.kind === 'patch') return [node.step]
+  return 'fails' in node ? [node] : []
+}
+
 /** Every name that a program waits for. */
 export function signalsOf(program: Program): string[] {
   return program.nodes.flatMap((node) => (node.kind === 'receive' ? [node.name] : []))
@@ -82,12 +126,21 @@ export function note(tx: OwnTransaction, id: string, what: string) {
   return tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)
 }
 
+/** For compensations that no participant protects: a second one changes nothing. */
+function noteOnce(tx: OwnTransaction, id: string, what: string): Promise<number> {
+  return tx.execute(
+    sql`insert into effects (saga, what) select ${id}, ${what} where not exists (select 1 from effects where saga = ${id} and what = ${what})`,
+  )
+}
+
 /**
  * A participant outside of any store: what a step did is one line under its key, which a repetition finds. So a step that
  * runs twice under one key has one effect, and one that ran under two keys would have two.
  */
-async function external(store: Store, id: string, key: string, what: string): Promise<void> {
-  await store.transaction(async (tx) => {
+async function external(stores: ProgramStores, context: AttemptContext, what: string): Promise<void> {
+  const { saga: id, key } = context
+  await traceAttempt(stores.own, context)
+  await stores.other.transaction(async (tx) => {
     const inserted = await tx.execute(
       sql`insert into calls (call_key) values (${key}) on conflict (call_key) do nothing`,
     )
@@ -109,12 +162,29 @@ async function noteInBoth([own, other]: readonly OwnTransaction[], id: string, w
   }
 }
 
-export function toSaga(stores: ProgramStores): Saga<number, string> {
+/** The saga that programs start as a child. Its effects are noted for the program. */
+export function toChild(stores: ProgramStores): Saga<{ id: string; step: Step }, string> {
+  return saga<{ id: string; step: Step }, string>('child', async (s, { id, step: { name, fails } }) => {
+    await s.transaction(
+      name,
+      stores.other,
+      async (tx) => {
+        if (fails === 'refused') throw new StepRefusedError('no')
+        await note(tx, id, `do ${name}`)
+      },
+      { retry: quick, undo: (tx) => note(tx, id, `undo ${name}`), undoRetry: quick },
+    )
+    return 'done'
+  })
+}
+
+/** `version` 2 is the code after a deploy. */
+export function toSaga(stores: ProgramStores, version = 1): Saga<number, string> {
   return saga<number, string>('program', async (s, seed) => {
     const program = makeProgram(seed, { twoPhase: stores.twoPhase !== undefined })
     let at: SagaContext = s
     for (const node of program.nodes) {
-      const next = await runNode(at, node, stores)
+      const next = await runNode(at, node, stores, version)
       if (next !== undefined) at = next as unknown as SagaContext
     }
     if (program.throws) throw new Error('the program throws')
@@ -126,6 +196,7 @@ async function runNode(
   s: SagaContext,
   node: Node,
   stores: ProgramStores,
+  version: number,
 ): Promise<ForwardContext | undefined> {
   const id = s.sagaId
   switch (node.kind) {
@@ -136,25 +207,43 @@ async function runNode(
       await s.receive(node.name)
       return undefined
     case 'pivot':
-      return s.pivot(node.name, ({ key }) => external(stores.other, id, key, `do ${node.name}`), {
+      return s.pivot(node.name, (context) => external(stores, context, `do ${node.name}`), {
         retry: quick,
       })
     case 'tcc':
       await s.tcc(node.name, {
-        try: ({ key }) => external(stores.other, id, key, `try ${node.name}`),
-        confirm: ({ key }) => external(stores.other, id, key, `confirm ${node.name}`),
-        cancel: ({ key }) => external(stores.other, id, key, `cancel ${node.name}`),
+        try: (context) => external(stores, context, `try ${node.name}`),
+        confirm: (context) => external(stores, context, `confirm ${node.name}`),
+        cancel: (context) => external(stores, context, `cancel ${node.name}`),
         retry: quick,
       })
       return undefined
+    case 'patch':
+      if (version === 2 && s.patched(node.name)) await runNode(s, node.step, stores, version)
+      return undefined
+    case 'try':
+      try {
+        await runNode(s, node.steps[0], stores, version)
+      } catch {
+        await runNode(s, node.steps[1], stores, version)
+      }
+      return undefined
+    case 'child': {
+      const { step } = node
+      const undo = (): Promise<number> =>
+        stores.other.transaction((tx) => noteOnce(tx, id, `undo ${step.name}`))
+      await s.child(node.name, toChild(stores), { id, step }, { undo, undoRetry: quick })
+      return undefined
+    }
+    case 'race':
     case 'all':
-      await s.all(
+      await s[node.kind](
         node.name,
         Object.fromEntries(
           node.branches.map((branch, i) => [
             `b${i}`,
             async (b: SagaContext) => {
-              for (const inner of branch) await runNode(b, inner, stores)
+              for (const inner of branch) await runNode(b, inner, stores, version)
             },
           ]),
         ),
@@ -169,13 +258,17 @@ async function runNode(
       if (node.kind === 'local') {
         await s.step(
           name,
-          async ({ key, attempt }) => {
-            misbehave(attempt)
-            await external(stores.other, id, key, `do ${name}`)
+          async (context) => {
+            misbehave(context.attempt)
+            if (fails === 'late' && context.attempt === 1)
+              await new Promise((resolve) => setTimeout(resolve, 60))
+            await external(stores, context, `do ${name}`)
+            if (fails === 'lost') throw new Error('the reply is lost')
           },
           {
-            retry: quick,
-            undo: ({ key }) => external(stores.other, id, key, `undo ${name}`),
+            retry: fails === 'lost' ? { ...quick, attemptsMax: 2 } : quick,
+            ...(fails === 'late' && { timeoutMs: 30 }),
+            undo: (context) => external(stores, context, `undo ${name}`),
             undoRetry: quick,
           },
         )
@@ -197,11 +290,17 @@ async function runNode(
       await s.transaction(
         name,
         node.kind === 'own' ? stores.own : stores.other,
-        async (tx, { attempt }) => {
-          misbehave(attempt)
+        async (tx, context) => {
+          misbehave(context.attempt)
+          if (node.kind === 'other') await traceAttempt(stores.own, context)
           await note(tx, id, `do ${name}`)
+          if (fails === 'lost') throw new Error('the reply is lost')
         },
-        { retry: quick, undo: (tx) => note(tx, id, `undo ${name}`), undoRetry: quick },
+        {
+          retry: fails === 'lost' ? { ...quick, attemptsMax: 2 } : quick,
+          undo: (tx) => note(tx, id, `undo ${name}`),
+          undoRetry: quick,
+        },
       )
       return undefined
     }

@@ -8,10 +8,12 @@ import { seededRandom } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { startFixture } from '../support/process.ts'
 import { until } from '../support/wait.ts'
-import { judge } from './audit.ts'
+import { afterPivot, judge } from './audit.ts'
+import { checkTrace } from './model/trace.ts'
 import { idOf, makeProgram, type Program, type ProgramStores, signalsOf, toSaga } from './program.ts'
 import { isPostgres, openPrograms, type ProgramAddresses } from './program-stores.ts'
 import { stores } from './stores.ts'
+import { readTrace, recordTrace } from './trace.ts'
 
 const PROCESS = new URL('./runner-process.ts', import.meta.url)
 const PROGRAMS = Number(process.env.HOLDFAST_SAGA_PROGRAMS ?? 20)
@@ -58,7 +60,7 @@ describe.each(worlds)('random programs on $name', ({ own, other }) => {
   const twoPhase = other === onPostgres
 
   it(`${PROGRAMS} programs from seed ${SEED} have each effect once, whole or given back`, {
-    timeout: 150_000 + PROGRAMS * 1_500,
+    timeout: 240_000 + PROGRAMS * 1_500,
   }, async () => {
     const random = seededRandom(SEED)
     for (let done = 0; done < PROGRAMS; done += PER_LIFE) {
@@ -71,6 +73,7 @@ describe.each(worlds)('random programs on $name', ({ own, other }) => {
         await store.execute('create table calls (call_key text primary key)')
         await store.execute('create table tally (saga text primary key, n integer not null)')
       }
+      await recordTrace(first.store)
       const at = { own: first.at, other: second.at }
       const opened = openPrograms(at)
       await live({ random, programs, at, stores: opened }).finally(() => opened.close())
@@ -94,7 +97,10 @@ async function live({
   for (const program of programs) await definition.start(own, program.seed, { id: idOf(program) })
   const launch = (failpoint?: string) =>
     startFixture<{ ready: boolean }>(PROCESS, {
-      args: [JSON.stringify({ ...at, ...(failpoint !== undefined && { failpoint }) })],
+      // The last process runs the new version of the code.
+      args: [
+        JSON.stringify({ ...at, ...(failpoint === undefined ? { version: 2 } : { failpoint, version: 1 }) }),
+      ],
     })
   const tell = async (): Promise<void> => {
     for (const program of programs) {
@@ -117,7 +123,7 @@ async function live({
     // A stopped writer of SQLite holds the file until it is killed, so there only kills.
     const action = isPostgres(at.own) && i % 2 === 1 ? 'stop' : 'kill'
     const child = launch(`${place}=${action}@${hit}`)
-    await child.line((line) => line.ready, { deadlineMs: 30_000 }).catch(() => {})
+    await child.line((line) => line.ready).catch(() => {})
     if (i === 1) await tell()
     await Promise.race([child.exited, lifetime(300 + random() * 500)])
     if (action === 'kill') await child.kill()
@@ -127,7 +133,7 @@ async function live({
     }
   }
   const last = launch()
-  await last.line((line) => line.ready, { deadlineMs: 30_000 })
+  await last.line((line) => line.ready)
   await tell()
   const ended = async (): Promise<boolean> => {
     const [row] = await own.query<{ n: unknown }>(
@@ -135,15 +141,14 @@ async function live({
     )
     return Number(row?.n) === 0
   }
-  await until(ended, { deadlineMs: 120_000, everyMs: 50, what: 'the programs to end' })
+  await until(ended, { everyMs: 50, what: 'the programs to end' })
   // The zombies wake when everything is over, and must change nothing.
   for (const child of frozen) child.thaw()
   if (frozen.length > 0) await lifetime(500)
   for (const child of frozen) await child.kill()
   // What was decided and not carried out counts too; what was not decided must go.
   const settled = async (): Promise<boolean> => (await twoPhase?.prepared())?.shares.length === 0
-  if (twoPhase !== undefined)
-    await until(settled, { deadlineMs: 60_000, everyMs: 50, what: 'recovery to end what is prepared' })
+  if (twoPhase !== undefined) await until(settled, { everyMs: 50, what: 'recovery to end what is prepared' })
   await last.kill()
   const problems: string[] = []
   for (const program of programs) {
@@ -154,8 +159,15 @@ async function live({
       const rows = await store.query<{ what: string }>(sql`select what from effects where saga = ${id}`)
       effects.push(...rows.map((row) => row.what))
     }
-    for (const problem of judge(program, state, effects))
-      problems.push(`seed ${program.seed}: ${problem} (${reason})`)
+    const { entries } = await sagaOperations(own).show(id)
+    const found = [
+      ...judge(program, { state, entries, effects }),
+      ...checkTrace(
+        await readTrace(own, id),
+        (step) => !afterPivot(program).has(step.slice(step.lastIndexOf('/') + 1)),
+      ),
+    ]
+    for (const problem of found) problems.push(`seed ${program.seed}: ${problem} (${reason})`)
   }
   expect(problems).toEqual([])
 }

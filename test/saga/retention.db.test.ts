@@ -18,13 +18,13 @@ async function rows(store: Store): Promise<Record<string, number>> {
     Number((await store.query<{ n: unknown }>(sql`select count(*) as n from ${store.table(table)}`))[0]?.n)
   return {
     sagas: await count('saga'),
-    entries: await count('saga_entry'),
+    entries: await count('saga_call'),
     signals: await count('saga_signal'),
   }
 }
 
 describe.each(stores)('retention on $name', ({ open }) => {
-  it('removes what has ended longer ago, of its group; what waits, or is stuck, stays', async () => {
+  it('deletes sagas that ended longer ago, of these names; waiting and stuck sagas stay', async () => {
     await using opened = await open()
     const { store } = opened
     const waits = saga('waits', async (s) => s.receive('go'))
@@ -35,8 +35,7 @@ describe.each(stores)('retention on $name', ({ open }) => {
       await s.step('a', () => 1, { undo: no, undoRetry: { attemptsMax: 1, ...quick } })
       no()
     })
-    // A name that reads like the other one where `_` stands for any character.
-    const [mine, other] = [saga('mine', once, { group: 'a_b' }), saga('other', once, { group: 'a-b' })]
+    const [mine, other] = [saga('mine', once), saga('other', once)]
     await using _default = await startRunner(store, [done, waits, stuck])
     await using _mine = await startRunner(store, [mine])
     await using _other = await startRunner(store, [other])
@@ -47,7 +46,7 @@ describe.each(stores)('retention on $name', ({ open }) => {
     await store.execute(
       sql`update ${store.table('saga')} set ended_at_ms = ended_at_ms - 61000 where ended_at_ms is not null`,
     )
-    expect(await purgeEnded(store, { olderThanMs: 60_000, group: 'a_b' })).toBe(1)
+    expect(await purgeEnded(store, { olderThanMs: 60_000, names: ['mine'] })).toBe(1)
     expect(await purgeEnded(store, { olderThanMs: 60_000 })).toBe(2)
     const left = await store.query<{ name: string }>(
       sql`select name from ${store.table('saga')} order by name`,

@@ -39,7 +39,7 @@ const say = (line: object): void => void process.stdout.write(`${JSON.stringify(
 const places: TripPlaces = { own: open(own), other: open(other), url }
 const silent = (): void => {}
 const onLost = (text: string, fields?: Readonly<Record<string, unknown>>): void => {
-  if (/not run here any more/.test(text))
+  if (/dropped a saga from memory/.test(text))
     say({ lost: fields?.saga, code: (fields?.reason as { code?: string } | undefined)?.code })
 }
 armFailpointsFromEnv(failpoint)

@@ -162,7 +162,7 @@ describe.each(stores)('what stops a saga on $name', ({ open }) => {
     expect(await job.run(store, undefined)).toBe('fast')
     expect(log).toEqual([
       'running',
-      'RaceLostError',
+      'BranchClosedError',
       ['undo running', undefined],
       ['undo asked', 'yes'],
       'fast',

@@ -1,4 +1,4 @@
-import type { Store } from 'holdfast'
+import { type Store, sql } from 'holdfast'
 import { type AnySaga, type SagaRunner, type SagaRunnerOptions, sagaRunner } from 'holdfast/saga'
 import type { StoreAt } from '../support/store-at.ts'
 import { freshStore, type StoreKind, storeKinds } from '../support/stores.ts'
@@ -55,4 +55,17 @@ export async function effectsOf(store: Store, saga: string): Promise<string[]> {
     [saga],
   )
   return rows.map((row) => row.what)
+}
+
+const STAGES = ['begun', '', ' compensated', ' confirmed']
+
+/** The calls of a saga in the order in which they began, such as `charge done compensated`. */
+export async function journalOf(store: Store, id: string): Promise<string[]> {
+  const rows = await store.query<{ step: string; kind: string; stage: unknown; outcome: string | null }>(
+    sql`select step, kind, stage, outcome from ${store.table('saga_call')}
+      where incarnation = (select incarnation from ${store.table('saga')} where id = ${id}) order by begin_order`,
+  )
+  return rows.map(({ step, kind, stage, outcome }) =>
+    Number(stage) === 0 ? `${step || kind} begun` : `${step || kind} ${outcome}${STAGES[Number(stage)]}`,
+  )
 }

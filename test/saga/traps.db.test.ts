@@ -76,7 +76,7 @@ describe.each(stores)('traps on $name', ({ open }) => {
     await expect(echo.start(store, undefined, { id: 'a\0b' })).rejects.toMatchObject({
       code: 'CONFIG_INVALID',
     })
-    await expect(echo.start(store, undefined, { id: 'x'.repeat(401) })).rejects.toMatchObject({
+    await expect(echo.start(store, undefined, { id: 'x'.repeat(381) })).rejects.toMatchObject({
       code: 'CONFIG_INVALID',
     })
   })
@@ -119,8 +119,10 @@ describe.each(stores)('traps on $name', ({ open }) => {
     gate.resolve()
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
     const participant = createParticipant(other, { name: 'saga' })
-    const late = participant.transaction({ saga: 'n', step: 'book', phase: 'do', epoch: 2n ** 40n }, (tx) =>
-      tx.execute(sql`insert into effects (saga, what) values ('n', 'booked again')`),
+    const [call] = await other.query<{ id: string }>("select id from holdfast_effect where phase = 'book/do'")
+    const late = participant.transaction(
+      { saga: call?.id ?? '', step: 'book', phase: 'do', epoch: 2n ** 40n },
+      (tx) => tx.execute(sql`insert into effects (saga, what) values ('n', 'booked again')`),
     )
     await expect(late).rejects.toMatchObject({ code: 'STEP_UNDONE' })
     expect(await effectsOf(other, 'n')).toEqual(['booked', 'gave back'])

@@ -75,7 +75,7 @@ describe.each(PLACES)('a step over two stores, with the log %s', (place) => {
     await expect(handle.result()).rejects.toThrow(SagaFailedError)
     expect(await audit(world, 'undecided')).toEqual({ orders: [], payments: [] })
     const marks = await world.log.read<{ phase: string }>(
-      sql`select phase from ${world.log.table('effect')} where id = ${'undecided'} and phase <> '' order by phase`,
+      sql`select phase from ${world.log.table('effect')} where id like 'undecided~%' and phase <> '' order by phase`,
     )
     expect(marks.map((row) => row.phase)).toEqual(['move/do', 'move/undo'])
     await runner.stop()
@@ -118,28 +118,26 @@ describe.each(['apart', 'orders'] as const)('the process of the step, with the l
       expect(await audit(world, point), point).toEqual({ orders: expected, payments: expected })
     }
     await until(async () => (await preparedLeft(world)).length === 0, {
-      deadlineMs: 20_000,
       what: 'no prepared transaction',
     })
     await runner.stop()
     await mine.close()
-  }, 90_000)
+  })
 
   it.each(['two-phase.prepared', 'two-phase.decided'])(
     'is paused at %s, and wakes when its successor is done',
     async (point) => {
       await using world = await open(place)
       const child = launch(world, 'stop', [point])
-      await until(() => isStopped(child.pid), { deadlineMs: 30_000, everyMs: 50 })
+      await until(() => isStopped(child.pid), { everyMs: 50 })
       const mine = openTwoPhase(world.at)
       const definition = moveSaga(mine)
       const runner = await startRunner(mine.orders, [definition])
       const handle = definition.get(mine.orders, 'stopped')
       expect(await handle.result()).toEqual({ from: 'orders', to: 'payments' })
       child.thaw()
-      await child.line((line) => line.ended === true, { deadlineMs: 20_000 })
+      await child.line((line) => line.ended === true)
       await until(async () => (await preparedLeft(world)).length === 0, {
-        deadlineMs: 20_000,
         what: 'no prepared transaction',
       })
       expect(await audit(world, 'stopped')).toEqual({ orders: ['do'], payments: ['do'] })

@@ -1,4 +1,5 @@
 /** What may have had an effect is still known to after its process died, a person stepped in, or the saga was laid down. */
+import { sql } from 'holdfast'
 import { saga, sagaOperations } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
 import { deferred } from '../../src/core/deferred.ts'
@@ -69,24 +70,32 @@ describe.each(stores)('what may stand, on $name', ({ open }) => {
     await using opened = await open()
     const { store } = opened
     const undone: string[] = []
+    let unship = (): void => {
+      throw new Error('no answer')
+    }
     const begun = deferred<void>()
     const pay = saga('pay', async (s) => {
       await s.all('both', {
         charge: (b) =>
           b.step('charge', () => telling(begun, never), { undo: () => void undone.push('charge') }),
         ship: (b) =>
-          b.step('ship', async () => {
-            await begun.promise
-            throw Object.assign(new Error('stale'), { code: 'STALE_EPOCH' })
-          }),
+          b.step(
+            'ship',
+            async () => {
+              await begun.promise
+              throw Object.assign(new Error('lost'), { final: true })
+            },
+            { undo: () => unship(), undoRetry: { attemptsMax: 1 } },
+          ),
       })
     })
     await using _runner = await startRunner(store, [pay])
     const handle = await pay.start(store, undefined, { id: 'p' })
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_STUCK' })
+    unship = () => void undone.push('ship')
     await sagaOperations(store).forceUndo('p')
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
-    expect(undone).toEqual(['charge'])
+    expect(undone).toEqual(['ship', 'charge'])
   })
 
   it('a pivot that may have been applied is neither undone nor passed, though a person had it tried again', async () => {
@@ -162,8 +171,8 @@ describe.each(stores)('what may stand, on $name', ({ open }) => {
     const handle = await cook.start(store, undefined, { id: 'c' })
     await begun.promise
     await handle.cancel()
-    const wakes = async () => (await sagaOperations(store).list({ ids: ['c'] }))[0]?.wakeAtMs
-    await until(async () => (await wakes()) === null) // the runner has been told
+    const unread = sql`select id from ${store.table('saga')} where id = 'c' and events > 0`
+    await until(async () => (await store.query(unread)).length === 0) // the runner has read the request
     await new Promise((resolve) => setImmediate(resolve))
     expect(runner.figures().inMemory).toBe(1)
     gate.resolve()
@@ -285,7 +294,7 @@ describe.each(stores)('branches, on $name', ({ open }) => {
     await handle.signal('go')
     expect(await handle.result()).toBe('both/long/two')
     const { entries } = await sagaOperations(store).show('b')
-    expect(entries.filter((entry) => entry.kind === 'failed')).toHaveLength(2)
+    expect(entries.filter((entry) => entry.outcome === 'failed')).toHaveLength(2)
   })
 
   it('the time after a race is the same on replay', async () => {

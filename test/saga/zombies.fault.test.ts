@@ -52,7 +52,6 @@ describe.each(stores)('a zombie on $name', ({ name, open }) => {
   // A stopped writer of SQLite holds the file until it is killed: there is no successor then.
   it.for(PLACES.filter(([place]) => !holdsTheFile(place)))(
     'stopped at %s, before %s, changes nothing of what its successor finished, or undid',
-    { timeout: 90_000 },
     async ([place]) => {
       await Promise.all([passesBy(place, 'finished'), passesBy(place, 'undid')])
     },
@@ -78,7 +77,7 @@ describe.each(stores)('a zombie on $name', ({ name, open }) => {
         }),
       ],
     })
-    await until(() => isStopped(zombie.pid), { deadlineMs: 40_000, everyMs: 20, what: 'the zombie to stop' })
+    await until(() => isStopped(zombie.pid), { everyMs: 20, what: 'the zombie to stop' })
     const handle = trip.get(own, id)
     if (how === 'undid') await handle.cancel()
     await using _successor = await startRunner(own, [trip], { ttlMs: 5_000 })
@@ -89,10 +88,11 @@ describe.each(stores)('a zombie on $name', ({ name, open }) => {
       other: await effectsOf(second.store, id),
       account: await readAccount(accounts, id),
       saga: await own.query(
-        sql`select state, output, reason, wake_at_ms, held from ${own.table('saga')} where id = ${id}`,
+        sql`select state, output, reason, held_epoch from ${own.table('saga')} where id = ${id}`,
       ),
       journal: await own.query(
-        sql`select seq, kind, step, data from ${own.table('saga_entry')} where saga_id = ${id} order by seq`,
+        sql`select position, stage, outcome, result from ${own.table('saga_call')}
+          where incarnation = (select incarnation from ${own.table('saga')} where id = ${id}) order by begin_order`,
       ),
     })
     const before = await look()
@@ -112,7 +112,7 @@ describe.each(stores)('a zombie on $name', ({ name, open }) => {
     }
     zombie.thaw()
     // It says so once it has met the newer epoch, wherever that was.
-    await zombie.line((line) => line.lost === id, { deadlineMs: 20_000 })
+    await zombie.line((line) => line.lost === id)
     zombie.send('stop')
     expect(await zombie.exited).toMatchObject({ code: 0 })
     expect(await look()).toEqual(before)

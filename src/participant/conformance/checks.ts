@@ -1,3 +1,4 @@
+import { systemClock } from '../../core/clock.ts'
 /** What a participant must do, seen from outside: one fact for each check. The list is the contract in code. */
 import { STEP_HEADERS } from '../http/wire.ts'
 import type { Answer, ConformanceClient } from './client.ts'
@@ -238,7 +239,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
         [STEP_HEADERS.epoch, '9223372036854775808'],
         [STEP_HEADERS.phase, 'redo'],
         [STEP_HEADERS.saga, '%E6%BC'],
-        [STEP_HEADERS.saga, 'x'.repeat(501)],
+        [STEP_HEADERS.saga, 'x'.repeat(401)],
         [STEP_HEADERS.step, 'x'.repeat(151)],
         [STEP_HEADERS.step, 'nul%00'],
       ] as const) {
@@ -268,7 +269,7 @@ async function repeatBusy(answers: readonly Answer[], again: () => Promise<Answe
   const settled: Answer[] = []
   for (let answer of answers) {
     for (let tries = 0; answer.status >= 500 && tries < 20; tries++) {
-      await new Promise((resolve) => setTimeout(resolve, 50))
+      await systemClock.sleep(50)
       answer = await again()
     }
     same('the status', answer.status, 200)

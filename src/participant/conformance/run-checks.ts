@@ -15,7 +15,7 @@ export interface CheckResult {
  * docs/reference/participants.md says.
  *
  * Bounds: each request `timeoutMs`, default 10 000. Rejects for options that cannot work, and for nothing else.
- @throws ConfigError
+ @throws CONFIG_INVALID
  */
 export async function checkParticipant(
   url: string,

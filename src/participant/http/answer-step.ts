@@ -1,5 +1,5 @@
-import { isHoldfastError, PayloadError } from '../../core/errors.ts'
-import { type Log, silentLog } from '../../core/log.ts'
+import { isHoldfastError } from '../../core/errors.ts'
+import { type Logger, toLog } from '../../core/log.ts'
 import {
   checkArguments,
   checkOptions,
@@ -40,7 +40,7 @@ export interface HttpStep<Input = unknown> {
   /** Bound of the transaction. Default 10 000. */
   readonly timeoutMs?: number
   /** Told of faults, which the caller sees only as STEP_FAILED. Default: silent. */
-  readonly log?: Log
+  readonly log?: Logger
 }
 
 /** A request as every framework has it. `body`: the text, or what the framework made of its JSON; undefined when empty. */
@@ -58,7 +58,7 @@ export interface StepAnswer {
 
 export const BODY_LIMIT_BYTES = 1_000_000
 
-/** @throws ConfigError for a step that cannot be served */
+/** @throws CONFIG_INVALID for a step that cannot be served */
 export function checkHttpStep<Input>(participant: Participant, step: HttpStep<Input>): void {
   checkArguments(
     'http step',
@@ -101,9 +101,9 @@ export async function answerStep<Input>(
 }
 
 /** Also for what a framework throws before a step is reached: a body too large, a body that is no JSON. */
-export function answerError(error: unknown, log: Log = silentLog): StepAnswer {
+export function answerError(error: unknown, log?: Logger): StepAnswer {
   const { status, body, retryAfterS } = answerOfError(error)
-  if (status >= 500) log.error('a step failed', { error })
+  if (status >= 500) toLog(log).error('a step failed', { error })
   const headers: Record<string, string> = retryAfterS === undefined ? {} : { 'retry-after': `${retryAfterS}` }
   if (status === 405) headers.allow = 'POST'
   return json(status, body, headers)
@@ -135,9 +135,9 @@ async function readInput<Input>(
   try {
     return await checkSchema('input of the step', schema, value)
   } catch (error) {
-    if (!(error instanceof PayloadError)) throw error
+    if (!isHoldfastError(error, 'PAYLOAD_INVALID')) throw error
     throw Object.assign(new StepInvalidError('the body does not fit', { cause: error }), {
-      issues: error.issues,
+      issues: error.details.issues,
     })
   }
 }

@@ -1,6 +1,6 @@
 import { anySignal, throwIfAborted } from '../../core/abort.ts'
 import { systemClock } from '../../core/clock.ts'
-import { HoldfastError } from '../../core/errors.ts'
+import { HoldfastError, OlderError } from '../../core/errors.ts'
 import { encodeJson } from '../../core/json.ts'
 import {
   checkArguments,
@@ -12,7 +12,6 @@ import {
   isUrl,
 } from '../../core/options.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../core/standard-schema.ts'
-import { StaleEpochError } from '../../effects/index.ts'
 import {
   type RefusalDetails,
   StepConfirmedError,
@@ -25,29 +24,40 @@ import { nameOf, type StepCall, stepChecks } from '../step.ts'
 import { retryAfterMs } from './retry-after.ts'
 import { STEP_HEADERS, type StepErrorBody, StepInvalidError, stepHeaders } from './wire.ts'
 
-/** No usable answer came: it is not known whether the step ran. Calling it again does no harm. */
-export class StepUnansweredError extends HoldfastError {
+/** No usable answer arrived. Unless the request was never sent, it is unknown whether the step ran. A retry does no harm. */
+export class StepUnansweredError extends OlderError {
   static {
     this.prototype.name = 'StepUnansweredError'
   }
   readonly code = 'STEP_UNANSWERED'
-  readonly outcome = 'unknown'
+  /** `not-applied` if no connection was made. */
+  readonly outcome: 'unknown' | 'not-applied'
   readonly status: number | undefined
-  /** What the participant asks to wait; undefined when it does not say. */
+  /** How long the participant asks the caller to wait. */
   readonly retryAfterMs: number | undefined
+  /** The participant is away or overloaded, which says nothing about the call. A saga waits without using up its attempts. */
+  readonly isUnavailable: boolean
 
   constructor(
     message: string,
-    options: { status?: number | undefined; retryAfterMs?: number | undefined; cause?: unknown } = {},
+    options: {
+      status?: number | undefined
+      retryAfterMs?: number | undefined
+      cause?: unknown
+      outcome?: 'not-applied'
+      isUnavailable?: boolean
+    } = {},
   ) {
     super(message, options.cause === undefined ? undefined : { cause: options.cause })
     this.status = options.status
     this.retryAfterMs = options.retryAfterMs
+    this.outcome = options.outcome ?? 'unknown'
+    this.isUnavailable = options.isUnavailable ?? false
   }
 }
 
 /** The participant says that the step ran, and its answer does not fit: it is no JSON, or lacks a field. */
-export class StepAnswerError extends HoldfastError {
+export class StepAnswerError extends OlderError {
   static {
     this.prototype.name = 'StepAnswerError'
   }
@@ -73,7 +83,7 @@ export interface CallStepOptions<Result> extends StepCall {
 /**
  * Calls one phase of a step at a URL. One attempt; repeat it as you like with the same call.
  *
- * @throws StepRefusedError, StepUndoneError, StepConfirmedError, StepNotTriedError, StaleEpochError, StepInvalidError as
+ * @throws StepRefusedError, StepUndoneError, StepConfirmedError, StepNotTriedError, STALE_EPOCH, StepInvalidError as
  * the participant says; StepUnansweredError, outcome `unknown`, for no answer or a 5xx; StepAnswerError, outcome
  * `applied`, for a result that does not fit; the signal's reason when it was aborted before the call was sent
  */
@@ -135,11 +145,11 @@ export async function callStep<Result = unknown>(
     })
     text = await readText(response, limitBytes)
   } catch (cause) {
-    throw new StepUnansweredError(`${what}: no answer`, { cause })
+    throw unanswered(what, url, cause)
   }
   const parsed = parse(text)
   if (response.status !== 200)
-    throw errorOf(what, call, response, parsed as Partial<StepErrorBody> | undefined)
+    throw errorOf(what, url, call, response, parsed as Partial<StepErrorBody> | undefined)
   if (typeof parsed !== 'object' || parsed === null || !('result' in parsed))
     throw new StepAnswerError(`${what}: the answer has no "result"`)
   const repeated = response.headers.get(STEP_HEADERS.repeated) === 'true'
@@ -154,6 +164,34 @@ export async function callStep<Result = unknown>(
   } catch (cause) {
     throw new StepAnswerError(`${what}: the result does not fit: ${(cause as Error).message}`, { cause })
   }
+}
+
+/** Errors of connections that were never made. */
+const NOT_CONNECTED: ReadonlySet<unknown> = new Set([
+  'ECONNREFUSED',
+  'ENOTFOUND',
+  'EAI_AGAIN',
+  'EHOSTUNREACH',
+  'ENETUNREACH',
+  'UND_ERR_CONNECT_TIMEOUT',
+])
+
+function unanswered(what: string, url: string | URL, cause: unknown): StepUnansweredError {
+  // `fetch` hides the reason in the cause. For several addresses of one host, that is an AggregateError without a message.
+  const reason = ((cause as Error).cause ?? cause) as Error & { code?: unknown }
+  const isUnavailable = NOT_CONNECTED.has(reason.code)
+  const text = reason.message || String(reason.code ?? reason.name)
+  return new StepUnansweredError(`${what}: no answer from ${addressOf(url)}: ${text}`, {
+    cause,
+    isUnavailable,
+    ...(isUnavailable && { outcome: 'not-applied' }),
+  })
+}
+
+/** Without the query, which may contain secrets. */
+function addressOf(url: string | URL): string {
+  const { origin, pathname } = new URL(url)
+  return `${origin}${pathname}`
 }
 
 async function readText(response: Response, limitBytes: number): Promise<string> {
@@ -178,10 +216,11 @@ function parse(text: string): unknown {
 /** The status decides what may be done next; the code says more where it is known. */
 function errorOf(
   what: string,
+  url: string | URL,
   call: StepCall,
   response: Response,
   body: Partial<StepErrorBody> | undefined,
-): HoldfastError {
+): Error {
   const { status } = response
   const error = typeof body?.error === 'object' && body.error !== null ? body.error : undefined
   if (status === 409 && error?.code === 'STEP_REFUSED') {
@@ -199,15 +238,17 @@ function errorOf(
   if (status === 412 && error?.code === 'STALE_EPOCH') {
     const { currentEpoch } = error
     const current = /^\d{1,19}$/.test(currentEpoch ?? '') ? BigInt(currentEpoch as string) : undefined
-    return new StaleEpochError(what, { presented: call.epoch, current })
+    return new HoldfastError('STALE_EPOCH', { subject: what, presented: call.epoch, current })
   }
-  if (status >= 400 && status < 500 && status !== 408 && status !== 429) {
-    return new StepInvalidError(`${what}: ${error?.message ?? `the participant answered ${status}`}`, {
+  const isRejection = status >= 400 && status < 500 && status !== 408 && status !== 429
+  // Without a code of the participant, the answer can come from a proxy, for example while the service is being deployed.
+  if (isRejection && error?.code !== undefined)
+    return new StepInvalidError(`${what}: ${error.message ?? `the participant answered ${status}`}`, {
       status,
     })
-  }
-  return new StepUnansweredError(`${what}: the participant answered ${status}`, {
+  return new StepUnansweredError(`${what}: ${addressOf(url)} answered ${status}`, {
     status,
+    isUnavailable: [429, 502, 503, 504].includes(status),
     retryAfterMs: retryAfterMs(response.headers, systemClock.now()),
   })
 }

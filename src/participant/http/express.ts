@@ -28,7 +28,7 @@ export interface ExpressResponseLike {
 /**
  * A step as a handler for Express (or a bare `node:http` server): `app.post('/charge', expressStep(payments, { do: … }))`.
  * With or without `express.json()` before it; without, it reads the body itself.
- * @throws ConfigError for a step that cannot be served
+ * @throws CONFIG_INVALID for a step that cannot be served
  */
 export function expressStep<Input>(
   participant: Participant,

@@ -38,7 +38,7 @@ export interface FastifyStepRoute {
 /**
  * A step as a route of Fastify: `app.route(fastifyStep(payments, '/charge', { do: … }))`. A body that Fastify refuses is
  * answered in the wire form too.
- * @throws ConfigError for a step that cannot be served
+ * @throws CONFIG_INVALID for a step that cannot be served
  */
 export function fastifyStep<Input>(
   participant: Participant,

@@ -12,7 +12,7 @@ export interface HonoContextLike {
 
 /**
  * A step as a handler for Hono: `app.post('/charge', honoStep(payments, { do: … }))`.
- * @throws ConfigError for a step that cannot be served
+ * @throws CONFIG_INVALID for a step that cannot be served
  */
 export function honoStep<Input>(
   participant: Participant,

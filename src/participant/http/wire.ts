@@ -1,5 +1,5 @@
 /** The wire form of a step over HTTP (docs/reference/participants.md). Pure. */
-import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
+import { isHoldfastError, OlderError } from '../../core/errors.ts'
 import { checkArguments, optionsOf } from '../../core/options.ts'
 import { SAGA_MAX, STEP_MAX, STEP_PHASES, type StepCall, type StepPhase, stepChecks } from '../step.ts'
 
@@ -27,7 +27,7 @@ export interface StepErrorBody {
 }
 
 /** The request cannot be understood, so repeating it does not help. */
-export class StepInvalidError extends HoldfastError {
+export class StepInvalidError extends OlderError {
   static {
     this.prototype.name = 'StepInvalidError'
   }
@@ -120,10 +120,9 @@ export function answerOfError(error: unknown): {
 } {
   if (!isHoldfastError(error)) return fault()
   const { code, message } = error
-  const e = error as HoldfastError & {
+  const e = error as OlderError & {
     readonly reason?: string
     readonly details?: unknown
-    readonly current?: bigint
     readonly status?: number
     readonly issues?: NonNullable<StepErrorBody['error']['issues']>
   }
@@ -135,8 +134,8 @@ export function answerOfError(error: unknown): {
     }
   }
   if (GONE.has(code)) return { status: 410, body: { error: { code, message } } }
-  if (code === 'STALE_EPOCH') {
-    const { current } = e
+  if (isHoldfastError(error, 'STALE_EPOCH')) {
+    const { current } = error.details
     return {
       status: 412,
       body: { error: { code, message, ...(current === undefined ? {} : { currentEpoch: `${current}` }) } },

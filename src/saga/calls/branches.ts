@@ -1,130 +1,108 @@
-/** Branches that run at the same time, each with names and positions of its own. */
+/** Branches that run concurrently, each with names and positions of its own. */
 import { anySignal } from '../../core/abort.ts'
-import { ConfigError } from '../../core/errors.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import { never } from '../activity.ts'
-import type { SagaRun } from '../run.ts'
-import { undoAll } from '../settle.ts'
+import { callsUnder, compensate } from '../compensate.ts'
+import { STAGE } from '../rows.ts'
+import { contextOf } from './context-of.ts'
+import { mayBegin, settledAs } from './perform.ts'
 import { assertName, type Call, Place } from './place.ts'
 
-/** The code of each branch, which is given what it may call. */
-export type Branches = Readonly<Record<string, (at: Place) => Promise<unknown>>>
-
-interface Part {
-  readonly key: string
-  readonly place: Place
-  run(): Promise<unknown>
-}
-
-export function callAll(place: Place, name: string, branches: Branches): Promise<unknown> {
-  return place.begin('all', name, async (call) => {
-    const controller = new AbortController()
-    const parts = Object.keys(branches).map((key) => open(place, call, branches, key, controller.signal))
-    const settled = parts.map(async (part): Promise<Outcome> => {
-      try {
-        return { ok: true, value: await part.run() }
-      } catch (error) {
-        controller.abort(error)
-        return { ok: false, error, place: part.place }
-      }
-    })
-    const outcomes = await whileBranchesRun(place.run, Promise.all(settled))
-    for (const part of parts) {
-      place.lastMs = Math.max(place.lastMs, part.place.lastMs)
-      place.met(part.place.lastSeq)
-    }
-    const failed = firstFailed(outcomes)
-    if (failed !== undefined) throw failed.error
-    const results = outcomes.map((outcome) => outcome.ok && outcome.value)
-    return Object.fromEntries(parts.map(({ key }, i) => [key, results[i]]))
-  })
-}
+type Branches = Readonly<Record<string, (s: never) => Promise<unknown>>>
 
 type Outcome =
   | { readonly ok: true; readonly value: unknown }
-  | { readonly ok: false; readonly error: unknown; readonly place: Place }
+  | { readonly ok: false; readonly error: unknown }
 
-/**
- * Of the branches that failed, the one that did first by the journal; those that were only stopped come last. When two
- * fail in the same moment a replay may run them in another order, and must throw the same error.
- */
-function firstFailed(outcomes: readonly Outcome[]): { readonly error: unknown } | undefined {
-  const failed = outcomes.filter((outcome) => !outcome.ok)
-  failed.sort(
-    (a, b) => Number(a.place.aborted) - Number(b.place.aborted) || a.place.lastSeq - b.place.lastSeq,
-  )
-  return failed[0]
+/** Runs all branches. The first one that fails closes the others, and its error is thrown. */
+export function callAll(place: Place, name: string, branches: Branches): Promise<unknown> {
+  return place.begin('all', name, async (call) => {
+    const { outcomes, decider } = await runBranches(place, call, branches, 'all')
+    const failed =
+      decider === undefined ? [...outcomes.values()].find(({ ok }) => !ok) : outcomes.get(decider)
+    if (failed !== undefined) throw failed.ok ? place.signal.reason : failed.error
+    return Object.fromEntries([...outcomes].map(([key, one]) => [key, one.ok && one.value]))
+  })
 }
 
+/** Runs all branches. The first one that ends closes the others, and all their effects are compensated. */
 export function callRace(place: Place, name: string, branches: Branches): Promise<unknown> {
   return place.begin('race', name, async (call) => {
-    const { run } = place
-    const recorded = call.answers[0]
-    if (Object.keys(branches).length === 0) throw new ConfigError(`race "${name}"`, ['it has no branches'])
-    const controllers = new Map<string, AbortController>()
-    const parts = Object.keys(branches).map((key) => {
-      const controller = new AbortController()
-      controllers.set(key, controller)
-      return open(place, call, branches, key, controller.signal)
-    })
-    let winner: string | undefined =
-      recorded === undefined ? undefined : (JSON.parse(recorded.data ?? '""') as string)
-    const stopOthers = (): void => {
-      for (const [key, controller] of controllers)
-        if (key !== winner) controller.abort(new RaceLostError(call.step, winner as string))
-    }
-    const settled = parts.map(async (part) => {
-      const result = await part.run().then(
-        (value) => ({ ok: true as const, value }),
-        (error: unknown) => ({ ok: false as const, error }),
-      )
-      if (winner === undefined && !run.abort.aborted) {
-        winner = part.key
-        const entry = run.append('race', call.step, call.pos, JSON.stringify(part.key))
-        place.reach(entry)
-        stopOthers()
-      } else if (winner === part.key) stopOthers()
-      return [part.key, result] as const
-    })
-    const results = new Map(await whileBranchesRun(run, Promise.all(settled)))
-    if (recorded !== undefined) place.reach(recorded)
-    if (winner === undefined) throw run.abort.reason
-    const lost = run.undos.filter((undo) =>
-      parts.some(({ key }) => key !== winner && undo.branch.startsWith(`${call.step}/${key}/`)),
-    )
-    if (!(await undoAll(run, lost))) return never()
-    const won = results.get(winner)
-    if (won === undefined) return never()
+    if (Object.keys(branches).length === 0)
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: `race "${name}"`,
+        problems: ['it has no branches'],
+      })
+    const { outcomes, decider } = await runBranches(place, call, branches, 'race')
+    const won = decider === undefined ? undefined : outcomes.get(decider)
+    if (won === undefined) throw place.signal.reason
     if (!won.ok) throw won.error
     return won.value
   })
 }
 
-/** Waiting for branches is no work of its own: when they all wait, the saga may be laid down. */
-async function whileBranchesRun<T>(run: SagaRun, branches: Promise<T>): Promise<T> {
-  run.leave()
-  try {
-    return await branches
-  } finally {
-    run.enter()
-  }
-}
-
-function open(parent: Place, call: Call, branches: Branches, key: string, signal: AbortSignal): Part {
-  assertName('branch', key)
-  const place = new Place(parent.run, {
-    path: `${call.step}/${key}/`,
-    signal: anySignal(parent.signal, signal) as AbortSignal,
-    forward: parent.forward,
-    lastMs: parent.lastMs,
-    lastSeq: parent.lastSeq,
+/**
+ * The row of the call names the `decider`: the branch that failed first, or that won. It is durable before the first compensation.
+ * On replay, it closes the other branches from the beginning.
+ */
+async function runBranches(
+  place: Place,
+  call: Call,
+  branches: Branches,
+  kind: 'all' | 'race',
+): Promise<{ outcomes: Map<string, Outcome>; decider: string | undefined }> {
+  const { run } = place
+  if (call.row === undefined) await mayBegin(place)
+  const row = call.row ?? run.put(place.newRow(call, {}))
+  let decider = row.result === null ? undefined : (JSON.parse(row.result) as string)
+  const parts = Object.entries(branches).map(([key, code]) => {
+    assertName('branch', key)
+    const controller = new AbortController()
+    const path = `${call.step}/${key}/`
+    const signal = anySignal(place.signal, controller.signal) as AbortSignal
+    const { forward, lastMs } = place
+    return { key, code, controller, path, place: new Place(run, { path, signal, forward, lastMs }) }
   })
-  return { key, place, run: async () => branches[key]?.(place) }
+  const closeOthers = (): void => {
+    for (const { key, controller } of parts)
+      if (key !== decider) controller.abort(new BranchClosedError(call.step, decider as string, kind))
+  }
+  const settle = (result: string | null): void => {
+    if (row.stage === STAGE.begun) run.put({ ...settledAs(place, row, 'done'), result })
+  }
+  if (decider !== undefined) closeOthers()
+  const running = parts.map(async ({ key, code, place: at }): Promise<[string, Outcome]> => {
+    const outcome = await (async () => code(contextOf(at) as never))().then(
+      (value): Outcome => ({ ok: true, value }),
+      (error: unknown): Outcome => ({ ok: false, error }),
+    )
+    if (decider === undefined && !place.signal.aborted && (kind === 'race' || !outcome.ok)) {
+      decider = key
+      settle(JSON.stringify(key))
+      closeOthers()
+    }
+    return [key, outcome]
+  })
+  const outcomes = new Map(await run.pause(Promise.all(running)))
+  if (place.signal.aborted && decider === undefined) return { outcomes, decider }
+  if (decider === undefined) settle(null)
+  place.reach(run.call(call.position) ?? row)
+  for (const part of parts)
+    if (kind === 'all' || part.key === decider) place.lastMs = Math.max(place.lastMs, part.place.lastMs)
+  const closed = parts.filter(({ key }) => decider !== undefined && key !== decider)
+  const lost = callsUnder(
+    run,
+    closed.map(({ path }) => path),
+  )
+  if (kind === 'race') run.mail.giveBack(lost, run.calls)
+  if (!place.signal.aborted && !(await compensate(run, lost, { isReversed: kind === 'race' }))) return never()
+  return { outcomes, decider }
 }
 
-/** What a branch of a race that lost is aborted with. */
-class RaceLostError extends Error {
-  override readonly name = 'RaceLostError'
-  constructor(step: string, winner: string) {
-    super(`branch "${winner}" of "${step}" was first`)
+/** The reason for which the other branches are aborted. */
+class BranchClosedError extends Error {
+  override readonly name = 'BranchClosedError'
+  constructor(step: string, decider: string, kind: 'all' | 'race') {
+    super(`branch "${decider}" of "${step}" ${kind === 'race' ? 'won' : 'failed first'}`)
   }
 }

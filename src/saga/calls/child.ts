@@ -1,80 +1,72 @@
 import { sql } from '../../store/sql.ts'
-import type { AttemptContext } from '../attempt.ts'
+import { never } from '../activity.ts'
+import { CALM, compensate } from '../compensate.ts'
 import type { StepOptions } from '../context.ts'
-import type { SagaState } from '../entry.ts'
-import type { ErrorRecord } from '../errors.ts'
+import { SagaIdTakenError } from '../errors.ts'
 import { insertSagas } from '../journal-statements.ts'
 import { runnersOf } from '../local.ts'
 import { resolvePolicy } from '../policy.ts'
+import { type CallRow, parseIdentity, type SagaState, STAGE } from '../rows.ts'
 import type { SagaRun } from '../run.ts'
 import type { Saga } from '../saga.ts'
 import { requestCancel } from '../signals.ts'
 import { newSaga } from '../start.ts'
 import { decodeValue, encodeValue, hashOf } from '../value.ts'
-import { STEP_TIMEOUT_MS, UNDO_ATTEMPTS, wrapUndo } from './perform.ts'
-import type { Call, Place } from './place.ts'
+import { mayBegin, STEP_TIMEOUT_MS, settledAs, UNDO_ATTEMPTS, wrapUndo } from './perform.ts'
+import type { Place } from './place.ts'
 
-/** Starts another saga with an entry, waits for its end, and records that. */
+type ChildOptions = Pick<StepOptions<unknown, unknown>, 'undo' | 'undoRetry' | 'undoLater'>
+
+/** Starts another saga together with the row of the call, and waits for its end. */
 export function callChild(
   place: Place,
   name: string,
   child: Saga<unknown, unknown>,
   input: unknown,
-  options: Pick<StepOptions<unknown, unknown>, 'undo' | 'undoRetry'> = {},
+  options: ChildOptions = {},
 ): Promise<unknown> {
   return place.begin('child', name, async (call) => {
     const { run } = place
-    const childId = `${run.id}/${call.step}`
+    const parent = parentOf(run, call.row)
+    const childId = `${parent.id}/${call.step}`
     const text = encodeValue(`input of saga "${childId}"`, input)
+    if (!place.isSameInput(call, hashOf(text))) return never()
     const undo = wrapUndo(options.undo, input)
-    const [started] = call.answers
-    const ended = call.answers.find((entry) => entry.kind === 'step' || entry.kind === 'failed')
-    if (started !== undefined) place.compareInput(call, started, hashOf(text))
-    const register = (order: number, known?: { readonly result: unknown }): void => {
-      run.undos.push({
-        step: call.step,
-        order,
-        branch: place.path,
-        phase: 'undo',
-        policy: resolvePolicy(options.undoRetry, UNDO_ATTEMPTS),
-        timeoutMs: STEP_TIMEOUT_MS,
-        run: async (context) => {
-          const end = known ?? (await giveBack(run, childId, context))
-          if (end !== undefined) await undo?.(context, end.result)
-          return undefined
-        },
+    run.reversals.set(call.position, {
+      policy: resolvePolicy(options.undoRetry, UNDO_ATTEMPTS),
+      timeoutMs: STEP_TIMEOUT_MS,
+      undoLater: options.undoLater ?? false,
+      isPlain: false,
+      phase: 'undo',
+      undo: async (context, result, row) => undo?.(context, result, row),
+      prepare: (row) => cancelChild(run, childId, row),
+    })
+    let { row } = call
+    if (row === undefined) {
+      await mayBegin(place)
+      row = run.put(place.newRow(call, { inputHash: hashOf(text) }))
+      const saga = newSaga(child, childId, text, {
+        parentId: parent.id,
+        parentIncarnation: parent.incarnation,
       })
+      run.beside((tx) => insertSagas(tx, [saga]))
+      await run.durable()
+      for (const runner of runnersOf(run.env.store)) runner.poke(childId)
     }
-    if (ended !== undefined) {
-      if (ended.kind === 'failed') throw place.failure(call, ended)
-      const result = decodeValue(ended.data)
-      register(ended.seq, { result })
-      place.reach(ended)
-      return result
-    }
-    let end: ChildEnd
-    try {
-      await run.frontier(place.signal)
-      if (started === undefined) await startChild(run, call, child, childId, text)
-      end = await awaitEnd(place, childId)
-    } catch (error) {
-      if (started !== undefined || run.history.mayHaveBegun(call) || run.abort.aborted) {
-        run.unknown.push(call.step)
-        register(Number.MAX_SAFE_INTEGER)
-      }
-      throw error
-    }
-    if (end.state === 'completed') {
-      const entry = run.append('step', call.step, call.pos, end.output)
-      const result = decodeValue(end.output)
-      register(entry.seq, { result })
-      place.reach(entry)
-      return result
-    }
-    const error = JSON.parse(end.reason ?? '{}') as ErrorRecord
-    const failed = run.append('failed', call.step, call.pos, JSON.stringify({ error, unknown: false }))
-    throw place.failure(call, failed)
+    if (row.stage === STAGE.begun) row = await awaitEnd(place, childId, row)
+    place.reach(row)
+    if (row.outcome === 'done') return decodeValue(row.result)
+    if (!place.signal.aborted && !(await compensate(run, [row], { isReversed: false }))) return never()
+    throw place.failure(row)
   })
+}
+
+/** The saga that started the child: this one, or the one that it continues. */
+function parentOf(
+  run: SagaRun,
+  row: CallRow | undefined,
+): { readonly id: string; readonly incarnation: number } {
+  return (row?.caller && parseIdentity(row.caller)) || run.row
 }
 
 interface ChildEnd {
@@ -83,67 +75,63 @@ interface ChildEnd {
   readonly reason: string | null
 }
 
-/** Inserts the child with the parent's entry, in one transaction. */
-async function startChild(
-  run: SagaRun,
-  call: Call,
-  child: Saga<unknown, unknown>,
-  childId: string,
-  input: string | null,
-): Promise<void> {
-  const row = newSaga(child, childId, input, { nowMs: run.env.nowMs(), parentId: run.id })
-  run.append('child', call.step, call.pos, JSON.stringify({ id: childId, saga: child.name }), hashOf(input))
-  run.share().beside.push(async (tx) => void (await insertSagas(tx, [row])))
-  await run.durable()
-  for (const runner of runnersOf(run.env.store)) runner.poke(childId)
-}
-
-async function awaitEnd({ run, signal }: Place, childId: string): Promise<ChildEnd> {
+async function awaitEnd(place: Place, childId: string, row: CallRow): Promise<CallRow> {
+  const { run } = place
   for (;;) {
-    const end = await readChild(run, childId)
-    if (end !== 'running' && end !== 'stuck') return end
-    await run.wait(undefined, `saga "${childId}"`, signal)
-  }
-}
-
-async function readChild(run: SagaRun, childId: string): Promise<ChildEnd | 'running' | 'stuck'> {
-  const { store } = run.env
-  const [row] = await store.read<ChildEnd & { ended_at_ms: unknown }>(
-    sql`select state, output, reason, ended_at_ms from ${store.table('saga')} where id = ${childId}`,
-  )
-  if (row === undefined) {
-    return {
-      state: 'failed',
-      output: null,
-      reason: JSON.stringify({ name: 'Error', message: 'the child is gone' }),
+    const end = await readChild(run, childId, row)
+    if (end === 'taken') {
+      const error = new SagaIdTakenError(childId, 'another saga has the id of the child')
+      return run.put(settledAs(place, row, 'refused', error))
+    }
+    if (end !== 'running' && end !== 'stuck') {
+      if (end.state === 'completed') return run.put({ ...settledAs(place, row, 'done'), result: end.output })
+      // The child has compensated its own effects.
+      const { error, ...settled } = settledAs(place, row, 'refused', undefined)
+      return run.put({ ...settled, error: end.reason ?? error })
+    }
+    try {
+      await run.wait(undefined, `saga "${childId}"`, place.signal)
+    } catch (error) {
+      run.put(settledAs(place, row, 'failed', error))
+      throw error
     }
   }
-  if (row.ended_at_ms !== null) return row
-  return row.state === 'stuck' ? 'stuck' : 'running'
+}
+
+async function readChild(
+  run: SagaRun,
+  childId: string,
+  row: CallRow,
+): Promise<ChildEnd | 'running' | 'stuck' | 'taken'> {
+  const { store } = run.env
+  const [found] = await store.read<ChildEnd & { ended_at_ms: unknown; parent_incarnation: unknown }>(
+    sql`select state, output, reason, ended_at_ms, parent_incarnation from ${store.table('saga')} where id = ${childId}`,
+  )
+  if (found === undefined || Number(found.parent_incarnation) !== parentOf(run, row).incarnation)
+    return 'taken'
+  if (found.ended_at_ms !== null) return found
+  return found.state === 'stuck' ? 'stuck' : 'running'
 }
 
 /**
- * Gives a child back that has not completed as far as is known: it is cancelled, and its end waited for. One that has
- * completed all the same (its end was not seen, or it is past its pivot) is left to the step's `undo`, with its output.
- * @throws an error that is final when the child is stuck, since a person has to decide about that one first
+ * Cancels a child whose end is not known, and waits for its end. If it completed nevertheless, its parent compensates it.
+ * @throws a final error if the child is stuck, because an operator has to decide about the child first
  */
-async function giveBack(
+async function cancelChild(
   run: SagaRun,
   childId: string,
-  { signal }: AttemptContext,
-): Promise<{ readonly result: unknown } | undefined> {
+  row: CallRow,
+): Promise<false | { result: unknown }> {
+  if (row.outcome === 'done') return { result: decodeValue(row.result) }
   const { store } = run.env
-  await store.transaction((tx) => requestCancel(tx, childId))
-  for (const runner of runnersOf(store)) runner.poke(childId)
-  for (;;) {
-    const end = await readChild(run, childId)
-    if (end === 'stuck') {
-      const error = new Error(
-        `saga "${childId}" is stuck, and is to be settled before this one is tried again`,
-      )
-      throw Object.assign(error, { final: true })
-    }
-    if (end !== 'running') return end.state === 'completed' ? { result: decodeValue(end.output) } : undefined
-    await store.clock.sleep(100, signal)
+  for (let isAsked = false; ; isAsked = true) {
+    const end = await readChild(run, childId, row)
+    if (end === 'taken') return false
+    if (end === 'stuck') throw new Error(`saga "${childId}" is stuck; settle it, then retry this saga`)
+    if (end !== 'running') return end.state === 'completed' && { result: decodeValue(end.output) }
+    if (!isAsked) {
+      await store.transaction((tx) => requestCancel(tx, childId))
+      for (const runner of runnersOf(store)) runner.poke(childId)
+    } else await run.wait(undefined, `the end of saga "${childId}"`, CALM)
   }
 }

@@ -6,11 +6,10 @@ import { commonSpec, perform } from './perform.ts'
 import type { Place } from './place.ts'
 
 export function callHttp(place: Place, name: string, http: HttpCall<unknown>): Promise<unknown> {
-  return place.begin('step', name, async (call) =>
+  return place.begin('http', name, async (call) =>
     perform(place, call, {
       ...commonSpec(name, http, encodeValue(`input of step "${name}"`, http.input)),
-      phase: 'do',
-      attempt: async (context) => ({ value: await send(http, 'do', context) }),
+      attempt: (context) => send(http, 'do', context),
       undo: http.undo
         ? async (context) => {
             await send(http, 'undo', context)
@@ -21,11 +20,11 @@ export function callHttp(place: Place, name: string, http: HttpCall<unknown>): P
   )
 }
 
-/** One attempt, in the wire form of the participants; the idempotency key is sent as well. */
+/** One attempt in the wire form of the participants. The idempotency key is sent as well. */
 async function send(http: HttpCall<unknown>, phase: Phase, context: AttemptContext): Promise<unknown> {
   const { url, input, headers, schema, timeoutMs, fetch } = http
   const { result } = await callParticipant(url, {
-    saga: context.saga,
+    saga: context.caller,
     step: context.step,
     phase,
     epoch: context.epoch,

@@ -1,63 +1,61 @@
-/** What is common to all calls that do something once: answer it from the journal, or do it and record it. */
+/** What all calls with an effect have in common: return the recorded outcome, or record the call, attempt it, and settle it. */
 import { failpoint } from '../../core/failpoint.ts'
-import { checkOptions, isDuration } from '../../core/options.ts'
+import { checkOptions, isBoolean, isDuration } from '../../core/options.ts'
 import { never } from '../activity.ts'
-import type { AttemptContext } from '../attempt.ts'
+import type { AttemptContext, Phase } from '../attempt.ts'
 import { attempts, type Tried } from '../attempts.ts'
+import { CALM, compensate, type Reversal } from '../compensate.ts'
 import type { UndoContext } from '../context.ts'
-import type { Entry } from '../entry.ts'
-import { describeThrown, type StepFailedError } from '../errors.ts'
+import { describeThrown } from '../errors.ts'
+import { takeAttempt } from '../late-attempts.ts'
 import { policyChecks, type ResolvedPolicy, type RetryPolicy, resolvePolicy } from '../policy.ts'
-import { asReplayed, decodeValue, encodeValue, hashOf } from '../value.ts'
+import { type CallRow, STAGE } from '../rows.ts'
+import { decodeValue, encodeValue, hashOf } from '../value.ts'
 import type { Call, Place } from './place.ts'
 
-/** What is done for a step, whatever its kind. */
-export interface StepSpec<Result> {
-  readonly phase: 'do' | 'try'
+/** A call with an effect, whatever its kind. */
+export interface StepSpec extends Omit<Reversal, 'phase'> {
   readonly hash: string | null
-  readonly policy: ResolvedPolicy
-  readonly timeoutMs: number
-  readonly pivot?: boolean
-  /** True where an effect without an entry cannot be, unless a COMMIT got no answer: `isLost` then says so. */
-  readonly isLost?: () => boolean
-  /** One attempt. `written` when it recorded the result in a transaction of its own. */
-  attempt(context: AttemptContext): Promise<Attempted<Result>> | Attempted<Result>
-  /** Undefined where there is nothing to give back. */
-  readonly undo:
-    | ((context: AttemptContext, result: Result | undefined) => Promise<undefined | 'written'>)
-    | undefined
-  readonly undoPolicy: ResolvedPolicy
-  readonly confirm?: (context: AttemptContext, result: Result) => unknown
+  readonly doPolicy: ResolvedPolicy
+  /** One attempt. Returns the result, or the row if a transaction of its own has recorded the result. */
+  attempt(context: AttemptContext, row: CallRow): Promise<unknown>
+  /**
+   * For a transaction on the journal's store, which needs no row before it: ensures that no attempt can commit any more. Returns the
+   * row, with the result of an attempt that did commit.
+   */
+  readonly close?: (refused: CallRow) => Promise<CallRow>
 }
 
-export interface Attempted<Result> {
-  readonly value: Result
-  /** The entry, where the attempt's own transaction has written it. */
-  readonly written?: Entry
-}
-
-interface Recorded extends Attempted<unknown> {
-  /** The value as it is recorded. */
-  readonly text: string | null
+/** Marks a row that an attempt has written itself. */
+export class Recorded {
+  readonly row: CallRow
+  constructor(row: CallRow) {
+    this.row = row
+  }
 }
 
 export const STEP_TIMEOUT_MS = 60_000
 const ATTEMPTS = 5
-export const UNDO_ATTEMPTS = 10
-/** What is unknown is undone before everything that is known to be done. */
-const UNKNOWN_ORDER = Number.MAX_SAFE_INTEGER
+/** At the longest pause, these take about eight hours. */
+export const UNDO_ATTEMPTS = 1_000
 
 const STEP_POLICY = resolvePolicy(undefined, ATTEMPTS)
-const UNDO_POLICY = resolvePolicy(undefined, UNDO_ATTEMPTS)
+export const UNDO_POLICY = resolvePolicy(undefined, UNDO_ATTEMPTS)
 
-/** The part of a spec that comes from the options which all kinds of step have. */
+interface CommonOptions {
+  readonly retry?: RetryPolicy
+  readonly undoRetry?: RetryPolicy
+  readonly undoLater?: boolean
+  readonly timeoutMs?: number
+}
+
+/** The part of a spec that follows from the options that all kinds of step have. */
 export function commonSpec(
   name: string,
-  options: { readonly retry?: RetryPolicy; readonly undoRetry?: RetryPolicy; readonly timeoutMs?: number },
+  { retry, undoRetry, undoLater = false, timeoutMs = STEP_TIMEOUT_MS }: CommonOptions,
   input: string | null,
-): Pick<StepSpec<unknown>, 'hash' | 'policy' | 'undoPolicy' | 'timeoutMs'> {
-  const { retry, undoRetry, timeoutMs = STEP_TIMEOUT_MS } = options
-  if (retry !== undefined || undoRetry !== undefined || timeoutMs !== STEP_TIMEOUT_MS) {
+): Pick<StepSpec, 'hash' | 'doPolicy' | 'policy' | 'undoLater' | 'timeoutMs' | 'isPlain'> {
+  if (retry !== undefined || undoRetry !== undefined || undoLater !== false || timeoutMs !== STEP_TIMEOUT_MS)
     checkOptions(
       `step "${name}"`,
       {},
@@ -65,142 +63,111 @@ export function commonSpec(
       [
         ...policyChecks('retry', retry),
         ...policyChecks('undoRetry', undoRetry),
+        isBoolean('undoLater', undoLater),
         isDuration('timeoutMs', timeoutMs),
       ],
     )
-  }
   return {
     hash: hashOf(input),
-    policy: retry === undefined ? STEP_POLICY : resolvePolicy(retry, ATTEMPTS),
-    undoPolicy: undoRetry === undefined ? UNDO_POLICY : resolvePolicy(undoRetry, UNDO_ATTEMPTS),
+    doPolicy: retry === undefined ? STEP_POLICY : resolvePolicy(retry, ATTEMPTS),
+    policy: undoRetry === undefined ? UNDO_POLICY : resolvePolicy(undoRetry, UNDO_ATTEMPTS),
+    undoLater,
     timeoutMs,
+    isPlain: false,
   }
 }
 
-/** @throws StepFailedError when it failed for good; the signal's reason when it was aborted */
-export async function perform(place: Place, call: Call, spec: StepSpec<unknown>): Promise<unknown> {
+/** @throws StepFailedError if the call failed permanently; the signal's reason if its branch was closed */
+export async function perform(place: Place, call: Call, spec: StepSpec): Promise<unknown> {
   const { run } = place
-  const [recorded] = call.answers
-  if (recorded !== undefined) {
-    place.compareInput(call, recorded, spec.hash)
-    if (run.over || run.changed !== undefined) return never()
-    if (recorded.kind === 'failed') throw failed(place, call, spec, recorded)
-    return done(place, call, spec, recorded, decodeValue(recorded.data))
-  }
-  const tried = await tryUntilKnown(place, call, spec)
-  if (tried.kind === 'failed') {
-    const unknown = spec.isLost === undefined ? tried.unknown : spec.isLost()
-    return giveUp(place, call, spec, tried.error, unknown)
-  }
-  const { value, written, text } = tried.value
-  const entry = written ?? run.append('step', call.step, call.pos, text, spec.hash)
-  run.begun.delete(call.step)
-  if (spec.pivot) {
-    run.passPivot(call.step)
-    run.endPivot()
-  }
-  const result = done(place, call, spec, entry, asReplayed(value, text))
-  await failpoint('saga.step.recorded')
-  return result
+  if (!place.isSameInput(call, spec.hash) || run.changed !== undefined) return never()
+  run.reversals.set(call.position, { ...spec, phase: call.kind === 'tcc' ? 'cancel' : 'undo' })
+  const { row = await open(place, call, spec) } = call
+  const settled = row.stage === STAGE.begun ? await settle(place, row, spec) : row
+  place.reach(settled)
+  if (settled.outcome === 'done') return decodeValue(settled.result)
+  // A branch that was closed is compensated as a whole. Otherwise the code could now use the same seat, account or row.
+  if (!place.signal.aborted && !(await compensate(run, [settled], { isReversed: false }))) return never()
+  throw place.failure(settled)
 }
 
-/** Waits until the step may begin, and tries it. When it is stopped on the way, what may stand is to be undone. */
-async function tryUntilKnown(place: Place, call: Call, spec: StepSpec<unknown>): Promise<Tried<Recorded>> {
+/** Records the call before it can have an effect. */
+async function open(place: Place, call: Call, { hash, close }: StepSpec): Promise<CallRow> {
+  await mayBegin(place)
+  const row = place.newRow(call, { inputHash: hash })
+  if (close !== undefined) return row
+  place.run.put(row)
+  await place.run.durable()
+  if (!place.signal.aborted) return row
+  // The branch was closed before the first attempt.
+  return place.run.put(settledAs(place, row, 'refused', place.signal.reason))
+}
+
+/** @throws the reason if the branch is closed */
+export async function mayBegin({ run, signal }: Place): Promise<void> {
+  await run.mayBegin()
+  signal.throwIfAborted()
+}
+
+async function settle(place: Place, row: CallRow, spec: StepSpec): Promise<CallRow> {
   const { run } = place
-  try {
-    if (spec.pivot) await enterPivot(place, call)
-    else await run.frontier(place.signal)
-    const { policy, timeoutMs } = spec
-    const signal = spec.pivot ? run.beginPivot() : place.signal
-    const what = { step: call.step, phase: spec.phase, unknown: run.history.mayHaveBegun(call) }
-    return await attempts(run, what, { policy, timeoutMs, signal }, async (context) => {
-      const attempted = await spec.attempt(context)
-      const { written, value } = attempted
-      return { ...attempted, text: written === undefined ? encodeResult(call.step, value) : written.data }
-    })
-  } catch (error) {
-    const mayStand = spec.isLost?.() ?? (run.begun.has(call.step) || run.history.mayHaveBegun(call))
-    if (mayStand) {
-      run.unknown.push(call.step)
-      register(place, call, spec, UNKNOWN_ORDER, undefined)
-    }
-    throw error
-  }
-}
-
-/** Whether the pivot may have been under way in a crash; then it is finished, whatever came since. */
-async function enterPivot({ run, signal }: Place, call: Call): Promise<void> {
-  try {
-    await run.frontier(signal)
-  } catch (error) {
-    if (run.history.turn !== undefined || !run.history.mayHaveBegun(call)) throw error
-    run.beginPivot()
-    await run.durable()
-  }
-}
-
-function giveUp(
-  place: Place,
-  call: Call,
-  spec: StepSpec<unknown>,
-  error: unknown,
-  unknown: boolean,
-): Promise<never> {
-  const { run } = place
-  if (place.forward || (spec.pivot && unknown)) {
-    run.stuck(call.step, spec.phase, error, { pos: call.pos, hash: spec.hash, unknown })
+  const { position } = row
+  await run.mayBegin()
+  // An operator may have decided to compensate although the pivot had begun.
+  const isPivot = row.kind === 'pivot' && !place.signal.aborted
+  if (isPivot) run.beginPivot()
+  const phase: Phase = row.kind === 'tcc' ? 'try' : 'do'
+  const bounds = { policy: spec.doPolicy, timeoutMs: spec.timeoutMs, signal: isPivot ? CALM : place.signal }
+  const tried =
+    (await late(place, row)) ??
+    (await attempts(run, row, phase, bounds, (context) => attemptAndEncode(spec, context, row)))
+  const present = run.call(position) ?? row
+  if (tried.kind === 'done') {
+    const { value } = tried
+    if (value instanceof Recorded) run.adopt(value.row)
+    else run.put({ ...settledAs(place, present, 'done'), result: value as string | null })
+  } else if (!place.signal.aborted && (place.forward || (isPivot && tried.unknown))) {
+    // The call stays open, because an operator decides whether to retry it.
+    const error = JSON.stringify(describeThrown(tried.error))
+    const outcome = tried.unknown ? 'failed' : null
+    run.put({ ...present, attempts: present.attempts + 1, outcome, error, dueAtMs: null })
+    run.stuck(tried.error, { position, phase })
     return never()
+  } else if (tried.unknown && spec.close !== undefined) {
+    run.adopt(await spec.close(settledAs(place, present, 'refused', tried.error)))
+  } else run.put(settledAs(place, present, tried.unknown ? 'failed' : 'refused', tried.error))
+  const settled = run.call(position) as CallRow
+  if (isPivot) run.endPivot(settled.outcome === 'done')
+  await failpoint('saga.step.recorded')
+  return settled
+}
+
+/** An earlier run of this process lost its lease during the call. Its attempt is awaited, and its result is used. */
+async function late({ run }: Place, row: CallRow): Promise<Tried<unknown> | undefined> {
+  const running = takeAttempt(run.row.incarnation, row.position)
+  if (running === undefined) return undefined
+  const timeout = new AbortController()
+  try {
+    const waiting = run.env.store.clock.sleep(run.env.abandonMs, timeout.signal).catch(() => {})
+    const value = await Promise.race([
+      running,
+      waiting.then(() => Promise.reject(new Error('still running'))),
+    ])
+    return { kind: 'done', value }
+  } catch {
+    return undefined
+  } finally {
+    timeout.abort()
   }
-  if (spec.pivot) run.endPivot()
-  const data = JSON.stringify({ error: describeThrown(error), unknown })
-  const entry = run.append('failed', call.step, call.pos, data, spec.hash)
-  run.begun.delete(call.step)
-  throw failed(place, call, spec, entry, error)
 }
 
-function failed(
-  place: Place,
-  call: Call,
-  spec: StepSpec<unknown>,
-  entry: Entry,
-  cause?: unknown,
-): StepFailedError {
-  const { unknown } = JSON.parse(entry.data ?? '{}') as { unknown: boolean }
-  if (unknown) register(place, call, spec, entry.seq, undefined)
-  return place.failure(call, entry, cause)
+async function attemptAndEncode(spec: StepSpec, context: AttemptContext, row: CallRow): Promise<unknown> {
+  const value = await spec.attempt(context, row)
+  return value instanceof Recorded ? value : encodeResult(context.step, value)
 }
 
-function done(place: Place, call: Call, spec: StepSpec<unknown>, entry: Entry, result: unknown): unknown {
-  place.reach(entry)
-  register(place, call, spec, entry.seq, result)
-  const { confirm } = spec
-  if (confirm !== undefined) {
-    place.run.confirms.push({
-      step: call.step,
-      policy: spec.undoPolicy,
-      timeoutMs: spec.timeoutMs,
-      run: async (context) => void (await confirm(context, result)),
-    })
-  }
-  return result
-}
-
-function register(place: Place, call: Call, spec: StepSpec<unknown>, order: number, result: unknown): void {
-  const { undo, undoPolicy, timeoutMs, phase } = spec
-  if (undo === undefined) return
-  place.run.undos.push({
-    step: call.step,
-    order,
-    branch: place.path,
-    phase: phase === 'try' ? 'cancel' : 'undo',
-    policy: undoPolicy,
-    timeoutMs,
-    run: (context) => undo(context, result),
-  })
-}
-
-/** The step has run, so what does not fit is an error after the effect. */
-function encodeResult(step: string, value: unknown): string | null {
+/** The step has run, so a result that cannot be stored is an error after the effect. */
+export function encodeResult(step: string, value: unknown): string | null {
   try {
     return encodeValue(`result of step "${step}"`, value)
   } catch (cause) {
@@ -208,10 +175,28 @@ function encodeResult(step: string, value: unknown): string | null {
   }
 }
 
+export function settledAs(
+  { run }: Place,
+  row: CallRow,
+  outcome: NonNullable<CallRow['outcome']>,
+  error?: unknown,
+): CallRow {
+  return {
+    ...row,
+    stage: STAGE.settled,
+    outcome,
+    error: outcome === 'done' ? null : JSON.stringify(describeThrown(error)),
+    attempts: 0,
+    failures: 0,
+    dueAtMs: null,
+    settledAtMs: run.env.nowMs(),
+  }
+}
+
 export function wrapUndo(
   undo: ((context: UndoContext<never, unknown>) => unknown) | undefined,
   input: unknown,
-): StepSpec<unknown>['undo'] {
+): StepSpec['undo'] {
   if (undo === undefined) return undefined
   return async (context, result) => {
     await undo({ ...context, input: input as never, result })

@@ -1,98 +1,76 @@
-import { ConfigError } from '../../core/errors.ts'
+import { createHash } from 'node:crypto'
+import { HoldfastError } from '../../core/errors.ts'
 import { checkOptions, isName } from '../../core/options.ts'
 import { never } from '../activity.ts'
-import type { Entry, EntryKind } from '../entry.ts'
+import { inside } from '../attempt.ts'
 import { type ErrorRecord, PivotPassedError, SagaChangedError, StepFailedError } from '../errors.ts'
+import { type CallKind, type CallRow, STAGE } from '../rows.ts'
 import type { SagaRun } from '../run.ts'
 
-/** One call of a saga's code: its place, its name, and what the journal says of it. */
+/** One call of a saga's code. */
 export interface Call {
   readonly kind: CallKind
   readonly step: string
-  readonly pos: number
-  /** The last entry that its branch had met when it was called. */
-  readonly after: number
-  readonly answers: readonly Entry[]
-}
-
-export type CallKind = 'step' | 'child' | 'message' | 'sleep' | 'receive' | 'race' | 'all'
-
-/** The kinds of entry that may answer each kind of call. */
-const ANSWERS: Readonly<Record<CallKind, readonly EntryKind[]>> = {
-  step: ['step', 'failed'],
-  child: ['child', 'step', 'failed'],
-  message: ['sent', 'signal', 'timeout', 'step', 'failed'],
-  sleep: ['timer'],
-  receive: ['timer', 'signal', 'timeout'],
-  race: ['race'],
-  all: [],
+  readonly position: string
+  readonly idsDrawn: number
+  /** The row that the journal had when the code made the call. */
+  readonly row: CallRow | undefined
 }
 
 const NAME_MAX = 100
 
 export interface PlaceOptions {
-  /** `` for the saga itself, `book/flight/` for a branch. */
+  /** Empty for the saga itself, `book/flight/` for a branch. */
   readonly path: string
+  /** Fires when the branch is closed. Recorded calls still return their results then, but no call begins. */
   readonly signal: AbortSignal
-  /** Behind the pivot. */
+  /** The pivot has been passed. */
   readonly forward: boolean
   readonly lastMs: number
-  readonly lastSeq: number
 }
 
-/** Where the code of one branch has come to: the position and the name of its next call, and the time there. */
+/** The position of one branch of the code: the number and the name of its next call, and the time. */
 export class Place {
   readonly run: SagaRun
   readonly path: string
   readonly signal: AbortSignal
   readonly forward: boolean
-  /** The time of the last entry. */
+  /** When the last call was settled. */
   lastMs: number
-  /** The number of the last entry. */
-  lastSeq: number
-  /** A call was stopped here, since the saga goes back or another branch has decided. */
-  aborted = false
-  /** How many values were derived here. */
-  derived = 0
-  readonly #names = new Map<string, number>()
-  #pos = 0
+  #drawn = 0
+  #number = 0
   #closed: 'pivot' | 'ended' | undefined
+  readonly #names = new Map<string, number>()
 
-  constructor(run: SagaRun, { path, signal, forward, lastMs, lastSeq }: PlaceOptions) {
+  constructor(run: SagaRun, { path, signal, forward, lastMs }: PlaceOptions) {
     this.run = run
     this.path = path
     this.signal = signal
     this.forward = forward
     this.lastMs = lastMs
-    this.lastSeq = lastSeq
   }
 
-  /** The place behind the pivot, which goes on from here. */
-  behindPivot(signal: AbortSignal): Place {
-    const { path, lastMs, lastSeq } = this
-    const next = new Place(this.run, { path, signal, forward: true, lastMs, lastSeq })
-    next.#pos = this.#pos
-    next.derived = this.derived
+  /** The place after the pivot, which continues here. */
+  behindPivot(): Place {
+    const { run, path, signal, lastMs } = this
+    const next = new Place(run, { path, signal, forward: true, lastMs })
+    next.#number = this.#number
+    next.#drawn = this.#drawn
     for (const [name, count] of this.#names) next.#names.set(name, count)
     return next
   }
 
-  /** The code has come behind this entry. */
-  reach({ seq, atMs }: Entry): void {
-    this.lastMs = atMs
-    this.met(seq)
+  /** The code has passed this call. */
+  reach({ settledAtMs }: CallRow): void {
+    this.lastMs = Math.max(this.lastMs, settledAtMs ?? 0)
   }
 
-  met(seq: number): void {
-    this.lastSeq = Math.max(this.lastSeq, seq)
-  }
-
-  /** Nothing can be called here any more. */
+  /** Rejects all later calls. */
   close(why: 'pivot' | 'ended'): void {
     this.#closed ??= why
   }
 
-  /** Gives the call its place and its name, then does it. Whoever forgets to await it causes no unhandled rejection. */
+  /** Gives the call its position and name, then runs `work`. A promise that nobody awaits causes no unhandled rejection. */
   begin<T>(kind: CallKind, name: string, work: (call: Call) => Promise<T>): Promise<T> {
     const { run } = this
     if (run.over) return never()
@@ -102,90 +80,152 @@ export class Place {
       assertName(kind, name)
       call = this.#next(kind, name)
     } catch (error) {
-      const refused = Promise.reject(error)
-      refused.catch(() => {})
-      return refused
+      const rejected = Promise.reject(error)
+      rejected.catch(() => {})
+      return rejected
     }
-    if (call.answers[0] !== undefined && !this.#fits(call, call.answers[0])) return never()
+    if (call.row !== undefined && !this.#fits(call, call.row)) return never()
     run.enter()
     const done = work(call).finally(() => run.leave())
-    done.catch((error: unknown) => {
-      if (this.signal.aborted && error === this.signal.reason) this.aborted = true
-    })
+    done.catch(() => {})
     return done
   }
 
   assertUsable(name: string): void {
+    if (inside.getStore()?.saga === this.run.identity)
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: `"${name}"`,
+        problems: ['it is called inside the work of a step; call it before or after the step'],
+      })
     if (this.#closed === 'pivot') throw new PivotPassedError(name)
-    if (this.#closed === 'ended') throw new ConfigError(`"${name}"`, ['the code of the saga has ended'])
+    if (this.#closed === 'ended')
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: `"${name}"`,
+        problems: ['the code of the saga has ended'],
+      })
   }
 
-  /** @throws ConfigError on a branch: it concerns the saga as a whole */
+  /** @throws CONFIG_INVALID in a branch, because the call concerns the whole saga */
   assertRoot(kind: string, name: string): void {
     if (this.path !== '')
-      throw new ConfigError(`${kind} "${name}"`, ['it belongs to the saga itself, not to a branch'])
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: `${kind} "${name}"`,
+        problems: ['call it on the saga itself, not on a branch'],
+      })
   }
 
   #next(kind: CallKind, name: string): Call {
     const count = (this.#names.get(name) ?? 0) + 1
     this.#names.set(name, count)
+    const position = `${this.path}${this.#number}`
+    this.#number += 1
     const step = `${this.path}${count === 1 ? name : `${name}#${count}`}`
-    const after = this.lastSeq
-    if (kind === 'all') return { kind, step, pos: -1, after, answers: [] }
-    const pos = this.#pos
-    this.#pos += 1
-    return { kind, step, pos, after, answers: this.run.history.answers(this.path, pos) }
+    return { kind, step, position, idsDrawn: this.#drawn, row: this.run.ask(position) }
   }
 
-  #fits(call: Call, entry: Entry): boolean {
-    if (entry.step === call.step && ANSWERS[call.kind].includes(entry.kind)) return true
-    this.#changed(call, `${entry.kind} "${entry.step}"`, `${call.kind} "${call.step}"`)
+  #fits(call: Call, row: CallRow): boolean {
+    const same = row.kind === call.kind && row.step === call.step
+    if (same && row.idsDrawn === call.idsDrawn) return true
+    const drawn = ({ kind, step, idsDrawn }: Call | CallRow): string =>
+      `${kind} "${step}"${same ? ` after ${idsDrawn} ids or random numbers` : ''}`
+    this.#changed(call, drawn(row), drawn(call))
     return false
   }
 
-  /** Says so when the declared input is not the one that was recorded. */
-  compareInput(call: Call, entry: Entry, hash: string | null): void {
-    if (entry.hash === hash) return
-    this.#changed(
-      call,
-      `${call.kind} "${call.step}" with an input of hash ${entry.hash ?? 'none'}`,
-      `${call.kind} "${call.step}" with an input of hash ${hash ?? 'none'}`,
-    )
+  /** The saga becomes stuck if the declared input differs from the recorded one. Returns whether it is the same. */
+  isSameInput(call: Call, hash: string | null): boolean {
+    const { row } = call
+    if (row === undefined || row.inputHash === hash) return true
+    const describe = (given: string | null): string =>
+      `${call.kind} "${call.step}" with an input of hash ${given ?? 'none'}`
+    this.#changed(call, describe(row.inputHash), describe(hash))
+    return false
   }
 
   #changed(call: Call, recorded: string, called: string): void {
     const where = this.path === '' ? 'the saga' : `branch "${this.path.slice(0, -1)}"`
-    const place = `call ${call.pos + 1} of ${where}`
+    const place = `call ${call.position.slice(this.path.length)} of ${where}`
     this.run.codeChanged(new SagaChangedError(this.run.id, place, recorded, called))
   }
 
-  /** What a call that failed for good throws, now or on replay. */
-  failure(call: Call, entry: Entry, cause?: unknown): StepFailedError {
-    this.reach(entry)
-    const { error } = JSON.parse(entry.data ?? '{}') as { error: ErrorRecord }
-    return new StepFailedError(call.step, error, cause === undefined ? undefined : { cause })
+  /** A new row for the call. Undefined columns are filled by `more`. */
+  newRow(call: Call, more: Partial<CallRow>): CallRow {
+    const nowMs = this.run.env.nowMs()
+    const { kind, step, position, idsDrawn } = call
+    return {
+      position,
+      beginOrder: this.run.nextOrder(),
+      stage: STAGE.begun,
+      kind,
+      step,
+      inputHash: null,
+      idsDrawn,
+      outcome: null,
+      result: null,
+      error: null,
+      attempts: 0,
+      failures: 0,
+      dueAtMs: null,
+      beganAtMs: nowMs,
+      settledAtMs: more.stage === STAGE.settled ? nowMs : null,
+      finishedAtMs: null,
+      caller: null,
+      ...more,
+    }
   }
 
-  /** Whether the code takes a way that was put in place by a patch. */
+  /** What a call that failed permanently throws, in the first run and on replay. */
+  failure(row: CallRow): StepFailedError {
+    this.reach(row)
+    return new StepFailedError(row.step, JSON.parse(row.error ?? '{}') as ErrorRecord)
+  }
+
+  /** Whether the saga takes a path that a patch has added. */
   patched(id: string): boolean {
     const { run, path } = this
     this.assertUsable(id)
-    const found = run.history.peek(path, this.#pos)
-    if (found?.kind === 'patch' && found.step === `${path}${id}`) {
-      run.history.answers(path, this.#pos)
-      this.#pos += 1
+    const position = `${path}${this.#number}`
+    const step = `${path}${id}`
+    const found = run.call(position)
+    if (found?.kind === 'patch' && found.step === step) {
+      run.ask(position)
+      this.#number += 1
       return true
     }
-    if (run.history.hasAnswersFrom(path, this.#pos)) return false
-    if (run.abort.aborted) return false
-    if (!run.env.dry) run.append('patch', `${path}${id}`, this.#pos, null)
-    this.#pos += 1
+    if (this.#isReplayed() || this.signal.aborted || run.env.dry) return run.env.dry && !this.#isReplayed()
+    const call: Call = { kind: 'patch', step, position, idsDrawn: this.#drawn, row: undefined }
+    run.put(this.newRow(call, { stage: STAGE.settled, outcome: 'done' }))
+    this.#number += 1
     return true
+  }
+
+  /** Whether the journal has a call at this position or after it, so that the old code has already come further. */
+  #isReplayed(): boolean {
+    for (const { position } of this.run.calls) {
+      if (!position.startsWith(this.path)) continue
+      const rest = position.slice(this.path.length)
+      if (/^\d+$/.test(rest) && Number(rest) >= this.#number) return true
+    }
+    return false
+  }
+
+  /** Bytes that look random and are the same on replay. */
+  draw(): Buffer {
+    const { identity, row } = this.run
+    const work = inside.getStore()
+    const isInside = work?.saga === identity
+    if (isInside) work.drawn += 1
+    else this.#drawn += 1
+    const seed = isInside
+      ? `${work.key}\n${work.drawn}`
+      : `${row.continues ?? identity}\n${this.path}\n${this.#drawn}`
+    return createHash('sha256').update(seed).digest()
   }
 }
 
 export function assertName(kind: string, name: unknown): void {
-  if (typeof name === 'string' && name !== '' && name.length <= NAME_MAX && !/[/\n\0]/.test(name)) return
+  if (typeof name === 'string' && name !== '' && name.length <= NAME_MAX && !/[/\n\0]|#\d+$|:\w+$/.test(name))
+    return
   checkOptions(
     kind,
     {},
@@ -194,7 +234,10 @@ export function assertName(kind: string, name: unknown): void {
       isName('the name', name, NAME_MAX),
       typeof name !== 'string' ||
         !/[/\n]/.test(name) ||
-        `the name "${name}" must have no "/" and no line break`,
+        `the name "${name}" must not contain "/" or a line break`,
+      typeof name !== 'string' ||
+        !/#\d+$|:(undo|confirm|cancel)$/.test(name) ||
+        `the name "${name}" must not end like the names that Holdfast makes, such as "${name}#2" or "${name}:undo"`,
     ],
   )
 }

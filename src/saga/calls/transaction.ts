@@ -1,57 +1,167 @@
+import { backoffMs } from '../../core/backoff.ts'
+import type { Participant } from '../../participant/index.ts'
 import type { Store } from '../../store/store.ts'
 import type { OwnTransaction } from '../../store/transaction.ts'
+import { never } from '../activity.ts'
 import type { AttemptContext } from '../attempt.ts'
 import type { TransactionStepOptions } from '../context.ts'
+import { stale } from '../journal.ts'
+import { readCalls, writeCall } from '../journal-statements.ts'
+import { type CallRow, STAGE } from '../rows.ts'
 import type { SagaRun } from '../run.ts'
-import { barrierOf } from './barrier.ts'
-import { isCommitLost, ownTransaction, type TransactionAttempt } from './own-transaction.ts'
-import { type Attempted, commonSpec, perform } from './perform.ts'
+import { commonSpec, encodeResult, perform, Recorded, settledAs } from './perform.ts'
 import type { Place } from './place.ts'
 
-/** On the journal's own store the effect commits with the entry; on another one it stands behind the barrier there. */
+type Work = (tx: OwnTransaction, context: AttemptContext) => Promise<unknown>
+
+/**
+ * On the journal's store, the effect commits together with the row of the call. On another store, the participant's barrier ensures
+ * that it happens once.
+ */
 export function callTransaction(
   place: Place,
   name: string,
   store: Store,
-  work: (tx: OwnTransaction, context: AttemptContext) => Promise<unknown>,
+  work: Work,
   options: TransactionStepOptions<unknown> = {},
 ): Promise<unknown> {
-  return place.begin('step', name, async (call) => {
+  return place.begin('transaction', name, async (call) => {
     const { run } = place
-    const { undo } = options
-    const own = store === run.env.store
-    const transact = own ? ownTransaction : foreignTransaction
+    const common = commonSpec(name, options, null)
+    const undo =
+      options.undo === undefined
+        ? undefined
+        : (result: unknown): Work =>
+            (tx, context) =>
+              options.undo?.(tx, { ...context, input: undefined, result }) ?? Promise.resolve()
+    if (store !== run.env.store) {
+      const barrier = run.env.barriers.of(store)
+      return perform(place, call, {
+        ...common,
+        attempt: (context) => behindBarrier(barrier, 'do', context, work),
+        undo:
+          undo &&
+          (async (context, result) => {
+            await behindBarrier(barrier, 'undo', context, undo(result))
+            return undefined
+          }),
+      })
+    }
     return perform(place, call, {
-      ...commonSpec(name, options, null),
-      phase: 'do',
-      attempt: (context) => transact(run, store, { call, phase: 'do', context }, (tx) => work(tx, context)),
+      ...common,
+      attempt: (context, row) =>
+        withRow(run, context, work, (value) => ({
+          ...settledAs(place, run.call(row.position) ?? row, 'done'),
+          result: encodeResult(row.step, value),
+        })),
+      close: (refused) => close(run, refused),
       undo:
         undo &&
-        (async (context, result) => {
-          const undone = await transact(run, store, { call, phase: 'undo', context }, (tx) =>
-            undo(tx, { ...context, input: undefined, result }),
-          )
-          return undone.written === undefined ? undefined : 'written'
+        (async (context, result, { position }) => {
+          const recorded = await withRow(run, context, undo(result), () => ({
+            ...(run.call(position) as CallRow),
+            stage: STAGE.compensated,
+            attempts: 0,
+            failures: 0,
+            dueAtMs: null,
+            finishedAtMs: run.env.nowMs(),
+          }))
+          return recorded.row
         }),
-      ...(own && { isLost: () => isCommitLost(run, call.step) }),
     })
   })
 }
 
-/** Behind the barrier, each attempt has its effect once or not at all. */
-async function foreignTransaction(
-  run: SagaRun,
-  store: Store,
-  { call, phase, context }: TransactionAttempt,
-  work: (tx: OwnTransaction) => Promise<unknown>,
-): Promise<Attempted<unknown>> {
-  const { result } = await barrierOf(store).transaction(
-    { saga: run.id, step: call.step, phase, epoch: context.epoch },
+/** Each phase has its effect at most once. */
+async function behindBarrier(
+  barrier: Participant,
+  phase: 'do' | 'undo',
+  context: AttemptContext,
+  work: Work,
+): Promise<unknown> {
+  const { caller: saga, step, epoch, signal } = context
+  const { result } = await barrier.transaction(
+    { saga, step, phase, epoch },
     async (tx) => {
-      const value = await work(tx)
+      const value = await work(tx, context)
       return phase === 'do' ? value : undefined
     },
-    { signal: context.signal },
+    { signal },
   )
-  return { value: result }
+  return result
+}
+
+/** The row was already written by another attempt, so this transaction is rolled back. */
+class Conflict extends Error {}
+
+/**
+ * Runs `work` and writes the row that follows from its result, in one transaction. All attempts compete for this row: a second one
+ * waits until the first has ended, and returns what that one has recorded.
+ */
+async function withRow(
+  run: SagaRun,
+  context: AttemptContext,
+  work: Work,
+  rowOf: (value: unknown) => CallRow,
+): Promise<Recorded> {
+  const { store } = run.env
+  let written: CallRow | undefined
+  const { position, stage } = rowOf(undefined)
+  if (context.attempt > 1) {
+    const earlier = await readCall(run, position)
+    if (earlier !== undefined && earlier.stage >= stage) return new Recorded(earlier)
+  }
+  try {
+    await store.transaction(
+      async (tx) => {
+        written = rowOf(await work(tx, context))
+        const outcome = await writeCall(tx, run.author, written)
+        if (outcome === 'conflict') throw new Conflict()
+        if (outcome === 'stale') {
+          run.lose(stale(run.author))
+          throw stale(run.author)
+        }
+      },
+      { signal: context.signal },
+    )
+    return new Recorded(written as CallRow)
+  } catch (error) {
+    if (!(error instanceof Conflict)) throw error
+    const earlier = await readCall(run, position)
+    if (earlier === undefined) throw error
+    return new Recorded(earlier)
+  }
+}
+
+async function readCall({ env: { store }, row }: SagaRun, position: string): Promise<CallRow | undefined> {
+  const calls = await store.transaction((tx) => readCalls(tx, [row.incarnation], position), {
+    readOnly: true,
+  })
+  return calls.get(row.incarnation)?.[0]
+}
+
+/**
+ * Writes that the call has no effect. After that, no attempt can commit any more. If an attempt did commit, its row remains and is
+ * returned.
+ */
+async function close(run: SagaRun, refused: CallRow): Promise<CallRow> {
+  const { store, log } = run.env
+  for (let failures = 0; !run.over; ) {
+    try {
+      const outcome = await store.transaction((tx) => writeCall(tx, run.author, refused), { urgent: true })
+      if (outcome === 'written') return refused
+      if (outcome === 'stale') run.lose(stale(run.author))
+      const stored = await readCall(run, refused.position)
+      if (stored !== undefined && stored.stage >= STAGE.settled) return stored
+    } catch (error) {
+      failures += 1
+      log.warn('could not find out how a transaction ended; retrying', {
+        saga: run.id,
+        step: refused.step,
+        error,
+      })
+      await store.clock.sleep(backoffMs(failures, { baseMs: 20, capMs: 1_000 }, store.clock))
+    }
+  }
+  return never()
 }

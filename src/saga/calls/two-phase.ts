@@ -1,21 +1,19 @@
+import type { Participant } from '../../participant/index.ts'
 import type { OwnTransaction, Store } from '../../store/index.ts'
 import type { TwoPhase } from '../../two-phase/index.ts'
 import type { AttemptContext, Phase } from '../attempt.ts'
 import type { TwoPhaseStepOptions } from '../context.ts'
-import { barrierOf } from './barrier.ts'
 import { commonSpec, perform } from './perform.ts'
 import type { Place } from './place.ts'
 
 type Work = (txs: readonly OwnTransaction[], context: AttemptContext) => Promise<unknown>
 
 /**
- * One transaction over several stores. Each attempt is a global transaction of its own, but all of one step compete for
- * one row, which stands in the log beside the decision and commits with it. So at most one of them can ever be decided:
- * one that comes later, after a crash at any place, finds the row with the result and runs nothing; one that was paused
- * finds it when it decides, and rolls back; and one that is prepared and has not decided yet keeps the row locked.
+ * One transaction over several stores. Each attempt is a global transaction, but all attempts at one step compete for one row, which
+ * commits with the decision in the log. So at most one of them can commit. A later attempt finds the row with the result and runs
+ * nothing. A paused one finds it when it decides, and rolls back.
  *
- * What an attempt that died left prepared is decided and ended by the next one, before it begins: the rows it changed are
- * locked until then.
+ * Before an attempt begins, it settles what an earlier one left prepared, because that keeps rows locked.
  */
 export function callTwoPhase(
   place: Place,
@@ -25,17 +23,17 @@ export function callTwoPhase(
   work: Work,
   options: TwoPhaseStepOptions<readonly Store[], unknown> = {},
 ): Promise<unknown> {
-  return place.begin('step', name, async (call) => {
+  return place.begin('two-phase', name, async (call) => {
     const { undo, isolation } = options
+    const barrier = place.run.env.barriers.of(twoPhase.decisionStore)
     const run = async (phase: Phase, context: AttemptContext, once: Work): Promise<unknown> => {
-      const mayNotBeFirst = phase === 'undo' || context.attempt > 1 || place.run.history.mayHaveBegun(call)
-      if (mayNotBeFirst) await takeOver(twoPhase, stores, phase, context)
-      return decideOnce(twoPhase, stores, { phase, context, isolation }, once)
+      const mayNotBeFirst = phase === 'undo' || context.attempt > 1 || call.row !== undefined
+      if (mayNotBeFirst) await takeOver(barrier, twoPhase, stores, phase, context)
+      return decideOnce(barrier, twoPhase, stores, { phase, context, isolation }, once)
     }
     return perform(place, call, {
       ...commonSpec(name, options, null),
-      phase: 'do',
-      attempt: async (context) => ({ value: await run('do', context, work) }),
+      attempt: (context) => run('do', context, work),
       undo:
         undo &&
         (async (context, result) => {
@@ -48,27 +46,29 @@ export function callTwoPhase(
   })
 }
 
-/** Of the step, whatever its phase: an undo also meets what its step was slow to commit. */
-const attemptOf = ({ saga, step }: AttemptContext): string => `${saga}/${step}`
+/** The same for all phases of a step, so that a compensation also settles a late attempt at the step. */
+const attemptOf = ({ caller, step }: AttemptContext): string => `${caller}/${step}`
 
 /**
- * Passes the gate first, so that a stale process that begins an attempt is refused before it aborts its successor's. What
- * cannot be settled now (a participant is down) is left to recovery, and the attempt finds out by itself.
+ * Presents the epoch first, so that a stale process is refused before it aborts the attempt of its successor. If a participant is
+ * unreachable, recovery settles its part later.
  */
 async function takeOver(
+  barrier: Participant,
   twoPhase: TwoPhase,
   stores: readonly Store[],
   phase: Phase,
   context: AttemptContext,
 ): Promise<void> {
   const log = twoPhase.decisionStore
-  const { saga, step, epoch, signal } = context
-  await log.transaction((tx) => barrierOf(log).advance(tx, { saga, step, phase, epoch }), { signal })
+  const { caller: saga, step, epoch, signal } = context
+  await log.transaction((tx) => barrier.advance(tx, { saga, step, phase, epoch }), { signal })
   await twoPhase.takeOver({ stores, attemptOf: attemptOf(context), signal })
 }
 
-/** The log is a participant of every attempt, since its COMMIT is then the decision; it prepares nothing. */
+/** The log takes part in every attempt, so its COMMIT is the decision and it prepares nothing. */
 async function decideOnce(
+  barrier: Participant,
   twoPhase: TwoPhase,
   stores: readonly Store[],
   {
@@ -84,11 +84,11 @@ async function decideOnce(
 ): Promise<unknown> {
   const log = twoPhase.decisionStore
   const withLog = stores.includes(log) ? stores : [...stores, log]
-  const { saga, step, epoch, signal } = context
+  const { caller: saga, step, epoch, signal } = context
   const outcome = await twoPhase(
     withLog,
     (txs) =>
-      barrierOf(log).run(txs[withLog.indexOf(log)] as OwnTransaction, { saga, step, phase, epoch }, () =>
+      barrier.run(txs[withLog.indexOf(log)] as OwnTransaction, { saga, step, phase, epoch }, () =>
         work(txs.slice(0, stores.length), context),
       ),
     { signal, attemptOf: attemptOf(context), ...(isolation && { isolation }) },

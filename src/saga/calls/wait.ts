@@ -1,20 +1,29 @@
 import { checkOptions, isSchema, optionsOf, show } from '../../core/options.ts'
 import { checkSchema } from '../../core/standard-schema.ts'
 import type { ReceiveOptions } from '../context.ts'
-import type { Entry } from '../entry.ts'
 import { WaitTimeoutError } from '../errors.ts'
+import { type CallRow, STAGE } from '../rows.ts'
+import type { Signal } from '../signals.ts'
 import { decodeValue } from '../value.ts'
-import type { Call, Place } from './place.ts'
+import { mayBegin, settledAs } from './perform.ts'
+import type { Place } from './place.ts'
 
 export function callSleep(place: Place, name: string, ms: number): Promise<void> {
   return place.begin('sleep', name, async (call) => {
     checkOptions(`sleep "${name}"`, { ms }, ['ms'], [isLongDuration('ms', ms)])
     const { run } = place
-    const untilMs = await deadline(place, call, ms)
-    if (untilMs > run.env.nowMs()) {
-      if (call.answers.length > 0) await run.frontier(place.signal)
-      while (untilMs > run.env.nowMs()) await run.wait(untilMs, `sleep "${call.step}"`, place.signal)
-    }
+    if (call.row === undefined) await mayBegin(place)
+    const row =
+      call.row ??
+      run.put(
+        place.newRow(call, {
+          stage: STAGE.settled,
+          outcome: 'done',
+          dueAtMs: Math.ceil(run.env.nowMs() + ms),
+        }),
+      )
+    const untilMs = row.dueAtMs as number
+    while (untilMs > run.env.nowMs()) await run.wait(untilMs, `sleep "${call.step}"`, place.signal)
     place.lastMs = Math.max(place.lastMs, untilMs)
   })
 }
@@ -35,66 +44,55 @@ export function callReceive(
         schema === undefined || isSchema('schema', schema),
       ],
     )
-    const bounded = timeoutMs !== undefined && !call.answers.some(isAnswer)
-    const untilMs =
-      bounded || call.answers.some(isTimer) ? await deadline(place, call, timeoutMs ?? 0) : undefined
-    return awaitSignal(place, call, name, { untilMs, timeoutMs, schema })
+    const { run } = place
+    let { row } = call
+    if (row?.stage !== STAGE.settled) {
+      await mayBegin(place)
+      const dueAtMs = timeoutMs === undefined ? null : Math.ceil(run.env.nowMs() + timeoutMs)
+      row ??= timeoutMs === undefined ? place.newRow(call, {}) : run.put(place.newRow(call, { dueAtMs }))
+      const signal = await nextSignal(place, name, row.dueAtMs)
+      row =
+        signal === undefined
+          ? run.put(settledAs(place, row, 'refused', new WaitTimeoutError(`"${name}"`, timeoutMs ?? 0)))
+          : run.put({
+              ...settledAs(place, row, 'done'),
+              inputHash: `${signal.number}`,
+              result: signal.payload,
+            })
+    }
+    return received(place, row, `"${name}"`, { schema, timeoutMs })
   })
 }
 
-/** When the wait of this call ends: as recorded, or recorded now. */
-async function deadline(place: Place, call: Call, ms: number): Promise<number> {
-  const { run } = place
-  let timer = call.answers.find(isTimer)
-  if (timer === undefined) {
-    await run.frontier(place.signal)
-    const data = JSON.stringify({ untilMs: Math.ceil(run.env.nowMs() + ms) })
-    timer = run.append('timer', call.step, call.pos, data)
+/** Waits for the next signal of this name. Undefined after the time. */
+export async function nextSignal(
+  { run, signal: closed }: Place,
+  name: string,
+  untilMs: number | null,
+): Promise<Signal | undefined> {
+  for (;;) {
+    await run.mayBegin()
+    const signal = run.mail.take(name)
+    if (signal !== undefined) return signal
+    if (untilMs !== null && untilMs <= run.env.nowMs()) return undefined
+    await run.wait(untilMs ?? undefined, `signal "${name}"`, closed)
   }
-  place.met(timer.seq)
-  return (JSON.parse(timer.data ?? '{}') as { untilMs: number }).untilMs
 }
 
-/** Takes the next signal of this name, or the answer that the journal has. @throws WaitTimeoutError */
-export async function awaitSignal(
+/** @throws WaitTimeoutError, PAYLOAD_INVALID */
+export function received(
   place: Place,
-  call: Call,
-  signalName: string,
-  how: {
-    readonly untilMs: number | undefined
-    readonly timeoutMs: number | undefined
-    readonly schema: ReceiveOptions<unknown>['schema'] | undefined
-  },
-): Promise<unknown> {
-  const { run } = place
-  let answer = call.answers.find(isAnswer)
-  if (answer === undefined) {
-    await run.frontier(place.signal)
-    for (;;) {
-      const signal = run.mail.take(signalName)
-      if (signal !== undefined) {
-        answer = run.append('signal', call.step, call.pos, signal.payload, `${signal.number}`)
-        break
-      }
-      if (how.untilMs !== undefined && how.untilMs <= run.env.nowMs()) {
-        answer = run.append('timeout', call.step, call.pos, null)
-        break
-      }
-      await run.wait(how.untilMs, `signal "${signalName}"`, place.signal)
-    }
-  }
-  place.reach(answer)
-  if (answer.kind === 'timeout') throw new WaitTimeoutError(`"${signalName}"`, how.timeoutMs ?? 0)
-  const payload = decodeValue(answer.data)
-  return how.schema === undefined ? payload : checkSchema(`"${signalName}"`, how.schema, payload)
-}
-
-function isAnswer({ kind }: Entry): boolean {
-  return kind === 'signal' || kind === 'timeout'
-}
-
-function isTimer({ kind }: Entry): boolean {
-  return kind === 'timer'
+  row: CallRow,
+  what: string,
+  {
+    schema,
+    timeoutMs = 0,
+  }: { readonly [Name in keyof ReceiveOptions<unknown>]: ReceiveOptions<unknown>[Name] | undefined },
+): unknown {
+  place.reach(row)
+  if (row.outcome !== 'done') throw new WaitTimeoutError(what, timeoutMs)
+  const payload = decodeValue(row.result)
+  return schema === undefined ? payload : checkSchema(what, schema, payload)
 }
 
 /** Up to a hundred years. */

@@ -1,0 +1,24 @@
+import { pruneEffects } from '../effects/index.ts'
+import { createParticipant, type Participant } from '../participant/index.ts'
+import type { Store } from '../store/store.ts'
+
+const NAME = 'saga'
+
+/** The participants that the sagas of a runner use for transactions in other stores. */
+export class Barriers {
+  readonly #participants = new Map<Store, Participant>()
+
+  of(store: Store): Participant {
+    let participant = this.#participants.get(store)
+    if (participant === undefined) {
+      participant = createParticipant(store, { name: NAME })
+      this.#participants.set(store, participant)
+    }
+    return participant
+  }
+
+  async prune(options: { readonly olderThanMs: number; readonly signal: AbortSignal }): Promise<void> {
+    for (const store of this.#participants.keys())
+      await pruneEffects(store, { scope: `participant/${NAME}`, ...options })
+  }
+}

@@ -1,0 +1,49 @@
+import type { ForwardContext, SagaContext } from '../context.ts'
+import { callAll, callRace } from './branches.ts'
+import { callChild } from './child.ts'
+import { callHttp } from './http.ts'
+import { callMessage } from './message.ts'
+import { callPivot } from './pivot.ts'
+import type { Place } from './place.ts'
+import { callStep } from './step.ts'
+import { callTcc } from './tcc.ts'
+import { callTransaction } from './transaction.ts'
+import { callTwoPhase } from './two-phase.ts'
+import { callReceive, callSleep } from './wait.ts'
+
+const CALLS = {
+  step: callStep,
+  transaction: callTransaction,
+  twoPhase: callTwoPhase,
+  tcc: callTcc,
+  http: callHttp,
+  message: callMessage,
+  child: callChild,
+  pivot: callPivot,
+  sleep: callSleep,
+  receive: callReceive,
+  all: callAll,
+  race: callRace,
+  patched: (place: Place, id: string) => place.patched(id),
+  now: (place: Place) => place.lastMs,
+  /** In [0, 1). */
+  random: (place: Place) => place.draw().readUIntBE(0, 6) / 2 ** 48,
+  id: (place: Place) => toUuid(place.draw()),
+}
+
+/** The `s` of a saga's code. `SagaContext` and `ForwardContext` have the types and the guarantees of the calls. */
+export function contextOf(place: Place): SagaContext & ForwardContext {
+  const context: Record<string, unknown> = { sagaId: place.run.id }
+  for (const [name, call] of Object.entries(CALLS))
+    context[name] = (...given: never[]) =>
+      (call as (place: Place, ...given: never[]) => unknown)(place, ...given)
+  return context as unknown as SagaContext & ForwardContext
+}
+
+/** Version 8, variant 1 of RFC 9562. */
+function toUuid(bytes: Buffer): string {
+  bytes[6] = ((bytes[6] as number) & 0x0f) | 0x80
+  bytes[8] = ((bytes[8] as number) & 0x3f) | 0x80
+  const hex = bytes.toString('hex')
+  return `${hex.slice(0, 8)}-${hex.slice(8, 12)}-${hex.slice(12, 16)}-${hex.slice(16, 20)}-${hex.slice(20, 32)}`
+}

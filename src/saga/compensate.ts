@@ -1,0 +1,175 @@
+/** Compensates or confirms calls. Neither can be stopped. */
+import { failpoint } from '../core/failpoint.ts'
+import { never } from './activity.ts'
+import { type AttemptContext, attemptOnce, nameOf } from './attempt.ts'
+import { attempts } from './attempts.ts'
+import type { ResolvedPolicy } from './policy.ts'
+import { type CallRow, STAGE } from './rows.ts'
+import type { SagaRun } from './run.ts'
+import { decodeValue } from './value.ts'
+
+/** How to compensate or confirm a call. */
+export interface Reversal {
+  readonly policy: ResolvedPolicy
+  readonly timeoutMs: number
+  /** The code continues while a failure with an unknown outcome is compensated. */
+  readonly undoLater: boolean
+  /** No participant refuses an attempt that arrives after its compensation. */
+  readonly isPlain: boolean
+  readonly phase: 'undo' | 'cancel'
+  /**
+   * Undefined if there is nothing to compensate. `result` is undefined if the outcome is unknown. Returns the new row if a
+   * transaction has written it.
+   */
+  readonly undo:
+    | ((context: AttemptContext, result: unknown, row: CallRow) => Promise<CallRow | undefined>)
+    | undefined
+  /** Finds out what there is to compensate, for however long that takes. False: nothing. */
+  readonly prepare?: (row: CallRow) => Promise<false | { readonly result: unknown }>
+  readonly confirm?: (context: AttemptContext, result: unknown) => unknown
+}
+
+/** The signal of work that cannot be stopped. */
+export const CALM: AbortSignal = new AbortController().signal
+
+/** Whether the call has to be compensated. `isReversed`: also if it has succeeded. */
+function isOwed(run: SagaRun, row: CallRow, isReversed: boolean): boolean {
+  if (run.reversals.get(row.position)?.undo === undefined || row.stage !== STAGE.settled) return false
+  return row.outcome === 'failed' || (isReversed && row.outcome === 'done')
+}
+
+/** Returns all calls of these branches, which are named by the beginning of their positions. */
+export function callsUnder(run: SagaRun, paths: readonly string[]): CallRow[] {
+  return [...run.calls].filter(({ position }) => paths.some((path) => position.startsWith(path)))
+}
+
+/**
+ * Compensates what is owed for these calls, one after the other and in the reverse order of their beginning. With `isReversed`,
+ * calls that succeeded are compensated too. False if the saga is stuck or parked.
+ */
+export async function compensate(
+  run: SagaRun,
+  rows: readonly CallRow[],
+  { isReversed, wait = true }: { readonly isReversed: boolean; readonly wait?: boolean },
+): Promise<boolean> {
+  if (run.env.dry) return true
+  const owed = rows.filter((row) => isOwed(run, row, isReversed)).sort((a, b) => b.beginOrder - a.beginOrder)
+  for (const { position } of owed) {
+    const isLater = !wait || run.reversals.get(position)?.undoLater === true
+    const reversing = run.reversing.get(position) ?? begin(run, position)
+    if (!isLater && !(await run.pause(reversing))) return false
+  }
+  return !run.over
+}
+
+/** Waits for every compensation that the code did not wait for. */
+export async function compensated(run: SagaRun): Promise<boolean> {
+  for (const reversing of run.reversing.values()) if (!(await run.pause(reversing))) return false
+  return !run.over
+}
+
+function begin(run: SagaRun, position: string): Promise<boolean> {
+  run.enter()
+  const reversing = compensateOne(run, position)
+    .catch((error: unknown) => {
+      run.stuck(error, { position, phase: 'undo' })
+      return false
+    })
+    .finally(() => run.leave())
+  run.reversing.set(position, reversing)
+  return reversing
+}
+
+async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
+  const reversal = run.reversals.get(position) as Reversal
+  const { phase, undo, prepare } = reversal
+  if (run.mustPark()) return never()
+  await run.durable()
+  let row = run.call(position) as CallRow
+  const found = (await prepare?.(row)) ?? {
+    result: row.outcome === 'done' ? decodeValue(row.result) : undefined,
+  }
+  if (found !== false) {
+    const tried = await attempts(run, row, phase, { ...reversal, signal: CALM }, (context) =>
+      undo?.(context, found.result, row),
+    )
+    if (tried.kind === 'failed') {
+      run.stuck(tried.error, { position, phase })
+      return false
+    }
+    if (tried.value !== undefined) {
+      run.adopt(tried.value)
+      await failpoint('saga.undone')
+      return true
+    }
+  }
+  row = run.call(position) as CallRow
+  run.put({
+    ...row,
+    stage: STAGE.compensated,
+    attempts: 0,
+    failures: 0,
+    dueAtMs: null,
+    finishedAtMs: run.env.nowMs(),
+  })
+  compensateAgain(run, row, reversal)
+  await failpoint('saga.undone')
+  return true
+}
+
+/** An attempt that ignored its signal may take effect after its compensation. If it ends in this process, compensate again. */
+function compensateAgain(
+  run: SagaRun,
+  { position, step }: CallRow,
+  { isPlain, phase, undo, timeoutMs }: Reversal,
+): void {
+  const running = run.abandoned.get(position)
+  if (running === undefined || !isPlain) return
+  const { env, id, identity: caller } = run
+  const about = {
+    saga: id,
+    step,
+    caller,
+    phase,
+    key: `${caller}/${nameOf(step, phase)}`,
+    epoch: env.guard.epoch,
+  }
+  running
+    .then(async (result) => {
+      env.log.warn('a step took effect after its compensation; compensating again', { saga: id, step })
+      const bounds = { timeoutMs, abandonMs: env.abandonMs, signal: CALM }
+      await attemptOnce({ ...about, attempt: 1 }, bounds, (context) => undo?.(context, result, {} as CallRow))
+    })
+    .catch((error: unknown) => env.log.warn('a step ended after its compensation', { saga: id, step, error }))
+}
+
+/** Confirms what was tried. From here on, nothing is compensated. False if the saga is stuck or parked. */
+export async function confirmAll(run: SagaRun): Promise<boolean> {
+  if (run.env.dry || run.compensation !== undefined) return true
+  const open = [...run.calls].filter(({ kind, stage }) => kind === 'tcc' && stage === STAGE.settled)
+  const tried = open.filter(({ outcome }) => outcome === 'done').sort((a, b) => a.beginOrder - b.beginOrder)
+  if (tried.length === 0) return true
+  run.confirm()
+  for (const row of tried) {
+    const { position } = row
+    const reversal = run.reversals.get(position) as Reversal
+    if (run.mustPark()) return never()
+    const confirmed = await attempts(run, row, 'confirm', { ...reversal, signal: CALM }, async (context) => {
+      await reversal.confirm?.(context, decodeValue(row.result))
+    })
+    if (confirmed.kind === 'failed') {
+      run.stuck(confirmed.error, { position, phase: 'confirm' })
+      return false
+    }
+    const now = run.call(position) as CallRow
+    run.put({
+      ...now,
+      stage: STAGE.confirmed,
+      attempts: 0,
+      failures: 0,
+      dueAtMs: null,
+      finishedAtMs: run.env.nowMs(),
+    })
+  }
+  return true
+}

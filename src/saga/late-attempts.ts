@@ -1,0 +1,25 @@
+/**
+ * Attempts that a run left behind when it lost its lease. If the saga continues in the same process, the next run waits for them
+ * instead of starting a second attempt at the same time.
+ */
+const KEEP_MS = 600_000
+
+const attempts = new Map<string, Promise<unknown>>()
+
+const keyOf = (incarnation: number, position: string): string => `${incarnation}/${position}`
+
+export function keepAttempt(incarnation: number, position: string, attempt: Promise<unknown>): void {
+  const key = keyOf(incarnation, position)
+  attempts.set(key, attempt)
+  setTimeout(() => {
+    if (attempts.get(key) === attempt) attempts.delete(key)
+  }, KEEP_MS).unref()
+}
+
+/** Returns the attempt only once. */
+export function takeAttempt(incarnation: number, position: string): Promise<unknown> | undefined {
+  const key = keyOf(incarnation, position)
+  const attempt = attempts.get(key)
+  attempts.delete(key)
+  return attempt
+}

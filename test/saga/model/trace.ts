@@ -1,0 +1,81 @@
+/**
+ * Checks what a real saga did against the model. The trace has every committed row of the journal and every attempt, in the order in
+ * which the database saw them. The definitions of the model decide which call may run, and which one is owed a compensation.
+ */
+import { type Call, isOwed, mayHaveEffect } from './replay.ts'
+import { PROTOCOL } from './scenarios.ts'
+import type { Row, Run } from './world.ts'
+
+export type TraceEvent =
+  | {
+      readonly type: 'row'
+      readonly position: string
+      readonly step: string
+      readonly kind: string
+      readonly stage: number
+      readonly outcome: 'done' | 'refused' | 'failed' | null
+      /** For a race: JSON of the branch that won. */
+      readonly result: string | null
+    }
+  | { readonly type: 'attempt'; readonly step: string; readonly phase: string }
+  | { readonly type: 'end'; readonly state: string }
+
+const WITHOUT_EFFECT = ['sleep', 'receive', 'all', 'race', 'patch', 'compensate', 'confirm']
+
+/** Returns what the model does not accept. `hasUndo`: whether a call has a compensation. */
+export function checkTrace(events: readonly TraceEvent[], hasUndo: (step: string) => boolean): string[] {
+  const problems: string[] = []
+  const run = { rows: {}, state: 'running', unanswered: [], gaveUp: [] } as unknown as Run
+  const calls = new Map<string, Omit<Call, 'lost'>>()
+  const winners: { readonly race: string; readonly winner: string }[] = []
+  let ended: string | undefined
+
+  const callOf = (step: string): Call | undefined => {
+    const call = calls.get(step)
+    const lost = winners.some(
+      ({ race, winner }) => step.startsWith(`${race}/`) && !step.startsWith(`${race}/${winner}/`),
+    )
+    return call && { ...call, lost }
+  }
+  const statusOf = (position: string): number => {
+    const row = run.rows[position]
+    if (row === undefined) return 0
+    return run.rows[`${position}!`] !== undefined ? 3 : row.status === 'begun' ? 1 : 2
+  }
+
+  for (const event of events) {
+    if (event.type === 'row') {
+      const { position, step, kind, stage, outcome, result } = event
+      if (kind === 'compensate') run.state = 'compensating'
+      if (kind === 'race' && result !== null)
+        winners.push({ race: step, winner: JSON.parse(result) as string })
+      if (WITHOUT_EFFECT.includes(kind)) continue
+      const before = statusOf(position)
+      const beginOrder = run.rows[position]?.beginOrder ?? calls.size + 1
+      const status = stage === 0 ? 'begun' : (outcome as Row['status'])
+      run.rows[position] = { name: step, status, beginOrder }
+      if (stage >= 2) run.rows[`${position}!`] = { name: step, status: 'compensated', beginOrder }
+      if (statusOf(position) < before) problems.push(`the row of ${step} moved back`)
+      const modelKind = kind === 'pivot' || kind === 'child' ? kind : 'step'
+      calls.set(step, { position, name: step, kind: modelKind, undoLater: false, closed: false, after: 0 })
+    } else if (event.type === 'attempt') {
+      const { step, phase } = event
+      const call = callOf(step)
+      const isForward = phase === 'do' || phase === 'try'
+      if (ended !== undefined) problems.push(`${phase} of ${step} begins after the end of the saga`)
+      else if (call === undefined) problems.push(`${phase} of ${step} begins before its row is durable`)
+      else if (isForward && !mayHaveEffect(call, run, PROTOCOL))
+        problems.push(`${step} begins again after it was settled`)
+      else if (phase === 'undo' && !isOwed(call, run, PROTOCOL))
+        problems.push(`${step} is compensated, but nothing is owed`)
+    } else ended = event.state
+  }
+  // One statement writes the end together with the last rows, in any order.
+  for (const step of ended === undefined ? [] : calls.keys()) {
+    const call = callOf(step) as Call
+    if (mayHaveEffect(call, run, PROTOCOL)) problems.push(`the saga ${ended}, but ${step} has no outcome`)
+    if (hasUndo(step) && isOwed(call, run, PROTOCOL))
+      problems.push(`the saga ${ended}, but ${step} is owed a compensation`)
+  }
+  return problems
+}

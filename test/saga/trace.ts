@@ -1,0 +1,58 @@
+/** Records in the journal's own database, in one order, which rows were committed and which attempts began. */
+import { type Store, sql } from 'holdfast'
+import type { AttemptContext } from 'holdfast/saga'
+import type { TraceEvent } from './model/trace.ts'
+
+const COLUMNS = 'incarnation, type, position, step, kind, stage, outcome, result'
+const ROW = "new.incarnation, 'row', new.position, new.step, new.kind, new.stage, new.outcome, new.result"
+const END = "new.incarnation, 'end', null, null, new.state, null, null, null"
+
+export async function recordTrace(store: Store): Promise<void> {
+  const isPostgres = store.dialect.name === 'postgres'
+  const number = isPostgres ? 'serial primary key' : 'integer primary key'
+  await store.execute(
+    `create table trace (n ${number}, incarnation bigint, type text, position text, step text, kind text, stage integer, outcome text, result text)`,
+  )
+  const add = async (name: string, table: string, event: string, when: string, values: string) => {
+    const insert = `insert into trace (${COLUMNS}) values (${values})`
+    if (isPostgres) {
+      await store.execute(
+        `create function ${name}() returns trigger language plpgsql as $$ begin ${insert}; return null; end $$`,
+      )
+      await store.execute(
+        `create trigger ${name} after ${event} on ${table} for each row ${when} execute function ${name}()`,
+      )
+    } else
+      await store.execute(`create trigger ${name} after ${event} on ${table} ${when} begin ${insert}; end`)
+  }
+  await add('call_inserted', 'holdfast_saga_call', 'insert', '', ROW)
+  await add('call_updated', 'holdfast_saga_call', 'update', '', ROW)
+  const ended = 'when (new.ended_at_ms is not null and old.ended_at_ms is null)'
+  await add('saga_ended', 'holdfast_saga', 'update', ended, END)
+}
+
+/** Records an attempt, unless another runner has taken over the saga. Such a late attempt is rejected by its participant. */
+export async function traceAttempt(store: Store, { saga, step, key, epoch }: AttemptContext): Promise<void> {
+  const phase = /:(undo|confirm|cancel)$/.exec(key)?.[1] ?? 'do'
+  await store.execute(
+    sql`insert into trace (incarnation, type, step, kind) select s.incarnation, 'attempt', ${step}, ${phase} from holdfast_saga as s
+      join holdfast_lease as l on l.name = s.partition_name where s.id = ${saga} and l.epoch = ${epoch}`,
+  )
+}
+
+interface TraceRow extends Omit<Extract<TraceEvent, { type: 'row' }>, 'type' | 'stage'> {
+  readonly type: TraceEvent['type']
+  readonly stage: unknown
+}
+
+export async function readTrace(store: Store, id: string): Promise<TraceEvent[]> {
+  const rows = await store.query<TraceRow>(
+    sql`select * from trace where incarnation = (select incarnation from holdfast_saga where id = ${id}) order by n`,
+  )
+  return rows.map((row): TraceEvent => {
+    const { type, kind } = row
+    if (type === 'attempt') return { type, step: row.step, phase: kind }
+    if (type === 'end') return { type, state: kind }
+    return { ...row, type, stage: Number(row.stage) }
+  })
+}
