@@ -261,7 +261,7 @@ async function orLeave(shares: readonly PreparedWork<void>[], place: string): Pr
   }
 }
 
-/** Also an abort after COMMIT was sent, which the store reports as CommitUnknownError. */
+/** Also an abort after COMMIT was sent, which the store reports as COMMIT_UNKNOWN. */
 function isUnknown(error: unknown): boolean {
   return isHoldfastError(error) && error.outcome === 'unknown'
 }

@@ -1,4 +1,4 @@
-import { HoldfastError } from '../core/errors.ts'
+import { OlderError } from '../core/errors.ts'
 
 const WHY = {
   recovery: 'recovery had decided so before its coordinator came to decide',
@@ -10,7 +10,7 @@ const WHY = {
  * The transaction was decided to be aborted, by recovery or because its time to decide had passed, before its
  * coordinator could decide to commit. Nothing of it stands or will stand.
  */
-export class TwoPhaseAbortedError extends HoldfastError {
+export class TwoPhaseAbortedError extends OlderError {
   static {
     this.prototype.name = 'TwoPhaseAbortedError'
   }
@@ -28,7 +28,7 @@ export class TwoPhaseAbortedError extends HoldfastError {
 }
 
 /** The decision was sent to the log and no answer came, nor could it be asked for since. Recovery will settle it. */
-export class TwoPhaseInDoubtError extends HoldfastError {
+export class TwoPhaseInDoubtError extends OlderError {
   static {
     this.prototype.name = 'TwoPhaseInDoubtError'
   }
@@ -47,7 +47,7 @@ export class TwoPhaseInDoubtError extends HoldfastError {
 }
 
 /** A store cannot take part, and the message says what to change. Nothing was begun. */
-export class TwoPhaseSetupError extends HoldfastError {
+export class TwoPhaseSetupError extends OlderError {
   static {
     this.prototype.name = 'TwoPhaseSetupError'
   }

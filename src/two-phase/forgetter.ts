@@ -1,4 +1,5 @@
 import type { Log } from '../core/log.ts'
+import { type Alarm, after } from '../core/timer.ts'
 import type { Store } from '../store/index.ts'
 import { deleteDecisions } from './log.ts'
 
@@ -6,14 +7,14 @@ const BATCH = 500
 const AFTER_MS = 1_000
 
 /**
- * Removes decisions that this process has carried out, many in one statement. What is not removed (the process ended)
- * recovery marks as finished and removes after the window.
+ * Deletes decisions that this process has carried out, many with one statement. If the process ends before, recovery marks
+ * the decisions as finished and deletes them after the window.
  */
 export class Forgetter {
   readonly #store: Store
   readonly #log: Log
   #ids: string[] = []
-  #timer: NodeJS.Timeout | undefined
+  #alarm: Alarm | undefined
   #flushing: Promise<void> = Promise.resolve()
 
   constructor(store: Store, log: Log) {
@@ -24,18 +25,18 @@ export class Forgetter {
   add(id: string): void {
     this.#ids.push(id)
     if (this.#ids.length >= BATCH) void this.flush()
-    else this.#timer ??= setTimeout(() => void this.flush(), AFTER_MS).unref()
+    else this.#alarm ??= after(this.#store.clock, AFTER_MS, () => void this.flush(), { idle: true })
   }
 
-  /** Never rejects: a decision that stays costs a row. */
+  /** Never rejects, because a decision that is not deleted only costs a row. */
   flush(): Promise<void> {
-    clearTimeout(this.#timer)
-    this.#timer = undefined
+    this.#alarm?.cancel()
+    this.#alarm = undefined
     const ids = this.#ids.splice(0)
     if (ids.length > 0) {
       this.#flushing = this.#flushing.then(() =>
         deleteDecisions(this.#store, ids).catch((error: unknown) => {
-          this.#log.debug('decisions that are carried out could not be removed', { error })
+          this.#log.debug('could not delete finished decisions', { error })
         }),
       )
     }

@@ -1,4 +1,4 @@
-import { type Log, silentLog } from '../core/log.ts'
+import { type Log, type Logger, toLog } from '../core/log.ts'
 import { checkOptions, isAge, isDuration, isName, optionsOf, show } from '../core/options.ts'
 import type { Store } from '../store/index.ts'
 import { PARTICIPANT_NAME } from './gid.ts'
@@ -20,7 +20,7 @@ export interface TwoPhaseOptions<
    * has to outlast any pause of a coordinator. Default 7 days, at least an hour.
    */
   readonly windowMs?: number
-  readonly log?: Log
+  readonly log?: Logger
 }
 
 export interface RunOptions {
@@ -57,9 +57,10 @@ export interface RecoverOptions {
 }
 
 export interface RecoveryOptions extends Omit<RecoverOptions, 'signal'> {
-  /** Pause between two looks, each random from half to one and a half of it. Default 5 000. */
-  readonly everyMs?: number
-  readonly signal?: AbortSignal
+  /** Interval between two recoveries, with some variation. Default 5,000. */
+  readonly everyMs?: number | undefined
+  readonly autostart?: boolean | undefined
+  readonly signal?: AbortSignal | undefined
 }
 
 export interface ResolvedTwoPhase {
@@ -76,13 +77,7 @@ export function resolveTwoPhase(
   logStore: Store,
   randomOwner: () => string,
 ): ResolvedTwoPhase {
-  const {
-    participants,
-    name = 'default',
-    owner = randomOwner(),
-    windowMs = 7 * 24 * HOUR_MS,
-    log = silentLog,
-  } = options
+  const { participants, name = 'default', owner = randomOwner(), windowMs = 7 * 24 * HOUR_MS } = options
   const names = Object.keys(participants ?? {})
   const bad = names.filter((n) => !PARTICIPANT_NAME.test(n))
   const unable = names.filter((n) => participants[n]?.prepared === undefined && participants[n] !== logStore)
@@ -103,7 +98,7 @@ export function resolveTwoPhase(
         `windowMs must be at least an hour (${HOUR_MS}), got ${show(windowMs)}`,
     ],
   )
-  return Object.freeze({ name, owner, windowMs, log })
+  return Object.freeze({ name, owner, windowMs, log: toLog(options.log) })
 }
 
 export function checkTakeOver(options: TakeOverOptions): void {

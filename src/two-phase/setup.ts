@@ -13,7 +13,7 @@ export interface LogIdentity {
   readonly clockDifferenceMs: number
 }
 
-/** @throws TwoPhaseSetupError for an SQLite log that may forget a commit; SchemaRevisionError when the tables are missing */
+/** @throws TwoPhaseSetupError for an SQLite log that may forget a commit; SCHEMA_REVISION when the tables are missing */
 export async function openLog(store: Store, name: string): Promise<LogIdentity> {
   const { isForgetful } = store.dialect
   // In a transaction that may write, since that is the connection which counts.

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'
 import { type Backoff, backoffMs } from '../core/backoff.ts'
-import { ConfigError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import {
   checkArguments,
   checkOptions,
@@ -105,7 +105,7 @@ const RETRY_BACKOFF: Backoff = { baseMs: 4, capMs: 250 }
 /**
  * Two-phase commit over several stores, with `log` as the place of the decisions. When `log` is a participant as well,
  * its own commit is the decision, which is how one SQLite store takes part and what saves a PostgreSQL store its prepare.
- * @throws ConfigError for options that cannot work
+ * @throws CONFIG_INVALID for options that cannot work
  */
 export function createTwoPhase<const Participants extends Readonly<Record<string, Store>>>(
   log: Store,
@@ -210,7 +210,8 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
       parts.every((part) => part.name !== undefined) ||
         'a store is not among the participants given to createTwoPhase, so recovery would not know it',
     ].filter((p) => p !== true)
-    if (problems.length > 0) throw new ConfigError('twoPhase', problems as string[])
+    if (problems.length > 0)
+      throw new HoldfastError('CONFIG_INVALID', { subject: 'twoPhase', problems: problems as string[] })
     return parts as Part[]
   }
 

@@ -84,7 +84,7 @@ it('list, show and recover settle what was left behind', async () => {
   expect((await holdfast(['two-phase', 'list', '--all', '--json'], env)).json().decisions).toHaveLength(2)
 })
 
-it('status and doctor warn of what is old', async () => {
+it('status and doctor warn of unfinished commits', async () => {
   await using world = await openWorld('orders')
   await migrate(world.orders, allTables)
   await migrate(world.payments, allTables)
@@ -103,10 +103,10 @@ it('status and doctor warn of what is old', async () => {
 
   await world.orders.execute('update holdfast_two_phase set decided_at_ms = decided_at_ms - 120000')
   expect(await doctor(world.at.orders)).toContainEqual(
-    expect.objectContaining({ check: 'two-phase', level: 'warning' }),
+    expect.objectContaining({ check: 'waiting-two-phase', level: 'warning' }),
   )
   expect((await holdfast(['status', '--store', world.at.orders])).out).toMatch(
-    /WARNING: a two-phase transaction was left behind/,
+    /WARNING: two-phase commits are unfinished/,
   )
   await twoPhase.recover()
 })

@@ -37,7 +37,7 @@ describe('the coordinator is killed', () => {
   it('a clean run passes every place', async () => {
     await using world = await openWorld('apart')
     const child = start(world, 'record', [])
-    const { hits = [] } = await child.line((line) => line.hits !== undefined, { deadlineMs: 20_000 })
+    const { hits = [] } = await child.line((line) => line.hits !== undefined)
     expect(hits).toEqual(expect.arrayContaining(POINTS))
     expect(POINTS).toEqual(expect.arrayContaining(inSource))
   })
@@ -60,7 +60,7 @@ describe('the coordinator is killed', () => {
     }
     await settles(world)
     expect(await world.audit()).toEqual(decided(POINTS))
-  }, 60_000)
+  })
 
   it('stuck PENDING after a crash: recovery leaves nothing unfinished, however often it is itself interrupted', async () => {
     await using world = await openWorld('apart')
@@ -147,7 +147,7 @@ describe('the coordinator is paused while recovery runs', () => {
   ] as const)('stopped by SIGSTOP at %s', async (point, ended, ids) => {
     await using world = await openWorld('apart')
     const child = start(world, 'stop', [point])
-    await until(() => isStopped(child.pid), { deadlineMs: 20_000, everyMs: 50 })
+    await until(() => isStopped(child.pid), { everyMs: 50 })
     const twoPhase = world.coordinator()
     expect(await twoPhase.recover({ inDoubtMs: 0 })).toMatchObject({ pending: [], waiting: 0 })
     expect(await world.audit()).toEqual(moved(...ids))

@@ -52,7 +52,7 @@ async function dies(
   const child = startFixture<{ ends: Record<string, string> }>(PROCESS, {
     args: [JSON.stringify({ at: world.at, victim, pairs })],
   })
-  const { ends } = await child.line((line) => line.ends !== undefined, { deadlineMs: 25_000 })
+  const { ends } = await child.line((line) => line.ends !== undefined)
   expect(await child.exited).toMatchObject({ signal: 'SIGKILL' })
   await settles(world)
   const { orders, payments } = await world.audit()

@@ -60,7 +60,10 @@ describe.each(places)('with the log %s', (place) => {
       await o.execute(sql`insert into moved (id) values ('a')`)
       await p.execute('insert into child values (1, 7)')
     })
-    await expect(failing).rejects.toMatchObject({ code: 'CONSTRAINT_VIOLATED', kind: 'foreign-key' })
+    await expect(failing).rejects.toMatchObject({
+      code: 'CONSTRAINT_VIOLATED',
+      details: { kind: 'foreign-key' },
+    })
     expect(await world.audit()).toEqual(NOTHING)
   })
 

@@ -87,6 +87,6 @@ export async function settles(world: World): Promise<void> {
       await twoPhase.recover({ inDoubtMs: 0, timeoutMs: 1_000 })
       return (await world.audit()).prepared.length === 0 && (await twoPhase.decisions()).length === 0
     },
-    { deadlineMs: 15_000, everyMs: 50, what: 'recovery to settle everything' },
+    { everyMs: 50, what: 'recovery to settle everything' },
   )
 }

@@ -1,0 +1,87 @@
+/** Several recoverers and a paused coordinator act on one decision, however late one of them is. */
+import { type Store, sql } from 'holdfast'
+import { failpoints } from 'holdfast/testing'
+import { afterEach, expect, it } from 'vitest'
+import { coordinatorOf } from './stores.ts'
+import { move, NOTHING, openWorld } from './world.ts'
+
+afterEach(() => failpoints.reset())
+
+it.each(['apart', 'orders'] as const)(
+  'a coordinator that pauses before its decision finds the abort of two recoverers, with the log %s',
+  async (place) => {
+    await using world = await openWorld(place)
+    const [first, second] = [world.coordinator(), world.coordinator()]
+    let recovered = 0
+    failpoints.arm(
+      'two-phase.deciding',
+      async () => {
+        failpoints.arm(
+          'two-phase.recover.decided',
+          async () => {
+            await second.recover({ inDoubtMs: 0 })
+            recovered += 1
+          },
+          { times: 1 },
+        )
+        await first.recover({ inDoubtMs: 0 })
+        recovered += 1
+      },
+      { times: 1 },
+    )
+    await expect(move(world.coordinator(), world, 'a')).rejects.toMatchObject({ code: 'TWO_PHASE_ABORTED' })
+    expect(recovered).toBe(2)
+    expect(await world.audit()).toEqual(NOTHING)
+  },
+)
+
+it('a recoverer inserts again if the decision that it met has disappeared', async () => {
+  await using world = await openWorld('apart')
+  failpoints.arm('two-phase.prepared', 'throw')
+  failpoints.arm('two-phase.giving-up', 'throw')
+  await expect(move(world.coordinator(), world, 'a')).rejects.toThrow()
+  failpoints.reset()
+  const [{ gid } = { gid: '' }] = await world.payments.read<{ gid: string }>(
+    'select gid from pg_prepared_xacts where database = current_database()',
+  )
+  expect(gid).not.toBe('')
+  let deleted = false
+  /** Deletes the conflicting decision between the recoverer's insert and its read. */
+  const log = new Proxy(world.log, {
+    get(target, name) {
+      if (name !== 'transaction') return bound(target, name)
+      const transaction: Store['transaction'] = (work, options) =>
+        target.transaction((tx, attempt) => {
+          const watched = new Proxy(tx, {
+            get(inner, member) {
+              if (member !== 'execute' || deleted) return bound(inner, member)
+              return async (statement: never) => {
+                await world.log.execute(decision(gid))
+                const inserted = await inner.execute(statement)
+                await world.log.execute('delete from holdfast_two_phase')
+                deleted = inserted === 0
+                return inserted
+              }
+            },
+          })
+          return work(watched, attempt)
+        }, options)
+      return transaction
+    },
+  })
+  await coordinatorOf({ ...world, log }).recover({ inDoubtMs: 0 })
+  expect(deleted).toBe(true)
+  expect(await world.audit()).toEqual(NOTHING)
+})
+
+function bound<T extends object>(target: T, name: string | symbol): unknown {
+  const member = Reflect.get(target, name, target) as unknown
+  return typeof member === 'function' ? member.bind(target) : member
+}
+
+/** The decision of another recoverer for the transaction with this gid. */
+function decision(gid: string) {
+  const [, log = '', id = ''] = gid.split(':')
+  return sql`insert into holdfast_two_phase (id, log, decision, participants, decided_by, decided_at_ms)
+    values (${id}, ${log}, 'abort', '["payments"]', 'another', 1)`
+}
