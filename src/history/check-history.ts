@@ -1,4 +1,4 @@
-import { ConfigError } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
 import {
   type Check,
   checkArguments,
@@ -20,12 +20,11 @@ import { checkLinearizable } from './linearizability/check.ts'
 import type { Model } from './linearizability/model.ts'
 import { LINEARIZABLE_MODELS, type LinearizableModel } from './linearizability/models.ts'
 import { looksIndependent, pairOperations } from './linearizability/operation.ts'
-import type { HistoryEvent } from './operation.ts'
+import { type HistoryEvent, isClient } from './operation.ts'
 import { checkTally, TALLY_MODELS, type TallyModel } from './tallies/check-tally.ts'
 import {
   type CobraLog,
   checkTransactions,
-  JsonLinesScanner,
   LEVELS,
   type Level,
   MalformedHistoryError,
@@ -35,6 +34,7 @@ import {
   TRANSACTION_MODELS,
   type TransactionHistory,
   type TransactionModel,
+  transactionsFromJsonLines,
 } from './transactions/index.ts'
 import type { Verdict } from './verdict.ts'
 
@@ -76,7 +76,7 @@ export type HistorySource =
 
 /**
  * Reads a history and checks it against a model. The answer is proved, shown, or `unknown` with the reason.
- * @throws MalformedHistoryError with the line; ConfigError when model, level and format do not go together
+ * @throws MalformedHistoryError with the line; CONFIG_INVALID when model, level and format do not go together
  */
 export function checkHistory(source: HistorySource, options: CheckHistoryOptions): Verdict {
   checkArguments('checkHistory', isObject('source', source), isObject('options', options))
@@ -140,19 +140,24 @@ function check(
       ? []
       : [`${what} is for ${models.join(', ')}, not for ${nameOf(model)}`],
   )
-  if (problems.length > 0) throw new ConfigError('check', problems)
+  if (problems.length > 0) throw new HoldfastError('CONFIG_INVALID', { subject: 'check', problems: problems })
   const transactional = transactionModel(model, level)
   if (transactional !== undefined) {
-    return checkTransactions(transactions(source, format, transactional), {
+    const input = transactions(source, format, transactional)
+    const verdict = checkTransactions(input, {
       model: transactional,
       ...(level === undefined ? {} : { level }),
       ...(options.total === undefined ? {} : { total: options.total }),
       ...(options.negativeBalances === undefined ? {} : { negativeBalances: options.negativeBalances }),
       ...(expired === undefined ? {} : { expired }),
     })
+    return Array.isArray(input) ? withEvidence(verdict, input) : verdict
   }
   if (level !== undefined) {
-    throw new ConfigError('check', [`level ${level} is for models of transactions, not for ${nameOf(model)}`])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'check',
+      problems: [`level ${level} is for models of transactions, not for ${nameOf(model)}`],
+    })
   }
   const { events, initial } = operations(source, format, nameOf(model))
   if (model === 'set' && events.some((event) => event.f === 'txn')) {
@@ -167,14 +172,40 @@ function check(
   const paired = pairOperations(events, { independent: options.independent ?? looksIndependent(events) })
   const unit = events[0]?.line === undefined ? 'operation' : 'line'
   const tally = TALLY_MODELS.find((name): name is TallyModel => name === model)
-  if (tally !== undefined) return checkTally(paired, { model: tally, unit })
-  return checkLinearizable(paired, {
-    model: model as LinearizableModel | Model,
-    initial: options.initial === undefined ? initial : options.initial,
-    unit,
-    ...(expired === undefined ? {} : { expired }),
-    ...(options.configurationsMax === undefined ? {} : { configurationsMax: options.configurationsMax }),
-  })
+  const verdict =
+    tally !== undefined
+      ? checkTally(paired, { model: tally, unit })
+      : checkLinearizable(paired, {
+          model: model as LinearizableModel | Model,
+          initial: options.initial === undefined ? initial : options.initial,
+          unit,
+          ...(expired === undefined ? {} : { expired }),
+          ...(options.configurationsMax === undefined
+            ? {}
+            : { configurationsMax: options.configurationsMax }),
+        })
+  return withEvidence(verdict, events)
+}
+
+/** Nothing is proved by operations without an answer, and little by lines in another order than they claim. */
+function withEvidence(
+  verdict: Omit<Verdict, 'seconds'>,
+  events: readonly HistoryEvent[],
+): Omit<Verdict, 'seconds'> {
+  const isAnswered = events.some(({ type, process }) => type === 'ok' && isClient(process))
+  if (verdict.verdict === 'valid' && events.length > 0 && !isAnswered)
+    return { ...verdict, verdict: 'unknown', reason: 'no operation was answered, so nothing was checked' }
+  let last: HistoryEvent | undefined
+  for (const event of events) {
+    if (event.time === undefined) continue
+    if (last?.time !== undefined && event.time < last.time) {
+      const place = event.line === undefined ? 'an event' : `line ${event.line}`
+      const note = `the order of the lines counts, but \`time\` runs back at ${place}, from ${last.time} to ${event.time}: sort the history by \`time\` if that is the order in which things happened`
+      return { ...verdict, note }
+    }
+    last = event
+  }
+  return verdict
 }
 
 /** Options that say nothing to other models. Taken in silence they would seem to have been kept. */
@@ -238,9 +269,12 @@ function operations(
   if (format === 'jsonl') return { events: parseJsonLines(textOf(source)), initial: null }
   if (format === 'edn') return { events: parseEdnHistory(textOf(source)), initial: null }
   if (format === 'porcupine') return parsePorcupine(textOf(source))
-  throw new ConfigError('check', [
-    `format ${format} holds transactions, and ${model} is no model of transactions: choose ${TRANSACTION_MODELS.join(', ')}`,
-  ])
+  throw new HoldfastError('CONFIG_INVALID', {
+    subject: 'check',
+    problems: [
+      `format ${format} holds transactions, and ${model} is no model of transactions: choose ${TRANSACTION_MODELS.join(', ')}`,
+    ],
+  })
 }
 
 function transactions(
@@ -250,7 +284,10 @@ function transactions(
 ): TransactionHistory | readonly HistoryEvent[] {
   if ('events' in source) return source.events
   if (model === 'bank' && OF_TRANSACTIONS.includes(format as Format)) {
-    throw new ConfigError('check', [`format ${format} holds no transfers, which the bank model is about`])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: 'check',
+      problems: [`format ${format} holds no transfers, which the bank model is about`],
+    })
   }
   if (format === 'cobra') {
     return parseCobra('logs' in source ? source.logs : [{ name: 'history', bytes: bytesOf(source) }])
@@ -258,9 +295,7 @@ function transactions(
   if (format === 'dbcop') return parseDbcop(bytesOf(source))
   if (format === 'text') return parseText(textOf(source))
   if (format === 'jsonl' && model !== 'bank' && !beginsArray(new TextDecoder().decode(headOf(source)))) {
-    const scanner = new JsonLinesScanner(model === 'long-fork' ? 'rw-register' : model)
-    for (const chunk of chunksOf(source)) scanner.push(chunk)
-    return scanner.finish()
+    return transactionsFromJsonLines(chunksOf(source), model === 'long-fork' ? 'rw-register' : model)
   }
   return operations(source, format, model).events
 }

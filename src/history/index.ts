@@ -47,6 +47,7 @@ export {
   type TransactionCheck,
   type TransactionModel,
 } from './transactions/check-transactions.ts'
+export { transactionsFromJsonLines } from './transactions/formats/from-json-lines.ts'
 export {
   type MicroOpModel,
   type OperationLike,
@@ -55,7 +56,6 @@ export {
 export { type CobraLog, parseCobra } from './transactions/formats/parse-cobra.ts'
 export { parseDbcop } from './transactions/formats/parse-dbcop.ts'
 export { parseText } from './transactions/formats/parse-text.ts'
-export { JsonLinesScanner } from './transactions/formats/scan-jsonl.ts'
 export {
   type BegunTransaction,
   type Definition,

@@ -60,5 +60,7 @@ export interface Verdict extends Conclusion<Anomaly> {
   readonly level?: string
   /** How many operations (for transactional models: transactions) were looked at. */
   readonly operations: number
+  /** Something in the history that may explain the verdict, such as times that contradict the order of the lines. */
+  readonly note?: string
   readonly seconds: number
 }

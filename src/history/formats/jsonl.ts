@@ -20,7 +20,7 @@ export function parseJsonLines(text: string): HistoryEvent[] {
     try {
       value = parseExact(json)
     } catch (error) {
-      throw new MalformedHistoryError(line, `no JSON: ${(error as Error).message}`)
+      throw new MalformedHistoryError(line, `not JSON: ${(error as Error).message}`)
     }
     if (typeof value !== 'object' || value === null || Array.isArray(value)) {
       throw new MalformedHistoryError(line, `expected an object, got ${json.trim().slice(0, 60)}`)

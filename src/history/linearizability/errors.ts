@@ -1,7 +1,7 @@
-import { HoldfastError } from '../../core/index.ts'
+import { OlderError } from '../../core/index.ts'
 
 /** An operation that the model does not have. Nothing was checked. */
-export class UnknownOperationError extends HoldfastError {
+export class UnknownOperationError extends OlderError {
   static {
     this.prototype.name = 'UnknownOperationError'
   }

@@ -1,5 +1,5 @@
 import { canonical } from '../../core/canonical.ts'
-import { ConfigError } from '../../core/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import { show } from '../show.ts'
 import type { Model, ModelOperation } from './model.ts'
 
@@ -13,7 +13,7 @@ type Registers = ReadonlyMap<unknown, unknown>
 export function multiRegister(initial: unknown = null): Model<Registers> {
   if (typeof initial !== 'object' || Array.isArray(initial)) {
     const problem = `the initial values of multi-register must be an object of keys and values, such as {"x": 0}, got ${show(initial)}`
-    throw new ConfigError('check', [problem])
+    throw new HoldfastError('CONFIG_INVALID', { subject: 'check', problems: [problem] })
   }
   const heldAtFirst = new Map<unknown, unknown>(Object.entries(initial ?? {}))
   return {

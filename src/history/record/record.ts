@@ -48,7 +48,7 @@ type MicroOp = readonly ['r' | 'w', string, number, number]
  * Guarantee: no statement is changed or added, but for one at the start. What was read and not seen written (rows from
  * before, or an unrecorded write) appears as a transaction of its own that may have happened at any time.
  * Bounds: memory grows by one small array for each recorded row.
- * @throws ConfigError when a table or a column is not there
+ * @throws CONFIG_INVALID when a table or a column is not there
  */
 export async function record(pool: RecordedPool, options: RecordOptions): Promise<Recording> {
   checkArguments(

@@ -1,4 +1,4 @@
-import { ConfigError } from '../../core/errors.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import type { RecordedPool, RecordOptions } from './record.ts'
 import type { RecordedResult } from './sent.ts'
 
@@ -45,7 +45,8 @@ export async function tablesOf(
       ...(version === null ? [`table ${name} has no column ${of?.version}`] : []),
     ]
   })
-  if (problems.length > 0) throw new ConfigError('record', problems)
+  if (problems.length > 0)
+    throw new HoldfastError('CONFIG_INVALID', { subject: 'record', problems: problems })
   return new Map(
     found.map(({ name, oid, bare, key, version }) => [
       Number(oid),

@@ -71,7 +71,7 @@ export interface BegunTransaction {
 
 /** Builds a `TransactionHistory`, one transaction after the other. */
 export class TransactionHistoryBuilder {
-  readonly tokens = new Tokens()
+  readonly #tokens = new Tokens()
   readonly #keyOf = new Map<number, number>()
   /** The same for small whole numbers, which need no map. */
   #keyDirect = new Int32Array(1024).fill(-1)
@@ -93,26 +93,9 @@ export class TransactionHistoryBuilder {
   readonly #listFirst = new IntVector()
   readonly #items = new IntVector()
 
-  begin(transaction: BegunTransaction): void {
-    this.beginToken(
-      this.tokens.of(transaction.session),
-      transaction.status,
-      transaction.invokedAt ?? -1,
-      transaction.completedAt ?? -1,
-      transaction.at,
-    )
-  }
-
-  beginToken(session: number, status: number, invokedAt: number, completedAt: number, at: number): void {
-    let number = session < SESSIONS_DIRECT ? this.#sessionDirect[session] : this.#sessionOf.get(session)
-    if (number === undefined || number === -1) {
-      number = this.#sessionTokens.length
-      if (session < SESSIONS_DIRECT) this.#sessionDirect[session] = number
-      else this.#sessionOf.set(session, number)
-      this.#sessionTokens.push(session)
-    }
+  begin({ session, status, invokedAt = -1, completedAt = -1, at }: BegunTransaction): void {
     this.#first.push(this.#kind.length)
-    this.#session.push(number)
+    this.#session.push(this.#sessionNumber(this.#tokens.of(session)))
     this.#status.push(status)
     this.#invokedAt.push(invokedAt)
     this.#completedAt.push(completedAt)
@@ -121,8 +104,8 @@ export class TransactionHistoryBuilder {
 
   /** A read of one value; `null` is the initial state, `undefined` an answer that was not recorded. */
   read(key: Datum, value: Datum | null | undefined, version?: number): void {
-    const k = this.keyNumber(this.tokens.of(key))
-    this.op(
+    const k = this.#keyNumber(this.#tokens.of(key))
+    this.#op(
       READ,
       k,
       value === null ? NIL : value === undefined ? NOT_RECORDED : this.#number(k, value),
@@ -131,18 +114,28 @@ export class TransactionHistoryBuilder {
   }
 
   write(key: Datum, value: Datum, version?: number): void {
-    const k = this.keyNumber(this.tokens.of(key))
-    this.op(WRITE, k, this.#number(k, value), version)
+    const k = this.#keyNumber(this.#tokens.of(key))
+    this.#op(WRITE, k, this.#number(k, value), version)
   }
 
   readList(key: Datum, items: readonly Datum[]): void {
-    const k = this.keyNumber(this.tokens.of(key))
+    const k = this.#keyNumber(this.#tokens.of(key))
     this.#listFirst.push(this.#items.length)
     for (const item of items) this.#items.push(this.#number(k, item))
-    this.op(READ_LIST, k, this.#listFirst.length - 1)
+    this.#op(READ_LIST, k, this.#listFirst.length - 1)
   }
 
-  keyNumber(token: number): number {
+  #sessionNumber(token: number): number {
+    const known = token < SESSIONS_DIRECT ? this.#sessionDirect[token] : this.#sessionOf.get(token)
+    if (known !== undefined && known !== -1) return known
+    const number = this.#sessionTokens.length
+    if (token < SESSIONS_DIRECT) this.#sessionDirect[token] = number
+    else this.#sessionOf.set(token, number)
+    this.#sessionTokens.push(token)
+    return number
+  }
+
+  #keyNumber(token: number): number {
     if (token < KEYS_DIRECT && token % 2 === 0) {
       if (token / 2 >= this.#keyDirect.length) {
         const grown = new Int32Array(Math.max(token, 2048)).fill(-1)
@@ -164,11 +157,7 @@ export class TransactionHistoryBuilder {
     return number
   }
 
-  valueNumber(key: number, token: number): number {
-    return this.#values.add(key, token)
-  }
-
-  op(kind: number, key: number, value: number, version?: number): void {
+  #op(kind: number, key: number, value: number, version?: number): void {
     if (version !== undefined && this.#version === undefined) {
       this.#version = new NumberVector()
       for (let i = 0; i < this.#kind.length; i++) this.#version.push(Number.NaN)
@@ -183,7 +172,7 @@ export class TransactionHistoryBuilder {
   finish(options: { definition: Definition; unit: string; unordered?: boolean }): TransactionHistory {
     this.#first.push(this.#kind.length)
     this.#listFirst.push(this.#items.length)
-    const tokens = this.tokens
+    const tokens = this.#tokens
     const keyTokens = this.#keyTokens
     const sessionTokens = this.#sessionTokens
     const values = this.#values
@@ -214,6 +203,6 @@ export class TransactionHistoryBuilder {
   }
 
   #number(key: number, value: Datum): number {
-    return this.#values.add(key, this.tokens.of(value))
+    return this.#values.add(key, this.#tokens.of(value))
   }
 }

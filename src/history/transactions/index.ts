@@ -7,6 +7,7 @@ export {
   type TransactionCheck,
   type TransactionModel,
 } from './check-transactions.ts'
+export { transactionsFromJsonLines } from './formats/from-json-lines.ts'
 export {
   type MicroOpModel,
   type OperationLike,
@@ -15,7 +16,6 @@ export {
 export { type CobraLog, parseCobra } from './formats/parse-cobra.ts'
 export { parseDbcop } from './formats/parse-dbcop.ts'
 export { parseText } from './formats/parse-text.ts'
-export { JsonLinesScanner } from './formats/scan-jsonl.ts'
 export {
   type BegunTransaction,
   type Definition,

@@ -1,7 +1,7 @@
-import { HoldfastError } from '../../core/index.ts'
+import { OlderError } from '../../core/index.ts'
 
 /** A history that cannot be read: the line (or the byte, or the index) and what is wrong there. Nothing was checked. */
-export class MalformedHistoryError extends HoldfastError {
+export class MalformedHistoryError extends OlderError {
   static {
     this.prototype.name = 'MalformedHistoryError'
   }

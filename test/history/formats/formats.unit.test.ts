@@ -31,7 +31,7 @@ describe('JSON lines', () => {
 
   it.each([
     ['', /line 1: the history holds no operation/],
-    ['{"process":0,"type":"invoke","f":"read"}\n{"process":0,', /line 2: no JSON/],
+    ['{"process":0,"type":"invoke","f":"read"}\n{"process":0,', /line 2: not JSON/],
     ['[1]', /line 1: expected an object/],
     ['\n{"process":0,"type":"done","f":"read"}', /line 2: type must be invoke, ok, fail or info, got "done"/],
     ['{"type":"ok","f":"read"}', /line 1: process must be a number or a text, got nothing/],

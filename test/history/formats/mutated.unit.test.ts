@@ -3,6 +3,7 @@ import { expect, it } from 'vitest'
 import { isHoldfastError } from '../../../src/core/errors.ts'
 import { checkHistory, LEVELS, MODELS } from '../../../src/history/index.ts'
 import { seededRandom } from '../../../src/testing/seeded-random.ts'
+import { casesOf, SEED } from '../../support/random-cases.ts'
 
 const event = (process: number, type: string, f: string, value?: unknown, key?: string): string =>
   JSON.stringify({ process, type, f, value, key })
@@ -126,12 +127,10 @@ function mutate(bytes: Uint8Array, below: (n: number) => number): Uint8Array {
   }
 }
 
-/** `HOLDFAST_CHECK_RUNS=1000000` makes a campaign of it. */
-const runs = Number(process.env.HOLDFAST_CHECK_RUNS ?? 8_000)
-const seed = Number(process.env.HOLDFAST_CHECK_SEED ?? 20_261_126)
+const runs = casesOf(1_600)
 
 it('a mutated history has a verdict or a reason, whatever it is taken for', () => {
-  const random = seededRandom(seed)
+  const random = seededRandom(SEED)
   const below = (n: number): number => Math.floor(random() * n)
   const seen = { valid: 0, invalid: 0, unknown: 0, refused: 0 }
   for (let i = 0; i < runs; i++) {

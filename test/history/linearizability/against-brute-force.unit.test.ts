@@ -4,6 +4,7 @@ import { checkLinearizable } from '../../../src/history/linearizability/check.ts
 import { type LinearizableModel, linearizableModel } from '../../../src/history/linearizability/models.ts'
 import { type Operation, pairOperations } from '../../../src/history/linearizability/operation.ts'
 import type { HistoryEvent } from '../../../src/history/operation.ts'
+import { casesOf, SEED } from '../../support/random-cases.ts'
 import { linearizableByForce } from './brute-force.ts'
 
 /** Drawn for one operation: who, what, with what answer, and how it ends. */
@@ -152,9 +153,7 @@ function build(drawn: readonly Drawn[], order: readonly number[], unique: boolea
   return events
 }
 
-/** `HOLDFAST_CHECK_RUNS=200000` makes a campaign of it. */
-const seed = Number(process.env.HOLDFAST_CHECK_SEED ?? 20_261_126)
-const runs = Number(process.env.HOLDFAST_CHECK_RUNS ?? 1_500)
+const runs = casesOf(300)
 
 describe('the checker agrees with trying every order', () => {
   it.each(cases.map((c) => [`${c.model}${c.unique ? ', unique values' : ''}`, c] as const))(
@@ -190,7 +189,7 @@ describe('the checker agrees with trying every order', () => {
             checkLinearizable(paired, { model, configurationsMax: 1 }).verdict,
           )
         }),
-        { seed, numRuns: runs },
+        { seed: SEED, numRuns: runs },
       )
       // Neither answer may be rare, or the comparison says little.
       expect(Math.min(seen.valid, seen.invalid)).toBeGreaterThan(runs / 30)

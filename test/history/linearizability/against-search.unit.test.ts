@@ -5,11 +5,10 @@ import type { LinearizableModel } from '../../../src/history/linearizability/mod
 import { pairOperations } from '../../../src/history/linearizability/operation.ts'
 import type { HistoryEvent } from '../../../src/history/operation.ts'
 import { seeded } from '../../../src/race/random.ts'
+import { casesOf, SEED } from '../../support/random-cases.ts'
 import { mutate, objects, simulate } from './simulated.ts'
 
-/** `HOLDFAST_CHECK_RUNS=5000` makes a campaign of it. */
-const runs = Math.ceil(Number(process.env.HOLDFAST_CHECK_RUNS ?? 150))
-const first = Number(process.env.HOLDFAST_CHECK_SEED ?? 1)
+const runs = casesOf(30)
 /** Beyond this the search is given up: a queue under heavy load has too many orders to be looked at here. */
 const BOUNDS = { configurationsMax: 3_000 }
 
@@ -28,7 +27,7 @@ function drawn(model: string, seed: number): { events: HistoryEvent[]; changes: 
 describe.each(Object.keys(objects) as LinearizableModel[])('%s', (model) => {
   it('the fast way and the search say the same, and a server that is correct is valid', () => {
     const seen = { valid: 0, invalid: 0, unknown: 0 }
-    for (let seed = first; seed < first + runs; seed += 1) {
+    for (let seed = SEED; seed < SEED + runs; seed += 1) {
       const { events, changes } = drawn(model, seed)
       const operations = pairOperations(events)
       const { verdict } = checkLinearizable(operations, { model })
@@ -42,7 +41,7 @@ describe.each(Object.keys(objects) as LinearizableModel[])('%s', (model) => {
 
   it('the longest prefix is linearizable, and with one more answer it is not', () => {
     let ended = 0
-    for (let seed = first; seed < first + runs; seed += 1) {
+    for (let seed = SEED; seed < SEED + runs; seed += 1) {
       const { events } = drawn(model, seed)
       const prefix = checkLinearizable(pairOperations(events), { model, unit: 'operation' }).anomalies[0]
         ?.prefix

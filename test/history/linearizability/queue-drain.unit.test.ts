@@ -5,6 +5,7 @@ import { checkLinearizable } from '../../../src/history/linearizability/check.ts
 import { type Operation, pairOperations } from '../../../src/history/linearizability/operation.ts'
 import type { HistoryEvent } from '../../../src/history/operation.ts'
 import { seeded } from '../../../src/race/random.ts'
+import { casesOf, SEED } from '../../support/random-cases.ts'
 import { history } from './notation.ts'
 import { mutate } from './simulated.ts'
 
@@ -154,9 +155,7 @@ function isOdd({ f, type, value }: HistoryEvent): boolean {
   return type === 'ok' && f !== 'enqueue' && Array.isArray(value) !== (f === 'drain')
 }
 
-/** `HOLDFAST_CHECK_RUNS=200000` makes a campaign of it. */
-const runs = Number(process.env.HOLDFAST_CHECK_RUNS ?? 1_500)
-const first = Number(process.env.HOLDFAST_CHECK_SEED ?? 1)
+const runs = casesOf(300)
 
 describe('a drain', () => {
   it.each(table)('%s: %s', (_, verdict, line) => {
@@ -168,7 +167,7 @@ describe('a drain', () => {
 
   it.each(['unique', 'alike'] as const)('is as trying every order says, values %s', (values) => {
     const seen = { valid: 0, invalid: 0 }
-    for (let seed = first; seed < first + runs; seed++) {
+    for (let seed = SEED; seed < SEED + runs; seed++) {
       const random = seeded(seed)
       let events = simulate(random, values)
       for (let n = Math.floor(random() * 3); n > 0; n--) {

@@ -4,6 +4,7 @@ import { checkLinearizable } from '../../../src/history/linearizability/check.ts
 import { type Operation, pairOperations } from '../../../src/history/linearizability/operation.ts'
 import type { HistoryEvent } from '../../../src/history/operation.ts'
 import { seeded } from '../../../src/race/random.ts'
+import { casesOf, SEED } from '../../support/random-cases.ts'
 import { history } from './notation.ts'
 
 const model = 'unordered-queue'
@@ -87,8 +88,9 @@ function drawn(random: () => number, unique: boolean): HistoryEvent[] {
 }
 
 it.each([true, false])('agrees with trying everything (values unique: %s)', (unique) => {
+  const runs = casesOf(800)
   const seen = { valid: 0, invalid: 0 }
-  for (let seed = 1; seed <= 4_000; seed++) {
+  for (let seed = SEED; seed < SEED + runs; seed++) {
     const operations = pairOperations(drawn(seeded(seed), unique))
     const expected = allowedByForce(operations) ? 'valid' : 'invalid'
     seen[expected]++
@@ -96,5 +98,5 @@ it.each([true, false])('agrees with trying everything (values unique: %s)', (uni
       expect(checkLinearizable(operations, { model, fast }).verdict, `seed ${seed}, ${fast}`).toBe(expected)
     }
   }
-  expect(Math.min(seen.valid, seen.invalid)).toBeGreaterThan(400)
+  expect(Math.min(seen.valid, seen.invalid)).toBeGreaterThan(runs / 10)
 })

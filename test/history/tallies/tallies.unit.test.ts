@@ -5,6 +5,7 @@ import { checkHistory } from '../../../src/history/check-history.ts'
 import { type Operation, pairOperations } from '../../../src/history/linearizability/operation.ts'
 import type { HistoryEvent } from '../../../src/history/operation.ts'
 import type { TallyModel } from '../../../src/history/tallies/check-tally.ts'
+import { casesOf, SEED } from '../../support/random-cases.ts'
 import { history } from '../linearizability/notation.ts'
 
 type Row = readonly [title: string, verdict: string, types: readonly string[], line: string]
@@ -147,7 +148,7 @@ it('finds the elements that Jepsen calls lost, in random histories', () => {
       if (lost.size > 0) some++
       else none++
     }),
-    { seed: 20_261_127, numRuns: 1_500 },
+    { seed: SEED, numRuns: casesOf(300) },
   )
-  expect(Math.min(some, none)).toBeGreaterThan(100)
+  expect(Math.min(some, none)).toBeGreaterThan(casesOf(20))
 })

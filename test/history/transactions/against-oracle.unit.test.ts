@@ -9,6 +9,7 @@ import {
   TransactionHistoryBuilder,
 } from '../../../src/history/transactions/history.ts'
 import { LEVEL_RULES, type Level } from '../../../src/history/transactions/levels.ts'
+import { casesOf, SEED } from '../../support/random-cases.ts'
 import {
   axiomatic,
   type SmallOp,
@@ -18,11 +19,7 @@ import {
   withoutCycles,
 } from './oracle.ts'
 
-/** `HOLDFAST_CHECK_RUNS=200000` makes a campaign of it. */
-const numRuns = Number(process.env.HOLDFAST_CHECK_RUNS ?? 700)
-const seed =
-  process.env.HOLDFAST_CHECK_SEED === undefined ? undefined : Number(process.env.HOLDFAST_CHECK_SEED)
-const settings = { numRuns, ...(seed === undefined ? {} : { seed }) }
+const numRuns = casesOf(150)
 
 interface Shape {
   readonly versions: boolean
@@ -153,7 +150,7 @@ function compare(
       })
       if (verdict === 'invalid') expect(anomalies.length).toBeGreaterThan(0)
     }),
-    settings,
+    { seed: SEED, numRuns },
   )
   expect(counts.true).toBeGreaterThan(numRuns / 100)
   expect(counts.false).toBeGreaterThan(numRuns / 100)

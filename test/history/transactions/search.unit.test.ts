@@ -11,6 +11,7 @@ import {
 import { checkTransactions } from '../../../src/history/transactions/index.ts'
 import { smallestCore } from '../../../src/history/transactions/smallest-core.ts'
 import { seededRandom } from '../../../src/testing/seeded-random.ts'
+import { casesOf, SEED } from '../../support/random-cases.ts'
 import { type SmallTransaction, serializable } from './oracle.ts'
 
 describe('choosing between alternatives', () => {
@@ -79,9 +80,9 @@ describe('choosing between alternatives', () => {
           expect(core.length === 1 || !impossible(core.filter((n) => n !== one))).toBe(true)
         if (core.length < choice.pairs.length) shrunk++
       }),
-      { numRuns: 500 },
+      { seed: SEED, numRuns: casesOf(100) },
     )
-    expect(shrunk).toBeGreaterThan(10)
+    expect(shrunk).toBeGreaterThan(casesOf(2))
   })
   it('finds a choice exactly when there is one, and what it chooses is acyclic', () => {
     const seen = { true: 0, false: 0 }
@@ -100,9 +101,9 @@ describe('choosing between alternatives', () => {
           ).toBe(true)
         }
       }),
-      { numRuns: 2000 },
+      { seed: SEED, numRuns: casesOf(400) },
     )
-    expect(Math.min(seen.true, seen.false)).toBeGreaterThan(200)
+    expect(Math.min(seen.true, seen.false)).toBeGreaterThan(casesOf(40))
   })
 })
 
@@ -315,8 +316,8 @@ describe('sets against trying every order', () => {
         const h = builder.finish({ definition: 'adya', unit: 'transaction', unordered: true })
         expect(checkTransactions(h, { model: 'set' }).verdict).toBe(truth ? 'valid' : 'invalid')
       }),
-      { numRuns: 800 },
+      { seed: SEED, numRuns: casesOf(160) },
     )
-    expect(Math.min(seen.true, seen.false)).toBeGreaterThan(50)
+    expect(Math.min(seen.true, seen.false)).toBeGreaterThan(casesOf(10))
   })
 })

@@ -3,6 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { checkTransactions } from '../../../src/history/transactions/check-transactions.ts'
 import { FAIL, INFO, OK, TransactionHistoryBuilder } from '../../../src/history/transactions/history.ts'
 import { seededRandom } from '../../../src/testing/seeded-random.ts'
+import { casesOf, SEED } from '../../support/random-cases.ts'
 
 interface Operation {
   readonly f: 'r' | 'w' | 'append' | 'list' | 'add' | 'set'
@@ -88,15 +89,14 @@ function build(all: readonly Transaction[], kind: Kind) {
   return builder.finish({ definition: 'adya', unit: 'transaction', unordered: kind === 'sets' })
 }
 
-/** `HOLDFAST_CHECK_RUNS=100000` makes a campaign of it. */
-const runs = Number(process.env.HOLDFAST_CHECK_RUNS ?? 3_000)
+const runs = casesOf(600)
 
 const MODELS = { registers: 'rw-register', lists: 'list-append', sets: 'set' } as const
 
 describe.each(['registers', 'lists', 'sets'] as const)('%s', (kind) => {
   it.each(['serializable', 'strong-session-serializable'] as const)('no verdict of %s is wrong', (level) => {
     const seen: Record<string, number> = {}
-    for (let seed = 1; seed <= runs; seed++) {
+    for (let seed = SEED; seed < SEED + runs; seed++) {
       const all = draw(seed, kind)
       const truth = serializable(all, level !== 'serializable')
       const { verdict, reason } = checkTransactions(build(all, kind), { model: MODELS[kind], level })
@@ -111,7 +111,7 @@ describe.each(['registers', 'lists', 'sets'] as const)('%s', (kind) => {
     'with times, no verdict of %s is wrong, and the strictest level is always decided',
     (level) => {
       const seen: Record<string, number> = {}
-      for (let seed = 1; seed <= runs / 3; seed++) {
+      for (let seed = SEED; seed < SEED + runs / 3; seed++) {
         const random = seededRandom(seed)
         const all = draw(seed, kind).map((t, session): Transaction => {
           const sent = Math.floor(random() * 8)

@@ -4,17 +4,17 @@ import { FAIL, INFO, OK, type TransactionHistory, TransactionHistoryBuilder } fr
 import type { Datum } from '../intern.ts'
 import { MalformedHistoryError } from '../malformed.ts'
 
-/** An operation as Jepsen's tools write it, read from EDN or JSON. What else an operation has is not looked at. */
+/** An operation as Jepsen's tools write it, read from EDN or JSON. Other fields are ignored. */
 export interface OperationLike {
   readonly type: unknown
   readonly process?: unknown
   readonly f?: unknown
   readonly value?: unknown
-  /** Line in the source, for messages; else the position in the array is told. */
+  /** Line in the source, for messages. Without it, messages contain the position in the array. */
   readonly line?: number
 }
 
-/** Stands for the process of operations that name none. Each of them is then a session of its own. */
+/** The process of operations that do not name one. Each of them is a separate session. */
 export const NO_PROCESS = 'none'
 
 const MICRO_OP_MODELS = ['list-append', 'rw-register', 'set'] as const
@@ -27,11 +27,11 @@ export function isMicroOpModel(model: unknown): Check {
 
 /**
  * Turns invocations and answers into transactions. `value` is a list of micro-operations: `["r", key, value]`,
- * `["w", key, value]`, `["append", key, value]`, for sets `["add", key, value]`; a fourth element is the version that
- * the database gave to what was read or written. `ok` committed, `fail` did not, `info` and an invocation without an
- * answer may have. Of those only the writes count. Positions in the array are real time. Operations of
- * `nemesis` and `log` are skipped.
- * @throws MalformedHistoryError with the line, or the index where lines are not known.
+ * `["w", key, value]`, `["append", key, value]`, for sets `["add", key, value]`. An optional fourth element is the
+ * database's version number of the value that was read or written. `ok` means that the transaction committed, `fail` that
+ * it did not. After `info`, or without an answer, it may have committed, and only its writes are used. The order in the
+ * array is real time. Operations of `nemesis` and `log` are skipped.
+ * @throws MalformedHistoryError with the line, or with the index if operations have no line
  */
 export function transactionsFromOperations(
   operations: Iterable<OperationLike>,
@@ -46,14 +46,18 @@ export function transactionsFromOperations(
   const builder = new TransactionHistoryBuilder()
   const pending = new Map<Datum, { op: OperationLike; at: number; where: number }>()
   let index = 0
+  let found = false
   let lines = false
+  let last = 0
   for (const op of operations) {
     const at = index++
     lines ||= op.line !== undefined
     const where = op.line ?? at
+    last = where
     const type = wordOf(op.type)
     const process = plain(op.process) ?? NO_PROCESS
     if (!isClient(process)) continue
+    found = true
     if (type === 'invoke') {
       const other = pending.get(process)
       if (other !== undefined && process !== NO_PROCESS) {
@@ -79,12 +83,9 @@ export function transactionsFromOperations(
     add(type === 'ok' ? OK : type === 'fail' ? FAIL : INFO, sent, { op, at, where }, process)
   }
   for (const [process, sent] of pending) add(INFO, sent, undefined, process)
-  if (index === 0) throw new MalformedHistoryError(0, 'the history holds no operation', 'operation')
-  return builder.finish({
-    definition: 'adya',
-    unit: lines ? 'line' : 'operation',
-    unordered: model === 'set',
-  })
+  const unit = lines ? 'line' : 'operation'
+  if (!found) throw new MalformedHistoryError(last, 'the history holds no operation', unit)
+  return builder.finish({ definition: 'adya', unit, unordered: model === 'set' })
 
   function add(
     status: number,
@@ -113,7 +114,7 @@ export function transactionsFromOperations(
   }
 }
 
-/** Adds one micro-operation; `fail` makes the error. */
+/** Adds one micro-operation; `fail` creates the error. */
 export function microOp(
   builder: TransactionHistoryBuilder,
   micro: unknown,
@@ -164,7 +165,7 @@ export function microOp(
   builder.write(key, written, v)
 }
 
-/** EDN keywords, however the reader hands them over, and strings. */
+/** The text of a string or of an EDN keyword, in any form that a reader returns. */
 function wordOf(value: unknown): string {
   const text = plain(value)
   return typeof text === 'string' ? text.replace(/^:/, '') : ''

@@ -122,7 +122,7 @@ function parseJson(text: string): TransactionHistory {
   try {
     root = JSON.parse(text)
   } catch (error) {
-    throw new MalformedHistoryError(1, `no JSON: ${(error as Error).message}`)
+    throw new MalformedHistoryError(1, `not JSON: ${(error as Error).message}`)
   }
   const data = Array.isArray(root) ? root : field(root, ['data', 'sessions', 'history'])
   const sessions = arrayAt(data, 'the history')

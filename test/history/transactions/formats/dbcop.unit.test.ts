@@ -88,7 +88,7 @@ describe('dbcop', () => {
     ['{"data": 1}', 'the history must be an array'],
     ['[[{"events": [["q", 1, 1]], "committed": true}]]', 'session 0, transaction 0, event 0'],
     ['[[{"events": [["w", 1, null]], "committed": true}]]', 'the version is missing'],
-    ['{"data": [', 'no JSON'],
+    ['{"data": [', 'not JSON'],
   ])('%j is refused', (text, problem) => {
     expect(() => parseDbcop(utf8(text))).toThrow(
       expect.objectContaining({ code: 'HISTORY_MALFORMED', message: expect.stringContaining(problem) }),

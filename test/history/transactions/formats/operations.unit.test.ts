@@ -2,23 +2,22 @@ import { describe, expect, it } from 'vitest'
 import { checkHistory as checkAnyHistory } from '../../../../src/history/index.ts'
 import {
   checkTransactions,
-  JsonLinesScanner,
   type Level,
   type MicroOpModel,
   type TransactionHistory,
+  transactionsFromJsonLines,
   transactionsFromOperations,
 } from '../../../../src/history/transactions/index.ts'
 import { utf8, verdict } from './verdict.ts'
 
-/** Both ways in, from an array and from JSON lines, must give the same history. */
+/** Reads the lines from JSON and from an array, which must result in the same history. */
 function both(lines: readonly object[], model: MicroOpModel): TransactionHistory[] {
-  const scanner = new JsonLinesScanner(model)
   const text = lines.map((l) => `${JSON.stringify(l)}\n`).join('')
   // In pieces of seven bytes, so that lines are cut anywhere.
   const bytes = utf8(text)
-  for (let i = 0; i < bytes.length; i += 7) scanner.push(bytes.slice(i, i + 7))
+  const pieces = Array.from({ length: Math.ceil(bytes.length / 7) }, (_, i) => bytes.slice(i * 7, i * 7 + 7))
   const numbered = lines.map((l, i) => ({ ...(l as { type: string }), line: i + 1 }))
-  return [scanner.finish(), transactionsFromOperations(numbered, model)]
+  return [transactionsFromJsonLines(pieces, model), transactionsFromOperations(numbered, model)]
 }
 
 const shown = (h: TransactionHistory): unknown =>
@@ -238,11 +237,8 @@ describe('operations as Jepsen records them', () => {
       line: 2,
       problem: expect.stringContaining(problem),
     })
-    const scanner = new JsonLinesScanner('rw-register')
-    expect(() => {
-      scanner.push(utf8(`${JSON.stringify(good)}\n${JSON.stringify(line)}\n`))
-      scanner.finish()
-    }).toThrow(expected)
+    const text = utf8(`${JSON.stringify(good)}\n${JSON.stringify(line)}\n`)
+    expect(() => transactionsFromJsonLines([text], 'rw-register')).toThrow(expected)
     expect(() =>
       transactionsFromOperations(
         [good, line].map((l, i) => ({ ...l, line: i + 1 })),
@@ -251,25 +247,20 @@ describe('operations as Jepsen records them', () => {
     ).toThrow(expected)
   })
   it('numbers beyond 2^53 are kept whole', () => {
-    const scanner = new JsonLinesScanner('rw-register')
     const line = (f: string, value: string) =>
       utf8(
         `{"type":"ok","process":1,"f":"txn","value":[["${f}",1,${value}]],"note":"1234567890123456789, "}\n`,
       )
-    scanner.push(line('w', '9007199254740993'))
-    scanner.push(line('r', '9007199254740992'))
-    const { anomalies } = checkTransactions(scanner.finish(), { model: 'rw-register' })
+    const lines = [line('w', '9007199254740993'), line('r', '9007199254740992')]
+    const history = transactionsFromJsonLines(lines, 'rw-register')
+    const { anomalies } = checkTransactions(history, { model: 'rw-register' })
     expect(anomalies.map((a) => a.explanation)).toEqual([
       'Line 2 read 1 = 9007199254740992, which nobody wrote.',
     ])
   })
-  it('a line that is no JSON, and a process that sends twice, are refused', () => {
-    const scan = (text: string) => () => {
-      const scanner = new JsonLinesScanner('rw-register')
-      scanner.push(utf8(text))
-      scanner.finish()
-    }
-    expect(scan('{"type":"ok"\n')).toThrow(/line 1: no JSON/)
+  it('refuses a line that is not JSON, and a process that sends twice', () => {
+    const scan = (text: string) => () => transactionsFromJsonLines([utf8(text)], 'rw-register')
+    expect(scan('{"type":"ok"\n')).toThrow(/line 1: not JSON/)
     expect(scan('')).toThrow(/no operation/)
     const sent = '{"process":1,"type":"invoke","f":"txn","value":[["w",1,1]]}\n'
     expect(scan(sent + sent)).toThrow(/line 2: process 1 sends an operation while another \(line 1\)/)
