@@ -19,7 +19,7 @@ export const bench: Bench = {
       progress(`${metric}: ${system}: ${value.toFixed(2)} ${unit}`)
     }
     const misses: string[] = []
-    let hangs = 0
+    let [hangs, foundAfter] = [0, 0]
     await withDatabase(serverUrl, async (url) => {
       const pool = openPool(url, 4)
       await pool.query(TABLES)
@@ -36,10 +36,11 @@ export const bench: Bench = {
             remedies: false,
           })
           if (finding?.anomaly !== anomaly || coverage.seconds > 1) misses.push(`${name}, seed ${seed}`)
-          most = Math.max(most, coverage.schedules)
+          most = Math.max(most, finding?.run ?? Number.POSITIVE_INFINITY)
           slowest = Math.max(slowest, coverage.seconds)
         }
-        note('found after, most schedules', name, 'schedules', most)
+        foundAfter = Math.max(foundAfter, most)
+        note('found after, most runs', name, 'runs', most)
         note('found after, longest', name, 's', slowest)
         const clean = await explore(race(name, repaired), { schedules: Math.round(SCHEDULES * scale) })
         if (clean.finding !== undefined) misses.push(`${name}, repaired: ${clean.finding.explanation}`)
@@ -82,6 +83,7 @@ export const bench: Bench = {
         atMost('race.blockedP50Ms', of('blocked is known after, p50'), 1),
         atMost('race.hangs', hangs, 0),
         atMost('race.missed', misses.length, 0),
+        atMost('race.foundAfter', foundAfter, 8),
       ],
     }
   },

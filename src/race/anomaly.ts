@@ -1,4 +1,5 @@
 import { checkArguments, isList, show } from '../core/options.ts'
+import { conditionOf, numberedColumn } from './remedy/plain-select.ts'
 import type { WaitEdge } from './scheduler.ts'
 import type { Step } from './task.ts'
 import { valueText } from './value-text.ts'
@@ -12,6 +13,9 @@ export type Anomaly =
   | 'deadlock'
   | 'error'
   | 'invariant violated'
+  | 'transaction left open'
+  | 'shared connection'
+  | 'state outlives setup'
   | 'not serializable'
 
 export interface Diagnosis {
@@ -70,17 +74,6 @@ export function accessOf(
   return undefined
 }
 
-/** What stands behind WHERE. */
-export function conditionOf(text: string): string {
-  const condition = /\bwhere\b([\s\S]*)$/i.exec(text)?.[1] ?? ''
-  return condition
-    .replace(
-      /\bfor\s+(update|share|no key update|key share)\b[\s\S]*$|\breturning\b[\s\S]*$|\blimit\b[\s\S]*$/i,
-      '',
-    )
-    .trim()
-}
-
 /** The condition with its parameters in place: `$1` of PostgreSQL, `?` of SQLite. */
 function withValues(text: string, condition: string, values: readonly unknown[]): string {
   if (/\$\d/.test(text)) return condition.replace(/\$(\d+)/g, (_, n) => valueText(values[Number(n) - 1]))
@@ -107,6 +100,33 @@ function together(steps: readonly Step[], first: Access, second: Access): boolea
   return open
 }
 
+/** What an UPDATE lacks: some compute the new value, but change the row whatever it has become. */
+export function updateRemedy(update: string): string {
+  const computes = /\bset\b[\s\S]*?("?\w+"?)\s*=\s*(?:\w+\.)?\1\s*[-+*/]/i.test(update)
+  return computes
+    ? 'the condition in the UPDATE itself (WHERE the value is still enough), with a look at how many rows it changed'
+    : 'one UPDATE that computes the new value'
+}
+
+function numberedBy(steps: readonly Step[], read: Access, insert: Access): string | undefined {
+  const [from, to] = [read, insert].map(({ step }) => steps.find(({ number }) => number === step))
+  return from && to && numberedColumn(from, to)
+}
+
+/** The BEGIN of one task and a statement of another one inside that transaction. */
+function sharedTransaction(steps: readonly Step[]): number[] | undefined {
+  const open = new Map<number, Step>()
+  for (const step of steps) {
+    const { connection, text, with: companions, autocommit } = step
+    if (connection === undefined || autocommit) continue
+    const begun = open.get(connection)
+    if (begun !== undefined && begun.task !== step.task) return [begun.number, step.number]
+    if (/^\s*(begin|start\s+transaction)\b/i.test(companions?.before ?? text)) open.set(connection, step)
+    if (/^\s*(commit|rollback(?!\s+to)|end|abort)\b/i.test(companions?.after ?? text)) open.delete(connection)
+  }
+  return undefined
+}
+
 /** Names the anomaly from who read what before whose write. Pure. */
 export function diagnose(steps: readonly Step[], deadlock: readonly WaitEdge[] | undefined): Diagnosis {
   checkArguments('diagnose', isList('steps', steps), deadlock === undefined || isList('deadlock', deadlock))
@@ -116,6 +136,15 @@ export function diagnose(steps: readonly Step[], deadlock: readonly WaitEdge[] |
       responsible: steps.filter((s) => s.waitedFor !== undefined).map((s) => s.number),
       remedy:
         'ordered locking: let every task lock the rows in the same order (ORDER BY the key, FOR UPDATE), or retry the transaction on 40P01',
+    }
+  }
+  const shared = sharedTransaction(steps)
+  if (shared !== undefined) {
+    return {
+      anomaly: 'shared connection',
+      responsible: shared,
+      remedy:
+        'a connection for each request: the tasks share one connection, so each is part of the other one’s transaction, and neither locks nor SERIALIZABLE help; use a pool, and pool.connect() for a transaction',
     }
   }
   const accesses = steps.filter((s) => s.error === undefined).flatMap((step) => accessOf(step) ?? [])
@@ -140,16 +169,24 @@ export function diagnose(steps: readonly Step[], deadlock: readonly WaitEdge[] |
       read.table === own.table,
   )
   if (lost !== undefined) {
+    const update = steps.find(({ number }) => number === lost.own.step)?.text ?? ''
     return {
       anomaly: 'lost update',
       responsible: [lost.read.step, lost.w.step, lost.own.step],
-      remedy:
-        'a row lock (SELECT … FOR UPDATE, or lockRows, inside one transaction), a version check, or one UPDATE that computes the new value',
+      remedy: `a row lock (SELECT … FOR UPDATE, or lockRows, inside one transaction), a version check, or ${updateRemedy(update)}`,
     }
   }
   const inserted = stale.find(
     ({ w, own }) => w.kind === 'insert' && own.kind === 'insert' && own.table === w.table,
   )
+  const numbered = inserted && numberedBy(steps, inserted.read, inserted.own)
+  if (inserted !== undefined && numbered !== undefined) {
+    return {
+      anomaly: 'check-then-insert',
+      responsible: [inserted.read.step, inserted.w.step, inserted.own.step],
+      remedy: `a unique constraint on ${numbered}, and another attempt for the task that it refuses; or a sequence`,
+    }
+  }
   if (inserted?.read.counts) {
     return {
       anomaly: 'phantom',

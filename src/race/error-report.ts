@@ -11,7 +11,7 @@ export interface ErrorReport {
 }
 
 /** By these an error is matched. */
-const FIELDS = ['code', 'errcode', 'rawCode', 'outcome', 'step', 'problems'] as const
+const FIELDS = ['code', 'errcode', 'rawCode', 'outcome', 'details'] as const
 
 /** How deep errors may lie in errors. */
 const DEPTH_MAX = 8

@@ -1,40 +1,51 @@
-import { messageOf } from '../core/thrown.ts'
-import { RaceSetupError } from './errors.ts'
+import { HoldfastError } from '../core/index.ts'
+import { messageOf, tame } from '../core/thrown.ts'
+import { textOf } from './error-report.ts'
 import { type Footprint, footprintsOf } from './footprint.ts'
-import type { Row } from './generated-ids.ts'
 import type { Ground } from './ground.ts'
-import { type Outcome, outcomeOf, type Tables } from './outcome.ts'
-import type { Race, RaceDatabase, ResolvedOptions } from './race.ts'
+import type { Snapshot } from './noise.ts'
+import type { Tables } from './outcome.ts'
+import { isAddition, type Race, type RaceDatabase, type ResolvedOptions } from './race.ts'
 import { seeded } from './random.ts'
 import type { Relations } from './relations.ts'
-import { encodeSchedule } from './schedule.ts'
+import { plain } from './returned.ts'
 import { type Choose, type Run, Scheduler } from './scheduler.ts'
 import { beat, watchSpinning } from './spin-watch.ts'
-import { stayAwake } from './virtual.ts'
+import { stayAwake, turn } from './virtual.ts'
 
 /** What came of one schedule. */
 export interface Executed {
   readonly run: Run
-  readonly outcome: Outcome
-  /** What the user's invariant said against it. */
+  readonly snapshot: Snapshot
+  /** Why the user's invariant does not hold. */
   readonly violated: string | undefined
 }
 
 export type ExecutionOptions = Pick<ResolvedOptions, 'seed' | 'stallMs' | 'spinMs'>
 
+export interface RunOptions {
+  readonly only?: readonly number[]
+  readonly draw?: number
+}
+
+/** Far from the seeds that people choose. */
+const OTHER_DRAW = 7_919
+
 /** Runs schedules of one race: set-up, tasks, rows, invariant. */
 export class Execution {
   /** Milliseconds from sending a statement to knowing that it is blocked, one entry each. */
   readonly blockedAfterMs: number[] = []
+  /** False once it is known that no compared value depends on the clock. */
+  readsClock = true
+  /** By how much the tasks' clock is ahead of the database's, and by how much this grows with each run. */
+  aheadMs = 0
+  stepMs = 0
   readonly #race: Race
   readonly #options: ExecutionOptions
   readonly #names: readonly string[]
   readonly #ground: Ground
   #tables: Tables | undefined
-  #before: readonly Row[] = []
   #relations: Relations | undefined
-  /** While tasks run. */
-  #scheduler: Scheduler | undefined
 
   constructor(race: Race, options: ExecutionOptions, ground: Ground) {
     this.#race = race
@@ -43,67 +54,85 @@ export class Execution {
     this.#ground = ground
   }
 
-  /** `only`: the tasks that run; the others return at once. */
-  async run(choose: Choose, only?: readonly number[]): Promise<Executed> {
+  /** `only`: the tasks that run; the others return at once. `draw` chooses other random numbers. */
+  async run(choose: Choose, { only, draw = 0 }: RunOptions = {}): Promise<Executed> {
     const rest = stayAwake(beat)
     const unwatch = watchSpinning({
       race: this.#race.name,
       names: this.#names,
       limitMs: this.#options.spinMs,
-      what: (task) => this.#what(task),
     })
     try {
-      return await this.#run(choose, only)
+      return await this.#run(choose, draw, only)
     } finally {
       unwatch()
       rest()
     }
   }
 
-  /** What runs, for who has to say it. */
-  #what(of: string | undefined): string {
-    if (this.#scheduler === undefined) return '`setup` or `invariant`'
-    const { task, choices } = this.#scheduler.now
-    return `task ${of ?? task} (schedule ${encodeSchedule(choices)} so far, seed ${this.#options.seed})`
-  }
-
-  async #run(choose: Choose, only?: readonly number[]): Promise<Executed> {
+  async #run(choose: Choose, draw: number, only?: readonly number[]): Promise<Executed> {
     const { tasks, invariant } = this.#race.definition
-    const { seed, stallMs } = this.#options
+    const { stallMs } = this.#options
+    const seed = this.#options.seed + draw * OTHER_DRAW
     const ground = this.#ground
+    this.aheadMs += this.stepMs
+    const fromMs = ground.nowMs()
+    await ground.beforeSetup?.()
     await this.#setUp()
     if (this.#tables === undefined) {
       this.#tables = await ground.findTables()
-      this.#before = await ground.readRows(this.#tables)
       this.#relations = await ground.readRelations?.()
     }
+    await ground.beforeTasks?.(this.#tables)
+    if (this.readsClock) await this.#nextMillisecond()
     const scheduler = new Scheduler({
       names: this.#names,
       bodies: Object.values(tasks).map((task, index) =>
-        only === undefined || only.includes(index) ? ground.body(index, task) : () => undefined,
+        only === undefined || only.includes(index) ? ground.body(index, task, seed) : () => undefined,
       ),
       random: (index) => seeded(seed * 31 + index),
+      nowMs: () => ground.nowMs() + this.aheadMs,
       waits: ground.waits(this.blockedAfterMs),
       stallMs,
     })
-    this.#scheduler = scheduler
     const run = await scheduler.run(choose)
-    this.#scheduler = undefined
     await ground.settle()
-    const outcome = outcomeOf(run, await ground.readRows(this.#tables), this.#before, this.#tables)
+    const toMs = Math.max(ground.nowMs(), run.endMs - this.aheadMs)
+    const marked = await ground.read(this.#tables)
     return {
       run,
-      outcome,
+      snapshot: {
+        rows: marked.rows,
+        returned: run.results.map((result) =>
+          'value' in result ? { value: marked.value(plain(result.value)) } : undefined,
+        ),
+        errors: run.results.map((result) =>
+          'error' in result ? (marked.value(errorText(result.error)) as string) : undefined,
+        ),
+        period: { fromMs, toMs, aheadMs: this.aheadMs },
+      },
       violated: invariant === undefined ? undefined : await violation(invariant, ground.db),
     }
   }
 
+  /** A row that the set-up dated with `now()` lies in the past of the tasks, also for a clock without microseconds. */
+  async #nextMillisecond(): Promise<void> {
+    const began = Math.floor(this.#ground.nowMs())
+    while (Math.floor(this.#ground.nowMs()) === began) await turn()
+  }
+
   async #setUp(): Promise<void> {
     const { name, definition } = this.#race
+    const { setup } = definition
     try {
-      await definition.setup?.(this.#ground.db)
+      if (setup === undefined || isAddition(setup)) await this.#ground.restoreRows()
+      await setup?.(this.#ground.db)
     } catch (error) {
-      throw new RaceSetupError(name, error)
+      throw new HoldfastError(
+        'RACE_SETUP_FAILED',
+        { race: name, reason: messageOf(error) },
+        { cause: tame(error) },
+      )
     }
   }
 
@@ -111,6 +140,10 @@ export class Execution {
   footprints({ transitions }: Run): readonly Footprint[] | undefined {
     return this.#relations === undefined ? undefined : footprintsOf(transitions, this.#relations)
   }
+}
+
+function errorText(error: unknown): string {
+  return error instanceof Error ? `${error.name}: ${error.message}` : textOf(error)
 }
 
 async function violation(

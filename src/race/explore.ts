@@ -9,39 +9,58 @@ import { type RaceReport, wantsRemedies, withRemedies } from './report.ts'
 import { ScheduleRunner } from './schedule-runner.ts'
 import { sqliteOf } from './sqlite/handle.ts'
 import { proposeSqlite } from './sqlite/propose-sqlite.ts'
+import { inTurn } from './turns.ts'
+import type { SerialOutcome } from './unit.ts'
+import { realNow } from './virtual.ts'
 import { exploreSpread } from './workers/explore-spread.ts'
 
 /**
- * Explores one race. Stops at the first finding, and tries its remedies. Without `workers` it runs alone in its process:
- * globals and the driver are patched meanwhile.
+ * Explores one race, and tries what removes a finding. The search goes on for a moment after a finding, since a worse one may
+ * lie next to it. Without `workers`, globals and the driver are patched during a search, so searches of one process take turns.
  */
 export async function explore(race: Race, overrides: RaceOptions = {}): Promise<RaceReport> {
   checkRace('explore', race, overrides)
-  const options = resolveOptions({ ...race.definition.options, ...overrides })
+  return exploreWithin(race, resolveOptions({ ...race.definition.options, ...overrides }))
+}
+
+/** `remedySeconds`: how long remedies are tried, counted from now. By default the search's own seconds are the limit. */
+export async function exploreWithin(
+  race: Race,
+  options: ResolvedOptions,
+  remedySeconds?: number,
+): Promise<RaceReport> {
+  const began = realNow()
   if (options.workers !== undefined) return exploreSpread(race, options, options.workers)
-  const { report } = await exploreOnce(race, options)
+  const { report, serial } = await exploreOnce(race, options)
   if (!wantsRemedies(report, options)) return report
-  return withRemedies(report, await remediesOf(race, report, options))
+  if (remedySeconds === undefined)
+    return withRemedies(report, await remediesOf(race, report, serial, options))
+  const left = remedySeconds - (realNow() - began) / 1_000
+  const seconds = Math.min(options.seconds, report.coverage.seconds + left)
+  return withRemedies(report, await remediesOf(race, report, serial, { ...options, seconds }))
 }
 
 /** What comes of remedies for a finding, in this process. */
 export async function remediesOf(
   race: Race,
   report: RaceReport,
+  serial: readonly SerialOutcome[],
   options: ResolvedOptions,
 ): Promise<RemedyResult[]> {
   return sqliteOf(race) === undefined
-    ? tryRemedies({ race, propose, treat: treatPg, clean: dropPgIndex }, report, options, exploreOnce)
-    : tryRemedies({ race, propose: proposeSqlite, treat: withIndex }, report, options, exploreOnce)
+    ? tryRemedies({ race, propose, treat: treatPg, clean: dropPgIndex }, report, serial, options, exploreOnce)
+    : tryRemedies({ race, propose: proposeSqlite, treat: withIndex }, report, serial, options, exploreOnce)
 }
 
 async function exploreOnce(race: Race, given: RaceOptions, trial?: Trial): Promise<Exploration> {
   const options = resolveOptions(given)
-  const ground = await openGround(race, options, trial)
-  try {
-    const runner = await ScheduleRunner.open(race, options, ground)
-    return await new Explorer(race.name, Object.keys(race.definition.tasks), options, runner).run()
-  } finally {
-    await ground.end()
-  }
+  return inTurn(race.name, options.seconds * 1_000, async () => {
+    const ground = await openGround(race, options, trial)
+    try {
+      const runner = new ScheduleRunner(race, options, ground)
+      return await new Explorer(race.name, Object.keys(race.definition.tasks), options, runner).run()
+    } finally {
+      await ground.end()
+    }
+  })
 }

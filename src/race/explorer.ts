@@ -1,16 +1,20 @@
 /** The search: serial orders first, then by number of preemptions with random schedules in between. */
-import { ScheduleDivergedError } from './errors.ts'
+import { differenceOf } from './difference.ts'
+import { Findings, kindOf } from './findings.ts'
 import { inOrder } from './in-order.ts'
+import { interruptionsOf, type Statement } from './interruptions.ts'
+import { Noise, outcomeOf, type Snapshot } from './noise.ts'
 import { permutations } from './oracle.ts'
-import { type Outcome, sameOutcome } from './outcome.ts'
+import type { Outcome } from './outcome.ts'
 import { PrioritySearch } from './priorities.ts'
 import type { ResolvedOptions } from './race.ts'
 import { seedOf } from './random.ts'
 import type { Exploration } from './remedy/try-remedies.ts'
-import type { RaceFinding, RaceReport } from './report.ts'
-import { decodeSchedule, preemptions } from './schedule.ts'
+import type { JudgedFinding, RaceFinding, RaceReport } from './report.ts'
+import { decodeSchedule } from './schedule.ts'
 import { interleavings, PreemptionSearch, type Prefix } from './search.ts'
-import type { Ran, Runner, SerialOutcome, Unit } from './unit.ts'
+import { learnSerialRuns } from './serial-runs.ts'
+import type { Ran, Refused, Runner, SerialOutcome, TaskActivity, Unit } from './unit.ts'
 import { realNow } from './virtual.ts'
 
 /** How many schedules a finding with many preemptions is worth. */
@@ -35,7 +39,18 @@ export class Explorer {
   readonly #outcomes = new Set<string>()
   readonly #search: PreemptionSearch
   readonly #serial = new Map<string, Outcome>()
+  #serialRuns: readonly SerialOutcome[] = []
+  readonly #statements = new Map<readonly number[], readonly Statement[]>()
+  readonly #findings = new Findings()
+  /** The runs of suggested schedules, by their choices. */
+  readonly #suggestions = new Map<string, Promise<Ran>>()
   readonly #blockedAfterMs: number[] = []
+  readonly #refused = new Map<string, Refused>()
+  /** What each task did in the first serial order. */
+  #activity: readonly TaskActivity[] = []
+  /** Why "no race found" would say more than was tested. */
+  readonly #untested = new Set<string>()
+  #unrepeated = 0
   #schedules = 0
   #space = 0
   #steps = 1
@@ -50,37 +65,70 @@ export class Explorer {
   }
 
   async run(): Promise<Exploration> {
-    await this.#runSerially()
+    const alone = await this.#runSerially()
     const { replay } = this.#options
-    const finding = replay === undefined ? await this.#explore() : await this.#replay(replay)
-    return { report: this.#report(finding), serial: this.#seen() }
+    if (!alone && replay === undefined) await this.#explore()
+    else if (!alone && replay !== undefined) await this.#replay(replay)
+    const [worst, ...others] = this.#findings.sorted()
+    const finding = worst && !alone && replay === undefined ? await this.#narrow(worst) : worst
+    return { report: this.#report(finding, others), serial: this.#serialRuns }
   }
 
-  /** Every serial order, twice. */
-  async #runSerially(): Promise<void> {
+  /**
+   * Runs every serial order twice, with other random numbers, and learns from them what is noise. The very first run of this
+   * process counts too: if it differs, something in memory outlives the set-up. True if something is wrong
+   * without concurrency.
+   */
+  async #runSerially(): Promise<boolean> {
     const orders = permutations(this.#names.map((_, index) => index))
-    const units = orders.flatMap((order) => [order, order]).values()
-    await inOrder<readonly number[], Ran>({
+    const all = orders.map((order) => ({ order, runs: [] as Snapshot[] }))
+    const units = all
+      .flatMap((one, at) => (at === 0 ? [0, 0, 1] : [0, 1]).map((draw) => ({ one, draw })))
+      .values()
+    let isWrong = false
+    await inOrder<{ one: (typeof all)[0]; draw: number }, Ran>({
       width: this.#runner.width,
       next: () => units.next().value,
-      run: (order) => this.#run({ kind: 'serial', order }),
-      learn: (order, ran) => {
-        this.#schedules += 1
+      run: ({ one, draw }) => this.#run({ kind: 'serial', order: one.order, draw }),
+      learn: ({ one }, ran) => {
         this.#note(ran)
+        // The first run only prepares connections and caches.
+        if (one.runs.length > 0 || one !== all[0]) this.#schedules += 1
         this.#space = Math.max(this.#space, interleavings(ran.choices))
         this.#steps = Math.max(this.#steps, ran.choices.length)
-        const key = order.join()
-        const before = this.#serial.get(key)
-        if (before !== undefined && !sameOutcome(before, ran.outcome))
-          throw new ScheduleDivergedError(
-            0,
-            `the serial order ${this.#namesOf(order).join(', then ')} gave two different outcomes: the tasks or setup are not deterministic, or there is no setup that undoes what the last run left`,
-          )
-        this.#serial.set(key, ran.outcome)
-        return false
+        if (one === all[0]) this.#activity = ran.activity
+        this.#noteActivity(ran.activity)
+        this.#statements.set(one.order, ran.statements ?? [])
+        one.runs.push(ran.snapshot as Snapshot)
+        if (ran.finding === undefined) return false
+        this.#schedules = Math.max(1, this.#schedules)
+        this.#keep(ran.finding)
+        isWrong = true
+        return true
       },
     })
-    this.#runner.know(this.#knownSerial(orders))
+    if (isWrong) return true
+    const { noise, serial, firstRun } = learnSerialRuns(this.#name, this.#names, all)
+    this.#serialRuns = serial
+    for (const { order, snapshot } of serial)
+      this.#serial.set(order.join(), outcomeOf(snapshot, new Noise(noise)))
+    this.#runner.know({ noise, serial })
+    if (firstRun === undefined) return false
+    if (await this.#runner.expireCaches?.()) return this.#runSerially()
+    const first = this.#runner.describeFirstRun?.(firstRun)
+    if (first !== undefined) this.#keep(first)
+    return first !== undefined
+  }
+
+  /** Evidence that the tasks did something that can be explored. */
+  #noteActivity(activity: readonly TaskActivity[]): void {
+    for (const { task, outside } of activity) {
+      for (const server of outside) {
+        this.#untested.add(
+          `${task} exchanged data with ${server} over a connection that was open before; the search does not control it, so other orders of that data were not tested`,
+        )
+      }
+    }
   }
 
   #run(unit: Unit): Promise<Ran> {
@@ -88,28 +136,38 @@ export class Explorer {
     return this.#runner.run(unit)
   }
 
-  #note({ blockedAfterMs }: Ran): void {
+  #note({ blockedAfterMs, refused, unrepeated }: Ran): void {
     this.#blockedAfterMs.push(...blockedAfterMs)
+    for (const one of refused) this.#refused.set(JSON.stringify(one), one)
+    this.#unrepeated += unrepeated ? 1 : 0
   }
 
-  async #replay(text: string): Promise<RaceFinding | undefined> {
+  async #replay(text: string): Promise<void> {
     const ran = await this.#run({ kind: 'replay', choices: decodeSchedule(text, this.#names.length) })
     this.#learn({ unit: { kind: 'replay', choices: [] } }, ran)
-    return ran.finding
   }
 
-  async #explore(): Promise<RaceFinding | undefined> {
+  async #explore(): Promise<void> {
     const priorities = new PrioritySearch({ tasks: this.#names.length, steps: this.#steps })
     this.#priorities = priorities
+    const suggested = this.#suggested()
+    await this.#until(
+      (ahead) => (this.#isLeft(ahead) ? (suggested.shift() ?? this.#next(priorities)) : undefined),
+      () => this.#findings.isEnough(this.#now()),
+    )
+    const [worst] = this.#findings.sorted()
+    if (worst !== undefined) await this.#shrink(worst)
+  }
+
+  #isLeft(ahead: number): boolean {
     const { schedules, seconds } = this.#options
-    const isLeft = (ahead: number): boolean =>
-      this.#schedules + ahead < schedules && this.#seconds() < seconds
-    const first = await this.#until((ahead) => (isLeft(ahead) ? this.#next(priorities) : undefined))
-    if (first === undefined) return undefined
-    const { planned, finding, ran } = first
-    return planned.prefix === undefined
-      ? await this.#shrink(finding, preemptions(ran.choices, ran.ready))
-      : finding
+    return this.#schedules + ahead < schedules && this.#seconds() < seconds
+  }
+
+  /** One preemption each, where the statements of the serial orders say that it may matter. */
+  #suggested(): Planned[] {
+    const runs = [...this.#statements].map(([order, steps]) => ({ first: order[0] as number, steps }))
+    return interruptionsOf(this.#names, runs).map(({ choices }) => ({ unit: { kind: 'guess', choices } }))
   }
 
   #next(priorities: PrioritySearch): Planned | undefined {
@@ -123,65 +181,129 @@ export class Explorer {
   }
 
   /** A finding of a random schedule has more preemptions than it needs: look with fewer, from what the search has not yet tried. */
-  async #shrink(found: RaceFinding, count: number): Promise<RaceFinding> {
+  async #shrink(found: RaceFinding): Promise<void> {
+    const kind = kindOf(found)
     let tries = 0
-    const smaller = await this.#until(() => {
-      const isLeft = tries < SHRINK_TRIES && this.#seconds() < this.#options.seconds
-      const prefix = isLeft ? this.#search.takeBelow(count) : undefined
-      if (prefix === undefined) return undefined
-      tries += 1
-      return planOf(prefix)
-    })
-    return smaller?.finding ?? found
+    await this.#until(
+      () => {
+        const isLeft = tries < SHRINK_TRIES && this.#isLeft(0)
+        const prefix = isLeft ? this.#search.takeBelow(found.preemptions) : undefined
+        if (prefix === undefined) return undefined
+        tries += 1
+        return planOf(prefix)
+      },
+      (finding) => finding !== undefined && kindOf(finding) === kind,
+    )
   }
 
-  /** Runs what `next` plans until something is found, and learns from it. */
+  /**
+   * Looks for the step after which the other task has to come in. The schedule is that of a task which is interrupted once:
+   * before that step the outcome is serial, after it the race is there, so bisecting finds it.
+   */
+  async #narrow(found: RaceFinding): Promise<RaceFinding> {
+    const choices = decodeSchedule(found.schedule, this.#names.length)
+    const [first] = choices
+    const end = choices.findIndex((task) => task !== first)
+    const next = choices[end]
+    if (found.preemptions !== 1 || first === undefined || next === undefined) return found
+    const kind = kindOf(found)
+    let [nearest, serial, racing] = [found, 0, end]
+    // A suggested interruption comes right after the read, so the step before is tried first.
+    for (let at = end - 1; racing - serial > 1 && this.#isLeft(0); at = (serial + racing) >> 1) {
+      const unit: Unit = { kind: 'guess', choices: [...Array.from({ length: at }, () => first), next] }
+      const finding = this.#learn({ unit }, await this.#run(unit))
+      if (finding === undefined || kindOf(finding) !== kind) serial = at
+      else [nearest, racing] = [finding, at]
+    }
+    if (racing - serial > 1) return found
+    const decision = nearest.steps.filter(({ task }) => task === this.#names[first])[racing - 1]
+    return { ...nearest, run: found.run, decision: decision?.number }
+  }
+
+  /** Runs what `next` plans until `isOver`, and learns from it. */
   async #until(
     next: (ahead: number) => Planned | undefined,
-  ): Promise<{ planned: Planned; ran: Ran; finding: RaceFinding } | undefined> {
-    let first: { planned: Planned; ran: Ran; finding: RaceFinding } | undefined
+    isOver: (finding: RaceFinding | undefined) => boolean,
+  ): Promise<void> {
     await inOrder<Planned, Ran>({
       width: this.#runner.width,
       next,
-      run: ({ unit }) => this.#run(unit),
+      run: (planned) => this.#runOnce(planned),
       learn: (planned, ran, rest) => {
-        const { finding } = ran
-        if (finding !== undefined) {
-          this.#search.giveBack(rest.flatMap(({ prefix }) => prefix ?? []))
-          first = { planned, ran, finding }
-        }
-        this.#learn(planned, ran)
-        return first !== undefined
+        const finding = this.#learn(planned, ran)
+        if (!isOver(finding)) return false
+        this.#search.giveBack(rest.flatMap(({ prefix }) => prefix ?? []))
+        return true
       },
     })
-    return first
   }
 
-  #learn({ unit, prefix }: Planned, ran: Ran): void {
+  /** The systematic search comes to the suggested schedules too, and learns from them without another run. */
+  #runOnce({ unit }: Planned): Promise<Ran> {
+    if (unit.kind !== 'prefix' && unit.kind !== 'guess') return this.#run(unit)
+    const key = unit.choices.join()
+    const known = this.#suggestions.get(key)
+    if (known !== undefined) return known
+    const ran = this.#run(unit)
+    if (unit.kind === 'guess') this.#suggestions.set(key, ran)
+    return ran
+  }
+
+  #learn({ unit, prefix }: Planned, ran: Ran): RaceFinding | undefined {
+    if (prefix !== undefined) {
+      this.#space = Math.max(this.#space, interleavings(ran.choices))
+      this.#search.learn(prefix, ran, ran.footprints)
+      if (this.#suggestions.has(prefix.choices.join())) return undefined
+    }
     this.#schedules += 1
     this.#outcomes.add(JSON.stringify(ran.outcome))
     this.#note(ran)
     if (unit.kind === 'priorities') this.#priorities?.ran(unit.depth)
-    if (prefix === undefined) return
-    this.#space = Math.max(this.#space, interleavings(ran.choices))
-    this.#search.learn(prefix, ran, ran.footprints)
+    return ran.finding && this.#keep(ran.finding)
   }
 
-  #report(finding: RaceFinding | undefined): RaceReport {
+  #keep(judged: JudgedFinding): RaceFinding {
+    const finding: RaceFinding = {
+      ...judged,
+      difference: differenceOf(this.#names, judged),
+      decision: undefined,
+      run: this.#schedules,
+    }
+    this.#findings.add(finding, this.#now())
+    return finding
+  }
+
+  #now(): { readonly runs: number; readonly seconds: number } {
+    return { runs: this.#schedules, seconds: this.#seconds() }
+  }
+
+  #report(finding: RaceFinding | undefined, others: readonly RaceFinding[]): RaceReport {
     const sorted = this.#blockedAfterMs.sort((a, b) => a - b)
+    const failing = this.#failing()
+    for (const { task, steps } of this.#activity)
+      if (steps === 0 && !failing.some((one) => one.task === task))
+        this.#untested.add(
+          `${task} reached neither the database nor a yield point, so nothing came in between`,
+        )
+    const untested = [...this.#untested]
     return {
       name: this.#name,
       tasks: this.#names,
-      ok: finding === undefined,
+      ok: finding === undefined && failing.length === 0 && untested.length === 0,
       finding,
-      failing: this.#failing(),
+      others,
+      failing,
+      untested,
+      refused: [...this.#refused.values()],
+      activity: this.#activity,
       coverage: {
         schedules: this.#schedules,
         outcomes: this.#outcomes.size,
         estimatedSpace: this.#space,
         replayed: this.#options.replay !== undefined,
-        exhaustive: this.#search.extent === 'every schedule',
-        upToEquivalence: this.#search.extent !== 'bounded',
+        exhaustive: this.#search.extent === 'every schedule' && untested.length === 0,
+        upToEquivalence: this.#search.extent !== 'bounded' && untested.length === 0,
+        unrepeated: this.#unrepeated,
         preemptionBound: this.#search.bound,
         priorities: this.#priorities?.bounds() ?? [],
         prioritySteps: this.#steps,
@@ -198,19 +320,6 @@ export class Explorer {
       const [error] = errors
       return error !== undefined && errors.length === outcomes.length ? [{ task, error }] : []
     })
-  }
-
-  #knownSerial(orders: readonly (readonly number[])[]): SerialOutcome[] {
-    return orders.map((order) => ({ order, outcome: this.#serial.get(order.join()) as Outcome }))
-  }
-
-  #seen(): Exploration['serial'] {
-    const orders = permutations(this.#names.map((_, index) => index))
-    return this.#knownSerial(orders).map(({ order, outcome }) => ({ order: this.#namesOf(order), outcome }))
-  }
-
-  #namesOf(order: readonly number[]): string[] {
-    return order.map((index) => this.#names[index] as string)
   }
 
   #seconds(): number {

@@ -105,7 +105,7 @@ function touch(op: Op, session: Session, relations: Relations): Mutable | undefi
     waits: op.step?.waitedFor !== undefined,
     known: true,
   }
-  const { before, after } = op.with ?? {}
+  const { before = op.step?.autocommit && op.text !== 'commit' ? 'begin' : undefined, after } = op.with ?? {}
   for (const text of [before, op.text, after]) {
     if (text === undefined) continue
     const meaning: Meaning = op.lazy ? { kind: 'opaque' } : meaningOf(text, op.values, relations)
@@ -113,7 +113,13 @@ function touch(op: Op, session: Session, relations: Relations): Mutable | undefi
     act(meaning, session, touched)
   }
   // What fails ends its transaction there and then, and lets go of its locks.
-  if (op.answer === undefined || 'error' in op.answer) publish(session.held, touched)
+  if (op.answer === undefined || 'error' in op.answer) {
+    publish(session.held, touched)
+    if (op.step?.autocommit) {
+      session.open = false
+      session.held.clear()
+    }
+  }
   touched.known &&= !session.strange
   return touched
 }

@@ -1,9 +1,14 @@
 import type { Anomaly } from './anomaly.ts'
-import type { Row } from './generated-ids.ts'
-import type { Tables } from './outcome.ts'
+import type { Row, Tables } from './outcome.ts'
 import type { RaceDatabase } from './race.ts'
 import type { Relations } from './relations.ts'
 import type { Waits } from './waits.ts'
+
+/** Rows and values in which generated ids are marked. */
+export interface Marked {
+  readonly rows: readonly Row[]
+  value(value: unknown): unknown
+}
 
 /** Where the tasks of a race run: one database, its driver intercepted. `end` puts everything back. */
 export interface Ground {
@@ -11,15 +16,25 @@ export interface Ground {
   readonly db: RaceDatabase
   /** What removes a race here, in place of what the name of the anomaly says. */
   remedyFor?(anomaly: Anomaly): string
+  /** The clock of the database, in milliseconds since 1970. */
+  nowMs(): number
+  /** Before each set-up. */
+  beforeSetup?(): Promise<void>
+  /** Before the tasks of each schedule run. */
+  beforeTasks?(tables: Tables): Promise<void>
+  /** The serial orders have run, so it is known what the tasks use. */
+  serialOrdersRan?(): void
+  /** For a race without `setup`: the first call saves all rows, later ones and `end` bring them back. */
+  restoreRows(): Promise<void>
   /** The tables, once the set-up has run. */
   findTables(): Promise<Tables>
-  readRows(tables: Tables): Promise<readonly Row[]>
+  read(tables: Tables): Promise<Marked>
   /** What tells which steps are independent; undefined where nothing does. */
   readRelations?(): Promise<Relations | undefined>
   /** What the scheduler asks of the database in one schedule. */
   waits(blockedAfterMs: number[]): Waits
-  /** What runs as a task: its function as it is, or a call of it elsewhere. */
-  body(index: number, task: () => unknown): () => unknown
+  /** What runs as a task: its function as it is, or a call of it elsewhere, with random numbers of this seed. */
+  body(index: number, task: () => unknown, seed: number): () => unknown
   /** After the last step of a schedule, before the rows are read. */
   settle(): Promise<void>
   end(): Promise<void>

@@ -1,9 +1,11 @@
 /** Interception at `pg`: the queries and checkouts of a task become steps; everybody else's pass untouched. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { COMPANIONS, type Companions } from '../core/index.ts'
-import { sharedClient, strays } from './remedy/one-transaction.ts'
+import { nested, strays, wholeClient } from './remedy/one-transaction.ts'
 import type { Statement, Treatment } from './remedy/treatment.ts'
-import { asNobody, currentTask, type DriverClient, type Task } from './task.ts'
+import { commitsItself } from './statement.ts'
+import { asNobody, currentTask, type DriverClient, type Step, type Task } from './task.ts'
+import { type Ordering, sortUnordered } from './unordered-rows.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: a driver's methods take many shapes, passed on as they came
 type Any = any
@@ -23,12 +25,20 @@ export interface RawClient extends DriverClient {
   end(): Promise<void>
 }
 
+export interface Interception extends Ordering {
+  readonly taskCount: number
+  /** The user's own functions that may write, in lower case. */
+  readonly volatileFunctions: ReadonlySet<string>
+  readonly treatment: Treatment | undefined
+}
+
 /**
  * Patches the driver that made `pool`, until the returned function is called. Each connection that a task gets commits
  * without waiting for the disk meanwhile: what is explored are orders of statements, not losses of power, and the waits
  * would be most of the time.
  */
-export function interceptPg(pool: PoolLike, taskCount: number, treatment?: Treatment): () => Promise<void> {
+export function interceptPg(pool: PoolLike, interception: Interception): () => Promise<void> {
+  const { taskCount } = interception
   const client = pool.Client.prototype
   const pools = poolPrototype(pool)
   const { query, connect, end: endClient } = client
@@ -40,6 +50,7 @@ export function interceptPg(pool: PoolLike, taskCount: number, treatment?: Treat
         hurried.add(taken)
         await query.call(taken, HURRY)
       }
+      watchRelease(taken)
       return taken
     })
     if (typeof callback !== 'function') return taken
@@ -53,7 +64,7 @@ export function interceptPg(pool: PoolLike, taskCount: number, treatment?: Treat
     const task = currentTask.getStore()
     return task === undefined
       ? query.apply(this, args)
-      : askQuery({ task, client: this, query, treatment }, args)
+      : askQuery({ ...interception, task, client: this, query }, args)
   }
   client.connect = function patchedConnect(this: Any, callback?: Any) {
     const task = currentTask.getStore()
@@ -61,11 +72,15 @@ export function interceptPg(pool: PoolLike, taskCount: number, treatment?: Treat
   }
   pools.connect = function patchedCheckout(this: Any, callback?: Any) {
     const task = currentTask.getStore()
-    const shared = task === undefined ? undefined : sharedClient(task, this)
-    if (shared !== undefined) return deliver(task as Task, Promise.resolve(shared), callback, withRelease)
-    return task === undefined
-      ? checkout.call(this, callback)
-      : askCheckout(task, this, checkout, callback, taskCount)
+    if (task === undefined) return checkout.call(this, callback)
+    const whole = wholeClient(
+      task,
+      this,
+      () => askCheckout(task, this, checkout, undefined, taskCount) as Promise<Any>,
+    )
+    return whole === undefined
+      ? askCheckout(task, this, checkout, callback, taskCount)
+      : deliver(task, whole, callback, withRelease)
   }
   // Saying good-bye to the server decides nothing, and takes a moment.
   const ending = (end: Any) =>
@@ -90,6 +105,17 @@ const RESET_MS = 1_000
 /** Which task got a connection last, from a pool or by opening it. */
 const takenBy = new WeakMap<object, Task>()
 
+/** A connection that returns to its pool inside a transaction makes the next user's statements part of it. */
+function watchRelease(client: Any): void {
+  const { release } = client
+  client.release = (error?: unknown) => {
+    const status = client.getTransactionStatus?.()
+    const task = takenBy.get(client)
+    if (task !== undefined && !error && (status === 'T' || status === 'E')) task.leftOpen ??= status
+    return release(error)
+  }
+}
+
 const HURRY = 'set synchronous_commit = off'
 
 /** The prototype that holds `connect`: pg makes a subclass of pg-pool's Pool for each of its faces. */
@@ -100,11 +126,74 @@ function poolPrototype(pool: object): Any {
 }
 
 /** A call of `client.query` by a task. */
-interface Call {
+interface Call extends Interception {
   readonly task: Task
   readonly client: Any
   readonly query: Any
-  readonly treatment: Treatment | undefined
+}
+
+/**
+ * A statement outside of a transaction is not atomic: its COMMIT comes after it, and until then other tasks neither see its
+ * changes nor pass its locks. So it is sent with a BEGIN, and its COMMIT becomes a step of its own.
+ */
+class Autocommit {
+  readonly #call: Call
+  readonly #text: string
+  #open = false
+
+  constructor(call: Call, text: string) {
+    this.#call = call
+    this.#text = text
+  }
+
+  async send(step: Step, perform: () => Promise<unknown>): Promise<unknown> {
+    const answer = await this.#send(step, perform)
+    sortUnordered(this.#text, answer, this.#call)
+    return answer
+  }
+
+  async #send(step: Step, perform: () => Promise<unknown>): Promise<unknown> {
+    const { client, query, volatileFunctions } = this.#call
+    const isAlone = client.getTransactionStatus?.() === 'I'
+    if (!isAlone || !commitsItself(this.#text, volatileFunctions)) return perform()
+    await query.call(client, 'begin')
+    step.autocommit = true
+    try {
+      const result = await perform()
+      this.#open = true
+      return result
+    } catch (error) {
+      await query.call(client, 'rollback').catch(() => {}) // the first error counts
+      throw error
+    }
+  }
+
+  /** The answer, once the COMMIT had its turn. */
+  async answer(answered: Promise<unknown>): Promise<unknown> {
+    const result = await answered
+    if (!this.#open) return result
+    const { task, client, query } = this.#call
+    const committed = task.ask({
+      kind: 'statement',
+      text: 'commit',
+      values: [],
+      client,
+      own: takenBy.get(client) === task,
+      enabled: () => true,
+      send: (step) => {
+        step.autocommit = true
+        return asNobody(() => query.call(client, 'commit'))
+      },
+    })
+    try {
+      await committed
+    } catch (error) {
+      // The schedule may have been given up before the COMMIT.
+      await asNobody(() => query.call(client, 'rollback')).catch(() => {})
+      throw error
+    }
+    return result
+  }
 }
 
 function askQuery(call: Call, args: Any[]): unknown {
@@ -119,8 +208,9 @@ function askQuery(call: Call, args: Any[]): unknown {
     text: (typeof config === 'string' ? config : (config?.text ?? '')).trim(),
     values: (Array.isArray(passed[1]) ? passed[1] : config?.values) ?? [],
   }
-  const text = treatment?.rewrite(task, given) ?? given.text
+  const text = nested(task, treatment?.rewrite(task, given) ?? given.text)
   const sent = text === given.text ? passed : [rewritten(config, text), ...passed.slice(1)]
+  const autocommit = new Autocommit(call, text)
   const answer = task.ask({
     kind: 'statement',
     text,
@@ -128,9 +218,9 @@ function askQuery(call: Call, args: Any[]): unknown {
     client,
     own: takenBy.get(client) === task,
     enabled: () => true,
-    send: () => asNobody(() => query.apply(client, sent)),
+    send: (step) => asNobody(() => autocommit.send(step, () => query.apply(client, sent))),
   })
-  return deliver(task, answered(call, { ...given, text }, answer), callback)
+  return deliver(task, answered(call, { ...given, text }, autocommit.answer(answer)), callback)
 }
 
 /** A prepared statement has a name for one text, so another text goes without. */
@@ -160,6 +250,20 @@ function askSubmittable(call: Call, args: Any[]): unknown {
     text: submittable.text ?? submittable.cursor?.text ?? 'cursor',
     values: submittable.values ?? [],
   }
+  // Holdfast's own transactions send their BEGIN and COMMIT along, and a cursor reads on.
+  const autocommit = new Autocommit(call, holds && companions === undefined ? sent.text : '')
+  const perform = (): Promise<unknown> =>
+    new Promise((resolve, reject) => {
+      let result: unknown
+      if (holds)
+        submittable.callback = (error: unknown, value: unknown) => {
+          if (error) reject(error)
+          else result = value
+        }
+      else after(submittable, 'handleError', reject)
+      after(submittable, 'handleReadyForQuery', () => resolve(result))
+      query.apply(client, args)
+    })
   const answer = task.ask({
     kind: 'statement',
     ...sent,
@@ -168,20 +272,9 @@ function askSubmittable(call: Call, args: Any[]): unknown {
     ...(companions && { with: companions }),
     lazy: !holds,
     enabled: () => true,
-    send: () =>
-      new Promise((resolve, reject) => {
-        let result: unknown
-        if (holds)
-          submittable.callback = (error: unknown, value: unknown) => {
-            if (error) reject(error)
-            else result = value
-          }
-        else after(submittable, 'handleError', reject)
-        after(submittable, 'handleReadyForQuery', () => resolve(result))
-        asNobody(() => query.apply(client, args))
-      }),
+    send: (step) => asNobody(() => autocommit.send(step, perform)),
   })
-  if (holds) deliver(task, answered(call, sent, answer), callback)
+  if (holds) deliver(task, answered(call, sent, autocommit.answer(answer)), callback)
   else answer.catch(() => {})
   return submittable
 }
@@ -192,8 +285,11 @@ function treatSubmittable({ task, treatment }: Call, query: Any): void {
   const treated = treatment.rewrite(task, { text, values })
   if (treated !== text) Object.assign(query, { text: treated, name: undefined })
   const { before, after } = (query[COMPANIONS] as Companions | undefined) ?? {}
-  if (before === undefined) return
-  query[COMPANIONS] = { before: treatment.rewrite(task, { text: before, values: [] }), after }
+  if (before === undefined && after === undefined) return
+  query[COMPANIONS] = {
+    before: before && nested(task, treatment.rewrite(task, { text: before, values: [] })),
+    after: after && nested(task, after),
+  }
 }
 
 /** Lets `then` know when the method has run, with what it was given. */

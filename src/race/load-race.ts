@@ -1,7 +1,7 @@
 import { fileURLToPath } from 'node:url'
+import { HoldfastError } from '../core/index.ts'
 import { registerTsx } from '../core/register-tsx.ts'
 import { messageOf, tame } from '../core/thrown.ts'
-import { RaceModuleError } from './errors.ts'
 import type { Race } from './race.ts'
 import { racesOf } from './races-of.ts'
 
@@ -17,14 +17,17 @@ export async function loadRace(module: string, name: string): Promise<Race> {
   try {
     races = racesOf(await import(module))
   } catch (cause) {
-    throw new RaceModuleError(
-      `${path} cannot be loaded by a thread or process of the search (${messageOf(cause)}): export the race as default from a file that needs no test runner, and import it in the test`,
+    throw new HoldfastError(
+      'RACE_MODULE_UNLOADABLE',
+      {
+        reason: `${path} cannot be loaded by a thread or process of the search (${messageOf(cause)}): export the race as default from a file that needs no test runner, and import it in the test`,
+      },
       { cause: tame(cause) },
     )
   }
   const race = races.find((one) => one.name === name)
   if (race !== undefined) return race
-  throw new RaceModuleError(
-    `${path} does not export the race "${name}" as default or in an array, which a thread or process of the search needs`,
-  )
+  throw new HoldfastError('RACE_MODULE_UNLOADABLE', {
+    reason: `${path} does not export the race "${name}" as default or in an array, which a thread or process of the search needs`,
+  })
 }

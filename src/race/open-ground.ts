@@ -9,6 +9,6 @@ import { openSqliteGround } from './sqlite/sqlite-ground.ts'
 export async function openGround(race: Race, options: ResolvedOptions, trial?: Trial): Promise<Ground> {
   const sqlite = sqliteOf(race)
   return sqlite === undefined
-    ? openPgGround(race, options.stallMs, trial?.treatment)
+    ? openPgGround(race, options, trial?.treatment)
     : openSqliteGround(race, sqlite.open(), { ...options, trial })
 }

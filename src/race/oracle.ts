@@ -1,16 +1,32 @@
 import { type Outcome, sameOutcome } from './outcome.ts'
-import { isRefusal } from './refusal.ts'
+import { isRefusal, isRefusingResponse } from './refusal.ts'
 import type { Run } from './scheduler.ts'
 
 export interface OracleParts {
   readonly names: readonly string[]
   /** Runs these tasks one after the other, and only these. */
   readonly runSerially: (order: readonly number[]) => Promise<Outcome>
-  /** The user's own refusals, beside those of the database. */
-  readonly refused: ((error: unknown) => boolean) | undefined
+  /** The user's own refusals, beside those of the database: of an error, or of a returned value. */
+  readonly refused: ((given: unknown) => boolean) | undefined
 }
 
-/** Knows what serial orders of the tasks do, and whether one of them explains an outcome. That is all it needs to be right. */
+/** How a run compares with the serial orders. */
+export type Verdict =
+  | {
+      readonly serial: true
+      /** Tasks that were refused here, although no serial order refuses them. Nothing is corrupt, but their callers got an error. */
+      readonly refused: readonly number[]
+    }
+  /** One sentence: how it differs from every serial order. */
+  | { readonly serial: false; readonly explanation: string }
+
+const SERIAL: Verdict = { serial: true, refused: [] }
+
+/**
+ * Knows what the serial orders of the tasks do, and whether one of them explains an outcome.
+ *
+ * A refused task must have left nothing: the rest is compared with the serial orders of the other tasks.
+ */
 export class SerialOracle {
   readonly #parts: OracleParts
   readonly #known = new Map<string, Outcome>()
@@ -24,9 +40,14 @@ export class SerialOracle {
     return permutations(this.#parts.names.map((_, index) => index))
   }
 
-  /** What this order did elsewhere. */
+  /** The outcome of this order in another process. */
   know(order: readonly number[], outcome: Outcome): void {
     this.#known.set(order.join(), outcome)
+  }
+
+  /** Outcomes are compared in another way from now on. */
+  forget(): void {
+    this.#known.clear()
   }
 
   async serial(order: readonly number[]): Promise<Outcome> {
@@ -38,7 +59,7 @@ export class SerialOracle {
     return outcome
   }
 
-  /** What the orders of all tasks did, as far as they were run. */
+  /** The outcomes of the orders of all tasks, as far as they were run. */
   seen(): { readonly order: readonly string[]; readonly outcome: Outcome }[] {
     return this.orders().flatMap((order) => {
       const outcome = this.#known.get(order.join())
@@ -46,30 +67,51 @@ export class SerialOracle {
     })
   }
 
-  /** Undefined when some serial order of the tasks that succeeded explains the outcome; else a sentence. */
-  async whyNot(run: Pick<Run, 'results'>, outcome: Outcome): Promise<string | undefined> {
-    for (const order of this.orders()) if (sameOutcome(await this.serial(order), outcome)) return undefined
+  async judge(run: Pick<Run, 'results' | 'refusals'>, outcome: Outcome): Promise<Verdict> {
+    for (const order of this.orders()) if (sameOutcome(await this.serial(order), outcome)) return SERIAL
     const all = this.#parts.names.map((_, index) => index)
-    const failed = all.filter((index) => outcome.errors[index] !== undefined)
+    const refused = all.filter((index) => this.#isRefused(run, index))
+    const failed = all.filter((index) => outcome.errors[index] !== undefined && !refused.includes(index))
     for (const index of failed) {
-      const { error } = run.results[index] as { error: unknown }
-      if (isRefusal(error) || this.#parts.refused?.(error) === true) continue
-      if (!(await this.#failsSerially(index, outcome.errors[index] as string)))
-        return `task ${this.#parts.names[index]} failed with "${outcome.errors[index]}", which no serial order does`
+      if (await this.#failsSerially(index, outcome.errors[index] as string)) continue
+      const explanation = `task ${this.#parts.names[index]} failed with "${outcome.errors[index]}", which no serial order does`
+      return { serial: false, explanation }
     }
-    if (failed.length === 0) return 'the rows or returned values are those of no serial order'
-    const done = all.filter((index) => !failed.includes(index))
+    const done = all.filter((index) => !failed.includes(index) && !refused.includes(index))
+    if (done.length === all.length)
+      return { serial: false, explanation: 'the rows or returned values are those of no serial order' }
     for (const order of permutations(done)) {
       const serial = await this.serial(order)
-      if (serial.rows === outcome.rows && done.every((i) => serial.values[i] === outcome.values[i]))
-        return undefined
+      if (serial.rows !== outcome.rows || done.some((i) => serial.values[i] !== outcome.values[i])) continue
+      const needless = await Promise.all(refused.map((index) => this.#isRefusedSerially(index, outcome)))
+      return { serial: true, refused: refused.filter((_, at) => !needless[at]) }
     }
-    return 'the rows or returned values are those of no serial order of the tasks that succeeded'
+    const explanation = 'the rows or returned values are those of no serial order of the tasks that succeeded'
+    return { serial: false, explanation }
   }
 
-  /** What the code itself says no to, such as "not enough money", it also says in some serial order. */
+  /** The database refused it, whatever became of the error on its way; or it returned a refusal. */
+  #isRefused({ results, refusals }: Pick<Run, 'results' | 'refusals'>, index: number): boolean {
+    const result = results[index] as Run['results'][number]
+    const given = 'error' in result ? result.error : result.value
+    return (
+      refusals[index] !== undefined ||
+      ('error' in result ? isRefusal(given) : isRefusingResponse(given)) ||
+      this.#parts.refused?.(given) === true
+    )
+  }
+
+  /** An error of the code itself, such as "not enough money", also occurs in some serial order. */
   async #failsSerially(index: number, error: string): Promise<boolean> {
     for (const order of this.orders()) if ((await this.serial(order)).errors[index] === error) return true
+    return false
+  }
+
+  async #isRefusedSerially(index: number, outcome: Outcome): Promise<boolean> {
+    for (const order of this.orders()) {
+      const { errors, values } = await this.serial(order)
+      if (errors[index] === outcome.errors[index] && values[index] === outcome.values[index]) return true
+    }
     return false
   }
 

@@ -1,38 +1,93 @@
 import type { Ground } from './ground.ts'
 import { interceptHttp } from './intercept-http.ts'
-import { interceptPg } from './intercept-pg.ts'
+import { interceptPg, type RawClient } from './intercept-pg.ts'
 import { Pace } from './lock-watch.ts'
-import { findTables, readRows } from './outcome.ts'
+import { watchOutsideTraffic } from './outside-traffic.ts'
+import { findTables, readRows } from './pg-rows.ts'
+import { PgSequences } from './pg-sequences.ts'
+import { currentTransaction, PgState } from './pg-state.ts'
 import { PgWaits } from './pg-waits.ts'
-import { openControl, poolOf, type Race } from './race.ts'
+import { openControl, poolOf, type Race, type ResolvedOptions } from './race.ts'
 import { readRelations } from './relations.ts'
 import type { Treatment } from './remedy/treatment.ts'
 import { dropIndex } from './remedy/unique-index.ts'
-import { virtualise } from './virtual.ts'
+import { claimDatabase } from './turns.ts'
+import { virtualise, wallClock } from './virtual.ts'
 
 /** PostgreSQL by `pg`: the tasks run here, and wait for each other where the server says so. */
-export async function openPgGround(race: Race, stallMs: number, treatment?: Treatment): Promise<Ground> {
+export async function openPgGround(
+  race: Race,
+  { stallMs, seconds }: Pick<ResolvedOptions, 'stallMs' | 'seconds'>,
+  treatment?: Treatment,
+): Promise<Ground> {
   const pool = poolOf(race)
   const control = await openControl(pool, { stallMs })
+  try {
+    await claimDatabase(race.name, control, seconds * 1_000)
+  } catch (error) {
+    await control.end()
+    throw error
+  }
   const tasks = Object.keys(race.definition.tasks).length
-  const undo = [interceptPg(pool, tasks, treatment), interceptHttp(), virtualise()]
+  const sequences = new PgSequences(control)
+  const [volatileFunctions, sortedViews] = [new Set<string>(), new Set<string>()]
+  const undo = [
+    interceptPg(pool, {
+      taskCount: tasks,
+      volatileFunctions,
+      sortedViews,
+      isGeneratedId: (value) => sequences.isId(value),
+      treatment,
+    }),
+    interceptHttp(),
+    virtualise(),
+    watchOutsideTraffic(),
+  ]
   const pace = new Pace()
+  const state = new PgState(control)
   let waits: PgWaits | undefined
+  let aheadMs = 0
+  let mark = '0'
   const end = async (): Promise<void> => {
     for (const step of undo) await step()
-    await control.end()
+    // The database may be gone, and then there is nothing to restore.
+    await sequences.end().catch(() => {})
+    try {
+      await state.end()
+    } finally {
+      await control.end()
+    }
   }
   try {
     await dropIndex(control)
+    aheadMs = await databaseClock(control)
   } catch (error) {
     await end()
     throw error
   }
   return {
     db: control,
-    findTables: () => findTables(control),
+    nowMs: () => wallClock() + aheadMs,
+    beforeSetup: () => sequences.restore(),
+    async beforeTasks({ large }) {
+      await sequences.lift()
+      if (large) mark = await currentTransaction(control)
+    },
+    serialOrdersRan: () => sequences.rest(),
+    restoreRows: () => state.restore(),
+    async findTables() {
+      for (const { name, kind } of await findOwn(control))
+        (kind === 'view' ? sortedViews : volatileFunctions).add(name)
+      return findTables(control)
+    },
     readRelations: () => readRelations(control),
-    readRows: (tables) => readRows(control, tables),
+    async read(tables) {
+      const rows = await readRows(control, tables, mark)
+      return {
+        rows: rows.map(({ t, r }) => ({ t, r: sequences.marked(r) as typeof r })),
+        value: (value) => sequences.marked(value),
+      }
+    },
     waits(blockedAfterMs) {
       waits = new PgWaits({ control, stallMs, blockedAfterMs, pace })
       return waits
@@ -41,4 +96,21 @@ export async function openPgGround(race: Race, stallMs: number, treatment?: Trea
     settle: async () => waits?.rollBackLeft(),
     end,
   }
+}
+
+/** By how much the clock of the database is ahead of this machine's. */
+async function databaseClock(control: RawClient): Promise<number> {
+  const askedMs = wallClock()
+  const { rows } = await control.query('select extract(epoch from pg_catalog.clock_timestamp()) * 1000 as ms')
+  return Number(rows[0].ms) - (askedMs + wallClock()) / 2
+}
+
+/** The user's own functions that may write, and views that sort their rows. */
+async function findOwn(control: RawClient): Promise<{ name: string; kind: 'function' | 'view' }[]> {
+  const { rows } = await control.query(`
+    select lower(proname) as name, 'function' as kind from pg_catalog.pg_proc
+    where oid >= 16384 and provolatile = 'v' and prorettype <> 'trigger'::regtype
+    union select lower(viewname), 'view' from pg_catalog.pg_views
+    where schemaname not in ('pg_catalog', 'information_schema') and definition ~* 'order by'`)
+  return rows
 }

@@ -1,6 +1,7 @@
-import { ConfigError, checkOptions, isCount, isDuration } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
+import { checkOptions, isCount, isDuration } from '../core/index.ts'
 import { checkArguments, isName, isObject, show } from '../core/options.ts'
-import { type Store, StoreUnavailableError } from '../store/index.ts'
+import type { Store } from '../store/index.ts'
 import { poolOfStore } from '../store/pool-of.ts'
 import type { PoolLike, RawClient } from './intercept-pg.ts'
 import { SPIN_MS } from './spin-watch.ts'
@@ -24,17 +25,20 @@ export interface RaceDefinition {
    * `holdfast race FILE` knows it.
    */
   readonly module?: string | URL
-  /** Brings the tables to the same state; runs before every schedule, so keep it to DELETE and INSERT after the first. */
+  /**
+   * Brings the tables to the same state before every schedule, so keep it to DELETE and INSERT after the first. Without it,
+   * the rows and sequences that the search found are restored.
+   */
   readonly setup?: (db: RaceDatabase) => unknown
   /** Two to five functions, run as they are. A letter of a schedule is a task, in this order. */
   readonly tasks: Readonly<Record<string, () => unknown>>
   /** Checked after every schedule: false or an error is a finding, even where the outcome is that of a serial order. */
   readonly invariant?: (db: RaceDatabase) => unknown
   /**
-   * Errors by which your own code declines a task that met another one, beside those of the database: an exhausted retry,
-   * a version conflict. A declined task must have left nothing.
+   * Says of an error or a returned value whether your own code declined the task by it: an exhausted retry, or a response that
+   * asks for another attempt. Refusals by the database are recognized without it. A declined task must have left nothing.
    */
-  readonly refused?: (error: unknown) => boolean
+  readonly refused?: (given: unknown) => boolean
   readonly options?: RaceOptions
 }
 
@@ -75,6 +79,18 @@ const WORKERS_MAX = 64
 
 const STALL_MS = 5_000
 
+/** Set-ups that a remedy adds to a race without one: the rows still have to be restored. */
+const additions = new WeakSet<object>()
+
+export function addition<Setup extends object>(setup: Setup): Setup {
+  additions.add(setup)
+  return setup
+}
+
+export function isAddition(setup: object): boolean {
+  return additions.has(setup)
+}
+
 export interface Race {
   readonly name: string
   readonly definition: RaceDefinition
@@ -83,7 +99,7 @@ export interface Race {
 /**
  * Names two to five tasks whose interleavings `explore` and `holdfast race` run against a real database.
  *
- * @throws ConfigError for a definition that cannot be explored
+ * @throws CONFIG_INVALID for a definition that cannot be explored
  */
 export function race(name: string, definition: RaceDefinition): Race {
   checkArguments(
@@ -124,7 +140,7 @@ export function race(name: string, definition: RaceDefinition): Race {
   return { name, definition }
 }
 
-/** What `race` gave; a Race of another copy of the package will do. @throws ConfigError */
+/** What `race` gave; a Race of another copy of the package will do. @throws CONFIG_INVALID */
 export function checkRace(subject: string, race: Race, options: RaceOptions): void {
   checkArguments(
     subject,
@@ -137,7 +153,7 @@ export function checkRace(subject: string, race: Race, options: RaceOptions): vo
 /** With every default. */
 export type ResolvedOptions = Required<Omit<RaceOptions, 'replay' | 'workers' | 'signal'>> & RaceOptions
 
-/** @throws ConfigError, all problems at once */
+/** @throws CONFIG_INVALID, all problems at once */
 export function resolveOptions(given: RaceOptions): ResolvedOptions {
   checkArguments('race options', isObject('options', given))
   const { seed = 1, schedules = 1_000, seconds = 60, stallMs = STALL_MS, spinMs = SPIN_MS } = given
@@ -172,13 +188,16 @@ export function resolveOptions(given: RaceOptions): ResolvedOptions {
   return { ...given, seed, schedules, seconds, stallMs, spinMs, remedies, skipEquivalent }
 }
 
-/** @throws ConfigError for a store that the explorer cannot look into */
+/** @throws CONFIG_INVALID for a store that the explorer cannot look into */
 export function poolOf({ name, definition: { store } }: Race): PoolLike & { readonly options: object } {
   const pool = (poolOfStore.get(store as Store) ?? store) as Partial<PoolLike>
   if (typeof pool?.Client !== 'function' || pool.options === undefined) {
-    throw new ConfigError(`race "${name}"`, [
-      'store must be a pg.Pool, postgres(pool), a SQLite handle, sqlite({ open }) or sqlite:PATH: other stores cannot be explored',
-    ])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: `race "${name}"`,
+      problems: [
+        'store must be a pg.Pool, postgres(pool), a SQLite handle, sqlite({ open }) or sqlite:PATH: other stores cannot be explored',
+      ],
+    })
   }
   return pool as PoolLike & { options: object }
 }
@@ -198,7 +217,11 @@ export async function openControl(
   try {
     await client.connect()
   } catch (cause) {
-    throw new StoreUnavailableError('the database of the race could not be reached', 'not-applied', { cause })
+    throw new HoldfastError(
+      'STORE_UNAVAILABLE',
+      { reason: 'the database of the race could not be reached' },
+      { outcome: 'not-applied', cause },
+    )
   }
   await client.query(`set synchronous_commit = off; set lock_timeout = ${Math.ceil(stallMs)}`)
   return client

@@ -1,73 +1,209 @@
-import { checkArguments, isCount } from '../core/options.ts'
+import { checkArguments, checkOptions, isCount, isObject, isText } from '../core/options.ts'
 import { oneLine } from '../core/printable.ts'
 import { cut } from '../history/report/svg-text.ts'
-import { remedyText } from './remedy/remedy.ts'
-import type { RaceReport } from './report.ts'
-import { isReport } from './report.ts'
+import { changeText, headline, neededRefusal } from './difference-text.ts'
+import { isReport, type RaceFinding, type RaceReport } from './report.ts'
 import {
+  activityTexts,
   answerText,
   coverageText,
-  failingTexts,
+  decisionText,
+  noteTexts,
   outcomeTexts,
   preemptionsText,
+  remedyTexts,
+  shortStatement,
   statementText,
   waitText,
 } from './report-text.ts'
 import type { Step } from './task.ts'
 
-/** The report for a terminal: one column per task, the finding, the schedule string, what was covered. */
-export function renderReport(report: RaceReport, width = 100): string {
-  checkArguments('renderReport', isReport(report), isCount('width', width, 1, 10_000))
-  const { finding } = report
+export interface RenderOptions {
+  /** Columns of the terminal. Default 100. */
+  readonly width?: number
+  /** True shows every step, value and finding. By default the report fits on one screen. */
+  readonly full?: boolean
+  /** The command before `--replay` in the line that replays the finding, such as `holdfast race FILE`. */
+  readonly command?: string
+}
+
+/** Lines of the schedule, unless everything is shown. */
+const SCHEDULE_LINES = 22
+/** Lines of one step. */
+const STEP_LINES = 3
+const DIFFERENCES = 4
+const OTHERS = 3
+
+/** The report for a terminal: the difference, the schedule with one column per task, remedies and coverage. */
+export function renderReport(report: RaceReport, options: RenderOptions = {}): string {
+  checkArguments('renderReport', isReport(report), isObject('options', options))
+  const { width = 100, full = false, command } = options
+  checkOptions(
+    'renderReport',
+    options,
+    ['width', 'full', 'command'],
+    [
+      isCount('width', width, 1, 10_000),
+      typeof full === 'boolean' || 'full must be true or false',
+      command === undefined || isText('command', command),
+    ],
+  )
+  const { finding, tasks } = report
   const name = oneLine(report.name)
-  const notes = failingTexts(report).map((text) => `  note:     ${text}`)
-  if (finding === undefined)
-    return [`${name}: no race found`, ...notes, `  coverage: ${coverageText(report)}`, ''].join('\n')
+  const notes = noteTexts(report).map((text) => `  note:     ${text}`)
+  const coverage = `  coverage: ${coverageText(report)}`
+  if (finding === undefined) {
+    const ran = activityTexts(report).map((text) => `  ran:      ${text}`)
+    return [`${name}: ${report.ok ? 'no race found' : 'no verdict'}`, ...ran, ...notes, coverage, ''].join(
+      '\n',
+    )
+  }
+  const decision = decisionText(finding)
+  return [
+    `${name}: ${headline(finding, tasks)}`,
+    `  ${finding.anomaly.toUpperCase()}${decision === undefined ? '' : `: ${decision}`}`,
+    '',
+    ...schedule(report, finding, width, full),
+    '',
+    ...differences(report, finding, full),
+    ...(finding.deadlock?.map(({ task, waitsFor, statement }) => {
+      const text = oneLine(`${task} waits for ${waitsFor.join(', ')}: ${statement}`)
+      return `  ${full ? text : cut(text, width - 2)}`
+    }) ?? []),
+    `  remedy:   ${finding.remedy}`,
+    ...remedyTexts(finding, full).map((text) => `    ${full ? text : cut(text, 2 * width)}`),
+    `  replay:   ${command === undefined ? '' : `${command} `}--replay ${finding.schedule}   (${preemptionsText(finding.preemptions)})`,
+    ...others(report, full),
+    ...notes,
+    coverage,
+    '',
+  ].join('\n')
+}
+
+/** All differences, if the first line does not name them all; with `full` also the rows of each serial order. */
+function differences(report: RaceReport, finding: RaceFinding, full: boolean): string[] {
+  const { difference } = finding
+  const changes = (difference?.changes ?? []).map(changeText)
+  const isTold = headline(finding, report.tasks) === changes[0] || neededRefusal(finding) !== undefined
+  if (!full && changes.length === 1 && isTold) return []
+  const order = difference === undefined ? '' : oneLine(difference.order.join(', then '))
+  const shown = full ? changes : changes.slice(0, DIFFERENCES)
+  const rest = changes.length - shown.length
+  const lines = [
+    ...(changes.length === 0 ? [] : [`  compared with ${order}:`]),
+    ...shown.map((text) => `    ${text}`),
+    ...(rest > 0 ? [`    and ${rest} more (--full)`] : []),
+  ]
+  if (!full) return lines
+  return [
+    ...lines,
+    ...outcomeTexts(report, finding).map(
+      ({ title, rows, values, errors }) =>
+        `  ${oneLine(`${title}: ${[rows.join(', ') || 'no row differs', ...values, ...errors].join('; ')}`)}`,
+    ),
+  ]
+}
+
+function others({ others: all, tasks }: RaceReport, full: boolean): string[] {
+  const shown = full ? all : all.slice(0, OTHERS)
+  const rest = all.length - shown.length
+  return [
+    ...shown.map(
+      (other) =>
+        `  also:     ${headline(other, tasks)}   (${other.schedule.length > 40 ? other.anomaly : `--replay ${other.schedule}`})`,
+    ),
+    ...(rest > 0 ? [`  also:     ${rest} more kinds of difference (--full)`] : []),
+  ]
+}
+
+/** One column per task, time downwards. Steps that say little are left out until the rest fits. */
+function schedule(report: RaceReport, finding: RaceFinding, width: number, full: boolean): string[] {
   const column = Math.max(24, Math.floor((width - 6) / report.tasks.length) - 2)
   const line = (cells: readonly string[], first: string): string =>
     `${first.padStart(4)}  ${cells.map((cell) => cell.padEnd(column)).join('  ')}`.trimEnd()
-  const rows = finding.steps.flatMap((step) => {
-    const cell = wrap(`${describe(step)}`, column)
-    return cell.map((text, at) =>
-      line(
-        report.tasks.map((task) => (task === step.task ? text : '')),
-        at > 0 ? '' : `${finding.responsible.includes(step.number) ? '*' : ''}${step.number}`,
+  const marked = new Set([
+    ...finding.responsible,
+    ...(finding.decision === undefined ? [] : [finding.decision]),
+  ])
+  const blocks = finding.steps.map((step) => {
+    const text = full ? wrap(describe(step), column) : shortLines(step, column)
+    return {
+      step,
+      lines: text.map((cell, at) =>
+        line(
+          report.tasks.map((task) => (task === step.task ? cell : '')),
+          at > 0 ? '' : `${marked.has(step.number) ? '*' : ''}${step.number}`,
+        ),
       ),
-    )
+    }
   })
   const names = report.tasks.map((task) => cut(oneLine(task), column))
-  const widest = Math.max(0, ...finding.remedies.map(({ remedy }) => remedy.length))
-  return [
-    `${name}: ${finding.anomaly.toUpperCase()}`,
-    `  ${oneLine(finding.explanation)}`,
-    '',
+  const head = [
     line(names, ''),
     line(
       names.map((one) => '-'.repeat(one.length)),
       '',
     ),
-    ...rows,
-    '',
-    ...(finding.deadlock?.map(
-      ({ task, waitsFor, statement }) =>
-        `  ${oneLine(`${task} waits for ${waitsFor.join(', ')}: ${statement}`)}`,
-    ) ?? []),
-    ...outcomes(report),
-    '',
-    `  remedy:   ${finding.remedy}`,
-    ...finding.remedies.map((tried) => `    ${tried.remedy.padEnd(widest)}  ${oneLine(remedyText(tried))}`),
-    `  replay:   --replay ${finding.schedule}   (${preemptionsText(finding.preemptions)})`,
-    ...notes,
-    `  coverage: ${coverageText(report)}`,
-    '',
-  ].join('\n')
+  ]
+  const shown = full ? new Set(finding.steps) : telling(finding, blocks)
+  const rows = blocks.flatMap(({ step, lines }, at) => {
+    if (shown.has(step)) return lines
+    if (at > 0 && !shown.has(finding.steps[at - 1] as Step) && finding.steps[at - 1]?.task === step.task)
+      return []
+    const run = finding.steps.slice(at)
+    const end = run.findIndex((next) => next.task !== step.task || shown.has(next))
+    const count = end < 0 ? run.length : end
+    const text = `… ${count} more step${count === 1 ? '' : 's'}`
+    return [
+      line(
+        report.tasks.map((task) => (task === step.task ? text : '')),
+        '',
+      ),
+    ]
+  })
+  return [...head, ...rows]
 }
 
-function outcomes(report: RaceReport): string[] {
-  return outcomeTexts(report).map(({ title, rows, values, errors }) => {
-    const shown = rows.length === 0 ? 'no row differs' : rows.slice(0, 4).join(', ')
-    return `  ${oneLine(`${title}: ${[shown, ...values, ...errors].join('; ')}`)}`
-  })
+/** The steps that are worth their lines: the decision, what makes the race, waits and errors, then the others in order. */
+function telling(
+  { steps, responsible, decision }: RaceFinding,
+  blocks: readonly { readonly step: Step; readonly lines: readonly string[] }[],
+): ReadonlySet<Step> {
+  const weight = (step: Step, at: number): number => {
+    if (step.number === decision) return 0
+    if (responsible.includes(step.number)) return 1
+    if (step.error !== undefined || step.waitedFor !== undefined) return 2
+    const writes = /^\s*(insert|update|delete|merge)\b/i.test(step.text)
+    if (writes) return 3
+    return steps[at - 1]?.task !== step.task || steps[at + 1]?.task !== step.task ? 4 : 5
+  }
+  const order = blocks
+    .map(({ step, lines }, at) => ({ step, lines: lines.length, weight: weight(step, at) }))
+    .sort((a, b) => a.weight - b.weight || a.step.number - b.step.number)
+  const shown = new Set<Step>()
+  let lines = 0
+  for (const one of order) {
+    // A step that is left out may cost a line that says so.
+    if (lines + one.lines > SCHEDULE_LINES) break
+    lines += one.lines
+    shown.add(one.step)
+  }
+  return shown
+}
+
+/** The statement in two lines at most, and its answer in one. */
+function shortLines(step: Step, column: number): string[] {
+  const [waited, answer] = [waitText(step), answerText(step)]
+  const statement = wrap(oneLine(shortStatement(statementText(step))), column)
+  const lines =
+    statement.length < STEP_LINES
+      ? statement
+      : [statement[0] as string, cut(statement.slice(1).join(' '), column)]
+  const rest =
+    `${waited === undefined ? '' : `[${waited}] `}${answer === undefined ? '' : `-> ${answer}`}`.trim()
+  if (rest === '') return lines
+  const last = `${lines.at(-1)} ${oneLine(rest)}`
+  return last.length <= column ? [...lines.slice(0, -1), last] : [...lines, cut(oneLine(rest), column)]
 }
 
 function describe(step: Step): string {

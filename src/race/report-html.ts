@@ -2,13 +2,15 @@ import { checkArguments, checkOptions, isList, isObject, isText } from '../core/
 import { oneLine } from '../core/printable.ts'
 import { factsList, htmlPage } from '../history/report/html-page.ts'
 import { escapeText } from '../history/report/svg-text.ts'
+import { changeText, headline } from './difference-text.ts'
 import { remedyText } from './remedy/remedy.ts'
 import type { RaceFinding, RaceReport } from './report.ts'
 import { isReport } from './report.ts'
 import {
   answerText,
   coverageText,
-  failingTexts,
+  decisionText,
+  noteTexts,
   outcomeTexts,
   preemptionsText,
   statementText,
@@ -22,8 +24,8 @@ export interface RaceHtmlOptions {
 }
 
 /**
- * The reports of one file as a page: one column per task, time downwards, waits as long as they lasted, the steps that make
- * the race marked, and beside each other what this schedule and what the serial orders left.
+ * The reports as one page: a list of the races, then for each finding what is wrong in one sentence, one column per task with
+ * time downwards, the steps that make the race marked, and what this schedule and the serial orders left.
  */
 export function raceHtml(reports: readonly RaceReport[], options: RaceHtmlOptions): string {
   checkArguments('raceHtml', isList('reports', reports), isObject('options', options))
@@ -33,10 +35,12 @@ export function raceHtml(reports: readonly RaceReport[], options: RaceHtmlOption
   const [word, meaning] =
     found.length > 0
       ? ['race found', 'Some interleaving ends as no serial order does.']
-      : ['no race found', 'Every interleaving that was run ends as a serial order does.']
+      : reports.every(({ ok }) => ok)
+        ? ['no race found', 'Every interleaving that was run ends as a serial order does.']
+        : ['no verdict', 'No race was found, but something was not tested.']
   return htmlPage({
     title: `${word}: ${title}`,
-    colour: found.length > 0 ? '#b91c1c' : '#15803d',
+    colour: found.length > 0 ? '#b91c1c' : word === 'no verdict' ? '#a16207' : '#15803d',
     style: STYLE,
     body: `<h1>${escapeText(title)}</h1>
 <div class="verdict"><b>${word}</b><div>${meaning}</div>
@@ -46,25 +50,51 @@ ${factsList([
   ['schedules', reports.reduce((n, { coverage }) => n + coverage.schedules, 0).toLocaleString('en')],
   ['time', `${reports.reduce((n, { coverage }) => n + coverage.seconds, 0).toFixed(2)} s`],
 ])}</div>
-${reports.map(section).join('\n')}`,
+${contents(reports)}${reports.map(section).join('\n')}`,
   })
 }
 
-function section(report: RaceReport): string {
-  const { finding, name } = report
+/** The races with their findings, if there are several. */
+function contents(reports: readonly RaceReport[]): string {
+  if (reports.length < 2) return ''
+  const rows = reports.map(({ name, finding, tasks, ok }, at) => {
+    const text = finding === undefined ? (ok ? 'no race found' : 'no verdict') : headline(finding, tasks)
+    return `<li${finding === undefined ? '' : ' class="bad"'}><a href="#race-${at + 1}">${escapeText(name)}</a>: ${escapeText(text)}</li>`
+  })
+  return `<ol class="races">${rows.join('')}</ol>\n`
+}
+
+function section(report: RaceReport, at: number): string {
+  const { finding, name, others } = report
+  const begin = `<section id="race-${at + 1}"><h2>${escapeText(name)}`
   if (finding === undefined)
-    return `<section><h2>${escapeText(name)}: no race found</h2>${notes(report)}<p>${escapeText(coverageText(report))}</p></section>`
-  return `<section><h2>${escapeText(name)}: ${escapeText(finding.anomaly)}</h2>
-<p>${escapeText(finding.explanation)}.</p>
-<div class="scroll"><table class="steps" style="--tasks: ${report.tasks.length}"><tr><th></th>${report.tasks.map((task) => `<th>${escapeText(task)}</th>`).join('')}</tr>
-${lanes(report.tasks, finding)}</table></div>
+    return `${begin}: ${report.ok ? 'no race found' : 'no verdict'}</h2>${notes(report)}<p>${escapeText(coverageText(report))}</p></section>`
+  return `${begin}: ${escapeText(finding.anomaly)}</h2>
+${findingHtml(report, finding)}
+${others.map((other) => `<details><summary>Also found: ${escapeText(headline(other, report.tasks))}</summary>${findingHtml(report, other)}</details>`).join('\n')}
+${notes(report)}<p>${escapeText(coverageText(report))}.</p></section>`
+}
+
+function findingHtml(report: RaceReport, finding: RaceFinding): string {
+  const { tasks } = report
+  const decision = decisionText(finding)
+  return `<p class="headline">${escapeText(headline(finding, tasks))}.</p>
+${decision === undefined ? '' : `<p>${escapeText(decision)}.</p>\n`}${changes(finding)}<div class="scroll"><table class="steps" style="--tasks: ${tasks.length}"><tr><th></th>${tasks.map((task) => `<th>${escapeText(task)}</th>`).join('')}</tr>
+${lanes(tasks, finding)}</table></div>
 ${deadlock(finding)}<p><b>Remedy:</b> ${escapeText(finding.remedy)}.</p>
-${remedies(finding)}<div class="scroll">${outcomes(report)}</div>
-${notes(report)}<p>Replay: <code>--replay ${finding.schedule}</code> (${preemptionsText(finding.preemptions)}). ${escapeText(coverageText(report))}.</p></section>`
+${remedies(finding)}<div class="scroll">${outcomes(report, finding)}</div>
+<p>Replay: <code>--replay ${finding.schedule}</code> (${preemptionsText(finding.preemptions)}).</p>`
+}
+
+/** All differences from the nearest serial order, if the headline does not say everything. */
+function changes({ difference }: RaceFinding): string {
+  if (difference === undefined || difference.changes.length < 2) return ''
+  const items = difference.changes.map((change) => `<li>${escapeText(changeText(change))}</li>`)
+  return `<p>Compared with ${escapeText(difference.order.join(', then '))}:</p><ul>${items.join('')}</ul>\n`
 }
 
 function notes(report: RaceReport): string {
-  return failingTexts(report)
+  return noteTexts(report)
     .map((text) => `<p><b>Note:</b> ${escapeText(text)}.</p>\n`)
     .join('')
 }
@@ -79,7 +109,7 @@ function lanes(tasks: readonly string[], finding: RaceFinding): string {
         if (task !== step.task) return step.number <= (coveredUntil.get(task) ?? 0) ? '' : '<td></td>'
         const until = waitEnd(step, steps)
         if (until > step.number) coveredUntil.set(task, until)
-        return cellOf(step, until - step.number + 1, finding.responsible.includes(step.number))
+        return cellOf(step, until - step.number + 1, finding)
       })
       return `<tr><th>${step.number}</th>${cells.join('')}</tr>`
     })
@@ -96,7 +126,9 @@ function waitEnd(step: Step, steps: readonly Step[]): number {
   )
 }
 
-function cellOf(step: Step, rows: number, responsible: boolean): string {
+function cellOf(step: Step, rows: number, { responsible: marked, decision }: RaceFinding): string {
+  const responsible = marked.includes(step.number) || step.number === decision
+  const overtaken = step.number === decision ? marked.find((number) => number > step.number) : undefined
   const kinds = [
     'step',
     ...(responsible ? ['responsible'] : []),
@@ -108,6 +140,11 @@ function cellOf(step: Step, rows: number, responsible: boolean): string {
     `<code>${escapeText(statementText(step))}</code>`,
     ...(wait === undefined ? [] : [`<span class="wait">${escapeText(wait)}</span>`]),
     ...(answer === undefined ? [] : [`<span class="answer">${escapeText(answer)}</span>`]),
+    ...(overtaken === undefined
+      ? []
+      : [
+          `<span class="decision">the decision rests on this; step ${overtaken} comes in between \u2192</span>`,
+        ]),
   ]
   return `<td class="${kinds.join(' ')}"${rows > 1 ? ` rowspan="${rows}"` : ''}>${lines.join('')}</td>`
 }
@@ -133,8 +170,8 @@ function remedies({ remedies }: RaceFinding): string {
 const MARKS = { removes: 'good', 'does not remove': 'bad', 'not tried': 'open' } as const
 
 /** What this schedule and the serial orders left; columns in which nothing stands are left out. */
-function outcomes(report: RaceReport): string {
-  const texts = outcomeTexts(report)
+function outcomes(report: RaceReport, finding: RaceFinding): string {
+  const texts = outcomeTexts(report, finding)
   const columns = (
     [
       ['rows that differ', 'rows'],
@@ -162,6 +199,10 @@ code, .data { font: .85rem/1.4 ui-monospace, monospace; overflow-wrap: anywhere 
 .step span { display: block; font-size: .85rem }
 .answer { color: #1d4ed8; overflow-wrap: anywhere }
 .wait { color: #a16207 }
+.decision { color: #b91c1c }
+.headline { font-size: 1.15rem; font-weight: 600 }
+.races .bad a { color: #b91c1c }
+details { margin: 1rem 0 } summary { cursor: pointer }
 .waits { background: repeating-linear-gradient(-45deg, #fef9c3 0 8px, #fefce8 8px 16px); border-left-color: #eab308 !important }
 .responsible { border-left-color: #b91c1c !important; background: #fef2f2 }
 .responsible.waits { background: repeating-linear-gradient(-45deg, #fef9c3 0 8px, #fef2f2 8px 16px) }

@@ -1,6 +1,7 @@
 /** What a report says in words, for a terminal and for a page. */
 import { oneLine } from '../core/printable.ts'
-import type { RaceReport } from './report.ts'
+import { remedyText } from './remedy/remedy.ts'
+import type { RaceFinding, RaceReport } from './report.ts'
 import type { Step } from './task.ts'
 import { valueText } from './value-text.ts'
 
@@ -10,6 +11,46 @@ export function statementText(step: Step): string {
     Number(n) <= step.values.length ? valueText(step.values[Number(n) - 1]) : all,
   )
   return oneLine([step.with?.before, text, step.with?.after].filter((part) => part !== undefined).join('; '))
+}
+
+/** Long lists of columns, as an ORM writes them, as `…`. */
+export function shortStatement(text: string): string {
+  return text
+    .replace(/\bselect\s+(distinct\s+)?([\s\S]*?)\s+from\b/gi, (all, distinct = '', columns: string) =>
+      columns.length > LIST_MAX ? `select ${distinct}… from` : all,
+    )
+    .replace(
+      /\b(insert\s+into\s+\S+?)\s*\(([^)]*)\)\s*values\s*[\s\S]*$/i,
+      (all, insert: string, columns: string) => (columns.length > LIST_MAX ? `${insert} (…)` : all),
+    )
+    .replace(/\breturning\s+([\s\S]*)$/i, (all, columns: string) =>
+      columns.length > LIST_MAX ? 'returning …' : all,
+    )
+}
+
+/** Longer lists of columns say more about the ORM than about the race. */
+const LIST_MAX = 60
+
+/** On which read the decision rests; undefined if that is not known. */
+export function decisionText({ decision, steps }: RaceFinding): string | undefined {
+  const step = steps.find(({ number }) => number === decision)
+  if (step === undefined) return undefined
+  const others = [
+    ...new Set(steps.flatMap(({ task, number }) => (number > step.number && task !== step.task ? task : []))),
+  ]
+  const isRead = /^\s*(select|with)\b/i.test(step.text)
+  return oneLine(
+    isRead
+      ? `${step.task} decides on what it read at step ${step.number}, and ${others.join(', ')} came in between`
+      : `${others.join(', ')} came in after step ${step.number} of ${step.task}`,
+  )
+}
+
+/** The results of the remedies. Remedies that were not tried are left out unless everything is shown. */
+export function remedyTexts({ remedies }: RaceFinding, full: boolean): string[] {
+  const shown = full ? remedies : remedies.filter(({ result }) => result !== 'not tried')
+  const widest = Math.max(0, ...shown.map(({ remedy }) => remedy.length))
+  return shown.map((tried) => `${tried.remedy.padEnd(widest)}  ${oneLine(remedyText(tried))}`)
 }
 
 /** What the database answered: rows, or an error; undefined where it says nothing of interest. */
@@ -38,8 +79,7 @@ export interface OutcomeText {
 }
 
 /** The outcome that was found, then those of the serial orders. Rows that all of them have as often are left out. */
-export function outcomeTexts({ finding, tasks }: RaceReport): OutcomeText[] {
-  if (finding === undefined) return []
+export function outcomeTexts({ tasks }: RaceReport, finding: RaceFinding): OutcomeText[] {
   const all = [
     { title: 'this schedule', outcome: finding.outcome },
     ...finding.serial.map(({ order, outcome }) => ({ title: order.join(', then '), outcome })),
@@ -67,11 +107,30 @@ function countOf(rows: readonly string[]): Map<string, number> {
   return counts
 }
 
-/** What a reader has to know also where nothing was found. */
-export function failingTexts({ failing }: RaceReport): string[] {
-  return failing.map(({ task, error }) =>
-    oneLine(`${task} fails in every serial order (${error}), so what it does after that was not explored`),
-  )
+/** What a reader has to know even if nothing was found. */
+export function noteTexts({ failing, untested, refused, coverage, finding }: RaceReport): string[] {
+  return [
+    ...failing.map(
+      ({ task, error }) =>
+        `${task} fails in every serial order (${error}), so what it does after that was not explored`,
+    ),
+    ...untested,
+    ...(finding === undefined ? refused : []).map(
+      ({ task, error }) =>
+        `${task} was refused in some schedules, which no serial order does (${error}); its data is consistent, but its caller gets an error unless the task runs again`,
+    ),
+    ...(coverage.unrepeated === 0
+      ? []
+      : [`${counted(coverage.unrepeated, 'schedule')} ended otherwise, but not when repeated`]),
+  ].map(oneLine)
+}
+
+/** What the tasks did in a serial order, so that a reader sees whether it is what was meant. */
+export function activityTexts({ activity }: RaceReport): string[] {
+  return activity.map(({ task, returned = 'nothing', error, rowsWritten }) => {
+    const end = error === undefined ? `returned ${returned.slice(0, 80)}` : `failed (${error})`
+    return oneLine(`${task} wrote ${counted(rowsWritten, 'row')} and ${end}`)
+  })
 }
 
 export function preemptionsText(count: number): string {

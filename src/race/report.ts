@@ -1,17 +1,22 @@
 import { type Check, show } from '../core/options.ts'
 /** What an exploration tells. */
 import type { Anomaly } from './anomaly.ts'
+import type { Difference } from './difference.ts'
 import type { Outcome } from './outcome.ts'
 import type { PriorityBound } from './priorities.ts'
 import type { RaceOptions } from './race.ts'
-import type { RemedyResult } from './remedy/remedy.ts'
+import { type RemedyResult, recommended } from './remedy/remedy.ts'
 import type { WaitEdge } from './scheduler.ts'
 import type { Step } from './task.ts'
+import type { Refused, TaskActivity } from './unit.ts'
 
-export interface RaceFinding {
+/** A finding as the runner of the schedule judges it. */
+export interface JudgedFinding {
   readonly anomaly: Anomaly
   /** One sentence: what differs from every serial order. */
   readonly explanation: string
+  /** True if the user's `invariant` was false or failed. */
+  readonly violated: boolean
   /** Replays it: `--replay`. */
   readonly schedule: string
   readonly preemptions: number
@@ -25,13 +30,32 @@ export interface RaceFinding {
   readonly serial: readonly { readonly order: readonly string[]; readonly outcome: Outcome }[]
 }
 
+export interface RaceFinding extends JudgedFinding {
+  /** The difference from the serial order that comes nearest. */
+  readonly difference: Difference | undefined
+  /** The number of the step after which another task may come in: as a rule the read on which the decision rests. */
+  readonly decision: number | undefined
+  /** The number of the run that found it, serial orders included. */
+  readonly run: number
+}
+
 export interface RaceReport {
   readonly name: string
   readonly tasks: readonly string[]
+  /** True if no race was found and the search had something to test: no task fails always, and `untested` is empty. */
   readonly ok: boolean
+  /** The worst finding. */
   readonly finding: RaceFinding | undefined
+  /** One finding for each other kind of difference, the worst first. */
+  readonly others: readonly RaceFinding[]
   /** Tasks that fail in every serial order: what they would do after that was not explored. */
   readonly failing: readonly { readonly task: string; readonly error: string }[]
+  /** Sentences that say what the search could not test. */
+  readonly untested: readonly string[]
+  /** Tasks that were refused in some schedule, although no serial order refuses them. Their data is consistent. */
+  readonly refused: readonly Refused[]
+  /** What each task did in a serial order. */
+  readonly activity: readonly TaskActivity[]
   readonly coverage: {
     readonly schedules: number
     readonly outcomes: number
@@ -52,6 +76,8 @@ export interface RaceReport {
     readonly priorities: readonly PriorityBound[]
     /** The choices of the longest serial run: `priorities` speaks of races within so many. */
     readonly prioritySteps: number
+    /** Runs that ended as no serial order does, but not when they were repeated. */
+    readonly unrepeated: number
     readonly seconds: number
     readonly blockedP50Ms: number | undefined
   }
@@ -66,7 +92,8 @@ export function wantsRemedies(
 
 export function withRemedies(report: RaceReport, remedies: readonly RemedyResult[]): RaceReport {
   const { finding } = report
-  return finding === undefined ? report : { ...report, finding: { ...finding, remedies } }
+  if (finding === undefined) return report
+  return { ...report, finding: { ...finding, remedies, remedy: recommended(finding, remedies) } }
 }
 
 export function isReport(report: unknown): Check {

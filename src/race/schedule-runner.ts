@@ -1,87 +1,312 @@
-import { diagnose } from './anomaly.ts'
+import { HoldfastError, isHoldfastError } from '../core/index.ts'
+import { type Anomaly, diagnose } from './anomaly.ts'
 import { type Executed, Execution, type ExecutionOptions } from './execution.ts'
 import type { Ground } from './ground.ts'
+import type { Statement } from './interruptions.ts'
+import { learnNoise, Noise, outcomeOf } from './noise.ts'
 import { SerialOracle } from './oracle.ts'
+import { type Outcome, sameOutcome } from './outcome.ts'
 import type { Race } from './race.ts'
-import type { RaceFinding } from './report.ts'
+import type { JudgedFinding } from './report.ts'
 import { plain } from './returned.ts'
 import { encodeSchedule, preemptions } from './schedule.ts'
-import { serially } from './search.ts'
-import { chooseOf, type Ran, type Runner, type SerialOutcome, type Unit } from './unit.ts'
+import type { Run } from './scheduler.ts'
+import { follow, serially } from './search.ts'
+import { writesOrCommits } from './statement.ts'
+import type { Step } from './task.ts'
+import {
+  chooseOf,
+  type Known,
+  type Ran,
+  type Runner,
+  type SerialOutcome,
+  type TaskActivity,
+  type Unit,
+} from './unit.ts'
 
-/** Runs units in this process, one at a time, and judges what came of them. */
+/** Serial orders that are run again before a finding is reported; more would take longer than the search. */
+const CHECKED_ORDERS = 6
+/** By how much the clock advances between runs if that empties a cache. */
+const CACHE_MS = 10 * 60_000
+/** How often a finding is repeated before it counts as one that does not repeat. */
+const REPEATS = 2
+
+/**
+ * Runs units in this process, one at a time, and judges their outcomes.
+ *
+ * A finding is reported only after it was confirmed: the serial orders still end as before, and the same schedule ends in a
+ * finding again.
+ */
 export class ScheduleRunner implements Runner {
   readonly width = 1
+  readonly #race: Race
   readonly #ground: Ground
   readonly #execution: Execution
   readonly #names: readonly string[]
   readonly #oracle: SerialOracle
+  #noise = new Noise()
+  /** The runs by which all others are judged. */
+  serial: readonly SerialOutcome[] = []
+  /** The very first run of this process. */
+  #first: Executed | undefined
+  /** The serial orders were run after this, by the clock of the database. */
+  #checkedMs = 0
+  /** Outcomes that were found again: another schedule with the same one needs no confirmation. */
+  readonly #confirmed = new Set<string>()
   #noted = 0
 
-  /** Runs one schedule to begin with: connections are opened, prepared and warmed, so that later runs take the same steps. */
-  static async open(race: Race, options: ExecutionOptions, ground: Ground): Promise<ScheduleRunner> {
-    const runner = new ScheduleRunner(race, options, ground)
-    await runner.#execution.run(chooseOf({ kind: 'walk', seed: options.seed }, runner.#names))
-    return runner
-  }
-
-  private constructor(race: Race, options: ExecutionOptions, ground: Ground) {
+  constructor(race: Race, options: ExecutionOptions, ground: Ground) {
+    this.#race = race
     this.#ground = ground
     this.#execution = new Execution(race, options, ground)
     this.#names = Object.keys(race.definition.tasks)
     this.#oracle = new SerialOracle({
       names: this.#names,
-      runSerially: async (order) => (await this.#execution.run(serially(order), order)).outcome,
+      runSerially: async (order) =>
+        this.#outcomeOf(await this.#execution.run(serially(order), { only: order })),
       refused: race.definition.refused,
     })
   }
 
-  know(serial: readonly SerialOutcome[]): void {
-    for (const { order, outcome } of serial) this.#oracle.know(order, outcome)
+  know({ noise, serial }: Known): void {
+    this.#noise = new Noise(noise)
+    this.serial = serial
+    this.#checkedMs = Math.min(...serial.map(({ snapshot }) => snapshot.period.fromMs))
+    this.#execution.readsClock = this.#noise.hasTime
+    this.#ground.serialOrdersRan?.()
+    this.#compareAnew()
+  }
+
+  /** Outcomes of subsets of the tasks are run again when they are needed. */
+  #compareAnew(): void {
+    this.#oracle.forget()
+    for (const { order, snapshot } of this.serial) this.#oracle.know(order, outcomeOf(snapshot, this.#noise))
+  }
+
+  #outcomeOf({ snapshot }: Executed): Outcome {
+    return outcomeOf(snapshot, this.#noise)
   }
 
   async run(unit: Unit): Promise<Ran> {
-    const executed = await this.#execution.run(chooseOf(unit, this.#names))
-    const { run, outcome } = executed
+    const isSerial = unit.kind === 'serial'
+    const executed = await this.#execution.run(chooseOf(unit, this.#names), {
+      draw: isSerial ? unit.draw : 0,
+    })
+    this.#first ??= executed
+    const { run, snapshot } = executed
+    const footprints =
+      unit.kind === 'prefix' || unit.kind === 'guess' ? this.#execution.footprints(run) : undefined
+    const judged = isSerial ? { finding: this.#findingAlone(executed) } : await this.#judge(executed)
     const { blockedAfterMs } = this.#execution
     const noted = this.#noted
     this.#noted = blockedAfterMs.length
     return {
       choices: run.choices,
       ready: run.ready,
-      footprints: unit.kind === 'prefix' ? this.#execution.footprints(run) : undefined,
-      outcome,
-      finding: unit.kind === 'serial' ? undefined : await this.#judge(executed),
+      footprints,
+      outcome: this.#outcomeOf(executed),
+      snapshot: isSerial ? snapshot : undefined,
+      activity: activityOf(this.#names, run),
+      refused: (judged.refused ?? []).map((index) => ({
+        task: this.#names[index] as string,
+        error: snapshot.errors[index] ?? errorText(run.refusals[index]) ?? 'it returned a refusal',
+      })),
+      unrepeated: judged.unrepeated === true,
+      finding: judged.finding,
+      statements: isSerial ? run.steps.map(statementOf) : undefined,
       blockedAfterMs: blockedAfterMs.slice(noted),
     }
   }
 
-  async #judge({ run, outcome, violated }: Executed): Promise<RaceFinding | undefined> {
-    const explanation = violated ?? (await this.#oracle.whyNot(run, outcome))
-    if (explanation === undefined) return undefined
+  async #judge(executed: Executed): Promise<Judged> {
+    const alone = this.#findingAlone(executed)
+    if (alone !== undefined) return { finding: alone }
+    const first = await this.#compare(executed)
+    // The scheduler saw that the tasks wait for each other. Serial orders may do so too once a pool has no connections left.
+    if (first.finding === undefined || first.finding.deadlock !== undefined) return first
+    if (this.#confirmed.has(textOf(first.finding))) return first
+    if (await this.#serialOrdersChanged(executed)) {
+      const again = await this.#compare(executed)
+      if (again.finding === undefined) return again
+    }
+    for (let repeat = 0; repeat < REPEATS; repeat += 1) {
+      const repeated = await this.#repeat(executed.run.choices)
+      if (repeated === undefined) continue
+      this.#confirmed.add(textOf(first.finding))
+      return first
+    }
+    return { finding: undefined, unrepeated: true }
+  }
+
+  async #repeat(choices: readonly number[]): Promise<JudgedFinding | undefined> {
+    try {
+      return (await this.#compare(await this.#execution.run(follow(choices, String)))).finding
+    } catch (error) {
+      if (isHoldfastError(error, 'RACE_SCHEDULE_DIVERGED')) return undefined
+      throw error
+    }
+  }
+
+  /**
+   * Runs the serial orders again. True if time has changed what they leave: a new second, or a new day. The places are noisy
+   * from then on.
+   *
+   * @throws ScheduleDivergedError if they end otherwise for another reason
+   */
+  async #serialOrdersChanged({ snapshot: { period } }: Executed): Promise<boolean> {
+    // Seconds change on the second, and those that are rounded half a second later. No other unit is finer.
+    if (Math.floor(this.#checkedMs / 500) === Math.floor(period.toMs / 500)) return false
+    const beganMs = this.#ground.nowMs()
+    let changed = false
+    for (const { order, snapshot } of this.serial.slice(0, CHECKED_ORDERS)) {
+      const now = (await this.#execution.run(serially(order))).snapshot
+      if (sameOutcome(outcomeOf(snapshot, this.#noise), outcomeOf(now, this.#noise))) continue
+      changed = true
+      const { unexplained } = learnNoise(this.#noise, snapshot, now, this.#names)
+      if (unexplained === undefined) continue
+      throw new HoldfastError('RACE_SCHEDULE_DIVERGED', {
+        step: 0,
+        reason: `race "${this.#race.name}": the serial order ${this.#namesOf(order).join(', then ')} ends otherwise than before: ${unexplained}. Something outlives setup, such as a cache of this process`,
+      })
+    }
+    this.#checkedMs = beganMs
+    if (changed) {
+      this.#execution.readsClock = this.#noise.hasTime
+      this.#compareAnew()
+    }
+    return changed
+  }
+
+  async #compare(executed: Executed): Promise<Judged> {
+    const { run, violated } = executed
+    const outcome = this.#outcomeOf(executed)
+    // One task after the other is a serial order, whatever came of it.
+    if (violated === undefined && run.deadlock === undefined && isSerialOrder(run.choices))
+      return { finding: undefined }
+    const verdict = await this.#oracle.judge(run, outcome)
+    if (violated === undefined && verdict.serial) return { finding: undefined, refused: verdict.refused }
+    const explanation = violated ?? (verdict.serial ? '' : verdict.explanation)
     const diagnosis = diagnose(run.steps, run.deadlock)
-    const unnamed = diagnosis.anomaly === 'not serializable'
-    const anomaly = !unnamed
-      ? diagnosis.anomaly
-      : violated !== undefined
-        ? 'invariant violated'
-        : / failed with /.test(explanation)
-          ? 'error'
-          : diagnosis.anomaly
+    const anomaly: Anomaly =
+      diagnosis.anomaly !== 'not serializable'
+        ? diagnosis.anomaly
+        : violated !== undefined
+          ? 'invariant violated'
+          : / failed with /.test(explanation)
+            ? 'error'
+            : diagnosis.anomaly
+    const remedy = this.#ground.remedyFor?.(anomaly) ?? diagnosis.remedy
+    return { finding: this.#findingOf(executed, { ...diagnosis, anomaly, remedy, explanation }) }
+  }
+
+  async expireCaches(): Promise<boolean> {
+    const [known] = this.serial
+    if (this.#first === undefined || known === undefined || this.#execution.stepMs > 0) return false
+    this.#execution.stepMs = CACHE_MS
+    const { snapshot } = await this.#execution.run(serially(known.order))
+    const { unexplained } = learnNoise(new Noise(this.#noise), this.#first.snapshot, snapshot, this.#names)
+    if (unexplained !== undefined) this.#execution.stepMs = 0
+    return unexplained === undefined
+  }
+
+  describeFirstRun(difference: string): JudgedFinding | undefined {
+    if (this.#first === undefined) return undefined
+    return this.#findingOf(this.#first, {
+      anomaly: 'state outlives setup',
+      explanation: `the first run ended otherwise than the same order later (${difference}), so something in this process outlives setup, such as a cache or a flag, and later runs did less`,
+      responsible: [],
+      remedy: 'reset it in setup, so that every run does what the first one did',
+    })
+  }
+
+  /** What is wrong whatever the other tasks do. */
+  #findingAlone(executed: Executed): JudgedFinding | undefined {
+    const { run, violated } = executed
+    const index = run.leftOpen.findIndex((status) => status !== undefined)
+    if (index >= 0) {
+      const task = this.#names[index] as string
+      const responsible = run.steps.filter(
+        (step) => step.task === task && /^\s*(begin|start)\b/i.test(step.text),
+      )
+      return this.#findingOf(executed, {
+        anomaly: 'transaction left open',
+        explanation: `${task} returned a connection to its pool inside a transaction, so the next statements on that connection, whoever sends them, become part of it`,
+        responsible: responsible.map(({ number }) => number),
+        remedy:
+          'one connection for the whole transaction: pool.connect(), then BEGIN to COMMIT or ROLLBACK on that client, then release(); pool.query() may send each statement over another connection',
+      })
+    }
+    if (violated === undefined || !isSerialOrder(run.choices)) return undefined
+    const order = [...new Set(run.choices)]
+    return this.#findingOf(executed, {
+      anomaly: 'invariant violated',
+      explanation: `${violated} without concurrency: ${this.#namesOf(order).join(', then ')}`,
+      responsible: [],
+      remedy: 'no concurrency is needed for this: correct the invariant, the set-up or the tasks',
+    })
+  }
+
+  #findingOf(
+    executed: Executed,
+    said: Pick<JudgedFinding, 'anomaly' | 'explanation' | 'responsible' | 'remedy'>,
+  ): JudgedFinding {
+    const { run } = executed
     return {
-      ...diagnosis,
-      remedy: this.#ground.remedyFor?.(anomaly) ?? diagnosis.remedy,
-      anomaly,
-      explanation,
+      ...said,
+      violated: executed.violated !== undefined,
       remedies: [],
       schedule: encodeSchedule(run.choices),
       preemptions: preemptions(run.choices, run.ready),
       steps: run.steps.map((step) => ({ ...step, values: step.values.map(tellable) })),
       deadlock: run.deadlock,
-      outcome,
+      outcome: this.#outcomeOf(executed),
       serial: this.#oracle.seen(),
     }
   }
+
+  #namesOf(order: readonly number[]): string[] {
+    return order.map((index) => this.#names[index] as string)
+  }
+}
+
+interface Judged {
+  readonly finding: JudgedFinding | undefined
+  readonly refused?: readonly number[]
+  readonly unrepeated?: boolean
+}
+
+function textOf({ anomaly, violated, outcome }: JudgedFinding): string {
+  return JSON.stringify([anomaly, violated, outcome])
+}
+
+/** True if each task ended before the next one began. */
+function isSerialOrder(choices: readonly number[]): boolean {
+  const turns = choices.filter((task, at) => task !== choices[at - 1])
+  return new Set(turns).size === turns.length
+}
+
+function activityOf(names: readonly string[], { steps, results, outside }: Run): TaskActivity[] {
+  return results.map((result, index) => {
+    const task = names[index] as string
+    const own = steps.filter((step) => step.task === task)
+    const written = own.filter(({ text, error }) => error === undefined && writesOrCommits(text))
+    return {
+      task,
+      steps: own.filter(({ kind }) => kind === 'statement' || kind === 'yield').length,
+      rowsWritten: written.reduce((sum, { result: answer }) => sum + (answer?.rowCount ?? 0), 0),
+      returned: 'value' in result ? (JSON.stringify(plain(result.value)) ?? 'nothing') : undefined,
+      error: 'error' in result ? errorText(result.error) : undefined,
+      outside: outside[index] ?? [],
+    }
+  })
+}
+
+function errorText(error: unknown): string | undefined {
+  return error instanceof Error ? error.message : undefined
+}
+
+function statementOf({ task, text, values, with: companions }: Step): Statement {
+  return { task, text, values: values.map(tellable), ...(companions && { with: companions }) }
 }
 
 /** A parameter as it may stand in JSON: a driver takes what JSON does not. */

@@ -1,4 +1,5 @@
-import { ConfigError } from '../core/index.ts'
+import { HoldfastError } from '../core/errors.ts'
+
 import { checkArguments, isCount, isList, isText } from '../core/options.ts'
 
 /**
@@ -17,10 +18,11 @@ export function encodeSchedule(choices: readonly number[]): string {
   return text
 }
 
-/** @throws ConfigError for anything that `encodeSchedule` does not write */
+/** @throws CONFIG_INVALID for anything that `encodeSchedule` does not write */
 export function decodeSchedule(text: string, taskCount: number): number[] {
   checkArguments('decodeSchedule', isText('text', text), isCount('taskCount', taskCount, 1, 26))
-  const problem = (why: string) => new ConfigError('replay', [`"${text.slice(0, 60)}" ${why}`])
+  const problem = (why: string) =>
+    new HoldfastError('CONFIG_INVALID', { subject: 'replay', problems: [`"${text.slice(0, 60)}" ${why}`] })
   if (!/^r1:([a-z]([1-9]\d{0,5})?)*$/.test(text)) throw problem('is no schedule: it looks like r1:a2b3a')
   return [...text.slice(3).matchAll(/([a-z])(\d*)/g)].flatMap(([, letter = 'a', count]) => {
     const index = letter.charCodeAt(0) - 97

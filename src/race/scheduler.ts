@@ -1,8 +1,11 @@
 import { isHoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../core/index.ts'
 import { messageOf, tame } from '../core/thrown.ts'
-import { placeOf, UncontrolledAwaitError } from './errors.ts'
+import { placeOf } from './errors.ts'
+import { isDatabaseRefusal } from './refusal.ts'
 import { runs } from './spin-watch.ts'
-import { asNobody, type Op, type Step, Task } from './task.ts'
+import { writesOrCommits } from './statement.ts'
+import { asNobody, type DriverClient, type Op, type Step, stepOf, Task } from './task.ts'
 import { realNow, turn } from './virtual.ts'
 import { deadlockError, type Waits } from './waits.ts'
 
@@ -42,12 +45,22 @@ export interface Run {
   readonly steps: readonly Step[]
   readonly results: readonly ({ readonly value: unknown } | { readonly error: unknown })[]
   readonly deadlock: readonly WaitEdge[] | undefined
+  /** What the latest of the tasks' clocks shows at the end. */
+  readonly endMs: number
+  /** Per task: the refusal by the database that ended it; undefined for a task that tried again or went on. */
+  readonly refusals: readonly unknown[]
+  /** Per task: the state of the transaction in which it returned a connection to its pool. */
+  readonly leftOpen: readonly (Task['leftOpen'] | undefined)[]
+  /** Per task: servers that it exchanged data with, out of the explorer's control. */
+  readonly outside: readonly (readonly string[])[]
 }
 
 export interface Plan {
   readonly names: readonly string[]
   readonly bodies: readonly (() => unknown)[]
   readonly random: (index: number) => () => number
+  /** What the tasks' clock shows without the pauses that were skipped: milliseconds since 1970. */
+  readonly nowMs: () => number
   readonly waits: Waits
   /** How long a task may be without a step before it is given up. Milliseconds of real time. */
   readonly stallMs: number
@@ -75,6 +88,7 @@ export class Scheduler {
   readonly #tasks: Task[]
   readonly #waits: Waits
   readonly #steps: Step[] = []
+  readonly #connections = new Map<DriverClient, number>()
   #deadlock: WaitEdge[] | undefined
   #limitsFired = 0
   /** Whose JavaScript runs, or ran last. */
@@ -86,7 +100,7 @@ export class Scheduler {
     this.#plan = plan
     this.#waits = plan.waits
     this.#tasks = plan.bodies.map(
-      (_, index) => new Task(plan.names[index] as string, index, plan.random(index)),
+      (_, index) => new Task(plan.names[index] as string, index, plan.random(index), plan.nowMs()),
     )
   }
 
@@ -99,7 +113,9 @@ export class Scheduler {
     try {
       for (;;) {
         if (this.#steps.length > STEPS_MAX) {
-          throw new UncontrolledAwaitError(`no end after ${STEPS_MAX} steps: does a task retry for ever?`)
+          throw new HoldfastError('RACE_UNCONTROLLED_AWAIT', {
+            reason: `no end after ${STEPS_MAX} steps: does a task retry for ever?`,
+          })
         }
         const can = this.#tasks.filter((task) => !started.has(task) || this.#nextOp(task) !== undefined)
         const unended = this.#tasks.filter((task) => task.ended === undefined || can.includes(task))
@@ -143,6 +159,10 @@ export class Scheduler {
           (task) => task.escaped ?? (task.ended as { value: unknown } | { error: unknown }),
         ),
         deadlock: this.#deadlock,
+        endMs: Math.max(...this.#tasks.map(({ clockMs }) => clockMs)),
+        refusals: this.#tasks.map(({ refusal }) => refusal),
+        leftOpen: this.#tasks.map(({ leftOpen }) => leftOpen),
+        outside: this.#tasks.map(({ outside }) => [...outside]),
       }
     } catch (error) {
       await this.#giveUp()
@@ -151,11 +171,6 @@ export class Scheduler {
       listenAgain()
       for (const task of this.#tasks) task.closed = true
     }
-  }
-
-  /** Whose JavaScript runs or ran last, after which choices. */
-  get now(): { readonly task: string | undefined; readonly choices: readonly number[] } {
-    return { task: this.#running?.name, choices: this.#choices }
   }
 
   /** Leads the tasks of a failed schedule to their ends, so that connections go back to their pools. */
@@ -216,20 +231,13 @@ export class Scheduler {
 
   async #take(task: Task, op: Op): Promise<void> {
     task.pending.splice(task.pending.indexOf(op), 1)
-    const step: Step = {
-      number: this.#steps.length + 1,
-      task: task.name,
-      kind: op.kind,
-      text: op.text,
-      values: op.values,
-      ...(op.with && { with: op.with }),
-    }
+    const step = stepOf(op, this.#steps.length + 1, task.name, this.#connectionOf(op))
     op.step = step
     this.#steps.push(step)
     task.sent.push(op)
     const sentAt = realNow()
     this.#waits.sent(task, op)
-    op.settled = asNobody(() => op.send()).then(
+    op.settled = asNobody(() => op.send(step)).then(
       (value) => {
         op.answer = { value }
       },
@@ -243,6 +251,13 @@ export class Scheduler {
     else step.waitedFor = blockers
   }
 
+  #connectionOf({ client }: Op): number | undefined {
+    if (client === undefined) return undefined
+    const known = this.#connections.get(client) ?? this.#connections.size + 1
+    this.#connections.set(client, known)
+    return known
+  }
+
   /** Gives the answer to the task and lets its code run until it asks for the next thing, waits or ends. */
   async #hand(task: Task, op: Op): Promise<void> {
     const { answer, step } = op
@@ -251,11 +266,17 @@ export class Scheduler {
     this.#waits.answered(op)
     task.sent.splice(task.sent.indexOf(op), 1)
     task.virtualMs += op.kind === 'statement' ? 1 : 0
+    task.clockMs = Math.max(task.clockMs, this.#plan.nowMs() + task.pausedMs)
     if ('error' in answer) {
       step.error = errorText(answer.error)
+      if (op.kind === 'statement') task.refusal = isDatabaseRefusal(answer.error) ? answer.error : undefined
       op.reject(answer.error)
     } else {
-      if (op.kind === 'statement') step.result = resultOf(answer.value)
+      if (op.kind === 'statement') {
+        step.result = resultOf(answer.value)
+        // COMMIT of a failed transaction rolls it back.
+        if (writesOrCommits(op.text) && step.result?.command !== 'ROLLBACK') task.refusal = undefined
+      }
       op.resolve(answer.value)
     }
     await this.#settle(task)
@@ -359,9 +380,9 @@ export class Scheduler {
       const names = stuck.map((task) => task.name).join(', ')
       if (waiting.length === 0) {
         for (const task of stuck) if (task.lasting !== undefined) throw uncontrolled(task, task.lasting)
-        throw new UncontrolledAwaitError(
-          `task ${names} waits for something that no task and no statement will give`,
-        )
+        throw new HoldfastError('RACE_UNCONTROLLED_AWAIT', {
+          reason: `task ${names} waits for something that no task and no statement will give`,
+        })
       }
       this.#deadlock ??= waiting
       for (const task of stuck) {
@@ -416,8 +437,11 @@ function earliest(task: Task): Op | undefined {
 function uncontrolled(task: Task, began: Error): Error {
   // One of our own says more than that nothing governs it.
   if (isHoldfastError(began)) return began
-  return new UncontrolledAwaitError(
-    `task ${task.name} waits for something that the explorer does not govern (${began.message}${placeOf(began)}): keep such waits out of tasks, or replace them`,
+  return new HoldfastError(
+    'RACE_UNCONTROLLED_AWAIT',
+    {
+      reason: `task ${task.name} waits for something that the explorer does not govern (${began.message}${placeOf(began)}): keep such waits out of tasks, or replace them`,
+    },
     { cause: began },
   )
 }

@@ -1,4 +1,4 @@
-import { ScheduleDivergedError } from './errors.ts'
+import { HoldfastError } from '../core/index.ts'
 import { type Footprint, independent } from './footprint.ts'
 import { preemptions } from './schedule.ts'
 import type { Choose, Run } from './scheduler.ts'
@@ -238,7 +238,8 @@ export function follow(choices: readonly number[], whyNotReady: (task: number) =
   return (ready, last, at) => {
     const choice = choices[at]
     if (choice === undefined) return goOn(ready, last)
-    if (!ready.includes(choice)) throw new ScheduleDivergedError(at + 1, whyNotReady(choice))
+    if (!ready.includes(choice))
+      throw new HoldfastError('RACE_SCHEDULE_DIVERGED', { step: at + 1, reason: whyNotReady(choice) })
     return choice
   }
 }

@@ -42,8 +42,8 @@ export interface Op {
   readonly again?: boolean
   /** False while doing it could only wait, as a checkout from an exhausted pool. */
   enabled(): boolean
-  /** Does it; the promise settles when the world has answered. */
-  send(): Promise<unknown>
+  /** Does it; the promise settles when the answer has arrived. */
+  send(step: Step): Promise<unknown>
   resolve(value: unknown): void
   reject(error: unknown): void
   /** Once sent: what came back, held until the scheduler hands it to the task. */
@@ -63,6 +63,13 @@ export interface Step {
   readonly values: readonly unknown[]
   /** Commands that went out with it, such as its BEGIN. */
   readonly with?: Companions
+  /** The connection, numbered in the order of first use. */
+  readonly connection?: number
+  /**
+   * True for a statement outside of a transaction and for the COMMIT that the database runs after it. These are two steps,
+   * since another task may act between them.
+   */
+  autocommit?: boolean
   /** Rows read or written, an error, or undefined while no answer came. */
   result?:
     | {
@@ -105,16 +112,34 @@ export class Task {
   ended: { readonly value: unknown } | { readonly error: unknown } | undefined
   /** What a promise was rejected with that it let go of. In a service this ends the process. */
   escaped: { readonly error: unknown } | undefined
+  /** The last refusal by the database after which the task has written nothing. Its error may have become an HTTP response. */
+  refusal: unknown
+  /** Connections to servers that the explorer does not control, over which the task exchanged data. */
+  readonly outside = new Set<string>()
+  /** The task returned a connection to its pool in this state of a transaction: open, or failed. */
+  leftOpen: 'T' | 'E' | undefined
   virtualMs = 0
+  /** The pauses that were skipped. */
+  pausedMs = 0
+  /** What the clock shows: the time of the database at the last answer, and the pauses that were skipped. */
+  clockMs: number
   random: () => number
   /** True once the schedule was given up: its code is led to an end. */
   closed = false
   #refused = 0
 
-  constructor(name: string, index: number, random: () => number) {
+  constructor(name: string, index: number, random: () => number, clockMs: number) {
     this.name = name
     this.index = index
     this.random = random
+    this.clockMs = clockMs
+  }
+
+  /** A pause of the task is over. */
+  pause(ms: number): void {
+    this.virtualMs += ms
+    this.pausedMs += ms
+    this.clockMs += ms
   }
 
   /** Called where the task's code enters the driver. Resolves when the scheduler has done it. */
@@ -133,12 +158,12 @@ export class Task {
    * everything else is refused, and a task that asks for ever is left waiting.
    */
   #askClosed(
-    op: Pick<Op, 'text' | 'send'>,
+    op: Omit<Op, 'resolve' | 'reject'>,
     resolve: (value: unknown) => void,
     reject: (error: unknown) => void,
   ): void {
     this.#refused += 1
-    if (/^rollback\b/i.test(op.text)) op.send().then(resolve, reject)
+    if (/^rollback\b/i.test(op.text)) op.send(stepOf(op, 0, this.name)).then(resolve, reject)
     else if (this.#refused < 100) reject(new Error('the schedule was given up'))
   }
 
@@ -167,5 +192,23 @@ export class Task {
           },
         )
     })
+  }
+}
+
+/** The line of the trace for an op, before it is sent. */
+export function stepOf(
+  op: Omit<Op, 'resolve' | 'reject'>,
+  number: number,
+  task: string,
+  connection?: number,
+): Step {
+  return {
+    number,
+    task,
+    kind: op.kind,
+    text: op.text,
+    values: op.values,
+    ...(op.with && { with: op.with }),
+    ...(connection !== undefined && { connection }),
   }
 }

@@ -134,7 +134,7 @@ function virtualTimer(task: Task, callback: Any, given: Any, args: Any[], again:
       send: async () => {},
       resolve: () =>
         currentTask.run(task, () => {
-          task.virtualMs += ms
+          task.pause(ms)
           if (again) arm()
           try {
             callback(...args)

@@ -8,13 +8,12 @@ import { virtualTimers } from './virtual-timers.ts'
 // biome-ignore lint/suspicious/noExplicitAny: the globals are replaced by look-alikes
 type Any = any
 
-/** A moment like any other, the same in every schedule. */
-export const EPOCH_MS = Date.UTC(2026, 0, 1)
-
 const SECOND_NS = 1_000_000_000n
 
 const realImmediate = globalThis.setImmediate
 export const realNow = performance.now.bind(performance)
+/** The clock of this machine, also while tasks have another one. */
+export const wallClock = Date.now.bind(Date)
 /** One turn of the event loop. */
 export const turn = (): Promise<void> => new Promise((resolve) => realImmediate(resolve))
 
@@ -84,7 +83,7 @@ export function standIn(): () => void {
           const task = currentTask.getStore()
           return Reflect.construct(
             target,
-            args.length === 0 && task ? [EPOCH_MS + task.virtualMs] : args,
+            args.length === 0 && task ? [Math.floor(task.clockMs)] : args,
             self,
           )
         },
@@ -92,7 +91,7 @@ export function standIn(): () => void {
           name === 'now'
             ? () => {
                 const task = currentTask.getStore()
-                return task === undefined ? target.now() : EPOCH_MS + task.virtualMs
+                return task === undefined ? target.now() : Math.floor(task.clockMs)
               }
             : Reflect.get(target, name),
       }),

@@ -1,4 +1,4 @@
-import { UncontrolledAwaitError } from './errors.ts'
+import { HoldfastError } from '../core/index.ts'
 import type { Op, Task } from './task.ts'
 
 /** What the scheduler has to know of a database: whether what was sent is answered, or held up and by whom. One schedule. */
@@ -33,10 +33,10 @@ export async function settledWithin(op: Op, ms: number): Promise<boolean> {
 }
 
 /** No task stands in its way, so no schedule would end the wait. */
-export function unanswered(op: Op, ms: number): UncontrolledAwaitError {
-  return new UncontrolledAwaitError(
-    `"${op.text}" got no answer within ${ms} ms, and no task holds it up: it takes that long, or it waits for a session that is not one of the tasks`,
-  )
+export function unanswered(op: Op, ms: number): HoldfastError<'RACE_UNCONTROLLED_AWAIT'> {
+  return new HoldfastError('RACE_UNCONTROLLED_AWAIT', {
+    reason: `"${op.text}" got no answer within ${ms} ms, and no task holds it up: it takes that long, or it waits for a session that is not one of the tasks`,
+  })
 }
 
 /** What the driver would raise: code that retries a deadlock finds the SQLSTATE that it looks for. */

@@ -52,14 +52,20 @@ function file(name: string, select: string): string {
 
 async function run(path: string, values: Record<string, string | boolean> = {}) {
   const { exitCode, text, data } = await raceCommand.run({ values, positionals: [path], io })
-  return { exitCode, text, report: (data as { races: RaceReport[] }).races[0] as RaceReport }
+  return {
+    exitCode,
+    text: text.map((line) => `${line}\n`).join(''),
+    report: (data as { races: RaceReport[] }).races[0] as RaceReport,
+  }
 }
 
 it('prints the race as a table, ends with 1, and replays it', async () => {
   const found = await run(file('lost.mjs', 'select balance from account'))
   expect(found.exitCode).toBe(1)
-  expect(found.text).toContain('two withdrawals: LOST UPDATE')
-  expect(found.text).toContain('replay:   --replay r1:a2b4a2')
+  expect(found.text).toMatch(
+    /^two withdrawals: account: balance is 70 instead of 20\n {2}LOST UPDATE: alice decides/,
+  )
+  expect(found.text).toMatch(/replay: {3}holdfast race \S+lost.mjs --replay r1:a2b4a2/)
   expect(found.text).toMatch(/row lock +removes it: \d+ runs clean/)
   const schedule = found.report.finding?.schedule as string
   const again = await run(file('again.mjs', 'select balance from account'), { replay: schedule })
@@ -162,7 +168,7 @@ function runInProject({
 
 it.each(['module', 'commonjs'])('runs TypeScript with tsx in the folder of a "%s" package', (type) => {
   const { status, text } = runInProject({ type, packages: ['pg', 'tsx'] })
-  expect(text).toContain('two withdrawals: LOST UPDATE')
+  expect(text).toContain('LOST UPDATE')
   expect(status).toBe(1)
 })
 
@@ -180,13 +186,13 @@ it('a module that a task loads under a row lock is waited for', () => {
       client.release()
     }`
   const { status, text } = runInProject({ type: 'module', packages: ['pg', 'tsx'], withdraw })
-  expect(text).toMatch(/two withdrawals: no race found\n.* 1 outcome,.* every schedule was run/)
+  expect(text).toMatch(/two withdrawals: no race found\n[\s\S]* 1 outcome,.* every schedule was run/)
   expect(status).toBe(0)
 })
 
 it('runs TypeScript without tsx where Node strips types, and names tsx elsewhere', () => {
   const { status, text } = runInProject({ type: 'module', packages: ['pg'] })
-  expect(text).toContain(strips ? 'two withdrawals: LOST UPDATE' : 'npm install --save-dev tsx')
+  expect(text).toContain(strips ? 'LOST UPDATE' : 'npm install --save-dev tsx')
   expect(status).toBe(strips ? EXIT.problem : EXIT.unreachable)
 })
 

@@ -34,7 +34,8 @@ interface Ending {
   /** Undefined for a file that is not there. */
   readonly file: string | undefined
   readonly args?: readonly string[]
-  readonly code: number
+  /** Null if a signal ends the process. */
+  readonly code: number | null
   readonly error?: string
   /** What standard error holds, in this order. */
   readonly says?: RegExp
@@ -42,7 +43,7 @@ interface Ending {
 
 const endings: Record<string, Ending> = {
   'a race that is found': { file: withdraw(''), code: 1 },
-  'a schedule that is clean': { file: withdraw(''), args: ['--replay', 'r1:a2b2'], code: 0 },
+  'a schedule that is clean': { file: withdraw(''), args: ['--replay', 'r1:a3b3'], code: 0 },
   'a file that is not there': { file: undefined, code: 64, error: 'USAGE' },
   'a file that exports no race': { file: 'export default 1', code: 64, error: 'USAGE' },
   'an option that there is not': { file: '', args: ['--nothing'], code: 64, error: 'USAGE' },
@@ -119,34 +120,34 @@ const endings: Record<string, Ending> = {
   'a module that spins': {
     file: 'for (;;);',
     args: ['--spin-seconds', '1'],
-    code: 2,
+    code: null,
     error: 'RACE_SPINNING',
-    says: /loading the file has kept the event loop for 1000 ms, at .*\.mjs:1/,
+    says: /the file, `setup` or `invariant` has kept the event loop for 1000 ms/,
   },
   'a task that spins': {
     file: withdraw('\nfor (;;);'),
     args: ['--spin-seconds', '1'],
-    code: 2,
+    code: null,
     error: 'RACE_SPINNING',
-    says: /race "withdraw": task alice \(schedule r1:\w+ so far, seed 1\) has kept the event loop for 1000 ms, at .*\.mjs:9/,
+    says: /race "withdraw": task alice has kept the event loop for 1000 ms/,
   },
   'a task that ticks for ever': {
     file: withdraw('\nawait new Promise(() => { const f = () => process.nextTick(f); f() })'),
     args: ['--spin-seconds', '1'],
-    code: 2,
+    code: null,
     error: 'RACE_SPINNING',
-    says: /task alice .* at .*\.mjs:9/,
+    says: /task alice has kept the event loop/,
   },
   'a task that spins in a worker of the search': {
     file: withdraw('\nfor (;;) await null'),
     args: ['--spin-seconds', '1', '--workers', '1'],
     code: 2,
     error: 'RACE_SPINNING',
-    says: /task alice .* at .*\.mjs:9/,
+    says: /task alice has kept the event loop/,
   },
 }
 
-it.concurrent.for(Object.entries(endings))('%s', { timeout: 60_000 }, async ([name, ending], { expect }) => {
+it.concurrent.for(Object.entries(endings))('%s', async ([name, ending], { expect }) => {
   const path = folder.file(`${name.replaceAll(/\W+/g, '-')}.mjs`)
   if (ending.file !== undefined) writeFileSync(path, ending.file)
   // Of its own, since the tables of all of it are read.
@@ -170,5 +171,5 @@ it.concurrent.for(Object.entries(endings))('%s', { timeout: 60_000 }, async ([na
 })
 
 it('the codes of the table are all met', () => {
-  expect(new Set(Object.values(endings).map(({ code }) => code))).toEqual(new Set([0, 1, 2, 64]))
+  expect(new Set(Object.values(endings).map(({ code }) => code))).toEqual(new Set([0, 1, 2, 64, null]))
 })

@@ -55,12 +55,14 @@ const take = (amount: number, held?: () => unknown) =>
   })
 
 const here = import.meta.filename
+/** Each of the 25 schedules has four pauses, so the test would not end if they took real time. */
+const PAUSE_MS = 60_000
 const between: Record<string, () => unknown> = {
-  'a pause of timers/promises': () => sleep(300),
-  'a pause of the scheduler': () => scheduler.wait(300),
-  'a promisified setTimeout': () => promisify(setTimeout)(300),
+  'a pause of timers/promises': () => sleep(PAUSE_MS),
+  'a pause of the scheduler': () => scheduler.wait(PAUSE_MS),
+  'a promisified setTimeout': () => promisify(setTimeout)(PAUSE_MS),
   'a deadline of a signal': () =>
-    new Promise((resolve) => AbortSignal.timeout(300).addEventListener('abort', resolve)),
+    new Promise((resolve) => AbortSignal.timeout(PAUSE_MS).addEventListener('abort', resolve)),
   'a turn of the event loop': () => soon(),
   'a file that is read': () => readFile(here),
   'a file that is opened and closed': async () => (await open(here)).close(),
@@ -80,7 +82,6 @@ const between: Record<string, () => unknown> = {
 
 describe('code that holds its row is clean with, before and after it,', () => {
   it.each(Object.entries(between))('%s', async (_, work) => {
-    const began = performance.now()
     const task = (amount: number) => async () => {
       await work()
       await take(amount)
@@ -88,12 +89,10 @@ describe('code that holds its row is clean with, before and after it,', () => {
     }
     const { ok, coverage } = await look({ alice: task(1), bob: task(2) })
     expect({ ok, outcomes: coverage.outcomes }).toEqual({ ok: true, outcomes: 1 })
-    // 25 schedules with four pauses of 300 ms each would take 30 s.
-    expect(performance.now() - began).toBeLessThan(25_000)
   })
 })
 
-it('random numbers and the clock are the same in every schedule', async () => {
+it('random numbers and durations are the same in every schedule, but for one run of each serial order', async () => {
   const drawn = new Set<string>()
   const draw = async () => {
     await take(0)
@@ -103,7 +102,7 @@ it('random numbers and the clock are the same in every schedule', async () => {
     return [text, process.hrtime()[0], String(process.hrtime.bigint())]
   }
   expect((await look({ alice: draw, bob: draw }, 10)).ok).toBe(true)
-  expect(drawn.size).toBe(2) // each task its own
+  expect(drawn.size).toBe(4) // each task its own, and others in the runs that show what is random
 })
 
 it('a task that opens a connection of its own, and closes it, is explored', async () => {
@@ -221,8 +220,12 @@ it('a rejection that nobody handles is an error of the task, and one that no ser
     void db.pool.query('selekt 1')
     return take(1)
   }
-  // In every order, so it is no race.
-  expect((await look({ alice: floating, bob: () => take(2) })).ok).toBe(true)
+  // In every order, so it is not a race, but alice was not tested.
+  expect(await look({ alice: floating, bob: () => take(2) })).toMatchObject({
+    ok: false,
+    finding: undefined,
+    failing: [{ task: 'alice' }],
+  })
   const late = async () => {
     const { rows } = await db.pool.query('select balance from account')
     void inTransaction(db.pool, async (client) => {
@@ -243,8 +246,10 @@ it('what the callback of a timer throws is an error of its task', async () => {
     }, 1)
     await sleep(5)
   }
-  // In every order, so it is no race.
-  expect((await look({ alice: throws, bob: () => take(2) })).ok).toBe(true)
+  expect(await look({ alice: throws, bob: () => take(2) })).toMatchObject({
+    finding: undefined,
+    failing: [{ task: 'alice', error: 'Error: in a timer' }],
+  })
 })
 
 it('a read between two writes of another task is a dirty read, unless one transaction holds them', async () => {
@@ -259,15 +264,21 @@ it('a read between two writes of another task is a dirty read, unless one transa
   const read = async () => (await db.pool.query('select balance from account')).rows
   expect((await look({ alice: apart, bob: read })).finding).toMatchObject({
     anomaly: 'dirty read',
-    responsible: [1, 2, 3],
+    // Step 2 is the COMMIT of the first write.
+    responsible: [1, 3, 4],
   })
   expect((await look({ alice: whole, bob: read }, 100)).ok).toBe(true)
 })
 
-it('without a setup, what the last run left is named as the reason', async () => {
+it('without a setup, the rows are restored before each schedule and at the end', async () => {
+  const read = async () => (await db.pool.query('select * from account')).rows
+  const before = await read()
   const tasks = { alice: () => take(1), bob: () => take(2) }
-  await expect(explore(race('no setup', { store: db.pool, tasks }))).rejects.toThrow(
-    /or there is no setup that undoes/,
+  expect((await explore(race('no setup', { store: db.pool, tasks }))).ok).toBe(true)
+  expect(await read()).toEqual(before)
+  const useless = race('useless setup', { store: db.pool, tasks, setup: () => {} })
+  await expect(explore(useless)).rejects.toThrow(
+    /account\.balance is 97, then 94, then 91\. .*no setup that undoes/,
   )
 })
 

@@ -32,7 +32,8 @@ it('a task that throws what cannot be looked at fails, and is named', async () =
     race('throws', { store: db.pool, setup, tasks: { alice: thrower, bob: thrower } }),
   )
   expect(report).toMatchObject({
-    ok: true,
+    ok: false,
+    finding: undefined,
     failing: ['alice', 'bob'].map((task) => ({
       task,
       error: expect.stringContaining('cannot be looked at'),
@@ -79,16 +80,16 @@ it('names, texts and values are shown as they are, and command nothing', async (
     }),
   )
   const { schedule = '' } = report.finding ?? {}
-  expect(decodeSchedule(schedule, 2)).toEqual([0, 1, 1, 0])
+  expect(decodeSchedule(schedule, 2)).toEqual([0, 1, 1, 1, 0, 0])
 
-  const text = renderReport(report)
+  const text = renderReport(report, { full: true })
   expect(text).not.toMatch(/(?!\n)[\p{Cc}\u202e]/u)
-  expect(text).toContain('na me \\u001b]0;x\\u0007<script>: LOST UPDATE\n')
+  expect(text).toContain('na me \\u001b]0;x\\u0007<script>: ')
   expect(text).toContain('al\\u001b[2J ice <img')
   expect(text).toContain('"note":"\\u009b31m<b>"')
   // The heads of the columns stand over them.
   const lines = text.split('\n')
-  expect(lines.find((line) => line.includes('\\u202ebob'))?.indexOf('\\u202ebob')).toBe(
+  expect(lines.find((line) => /^ {6}.*\\u202ebob/.test(line))?.indexOf('\\u202ebob')).toBe(
     lines.find((line) => line.startsWith('   2  '))?.search(/select/),
   )
 

@@ -84,7 +84,7 @@ it('assertSerializable fails a test of node:test with the report, and passes the
     encoding: 'utf8',
   })
   expect(stdout).toContain('not ok 1 - broken')
-  expect(stdout).toContain('two withdrawals: LOST UPDATE')
+  expect(stdout).toContain('LOST UPDATE')
   expect(stdout).toContain('RACE_FOUND')
   expect(stdout).toContain('\nok 2 - repaired')
   expect(status).toBe(1)
@@ -118,9 +118,9 @@ describe('yieldPoint', () => {
   })
 
   it('without one the same code is not interleaved', async () => {
-    const { finding, coverage } = await look(() => {})
+    const { finding, untested } = await look(() => {})
     expect(finding).toBeUndefined()
-    expect(coverage.exhaustive).toBe(true)
+    expect(untested).toContainEqual(expect.stringContaining('neither the database nor a yield point'))
   })
 
   it('does nothing outside of an exploration', async () => {

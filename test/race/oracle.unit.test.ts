@@ -1,84 +1,7 @@
 import { describe, expect, it } from 'vitest'
-import { type Row, refsByName } from '../../src/race/generated-ids.ts'
 import { SerialOracle } from '../../src/race/oracle.ts'
-import { type Outcome, outcomeOf, type Tables } from '../../src/race/outcome.ts'
-import { isRefusal } from '../../src/race/refusal.ts'
-
-const tables: Tables = {
-  statement: '',
-  ids: [
-    { name: 'orders', own: ['id'], refs: [] },
-    { name: 'item', own: ['id'], refs: [{ column: 'order_id', table: 'orders' }] },
-    { name: 'other', own: ['id'], refs: [] },
-  ],
-}
-const order = (id: number, who: string): Row => ({ t: 'orders', r: { id, who } })
-const item = (id: number, orderId: number, dish: string): Row => ({
-  t: 'item',
-  r: { id, order_id: orderId, dish },
-})
-const of = (after: Row[], { before = [] as Row[], values = [] as unknown[] } = {}): Outcome =>
-  outcomeOf({ results: values.map((value) => ({ value })) }, after, before, tables)
-
-describe('outcomes', () => {
-  it('are the same when only the generated ids differ, references included', () => {
-    const one = of([order(1, 'ann'), order(2, 'bob'), item(5, 1, 'soup'), item(6, 2, 'rice')])
-    const two = of([order(9, 'bob'), order(8, 'ann'), item(2, 8, 'soup'), item(1, 9, 'rice')])
-    expect(two).toEqual(one)
-  })
-
-  it('differ when a reference leads to another row', () => {
-    const right = of([order(1, 'ann'), order(2, 'bob'), item(5, 1, 'soup'), item(6, 2, 'rice')])
-    const swapped = of([order(1, 'ann'), order(2, 'bob'), item(5, 2, 'soup'), item(6, 1, 'rice')])
-    expect(swapped.rows).not.toBe(right.rows)
-  })
-
-  it('take an id for new although another table has that number already', () => {
-    const before: Row[] = [{ t: 'other', r: { id: 7 } }]
-    expect(of([...before, order(7, 'ann')], { before })).toEqual(of([...before, order(3, 'ann')], { before }))
-  })
-
-  it('leave a number alone that only happens to be a new id somewhere', () => {
-    const room: Row = { t: 'room', r: { id: 7, seats: 1 } }
-    expect(of([room, order(7, 'ann')], { before: [room] })).toEqual(
-      of([room, order(3, 'ann')], { before: [room] }),
-    )
-  })
-
-  it('find references without a foreign key by their names', () => {
-    expect(
-      refsByName(
-        ['order_id', 'category_id', 'userId', 'id', 'paid', 'note'],
-        ['public.orders', 'public.categories', 'public."User"'],
-      ),
-    ).toEqual([
-      { column: 'order_id', table: 'public.orders' },
-      { column: 'category_id', table: 'public.categories' },
-      { column: 'userId', table: 'public."User"' },
-    ])
-  })
-
-  it('keep the ids of rows that the set-up made', () => {
-    const before = [order(1, 'ann')]
-    expect(of([order(1, 'ann')], { before }).rows).toContain('"id":1')
-    expect(of([order(1, 'bob')], { before }).rows).not.toBe(of([order(1, 'ann')], { before }).rows)
-  })
-
-  it('rename returned ids as the rows, so that the wrong one is seen', () => {
-    const rows = [order(1, 'ann'), order(2, 'bob')]
-    const renumbered = [order(4, 'bob'), order(5, 'ann')]
-    const right = of(rows, { values: [{ id: 1 }, { id: 2 }] }).values
-    expect(of(renumbered, { values: [{ id: 5 }, { id: 4 }] }).values).toEqual(right)
-    expect(of(rows, { values: [{ id: 2 }, { id: 1 }] }).values).not.toEqual(right)
-  })
-
-  it('mask instants near now, and no others', () => {
-    const at = (made_at: string): string => of([{ t: 'other', r: { id: 1, made_at } }]).rows
-    const now = new Date().toISOString()
-    expect(at(now)).toBe(at(new Date(Date.now() - 5_000).toISOString()))
-    expect(at('2001-01-01T00:00:00Z')).not.toBe(at(now))
-  })
-})
+import type { Outcome } from '../../src/race/outcome.ts'
+import { isDatabaseRefusal, isRefusal, isRefusingResponse } from '../../src/race/refusal.ts'
 
 describe('the serial oracle', () => {
   const outcome = (rows: string, errors: (string | undefined)[] = [undefined, undefined]): Outcome => ({
@@ -98,34 +21,61 @@ describe('the serial oracle', () => {
       runSerially: async (at) => serial[at.join()] as Outcome,
       refused,
     })
-  const bobFails = (error: unknown) => ({ results: [{ value: null }, { error }] })
+  const bobFails = (error: unknown, refusal?: unknown) => ({
+    results: [{ value: null }, { error }],
+    refusals: [undefined, refusal],
+  })
+  const done = { results: [{ value: null }, { value: null }], refusals: [] }
+  const refusedBob = { serial: true, refused: [1] }
   const text = (error: Error) => `${error.name}: ${error.message}`
 
   it('lets pass what a serial order does', async () => {
-    expect(await oracle().whyNot({ results: [] }, outcome('both'))).toBeUndefined()
-    expect(await oracle().whyNot({ results: [] }, outcome('none'))).toMatch(/no serial order/)
+    expect(await oracle().judge(done, outcome('both'))).toEqual({ serial: true, refused: [] })
+    expect(await oracle().judge(done, outcome('none'))).toMatchObject({
+      explanation: expect.stringMatching(/no serial order/),
+    })
   })
 
   it('lets pass a refusal that left nothing, and no refusal that left something', async () => {
     const error = Object.assign(new Error('could not serialize'), { code: '40001' })
     const refusal = (rows: string) => outcome(rows, [undefined, text(error)])
-    expect(await oracle().whyNot(bobFails(error), refusal('first'))).toBeUndefined()
-    expect(await oracle().whyNot(bobFails(error), refusal('both'))).toMatch(/of the tasks that succeeded/)
+    expect(await oracle().judge(bobFails(error), refusal('first'))).toEqual(refusedBob)
+    expect(await oracle().judge(bobFails(error), refusal('both'))).toMatchObject({
+      explanation: expect.stringMatching(/of the tasks that succeeded/),
+    })
+  })
+
+  it('recognizes a refusal by the database, whatever error or response it became', async () => {
+    const error = new Error('the order failed')
+    const refusal = Object.assign(new Error('duplicate key'), { code: '23505' })
+    const failed = outcome('first', [undefined, text(error)])
+    expect(await oracle().judge(bobFails(error, refusal), failed)).toEqual(refusedBob)
+    const response = { results: [{ value: null }, { value: 500 }], refusals: [undefined, refusal] }
+    const answered = { ...outcome('first'), values: ['null', '500'] }
+    expect(await oracle().judge(response, answered)).toEqual(refusedBob)
+    expect(await oracle().judge({ ...response, refusals: [] }, answered)).toMatchObject({ serial: false })
+  })
+
+  it('lets pass a returned conflict that left nothing', async () => {
+    const conflict = { results: [{ value: null }, { value: { status: 409 } }], refusals: [] }
+    const answered = { ...outcome('first'), values: ['null', '{"status":409}'] }
+    expect(await oracle().judge(conflict, answered)).toEqual(refusedBob)
+    expect(await oracle().judge(conflict, { ...answered, rows: 'both' })).toMatchObject({ serial: false })
   })
 
   it('lets pass an error of the code that some serial order has, if it left nothing', async () => {
     const error = new Error('not enough money')
-    const why = await oracle().whyNot(bobFails(error), outcome('first', [undefined, text(error)]))
-    expect(why).toBeUndefined()
+    const verdict = await oracle().judge(bobFails(error), outcome('first', [undefined, text(error)]))
+    expect(verdict).toEqual({ serial: true, refused: [] })
   })
 
   it('reports an error that no serial order has, unless the user calls it a refusal', async () => {
     const error = new Error('version changed')
     const seen = outcome('first', [undefined, text(error)])
-    expect(await oracle().whyNot(bobFails(error), seen)).toMatch(
-      /task bob failed with "Error: version changed"/,
-    )
-    expect(await oracle((e) => e === error).whyNot(bobFails(error), seen)).toBeUndefined()
+    expect(await oracle().judge(bobFails(error), seen)).toMatchObject({
+      explanation: expect.stringMatching(/task bob failed with "Error: version changed"/),
+    })
+    expect(await oracle((e) => e === error).judge(bobFails(error), seen)).toEqual(refusedBob)
   })
 })
 
@@ -140,10 +90,30 @@ describe('refusals', () => {
     ['a version conflict of Holdfast', error({ code: 'VERSION_CONFLICT', outcome: 'not-applied' }), true],
     ['a deadlock', error({ code: '40P01' }), false],
     ['a deadlock of Holdfast', error({ code: 'DEADLOCK', outcome: 'not-applied' }), false],
-    ['a check constraint', error({ code: '23514' }), false],
+    ['a check constraint', error({ code: '23514' }), true],
+    ['an error that a trigger raises', error({ code: 'P0001' }), true],
+    ['a constraint of SQLite', error({ code: 'SQLITE_CONSTRAINT_CHECK' }), true],
+    ['a busy file in node:sqlite', error({ code: 'ERR_SQLITE_ERROR', errcode: 517 }), true],
+    ['a table that does not exist', error({ code: '42P01' }), false],
+    ['a code of Node', error({ code: 'EPIPE' }), false],
     ['an error of the code', error({}), false],
     ['nothing', undefined, false],
   ])('%s', (_, given, is) => {
     expect(isRefusal(given)).toBe(is)
+  })
+
+  it('are recognized in the answer to a statement without looking into other errors', () => {
+    expect(isDatabaseRefusal(error({ code: '23505' }))).toBe(true)
+    expect(isDatabaseRefusal(error({ cause: error({ code: '23505' }) }))).toBe(false)
+  })
+
+  it.each([
+    [409, true],
+    [{ statusCode: 503 }, true],
+    [{ status: 200 }, false],
+    ['409', false],
+    [undefined, false],
+  ])('include the response %j: %s', (given, is) => {
+    expect(isRefusingResponse(given)).toBe(is)
   })
 })

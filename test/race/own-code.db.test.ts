@@ -14,8 +14,8 @@ import { testMessage } from 'holdfast/testing'
 import { readVersioned, updateVersioned } from 'holdfast/version'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { acquireAll } from '../../src/lease/acquire.ts'
-import { LaterMover } from '../../src/outbox/later-mover.ts'
-import { recordFailures } from '../../src/outbox/record-failures.ts'
+import { moveDue } from '../../src/outbox/delayed.ts'
+import { storeFailures } from '../../src/outbox/failures.ts'
 import type { ReadyRow } from '../../src/outbox/relay-statements.ts'
 import { type Anomaly, explore, type RaceDefinition, race, renderReport } from '../../src/race/index.ts'
 import { type Alteration, AlteredPool } from '../support/altered-pool.ts'
@@ -46,7 +46,7 @@ const SETUP = `delete from account; delete from payment; delete from keyless; de
     values ('held', 1, '[]', 0, 9000000000000, 'cam', 'exclusive', 1);
   insert into holdfast_outbox overriding system value
     values ('o', 0, 1, 0, 0, null, 'm1', 'paid', 'k', '{}', null);
-  insert into holdfast_outbox_later (name, partition, due_at_ms, message_id, topic, key, payload)
+  insert into holdfast_outbox_later (name, partition_no, due_at_ms, message_id, topic, message_key, payload)
     values ('o', 0, 0, 'm2', 'paid', 'k', '{}')`
 
 interface Promised {
@@ -147,10 +147,8 @@ const promises: Record<string, Promised> = {
   'a delayed message is made ready once': {
     tasks: (store) => {
       const { name } = createOutbox(store, { name: 'o' })
-      const move = () => {
-        const partitions = { ids: () => [0], markAll: () => new Set() }
-        return new LaterMover({ store, outbox: { name } } as never, partitions as never).move()
-      }
+      const move = async () =>
+        void (await moveDue({ store, outbox: { name }, partitions: new Map([[0, {}]]) } as never))
       return { ann: move, ben: move }
     },
     without: FOR_UPDATE,
@@ -158,10 +156,9 @@ const promises: Record<string, Promised> = {
   },
   'a refusal by the broker is counted once': {
     tasks: (store) => {
-      const row = { sequence: 1, partition: 0, attempts: 0 } as ReadyRow
+      const row = { sequence: 1, partition_no: 0, attempts: 0 } as ReadyRow
       const failure = { row, error: new Error('refused'), fate: 'wait', delayMs: 10 } as const
-      const record = async () =>
-        (await recordFailures(store, { name: 'o', source: 'outbox/o' }, [failure])).length
+      const record = async () => (await storeFailures({ store, outbox: { name: 'o' } }, [failure])).length
       return { before: record, successor: record }
     },
     without: FOR_UPDATE,

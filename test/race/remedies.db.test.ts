@@ -63,17 +63,21 @@ describe('what removes', () => {
     expect(raceHtml([report], { title: 'x' }).match(/<tr class="good">/g)).toHaveLength(3)
   })
 
-  it('a lost update of a read before the transaction: not the lock, which ends with its statement', async () => {
+  it('a lost update of a read before the transaction: a lock or SERIALIZABLE, if the transaction includes the read', async () => {
     const late = (by: number) => async () => {
       const { rows } = await db.pool.query(READ)
       await inTransaction(db.pool, (on) =>
         on.query(`update account set balance = $1 where id = 'a'`, [rows[0].balance + by]),
       )
     }
-    const { of } = await look({ alice: late(10), bob: late(20) })
-    expect(of('row lock')).toMatchObject({ result: 'does not remove', anomaly: 'lost update' })
-    expect(of('serializable')).toMatchObject({ result: 'does not remove', anomaly: 'lost update' })
-    expect(of('version check')).toMatchObject(CLEAN)
+    const { of, report } = await look({ alice: late(10), bob: late(20) }, { schedules: 200 })
+    const how = expect.stringContaining('alice, bob in one transaction each')
+    expect(of('row lock')).toMatchObject({ result: 'removes', how })
+    expect(of('serializable')).toMatchObject({ result: 'removes', how })
+    expect(of('version check')).toMatchObject({ result: 'removes' })
+    expect(report.finding?.remedy).toMatch(
+      /^a row lock .*, a version check, SERIALIZABLE with retry, or one UPDATE/,
+    )
   })
 
   it('a lost update in a store of Holdfast, whose BEGIN travels with the first statement', async () => {
@@ -143,18 +147,57 @@ describe('what removes', () => {
   })
 
   it('is not said of statements that cannot be put into one transaction', async () => {
-    const other = new pg.Pool({ connectionString: db.url })
     const past = (by: number) => async () => {
-      const { rows } = await other.query(READ)
-      await other.query(`update account set balance = $1 where id = 'a'`, [rows[0].balance + by])
+      const { rows } = await db.pool.query(READ)
+      const own = new pg.Client({ connectionString: db.url })
+      await own.connect()
+      try {
+        await own.query(`update account set balance = $1 where id = 'a'`, [rows[0].balance + by])
+      } finally {
+        await own.end()
+      }
     }
-    try {
-      const { of } = await look({ alice: past(10), bob: past(20) })
-      expect(of('row lock')).toMatchObject({ reason: expect.stringContaining('past the pool') })
-      expect(of('version check')).toMatchObject(CLEAN)
-    } finally {
-      await other.end()
+    const { of } = await look({ alice: past(10), bob: past(20) })
+    expect(of('row lock')).toMatchObject({ reason: expect.stringContaining('past the pool') })
+    expect(of('version check')).toMatchObject({ result: 'removes' })
+  })
+
+  it('the next number: a unique key on it, and not the advice that no key can help', async () => {
+    const bill = async () => {
+      const { rows } = await db.pool.query('select coalesce(max(room), 0) + 1 as next from booking')
+      await db.pool.query('insert into booking (room) values ($1)', [rows[0].next])
     }
+    const { of, report } = await look({ first: bill, second: bill })
+    expect(of('unique constraint')).toMatchObject({ result: 'removes', how: 'UNIQUE (room) on booking' })
+    expect(report.finding?.remedy).toContain('UNIQUE (room) on booking')
+  })
+
+  it('a row that is read by its name and updated by its id', async () => {
+    const work = (email: string) => async () => {
+      const { rows } = await db.pool.query('select seats, id from room where seats = 1')
+      await db.pool.query('update room set seats = $1 where id = $2', [
+        rows[0].seats + email.length,
+        rows[0].id,
+      ])
+    }
+    const { of } = await look({ first: work('a'), second: work('bb') })
+    expect(of('version check')).toMatchObject({ result: 'removes' })
+  })
+
+  it('a race behind an HTTP handler that answers 500 to a refusal', async () => {
+    const handler = (by: number) => async () => {
+      try {
+        await inTransaction(db.pool, async (on) => {
+          const { rows } = await on.query(READ)
+          await on.query(`update account set balance = $1 where id = 'a'`, [rows[0].balance + by])
+        })
+        return 200
+      } catch {
+        return 500
+      }
+    }
+    const { of } = await look({ alice: handler(10), bob: handler(20) })
+    expect(of('serializable')).toMatchObject({ result: 'removes' })
   })
 
   it('nothing that makes the tasks fail: the serial orders have to end as before', async () => {

@@ -11,8 +11,10 @@ beforeAll(async () => {
 afterAll(() => db.drop())
 
 function look(tasks: RaceDefinition['tasks'], options: RaceOptions, invariant?: () => boolean) {
-  const setup: RaceDefinition['setup'] = (on) =>
-    on.query(`delete from account; insert into account values ('a', 100), ('b', 100)`)
+  const setup: RaceDefinition['setup'] = (on) => {
+    events.length = 0
+    return on.query(`delete from account; insert into account values ('a', 100), ('b', 100)`)
+  }
   const definition = { store: db.pool, setup, tasks, ...(invariant === undefined ? {} : { invariant }) }
   return explore(race('replay', definition), options)
 }
@@ -28,7 +30,16 @@ const transfer = (from: string, to: string) => () =>
       await client.query('update account set balance = balance - 1 where id = $1', [id])
   })
 
-const locked = { alice: withdraw(30, 'for update'), bob: withdraw(50, 'for update') }
+const events: string[] = []
+const noted = (task: () => Promise<unknown>) => async () => {
+  events.push('begins')
+  await task()
+  events.push('ends')
+}
+const locked = {
+  alice: noted(withdraw(30, 'for update')),
+  bob: noted(withdraw(50, 'for update')),
+}
 const cases: readonly {
   readonly name: string
   readonly replay: string
@@ -66,7 +77,8 @@ const cases: readonly {
 
 it.each(cases)('$name replays alike every time', async ({ replay, tasks, why, anomaly, waits }) => {
   const seen = new Set<string>()
-  const invariant = why.test('invariant') ? () => false : undefined
+  const isSerial = () => events.join() === 'begins,ends,begins,ends'
+  const invariant = why.test('invariant') ? isSerial : undefined
   // Three cases make the hundred.
   for (let n = 0; n < 34; n += 1) {
     const { finding } = await look(tasks, { replay }, invariant)
@@ -84,5 +96,8 @@ it.each([
   ['a task that has ended', 'r1:a9', 5],
   ['a task that waits', 'r1:a2b3', 5],
 ])('a replay that asks for %s is named at its step', async (_, replay, step) => {
-  await expect(look(locked, { replay })).rejects.toMatchObject({ code: 'RACE_SCHEDULE_DIVERGED', step })
+  await expect(look(locked, { replay })).rejects.toMatchObject({
+    code: 'RACE_SCHEDULE_DIVERGED',
+    details: { step },
+  })
 })

@@ -5,6 +5,7 @@ import { diagnose } from '../../src/race/anomaly.ts'
 import { Execution } from '../../src/race/execution.ts'
 import { explore, type RaceDatabase, type RaceDefinition, race } from '../../src/race/index.ts'
 import { meaningOf } from '../../src/race/meaning.ts'
+import { Noise, outcomeOf } from '../../src/race/noise.ts'
 import { openPgGround } from '../../src/race/pg-ground.ts'
 import { seeded } from '../../src/race/random.ts'
 import { type Relations, readRelations } from '../../src/race/relations.ts'
@@ -90,7 +91,7 @@ interface Found {
 /** Every schedule of the systematic search. */
 async function search(tasks: RaceDefinition['tasks'], skipEquivalent: boolean): Promise<Found> {
   const definition = race('generated', { store: db.pool, setup, tasks })
-  const ground = await openPgGround(definition, 5_000)
+  const ground = await openPgGround(definition, { stallMs: 5_000, seconds: 60 })
   try {
     const execution = new Execution(definition, { seed: 1, stallMs: 5_000, spinMs: 30_000 }, ground)
     const systematic = new PreemptionSearch({ skipEquivalent })
@@ -98,7 +99,8 @@ async function search(tasks: RaceDefinition['tasks'], skipEquivalent: boolean): 
     let schedules = 0
     for (let turn = systematic.next(); turn !== undefined; turn = systematic.next()) {
       if (turn.kind !== 'prefix') continue
-      const { run, outcome } = await execution.run(follow(turn.prefix.choices, String))
+      const { run, snapshot } = await execution.run(follow(turn.prefix.choices, String))
+      const outcome = outcomeOf(snapshot, new Noise())
       schedules += 1
       outcomes.add(JSON.stringify([outcome, diagnose(run.steps, run.deadlock).anomaly === 'deadlock']))
       systematic.learn(turn.prefix, run, execution.footprints(run))

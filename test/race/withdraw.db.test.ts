@@ -7,8 +7,8 @@ import { sql } from '../../src/index.ts'
 import {
   assertSerializable,
   explore,
-  type RaceFoundError,
   type RaceOptions,
+  type RaceReport,
   race,
   raceHtml,
   renderReport,
@@ -62,14 +62,16 @@ describe('withdraw', () => {
 
   it('fails a test with the report, by assertion', async () => {
     const two = race('two withdrawals', { store: pool, setup, tasks, options: { remedies: false } })
-    const failed = (await assertSerializable(two).catch((error: unknown) => error)) as RaceFoundError
+    const failed = (await assertSerializable(two).catch((error: unknown) => error)) as {
+      details: { report: RaceReport }
+    }
     expect(failed).toMatchObject({
       code: 'RACE_FOUND',
       message: expect.stringMatching(/LOST UPDATE[\s\S]*--replay r1:/),
     })
-    const page = raceHtml([failed.report], { title: '<two>' })
+    const page = raceHtml([failed.details.report], { title: '<two>' })
     expect(page).toContain('&lt;two&gt;')
-    expect(page.match(/<tr><th>\d+<\/th>/g)).toHaveLength(failed.report.finding?.steps.length ?? 0)
+    expect(page.match(/<tr><th>\d+<\/th>/g)).toHaveLength(failed.details.report.finding?.steps.length ?? 0)
     expect(page).not.toMatch(/<script|src=|href=/)
   })
 
@@ -101,7 +103,7 @@ describe('the other classic races', () => {
   it('two equal rows are not one, in the report either', async () => {
     const report = await look({ a: book('same'), b: book('same') })
     expect(report.finding?.anomaly).toBe('check-then-insert')
-    expect(renderReport(report)).toMatch(/this schedule: 2 × .*same/)
+    expect(renderReport(report)).toMatch(/^test: slot: 1 row too many \(.*who 'same'/)
   })
 
   const leave = (name: string, begin: string) => () =>
@@ -252,7 +254,7 @@ describe('what is not a statement', () => {
     })
   })
 
-  it('a transaction that a task leaves open does not hold up the next schedule', async () => {
+  it('a connection that returns to its pool inside a transaction is named, and does not hold up the next search', async () => {
     const careless = async () => {
       const client = await pool.connect()
       try {
@@ -263,8 +265,9 @@ describe('what is not a statement', () => {
         client.release()
       }
     }
-    const report = await look({ careless, other: () => withdraw('b', 1) }, { schedules: 20 })
-    expect(report.finding?.explanation).toBeUndefined()
+    const { finding } = await look({ careless, other: () => withdraw('b', 1) })
+    expect(finding).toMatchObject({ anomaly: 'transaction left open', preemptions: 0, responsible: [1] })
+    expect((await look({ one: () => withdraw('a', 1), other: () => withdraw('b', 1) })).ok).toBe(true)
   })
 
   it('a promise that nobody resolves fails, it does not hang', async () => {

@@ -136,7 +136,7 @@ describe('the report', () => {
     await closeIdle()
     expect(reports('two.race.ts', args)).toEqual(one)
     await db.pool.query('drop table account')
-  }, 120_000)
+  })
 
   it('is the same on SQLite, and the file itself is left alone', () => {
     writeFileSync(
@@ -171,7 +171,7 @@ describe('the report', () => {
     expect(two).toEqual(one)
     expect(one?.map(({ ok }) => ok)).toEqual([false, true])
     expect(readFileSync(folder.file('scratch.db')).equals(before)).toBe(true)
-  }, 120_000)
+  })
 })
 
 describe('the clones', () => {
@@ -277,7 +277,7 @@ describe('the clones', () => {
     expect(await exited).toEqual({ code: 130, stderr: expect.stringContaining('ended by SIGINT') })
     expect(await clones()).toEqual([])
     expect(workerPids.some(alive)).toBe(false)
-  }, 120_000)
+  })
 })
 
 function alive(pid: number): boolean {

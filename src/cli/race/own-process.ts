@@ -52,9 +52,20 @@ export async function inOwnProcess<T>(given: Given, work: () => Promise<T>): Pro
   }
 }
 
-/** Ends the command with the error, from code that never gives the event loop back. */
-export function endCommand(error: unknown, given: Given): never {
-  return exitAsCommand(tellEnd(error, given))
+/** What the command writes for an error, for a thread that writes it when this one is stuck. */
+export function textsOf(cause: unknown, given: Given): { error: string; output: string } {
+  const texts = { error: '', output: '' }
+  const io = {
+    ...given.io,
+    err: (text: string) => {
+      texts.error += text
+    },
+    out: (text: string) => {
+      texts.output += text
+    },
+  }
+  tellEnd(cause, { ...given, io })
+  return texts
 }
 
 function tellEnd(error: unknown, given: Given): number {

@@ -1,14 +1,9 @@
 /** `holdfast race --spec FILE.spec`: PostgreSQL's isolation test language, with the tester's own output. */
+
 import { existsSync, readFileSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
-import {
-  parseSpec,
-  runSpec,
-  type SpecClient,
-  SpecFailedError,
-  SpecMalformedError,
-  type SpecRun,
-} from '../../race/spec/index.ts'
+import { isHoldfastError } from '../../core/index.ts'
+import { parseSpec, runSpec, type SpecClient, type SpecRun } from '../../race/spec/index.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { EXIT, flag, type Given, type OptionSpec, type Report, textValue } from '../command.ts'
 import type { Io } from '../io.ts'
@@ -48,7 +43,7 @@ export async function runSpecCommand(given: Given): Promise<Report> {
   const err = to(given.io.err)
   const answer = (exitCode: number, found: object): Report => {
     const seconds = (performance.now() - began) / 1000
-    return { exitCode, text: '', data: { ok: exitCode === EXIT.ok, ...found, seconds, output } }
+    return { exitCode, text: [], data: { ok: exitCode === EXIT.ok, ...found, seconds, output } }
   }
   try {
     const run = await runSpecFile({
@@ -60,9 +55,9 @@ export async function runSpecCommand(given: Given): Promise<Report> {
     })
     return answer(EXIT.ok, run)
   } catch (error) {
-    if (error instanceof SpecMalformedError)
+    if (isHoldfastError(error, 'RACE_SPEC_MALFORMED'))
       throw new CliError(error.code, EXIT.data, `${file}: ${error.message}`)
-    if (!(error instanceof SpecFailedError)) throw error
+    if (!isHoldfastError(error, 'RACE_SPEC_FAILED')) throw error
     // Said as the tester says it, since its output is what the user compares.
     err(`${error.message}\n`)
     return answer(EXIT.problem, { reason: error.message })
@@ -74,7 +69,7 @@ export interface SpecFile extends Pick<Io, 'env' | 'out' | 'err'> {
   client(options: { options: string }): SpecClient
 }
 
-/** @throws SpecMalformedError, SpecFailedError */
+/** @throws HoldfastError<'RACE_SPEC_MALFORMED'>, SpecFailedError */
 export async function runSpecFile({ file, client, env, out, err }: SpecFile): Promise<SpecRun> {
   const seconds = env.PGISOLATIONTIMEOUT ?? `${STEP_TIMEOUT_SECONDS}`
   if (!/^[1-9]\d{0,5}$/.test(seconds))

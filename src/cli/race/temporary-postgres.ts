@@ -16,6 +16,7 @@ import {
 import { createRequire } from 'node:module'
 import { constants, tmpdir } from 'node:os'
 import { dirname, join } from 'node:path'
+import { endsWithThisProcess } from '../../race/spin-watch.ts'
 import { CliError } from '../cli-error.ts'
 import { EXIT } from '../command.ts'
 import { exitAsCommand } from './own-process.ts'
@@ -95,10 +96,12 @@ export async function startTemporaryPostgres(
   const onSignal = (signal: (typeof SIGNALS)[number]): void => {
     void end('SIGQUIT').finally(() => exitAsCommand(128 + constants.signals[signal]))
   }
+  let forget = (): void => {}
   process.once('exit', onExit)
   for (const signal of SIGNALS) process.once(signal, onSignal)
   const stop = async (): Promise<void> => {
     // The immediate way: there is nothing to keep, and a session left behind would hold up every other one.
+    forget()
     await end('SIGQUIT')
     process.off('exit', onExit)
     for (const signal of SIGNALS) process.off(signal, onSignal)
@@ -135,6 +138,7 @@ export async function startTemporaryPostgres(
     if ((await exitCode(initdb)) !== 0) throw new Error('initdb failed')
     const flags = Object.entries(SETTINGS).flatMap(([name, value]) => ['-c', `${name}=${value}`])
     const server = launch(join(bin, 'postgres'), ['-D', data, '-p', String(port), ...flags], user)
+    if (server.pid !== undefined) forget = endsWithThisProcess(server.pid)
     await untilReady(server, data)
   } catch (cause) {
     const said = existsSync(log) ? readFileSync(log, 'utf8').trim().split('\n').at(-1) : undefined

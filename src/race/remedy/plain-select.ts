@@ -67,6 +67,52 @@ export function comparedColumns(where: string): string[] | undefined {
   return columns.length === parts.length ? columns : undefined
 }
 
+/**
+ * The columns that a condition compares with one value each, with these values as texts. `text` is the whole statement. Undefined
+ * if the condition does anything else.
+ */
+export function comparedValues(
+  text: string,
+  condition: string,
+  values: readonly unknown[],
+): ReadonlyMap<string, string> | undefined {
+  const columns = comparedColumns(condition)
+  if (columns === undefined) return undefined
+  const found = new Map<string, string>()
+  for (const [at, part] of condition.split(/\band\b/i).entries()) {
+    const written = /=\s*([\s\S]*?)[\s)]*$/.exec(part)?.[1] ?? ''
+    found.set(bareColumn(columns[at] as string), writtenValue(written, values))
+  }
+  return text === '' ? undefined : found
+}
+
+/** The values that an INSERT gives its columns, as texts. Empty for an insert in another form. */
+export function insertedValues(text: string, values: readonly unknown[]): ReadonlyMap<string, string> {
+  const given = /\bvalues\s*\(([^()]*)\)/i.exec(text)?.[1]?.split(',') ?? []
+  const columns = insertTarget(text)?.columns ?? []
+  return new Map(
+    columns.flatMap((column, at) =>
+      given[at] === undefined ? [] : [[column, writtenValue(given[at], values)]],
+    ),
+  )
+}
+
+function writtenValue(written: string, values: readonly unknown[]): string {
+  const text = written.trim().replace(/::\w+$/, '')
+  const parameter = /^\$(\d+)$/.exec(text)?.[1]
+  if (parameter !== undefined) return textOf(values[Number(parameter) - 1])
+  return text.replace(/^'([\s\S]*)'$/, (_, inner: string) => inner.replaceAll("''", "'"))
+}
+
+/** A value of a row or of a parameter, so that both can be compared. */
+export function textOf(value: unknown): string {
+  return value instanceof Date ? value.toISOString() : String(value)
+}
+
+export function bareColumn(column: string): string {
+  return column.replaceAll('"', '').toLowerCase()
+}
+
 const NAME = String.raw`(?:"[^"]+"|[\w$]+)`
 const INSERT = new RegExp(
   String.raw`\binsert\s+into\s+(${NAME}(?:\.${NAME})?)\s*(?:as\s+\w+\s*)?(?:\(([^)]*)\))?`,
@@ -89,4 +135,34 @@ export function insertTarget(text: string): InsertTarget | undefined {
 
 function withoutEnd(text: string): string {
   return text.replace(/;?\s*$/, '')
+}
+
+/** A statement with its parameters and its answer. */
+interface Answered {
+  readonly text: string
+  readonly values: readonly unknown[]
+  readonly result?: { readonly rows?: readonly unknown[] } | undefined
+}
+
+/** The column that gets the next number, as `max(number) + 1` or `count(*) + 1` computes it. */
+export function numberedColumn(read: Answered, insert: Answered): string | undefined {
+  if (!/\b(max|count)\s*\(/i.test(read.text)) return undefined
+  const [row = {}] = (read.result?.rows ?? []) as Record<string, unknown>[]
+  const next = Object.values(row).flatMap((value) => [Number(value ?? 0), Number(value ?? 0) + 1])
+  const compared = comparedColumns(conditionOf(read.text))?.map(bareColumn) ?? []
+  for (const [column, value] of insertedValues(insert.text, insert.values))
+    if (!compared.includes(column) && value !== '' && Number(value) > 0 && next.includes(Number(value)))
+      return column
+  return undefined
+}
+
+/** What stands behind WHERE. */
+export function conditionOf(text: string): string {
+  const condition = /\bwhere\b([\s\S]*)$/i.exec(text)?.[1] ?? ''
+  return condition
+    .replace(
+      /\bfor\s+(update|share|no key update|key share)\b[\s\S]*$|\breturning\b[\s\S]*$|\blimit\b[\s\S]*$/i,
+      '',
+    )
+    .trim()
 }

@@ -1,7 +1,16 @@
-import { type Access, accessOf, conditionOf } from '../anomaly.ts'
+import { type Access, accessOf } from '../anomaly.ts'
 import type { RaceFinding } from '../report.ts'
 import type { Step } from '../task.ts'
-import { comparedColumns, insertTarget, whyNotPlain } from './plain-select.ts'
+import {
+  bareColumn,
+  comparedColumns,
+  comparedValues,
+  conditionOf,
+  insertTarget,
+  numberedColumn,
+  textOf,
+  whyNotPlain,
+} from './plain-select.ts'
 import type { RemedyName } from './remedy.ts'
 import { factsOf, type TaskFacts, writes } from './task-facts.ts'
 import { CheckedVersions, LockedReads, SerializableTransactions, type Treatment } from './treatment.ts'
@@ -37,8 +46,8 @@ export function propose(finding: Finding, tasks: readonly string[]): Proposal[] 
   return [
     rowLock(finding, facts),
     versionCheck(finding, facts),
-    serializableTasks(facts),
     uniqueConstraint(finding),
+    serializableTasks(facts),
     orderedLocking(finding),
     ...(finding.deadlock === undefined ? [] : [retry(facts, '40P01')]),
   ]
@@ -74,7 +83,7 @@ function rowLock(finding: Finding, facts: readonly TaskFacts[]): Proposal {
 }
 
 function lockTrial(steps: readonly Step[], facts: readonly TaskFacts[]): Trial {
-  const wrapped = withoutTransactions(facts)
+  const wrapped = inSeveralTransactions(facts)
   return {
     ...NOTHING,
     how: `FOR UPDATE at ${stepsText(steps)}${wrappedText(wrapped)}`,
@@ -86,12 +95,12 @@ function lockTrial(steps: readonly Step[], facts: readonly TaskFacts[]): Trial {
 function versionCheck(finding: Finding, facts: readonly TaskFacts[]): Proposal {
   const remedy = 'version check'
   const updates = finding.steps.filter((step) => accessOf(step)?.kind === 'update')
-  const rows = new Set(updates.map((step) => rowOf(accessOf(step) as Access)))
   const reads = finding.steps.filter((step) => {
-    const access = accessOf(step)
-    return access?.kind === 'read' && rows.has(rowOf(access)) && whyNotPlain(step.text) === undefined
+    const later = updates.filter((update) => update.task === step.task && update.number > step.number)
+    return whyNotPlain(step.text) === undefined && later.some((update) => isSameRow(step, update))
   })
-  if (reads.length === 0) return { remedy, reason: 'no task reads the very row that it then updates' }
+  if (reads.length === 0)
+    return { remedy, reason: 'as far as the conditions tell, no task reads the row that it then updates' }
   const again = restartable(facts)
   return {
     remedy,
@@ -107,8 +116,20 @@ function versionCheck(finding: Finding, facts: readonly TaskFacts[]): Proposal {
   }
 }
 
+/** The same condition; or the update names its row by columns that the read has returned, such as its id. */
+function isSameRow(read: Step, update: Step): boolean {
+  const [a, b] = [accessOf(read), accessOf(update)]
+  if (a?.kind !== 'read' || b === undefined || a.table !== b.table) return false
+  if (a.where === b.where) return true
+  const named = comparedValues(update.text, conditionOf(update.text), update.values)
+  const [row, ...others] = (read.result?.rows ?? []) as Record<string, unknown>[]
+  if (named === undefined || named.size === 0 || row === undefined || others.length > 0) return false
+  const known = new Map(Object.entries(row).map(([column, value]) => [bareColumn(column), textOf(value)]))
+  return [...named].every(([column, value]) => known.get(column) === value)
+}
+
 function serializableTasks(facts: readonly TaskFacts[]): Proposal {
-  const wrapped = withoutTransactions(facts)
+  const wrapped = inSeveralTransactions(facts)
   const again = [...new Set([...wrapped, ...restartable(facts)])]
   return {
     remedy: 'serializable',
@@ -133,8 +154,11 @@ export function uniqueConstraint(finding: Finding): Proposal {
   const read = accesses.find(({ kind, table }) => kind === 'read' && table === inserted?.table)
   if (insert === undefined || read === undefined)
     return { remedy, reason: 'no task inserts a row after it looked for one like it' }
-  if (read.counts) return { remedy, reason: 'a unique key cannot say how many rows are allowed' }
   const target = insertTarget(insert.text)
+  const numbered = numberedColumn(finding.steps.find((step) => step.number === read.step) as Step, insert)
+  if (numbered !== undefined && target !== undefined)
+    return { remedy, trials: [uniqueTrial(target.table, [numbered])] }
+  if (read.counts) return { remedy, reason: 'a unique key cannot say how many rows are allowed' }
   const condition = conditionOf(finding.steps.find((step) => step.number === read.step)?.text ?? '')
   const columns = comparedColumns(condition)
   if (target === undefined || columns === undefined)
@@ -143,16 +167,11 @@ export function uniqueConstraint(finding: Finding): Proposal {
     (column) => target.columns?.includes(column.replaceAll('"', '').toLowerCase()) === false,
   )
   if (missing.length > 0) return { remedy, reason: `the insert does not give ${missing.join(', ')}` }
-  return {
-    remedy,
-    trials: [
-      {
-        ...NOTHING,
-        how: `UNIQUE (${columns.join(', ')}) on ${target.table}`,
-        index: { table: target.table, columns },
-      },
-    ],
-  }
+  return { remedy, trials: [uniqueTrial(target.table, columns)] }
+}
+
+function uniqueTrial(table: string, columns: readonly string[]): Trial {
+  return { ...NOTHING, how: `UNIQUE (${columns.join(', ')}) on ${table}`, index: { table, columns } }
 }
 
 /** No statement can be moved before another one from outside: what can be said is the order. */
@@ -197,8 +216,9 @@ function responsible(finding: Finding): Access[] {
     .flatMap((step) => accessOf(step) ?? [])
 }
 
-function rowOf({ table, where }: Access): string {
-  return `${table} ${where}`
+/** What they read may be out of date when they write, whatever each transaction does. */
+function inSeveralTransactions(facts: readonly TaskFacts[]): string[] {
+  return facts.flatMap(({ task, transactions, alone }) => (transactions + alone > 1 ? task : []))
 }
 
 export function withoutTransactions(facts: readonly TaskFacts[]): string[] {

@@ -47,3 +47,35 @@ export function remedyText(tried: RemedyResult): string {
       return `not tried: ${tried.reason}`
   }
 }
+
+const PHRASES: Readonly<Record<RemedyName, string>> = {
+  'row lock': 'a row lock (SELECT … FOR UPDATE in the transaction that writes)',
+  'immediate transaction': 'BEGIN IMMEDIATE before the first read',
+  'version check': 'a version check',
+  serializable: 'SERIALIZABLE with retry',
+  'unique constraint': 'a unique constraint',
+  'ordered locking': 'ordered locking',
+  retry: 'another attempt for the task that is refused',
+}
+
+/** What to do, in agreement with the trials: the remedies that removed the race, or those that were not refuted. Pure. */
+export function recommended(
+  { remedy }: { readonly remedy: string },
+  remedies: readonly RemedyResult[],
+): string {
+  const removing = remedies.filter(({ result }) => result === 'removes')
+  if (removing.length > 0) {
+    // What only a change of the code can try stays in the list.
+    const [, own] = /,? or (one UPDATE .*|the condition in the UPDATE .*|a sequence)$/.exec(remedy) ?? []
+    const phrases = removing.map((tried) =>
+      tried.remedy === 'unique constraint' && 'how' in tried
+        ? `a unique constraint: ${tried.how}`
+        : PHRASES[tried.remedy],
+    )
+    const all = [...phrases, ...(own === undefined ? [] : [own])]
+    return all.length === 1 ? (all[0] as string) : `${all.slice(0, -1).join(', ')}, or ${all.at(-1)}`
+  }
+  const refuted = remedies.filter(({ result }) => result === 'does not remove')
+  if (refuted.length === 0) return remedy
+  return `${remedy} (${refuted.map((tried) => tried.remedy).join(' and ')} alone did not remove it)`
+}

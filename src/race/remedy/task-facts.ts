@@ -19,6 +19,14 @@ export function factsOf(task: string, steps: readonly Step[]): TaskFacts {
   let [open, alone, transactions, commits] = [false, 0, 0, 0]
   for (const step of steps) {
     if (step.task !== task || step.kind !== 'statement') continue
+    if (step.autocommit) {
+      // Its COMMIT is a step of its own.
+      if (writes(step)) {
+        alone += 1
+        commits += 1
+      }
+      continue
+    }
     const { before, after } = step.with ?? {}
     if (BEGINS.test(before ?? step.text)) {
       open = true

@@ -1,5 +1,6 @@
-import { openControl, poolOf, type Race, type RaceDatabase } from '../race.ts'
+import { addition, openControl, poolOf, type Race, type RaceDatabase } from '../race.ts'
 import { hasSqlState } from '../refusal.ts'
+import { currentTask } from '../task.ts'
 import { inOneTransaction, runAgain } from './one-transaction.ts'
 import type { Trial } from './propose.ts'
 import { createIndex, dropIndex } from './unique-index.ts'
@@ -7,12 +8,20 @@ import { createIndex, dropIndex } from './unique-index.ts'
 /** On PostgreSQL the tasks are wrapped where they are called. */
 export function treatPg(race: Race, trial: Trial): Race {
   const { wrapped, begin, again, againOn } = trial
-  const pool = poolOf(race)
+  const fits = (error: unknown): boolean => hasSqlState(error, againOn)
   const tasks = Object.entries(race.definition.tasks).map(([name, body]) => {
-    const whole = wrapped.includes(name) ? inOneTransaction(body, pool, begin) : body
-    return [name, again.includes(name) ? runAgain(whole, (error) => hasSqlState(error, againOn)) : whole]
+    const whole = wrapped.includes(name) ? inOneTransaction(body, begin) : body
+    return [name, again.includes(name) ? runAgain(whole, fits, () => forgetRefusal(fits)) : whole]
   })
   return withIndex({ ...race, definition: { ...race.definition, tasks: Object.fromEntries(tasks) } }, trial)
+}
+
+/** True if the task was refused in a way that another attempt may get past. */
+function forgetRefusal(fits: (error: unknown) => boolean): boolean {
+  const task = currentTask.getStore()
+  if (task === undefined || !fits(task.refusal)) return false
+  task.refusal = undefined
+  return true
 }
 
 /** The race with a unique index, where that is the remedy. */
@@ -23,7 +32,8 @@ export function withIndex(race: Race, { index }: Trial): Race {
     await definition.setup?.(db)
     await createIndex(db, index)
   }
-  return { ...race, definition: { ...definition, setup } }
+  const added = definition.setup === undefined ? addition(setup) : setup
+  return { ...race, definition: { ...definition, setup: added } }
 }
 
 export async function dropPgIndex(race: Race): Promise<void> {

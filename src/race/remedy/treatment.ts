@@ -1,6 +1,14 @@
 import { accessOf } from '../anomaly.ts'
 import type { Task } from '../task.ts'
-import { forUpdate, withColumn, withCondition } from './plain-select.ts'
+import {
+  bareColumn,
+  comparedValues,
+  conditionOf,
+  forUpdate,
+  textOf,
+  withColumn,
+  withCondition,
+} from './plain-select.ts'
 
 export interface Statement {
   readonly text: string
@@ -79,15 +87,22 @@ export function serializable(text: string): string {
 
 const VERSION = 'holdfast_race_version'
 
+interface ReadRow {
+  readonly table: string
+  readonly where: string
+  readonly values: ReadonlyMap<string, string>
+  readonly version: string
+}
+
 /**
  * Optimistic locking: a row is updated only while it is the version that the task read, by its `xmin`. The read is one of
- * `reads`, by a condition that gives one row, and the update names its row by the same condition.
+ * `reads` and returned one row. The update names that row by the same condition, or by columns that were read.
  */
 export class CheckedVersions implements Treatment {
   changed = 0
   strayed = false
   readonly #reads: ReadonlySet<string>
-  readonly #versions = new WeakMap<Task, Map<string, string>>()
+  readonly #rows = new WeakMap<Task, ReadRow[]>()
 
   constructor(reads: ReadonlySet<string>) {
     this.#reads = reads
@@ -97,10 +112,19 @@ export class CheckedVersions implements Treatment {
     if (this.#reads.has(text)) return withColumn(text, `xmin::text as ${VERSION}`)
     const access = accessOf({ text, values, number: 0, task: task.name })
     if (access?.kind !== 'update') return text
-    const version = this.#versions.get(task)?.get(`${access.table} ${access.where}`)
+    const named = comparedValues(text, conditionOf(text), values)
+    const rows = this.#rows.get(task) ?? []
+    const row = rows.findLast(
+      (one) =>
+        one.table === access.table &&
+        (one.where === access.where ||
+          (named !== undefined &&
+            named.size > 0 &&
+            [...named].every(([column, value]) => one.values.get(column) === value))),
+    )
     // One update: the next one of this task meets the version that this one writes.
-    this.#versions.get(task)?.delete(`${access.table} ${access.where}`)
-    const checked = version === undefined ? undefined : withCondition(text, `xmin = '${version}'`)
+    if (row !== undefined) rows.splice(rows.indexOf(row), 1)
+    const checked = row === undefined ? undefined : withCondition(text, `xmin = '${row.version}'`)
     if (checked === undefined) return text
     this.changed += 1
     return checked
@@ -110,17 +134,21 @@ export class CheckedVersions implements Treatment {
     if (result.fields?.some(({ name }) => name === VERSION)) {
       const access = accessOf({ text, values, number: 0, task: task.name })
       const versions = result.rows.map((row) => takeVersion(row))
-      const known = this.#versions.get(task) ?? new Map<string, string>()
-      this.#versions.set(task, known)
-      if (access !== undefined && versions.length === 1)
-        known.set(`${access.table} ${access.where}`, String(versions[0]))
+      const [row] = result.rows
+      const known = this.#rows.get(task) ?? []
+      this.#rows.set(task, known)
+      if (access !== undefined && row !== undefined && versions.length === 1) {
+        const names = result.fields.map(({ name }) => bareColumn(name))
+        const columns = Array.isArray(row) ? row : Object.values(row)
+        const read = new Map(columns.map((value, at) => [names[at] ?? '', textOf(value)]))
+        known.push({ table: access.table, where: access.where, values: read, version: String(versions[0]) })
+      }
       return Object.assign(result, { fields: result.fields.filter(({ name }) => name !== VERSION) })
     }
     if (/ xmin = '\d+'/.test(text) && result.rowCount === 0) {
-      throw Object.assign(new Error('the row has changed since it was read'), {
-        code: '40001',
-        name: 'error',
-      })
+      const changed = new Error('the row has changed since it was read')
+      task.refusal = Object.assign(changed, { code: '40001', name: 'error' })
+      throw changed
     }
     return result
   }

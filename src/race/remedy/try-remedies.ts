@@ -1,14 +1,15 @@
 import { messageOf } from '../../core/thrown.ts'
-import { type Outcome, sameOutcome } from '../outcome.ts'
+import { learnNoise, Noise } from '../noise.ts'
 import type { Race, RaceOptions } from '../race.ts'
 import type { RaceReport } from '../report.ts'
+import type { SerialOutcome } from '../unit.ts'
 import type { Proposal, Trial } from './propose.ts'
 import type { RemedyResult } from './remedy.ts'
 
 /** One exploration without remedies: the report, and what the serial orders did. */
 export interface Exploration {
   readonly report: RaceReport
-  readonly serial: readonly { readonly order: readonly string[]; readonly outcome: Outcome }[]
+  readonly serial: readonly SerialOutcome[]
 }
 
 export type ExploreOnce = (race: Race, options: RaceOptions, trial: Trial | undefined) => Promise<Exploration>
@@ -34,6 +35,7 @@ const SCHEDULES_MAX = 200
 export async function tryRemedies(
   trials: Trials,
   found: RaceReport,
+  serial: readonly SerialOutcome[],
   options: Required<Pick<RaceOptions, 'schedules' | 'seconds'>> & RaceOptions,
   explore: ExploreOnce,
 ): Promise<RemedyResult[]> {
@@ -52,7 +54,13 @@ export async function tryRemedies(
     for (const trial of proposal.trials) {
       if (schedules < 2 * finding.serial.length + 1 || seconds <= 0) break
       const bounds = { schedules: Math.min(schedules, SCHEDULES_MAX), seconds }
-      const [tried, used] = await tryOne(trials, trial, { ...options, ...bounds }, finding.serial, explore)
+      const [tried, used] = await tryOne(
+        trials,
+        trial,
+        { ...options, ...bounds },
+        { finding, tasks, serial },
+        explore,
+      )
       schedules -= used.schedules
       seconds -= used.seconds
       result = { remedy, ...tried } as RemedyResult
@@ -67,11 +75,18 @@ type Tried = {
   [K in RemedyResult['result']]: Omit<Extract<RemedyResult, { result: K }>, 'remedy'>
 }[RemedyResult['result']]
 
+/** What was found without the remedy. */
+interface Before {
+  readonly finding: NonNullable<RaceReport['finding']>
+  readonly tasks: readonly string[]
+  readonly serial: readonly SerialOutcome[]
+}
+
 async function tryOne(
   { race, treat, clean }: Trials,
   trial: Trial,
   options: RaceOptions,
-  serial: Exploration['serial'],
+  before: Before,
   explore: ExploreOnce,
 ): Promise<[Tried, { schedules: number; seconds: number }]> {
   const { how, treatment } = trial
@@ -79,9 +94,12 @@ async function tryOne(
     const { report, serial: treated } = await explore(treat(race, trial), options, trial)
     const { schedules, seconds, exhaustive } = report.coverage
     const used = { schedules, seconds }
-    const other = serial.find(({ order, outcome }) => {
-      const now = treated.find((one) => one.order.join() === order.join())?.outcome
-      return now === undefined || !sameOutcome(now, outcome)
+    const other = before.serial.find(({ order, snapshot }) => {
+      const now = treated.find((one) => one.order.join() === order.join())
+      return (
+        now === undefined ||
+        learnNoise(new Noise(), snapshot, now.snapshot, before.tasks).unexplained !== undefined
+      )
     })
     if (treatment?.strayed === true)
       return [
@@ -93,15 +111,23 @@ async function tryOne(
       ]
     if (treatment !== undefined && treatment.changed === 0 && trial.wrapped.length === 0)
       return [{ result: 'not tried', reason: 'no statement of the tasks could be changed so' }, used]
-    if (report.finding !== undefined) {
+    // An answer that is read after the COMMIT may still be that of another moment.
+    const isHarmless =
+      report.finding?.difference?.costly === false && before.finding.difference?.costly !== false
+    if (report.finding !== undefined && !isHarmless) {
       const { anomaly, explanation } = report.finding
       return [{ result: 'does not remove', how, schedules, anomaly, explanation }, used]
     }
     if (other !== undefined) {
-      const explanation = `${other.order.join(', then ')} ends otherwise with it`
+      const orderText = other.order.map((task) => before.tasks[task]).join(', then ')
+      const explanation = `${orderText} ends otherwise with it`
       return [{ result: 'does not remove', how, schedules, anomaly: undefined, explanation }, used]
     }
-    return [{ result: 'removes', how, schedules, exhaustive }, used]
+    const told = isHarmless ? `${how}; only returned values may still differ from every serial order` : how
+    // The runs that find the race without the remedy have to be among them.
+    if (!exhaustive && schedules < before.finding.run)
+      return [{ result: 'not tried', reason: `the time was up after ${schedules} runs` }, used]
+    return [{ result: 'removes', how: told, schedules, exhaustive }, used]
   } catch (error) {
     const reason = `with ${how}: ${messageOf(error)}`
     return [

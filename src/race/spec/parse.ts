@@ -1,4 +1,4 @@
-import { SpecMalformedError } from './errors.ts'
+import { HoldfastError } from '../../core/index.ts'
 import { resolveNames } from './resolve.ts'
 import type { Spec } from './spec.ts'
 import { type Keyword, type Token, tokenize } from './tokens.ts'
@@ -118,9 +118,11 @@ class Parser {
     return token.text
   }
 
-  #unexpected(): SpecMalformedError {
+  #unexpected(): HoldfastError<'RACE_SPEC_MALFORMED'> {
     const { kind, text, line } = this.#next
     const what = kind === 'end' ? 'the end of the file' : kind === 'sql' ? 'a block of SQL' : `"${text}"`
-    return new SpecMalformedError(`syntax error at line ${line}: ${what} is not expected here`)
+    return new HoldfastError('RACE_SPEC_MALFORMED', {
+      reason: `syntax error at line ${line}: ${what} is not expected here`,
+    })
   }
 }

@@ -1,4 +1,4 @@
-import { SpecMalformedError } from './errors.ts'
+import { HoldfastError } from '../../core/index.ts'
 import type { ParsedBlocker, ParsedEntry, ParsedSpec } from './parse.ts'
 import type { Blocker, PermutationStep, Spec, SpecSession, SpecStep } from './spec.ts'
 
@@ -34,7 +34,8 @@ export function resolveNames(parsed: ParsedSpec): Spec {
 function stepsByName(sessions: readonly SpecSession[]): Map<string, SpecStep> {
   const steps = new Map<string, SpecStep>()
   for (const step of sessions.flatMap((session) => session.steps)) {
-    if (steps.has(step.name)) throw new SpecMalformedError(`duplicate step name: ${step.name}`)
+    if (steps.has(step.name))
+      throw new HoldfastError('RACE_SPEC_MALFORMED', { reason: `duplicate step name: ${step.name}` })
     steps.set(step.name, step)
   }
   return steps
@@ -42,7 +43,10 @@ function stepsByName(sessions: readonly SpecSession[]): Map<string, SpecStep> {
 
 function resolve({ name, blockers }: ParsedEntry, steps: ReadonlyMap<string, SpecStep>): PermutationStep {
   const step = steps.get(name)
-  if (step === undefined) throw new SpecMalformedError(`undefined step "${name}" specified in permutation`)
+  if (step === undefined)
+    throw new HoldfastError('RACE_SPEC_MALFORMED', {
+      reason: `undefined step "${name}" specified in permutation`,
+    })
   return { step, blockers: blockers.map((blocker) => resolveBlocker(blocker, step, steps)) }
 }
 
@@ -51,13 +55,15 @@ function resolveBlocker(blocker: ParsedBlocker, of: SpecStep, steps: ReadonlyMap
   const { name, notices } = blocker
   const step = steps.get(name)
   if (step === undefined) {
-    throw new SpecMalformedError(
-      `undefined blocking step "${name}" referenced in permutation step "${of.name}"`,
-    )
+    throw new HoldfastError('RACE_SPEC_MALFORMED', {
+      reason: `undefined blocking step "${name}" referenced in permutation step "${of.name}"`,
+    })
   }
   // It would never be reported: a session runs its next step only when the one before is done.
   if (step.session === of.session) {
-    throw new SpecMalformedError(`permutation step "${of.name}" cannot block on its own session`)
+    throw new HoldfastError('RACE_SPEC_MALFORMED', {
+      reason: `permutation step "${of.name}" cannot block on its own session`,
+    })
   }
   return notices === undefined ? { kind: 'step', step } : { kind: 'notices', step, count: notices }
 }

@@ -1,6 +1,5 @@
-import { systemClock } from '../../core/index.ts'
+import { HoldfastError, systemClock } from '../../core/index.ts'
 import type { IsBlocked } from './blocked.ts'
-import { SpecFailedError } from './errors.ts'
 import { printTable } from './print-table.ts'
 import { primaryOf } from './server-message.ts'
 import type { Blocker, Permutation, PermutationStep } from './spec.ts'
@@ -70,7 +69,9 @@ class PermutationRunner {
     }
     await this.#tryWaiting(false)
     if (this.#waiting.length > 0) {
-      throw new SpecFailedError('failed to complete permutation due to mutually-blocking steps')
+      throw new HoldfastError('RACE_SPEC_FAILED', {
+        reason: 'failed to complete permutation due to mutually-blocking steps',
+      })
     }
     return waits
   }
@@ -95,7 +96,9 @@ class PermutationRunner {
   #send(of: PermutationStep, connection: SpecConnection): Active {
     if (!connection.send(of.step.sql)) {
       this.#run.out(`failed to send query for step ${of.step.name}: no connection to the server\n\n`)
-      throw new SpecFailedError(`step ${of.step.name} cannot be sent: its connection was lost`)
+      throw new HoldfastError('RACE_SPEC_FAILED', {
+        reason: `step ${of.step.name} cannot be sent: its connection was lost`,
+      })
     }
     const noticesWanted = new Map<Blocker, number>()
     for (const blocker of of.blockers) {
@@ -175,12 +178,12 @@ class PermutationRunner {
     if (waitedMs > 2 * stepTimeoutMs) throw this.#timedOut(active, waitedMs)
   }
 
-  #timedOut({ of }: Active, waitedMs: number): SpecFailedError {
+  #timedOut({ of }: Active, waitedMs: number): HoldfastError<'RACE_SPEC_FAILED'> {
     const running = this.#running === undefined ? [] : [this.#running]
     const names = [...this.#waiting, ...running].map((active) => ` ${active.of.step.name}`)
-    return new SpecFailedError(
-      `step ${of.step.name} timed out after ${Math.floor(waitedMs / 1000)} seconds\nactive steps are:${names.join('')}`,
-    )
+    return new HoldfastError('RACE_SPEC_FAILED', {
+      reason: `step ${of.step.name} timed out after ${Math.floor(waitedMs / 1000)} seconds\nactive steps are:${names.join('')}`,
+    })
   }
 
   /** Whether a marker of the step forbids to report it now. */

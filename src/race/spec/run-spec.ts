@@ -1,6 +1,6 @@
-import { StoreUnavailableError } from '../../store/errors.ts'
+import { HoldfastError } from '../../core/errors.ts'
+
 import { blockedBy } from './blocked.ts'
-import { SpecFailedError } from './errors.ts'
 import { permutationsOf } from './permutations.ts'
 import { printTable } from './print-table.ts'
 import { runPermutation } from './run-permutation.ts'
@@ -33,7 +33,7 @@ export interface SpecRun {
  *
  * Each session has a connection for the whole run; setup, teardown and the questions for lock waits have one more.
  * @throws SpecFailedError when the run has to be given up; what was written until then stands
- * @throws StoreUnavailableError, nothing was run
+ * @throws STORE_UNAVAILABLE, nothing was run
  */
 export async function runSpec(spec: Spec, options: SpecRunOptions): Promise<SpecRun> {
   const { out, err } = options
@@ -72,7 +72,11 @@ async function connect(connections: readonly SpecConnection[], applicationName: 
   try {
     for (const connection of connections) await connection.open(applicationName)
   } catch (cause) {
-    throw new StoreUnavailableError('the store cannot be reached', 'not-applied', { cause })
+    throw new HoldfastError(
+      'STORE_UNAVAILABLE',
+      { reason: 'the store cannot be reached' },
+      { outcome: 'not-applied', cause },
+    )
   }
 }
 
@@ -96,7 +100,8 @@ async function prepare({ spec, control, sessions, out }: Stage, permutation: Per
   ]
   for (const { connection, sql, what } of jobs) {
     const failure = await runAside(connection, sql, out)
-    if (failure !== undefined) throw new SpecFailedError(`${what} failed: ${failure}`)
+    if (failure !== undefined)
+      throw new HoldfastError('RACE_SPEC_FAILED', { reason: `${what} failed: ${failure}` })
   }
 }
 

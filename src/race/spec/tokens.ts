@@ -1,4 +1,4 @@
-import { SpecMalformedError } from './errors.ts'
+import { HoldfastError } from '../../core/index.ts'
 
 const KEYWORDS = ['notices', 'permutation', 'session', 'setup', 'step', 'teardown'] as const
 export type Keyword = (typeof KEYWORDS)[number]
@@ -58,16 +58,18 @@ function toToken(kind: Exclude<Kind, 'blank'>, text: string, line: number): Toke
   return keyword !== undefined ? { kind: 'keyword', text: keyword, line } : { kind, text, line }
 }
 
-function malformed(text: string, at: number, line: number): SpecMalformedError {
+function malformed(text: string, at: number, line: number): HoldfastError<'RACE_SPEC_MALFORMED'> {
   const first = text[at] as string
   if (first === '{') {
-    return new SpecMalformedError(
-      `unterminated sql block at line ${line + text.slice(at).split('\n').length - 1}`,
-    )
+    return new HoldfastError('RACE_SPEC_MALFORMED', {
+      reason: `unterminated sql block at line ${line + text.slice(at).split('\n').length - 1}`,
+    })
   }
   if (first !== '"') {
-    return new SpecMalformedError(`syntax error at line ${line}: unexpected character "${first}"`)
+    return new HoldfastError('RACE_SPEC_MALFORMED', {
+      reason: `syntax error at line ${line}: unexpected character "${first}"`,
+    })
   }
   const what = text.includes('\n', at) ? 'unexpected newline in' : 'unterminated'
-  return new SpecMalformedError(`${what} quoted identifier at line ${line}`)
+  return new HoldfastError('RACE_SPEC_MALFORMED', { reason: `${what} quoted identifier at line ${line}` })
 }

@@ -1,7 +1,8 @@
 /** Which SQLite driver a race file uses: by it alone may this process open the file. */
 import { createRequire, isBuiltin } from 'node:module'
 import { fileURLToPath } from 'node:url'
-import { ConfigError } from '../../core/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
+
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 
 /** The drivers that are intercepted. */
@@ -19,21 +20,27 @@ export function loadDriver(name: DriverName, module: string): DatabaseClass {
  * The driver that the file of a race has loaded, else the only one that it finds. A second library would not do: the
  * file locks of a process belong to all of its handles, so two libraries in one process do not see each other's.
  *
- * @throws ConfigError where none is found, or more than one
+ * @throws CONFIG_INVALID where none is found, or more than one
  */
 export function driverOf(race: string, module: string): DriverName {
   const found = DRIVERS.filter((name) => isInstalled(name, module))
   const used = found.filter((name) => isLoaded(name, module))
   const [driver, ...others] = used.length > 0 ? used : found
   if (driver === undefined) {
-    throw new ConfigError(`race "${race}"`, [
-      'no SQLite driver is found: install better-sqlite3 or libsql, or use Node 22.13 or later, which has its own',
-    ])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: `race "${race}"`,
+      problems: [
+        'no SQLite driver is found: install better-sqlite3 or libsql, or use Node 22.13 or later, which has its own',
+      ],
+    })
   }
   if (others.length > 0) {
-    throw new ConfigError(`race "${race}"`, [
-      `store names a file, which ${[driver, ...others].join(' and ')} can open: give a handle of the one that the tasks use, such as new Database(path)`,
-    ])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: `race "${race}"`,
+      problems: [
+        `store names a file, which ${[driver, ...others].join(' and ')} can open: give a handle of the one that the tasks use, such as new Database(path)`,
+      ],
+    })
   }
   return driver
 }

@@ -40,6 +40,8 @@ export class Gate {
   /** Prototypes that are patched. */
   readonly #patched = new WeakSet<object>()
   readonly #checked = new WeakSet<SqliteDatabaseLike>()
+  /** Statements of libsql that failed, with their databases. */
+  readonly #failed = new Map<() => unknown, SqliteDatabaseLike>()
   #inside = false
   #givenUp = false
 
@@ -89,7 +91,16 @@ export class Gate {
         const db = known?.db ?? this.database
         if (db === undefined) return method.apply(this, args)
         const text = known?.text ?? this.source
-        return gate.#pass({ db, text, values: args.flat(), perform: () => method.apply(this, args) })
+        const perform = (): unknown => {
+          try {
+            return method.apply(this, args)
+          } catch (error) {
+            // Only libsql has the statement of the engine in `stmt`.
+            if (this.stmt !== undefined) gate.#failed.set(() => method.apply(this, args), db)
+            throw error
+          }
+        }
+        return gate.#pass({ db, text, values: args.flat(), perform })
       }
     }
   }
@@ -137,8 +148,22 @@ export class Gate {
     return { db: call.db, text, values: [], perform: () => this.#run(call.db, text) }
   }
 
-  /** Rolls back what the task left open. */
+  /**
+   * Rolls back what the task left open. A failed statement of libsql keeps the snapshot that it read, and later transactions of
+   * its connection are refused. To run it again resets it; while the connection only reads, that changes nothing.
+   */
   reset(): void {
+    for (const [again, db] of this.#failed) {
+      this.#run(db, 'pragma query_only = on')
+      try {
+        again()
+      } catch {
+        // It may not write.
+      } finally {
+        this.#run(db, 'pragma query_only = off')
+      }
+    }
+    this.#failed.clear()
     for (const db of this.#open) {
       this.#run(db, 'rollback')
       this.#begun.delete(db)

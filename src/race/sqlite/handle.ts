@@ -1,5 +1,6 @@
 import { pathToFileURL } from 'node:url'
-import { ConfigError } from '../../core/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
+
 import { poolOfStore } from '../../store/pool-of.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import type { Store } from '../../store/store.ts'
@@ -47,12 +48,13 @@ export function fileOf(handle: SqliteDatabaseLike): string | undefined {
   return main?.file || undefined
 }
 
-/** The address of the file that exports the race. @throws ConfigError where it is not known */
+/** The address of the file that exports the race. @throws CONFIG_INVALID where it is not known */
 export function moduleOf({ name, definition: { module } }: Race, why = EACH_TASK): string {
   if (module === undefined) {
-    throw new ConfigError(`race "${name}"`, [
-      `module must be import.meta.url of the file that exports the race: ${why}`,
-    ])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: `race "${name}"`,
+      problems: [`module must be import.meta.url of the file that exports the race: ${why}`],
+    })
   }
   const text = String(module)
   return text.startsWith('file:') ? text : pathToFileURL(text).href

@@ -24,8 +24,8 @@ export interface WorkerStart {
   readonly redirect?: SqliteRedirect | undefined
   /** `[0]` is the signal that the worker waits for inside of a statement. */
   readonly signal: Int32Array
-  /** `[0]` is the task's virtual time. */
-  readonly virtualMs: Float64Array
+  /** The task's virtual time, and what its clock shows. */
+  readonly times: Float64Array
 }
 
 /** Values of `WorkerStart.signal`; zero is none. */

@@ -1,6 +1,6 @@
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
-import { type Row, refsByName } from '../generated-ids.ts'
-import type { Tables } from '../outcome.ts'
+import type { Row, Tables } from '../outcome.ts'
+import { refsByName } from './generated-ids.ts'
 
 interface Column {
   readonly name: string

@@ -1,19 +1,23 @@
-import { ConfigError } from '../../core/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
+
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import type { Ground } from '../ground.ts'
+import type { Row } from '../outcome.ts'
 import type { Race, RaceDatabase } from '../race.ts'
 import type { Trial } from '../remedy/propose.ts'
 import { INDEX } from '../remedy/unique-index.ts'
+import { wallClock } from '../virtual.ts'
 import { ledTo } from '../workers/redirect-sqlite.ts'
+import { markIds } from './generated-ids.ts'
 import { fileOf, moduleOf, type SqliteHandle } from './handle.ts'
 import type { TaskTreatment } from './protocol.ts'
 import { findSqliteTables, readSqliteRows } from './rows.ts'
 import { sqliteRemedy } from './sqlite-remedy.ts'
+import { SqliteState } from './sqlite-state.ts'
 import { SqliteWaits } from './sqlite-waits.ts'
 import { TaskWorker } from './task-worker.ts'
 
 export interface SqliteGroundOptions {
-  readonly seed: number
   readonly stallMs: number
   /** A remedy that is tried. */
   readonly trial: Trial | undefined
@@ -23,20 +27,22 @@ export interface SqliteGroundOptions {
  * SQLite: a call of its drivers is synchronous and cannot be suspended, so each task runs in a thread of its own, which loads
  * the file that exports the race.
  *
- * @throws ConfigError where that file is not known, or the database is not one that threads can share
+ * @throws CONFIG_INVALID where that file is not known, or the database is not one that threads can share
  */
 export async function openSqliteGround(
   race: Race,
   { handle, close }: SqliteHandle,
-  { seed, stallMs, trial }: SqliteGroundOptions,
+  { stallMs, trial }: SqliteGroundOptions,
 ): Promise<Ground> {
   const module = moduleOf(race)
   const names = Object.keys(race.definition.tasks)
   const workers: TaskWorker[] = []
+  const state = new SqliteState(handle)
   const dropIndex = (): unknown => handle.exec(`drop index if exists ${INDEX}`)
   const end = async (): Promise<void> => {
     await Promise.all(workers.map((worker) => worker.end()))
     try {
+      state.end()
       dropIndex()
     } finally {
       close()
@@ -56,13 +62,20 @@ export async function openSqliteGround(
     await end()
     throw error
   }
+  /** What the set-up leaves: its ids are the same each time. */
+  let before: readonly Row[] | undefined
   return {
     db: database(handle),
     remedyFor: sqliteRemedy,
+    nowMs: wallClock,
+    restoreRows: async () => state.restore(),
     findTables: async () => findSqliteTables(handle),
-    readRows: async (tables) => readSqliteRows(handle, tables),
+    async beforeTasks(tables) {
+      before ??= readSqliteRows(handle, tables)
+    },
+    read: async (tables) => markIds(tables.ids, before ?? [], readSqliteRows(handle, tables)),
     waits: (blockedAfterMs) => new SqliteWaits({ names, workers, stallMs, blockedAfterMs }),
-    body: (index) => () => (workers[index] as TaskWorker).run(seed),
+    body: (index, _, seed) => () => (workers[index] as TaskWorker).run(seed),
     settle: async () => void (await Promise.all(workers.map((worker) => worker.reset()))),
     end,
   }
@@ -78,9 +91,10 @@ function treatmentOf(task: string, trial: Trial | undefined): TaskTreatment {
 
 function checkFile({ name }: Race, handle: SqliteDatabaseLike): void {
   if (fileOf(handle) === undefined) {
-    throw new ConfigError(`race "${name}"`, [
-      'store must be a SQLite database in a file: each thread opens it for itself',
-    ])
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject: `race "${name}"`,
+      problems: ['store must be a SQLite database in a file: each thread opens it for itself'],
+    })
   }
 }
 

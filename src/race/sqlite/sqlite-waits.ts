@@ -1,5 +1,5 @@
-import { UncontrolledAwaitError } from '../errors.ts'
-import type { Op, Task } from '../task.ts'
+import { HoldfastError } from '../../core/index.ts'
+import type { Op, Step, Task } from '../task.ts'
 import { realNow } from '../virtual.ts'
 import { settledWithin, unanswered, type Waits } from '../waits.ts'
 import { BUSY, type TaskWorker } from './task-worker.ts'
@@ -44,7 +44,7 @@ export class SqliteWaits implements Waits {
   async untilAnsweredOrBlocked(op: Op, sentAt: number): Promise<readonly string[] | undefined> {
     if (op.answer === undefined && sentAt === 0) {
       if (this.#busyAt.get(op) === this.#ends) return op.step?.waitedFor ?? []
-      op.settled = op.send().then(
+      op.settled = op.send(op.step as Step).then(
         (value) => {
           op.answer = { value }
         },
@@ -64,9 +64,9 @@ export class SqliteWaits implements Waits {
     const inTransaction = others((worker) => worker.inTransaction)
     const holders = inTransaction.length > 0 ? inTransaction : others((worker) => worker.running)
     if (holders.length === 0) {
-      throw new UncontrolledAwaitError(
-        `"${op.text}" finds the file locked, and by no other task: this one has it by another connection, another process has it, or a driver keeps the lock of a read (libsql does after get, where the journal is not WAL)`,
-      )
+      throw new HoldfastError('RACE_UNCONTROLLED_AWAIT', {
+        reason: `"${op.text}" finds the file locked, and by no other task: this one has it by another connection, another process has it, or a driver keeps the lock of a read (libsql does after get, where the journal is not WAL)`,
+      })
     }
     if (sentAt > 0) this.#parts.blockedAfterMs.push(realNow() - sentAt)
     return holders
@@ -76,7 +76,9 @@ export class SqliteWaits implements Waits {
   async breakDeadlock(op: Op): Promise<void> {
     const task = this.#taskOf.get(op)
     if (task !== undefined) this.#workerOf(task).deadlocked = true
-    op.answer = { error: Object.assign(new Error('database is locked'), { code: 'SQLITE_BUSY' }) }
+    op.answer = {
+      error: Object.assign(new Error('database is locked'), { code: 'SQLITE_BUSY', deadlock: true }),
+    }
   }
 
   /** A thread that waits in a statement is let go when its op is rejected. */

@@ -30,18 +30,20 @@ export class TaskWorker {
   deadlocked = false
   readonly #worker: Worker
   readonly #signal: Int32Array
-  readonly #virtualMs: Float64Array
+  readonly #times: Float64Array
   readonly #ready: Promise<void>
   #task: Task | undefined
   #done: ((done: Done) => void) | undefined
   #end: { resolve(value: unknown): void; reject(error: unknown): void } | undefined
   #reset: (() => void) | undefined
   #failed: Error | undefined
+  /** A statement failed since the last reset. */
+  #hadError = false
 
-  constructor(start: Omit<WorkerStart, 'signal' | 'virtualMs'>) {
+  constructor(start: Omit<WorkerStart, 'signal' | 'times'>) {
     this.#signal = new Int32Array(new SharedArrayBuffer(4))
-    this.#virtualMs = new Float64Array(new SharedArrayBuffer(8))
-    const workerData: WorkerStart = { ...start, signal: this.#signal, virtualMs: this.#virtualMs }
+    this.#times = new Float64Array(new SharedArrayBuffer(16))
+    const workerData: WorkerStart = { ...start, signal: this.#signal, times: this.#times }
     const file = import.meta.url.endsWith('.ts') ? './worker.ts' : './worker.js'
     this.#worker = new Worker(new URL(file, import.meta.url), { workerData })
     this.#ready = new Promise((resolve, reject) => {
@@ -83,10 +85,11 @@ export class TaskWorker {
     return ended
   }
 
-  /** Rolls back what the task left open. */
+  /** Rolls back what the task left open, and resets statements that failed. */
   async reset(): Promise<void> {
-    if (!this.inTransaction || this.#failed !== undefined) return
+    if ((!this.inTransaction && !this.#hadError) || this.#failed !== undefined) return
     this.inTransaction = false
+    this.#hadError = false
     await new Promise<void>((resolve) => {
       this.#reset = resolve
       this.#post({ kind: 'reset' })
@@ -103,6 +106,7 @@ export class TaskWorker {
     if (message.kind === 'reset') this.#reset?.()
     if (message.kind === 'done') {
       this.inTransaction = message.holds
+      this.#hadError ||= message.error !== undefined
       const busy = message.busy || (message.error !== undefined && isBusy(message.error.fields))
       this.letGo = !message.open && !busy
       if (busy) this.refused = true
@@ -167,7 +171,7 @@ export class TaskWorker {
         send: async () => {},
         resolve: () => {
           this.#tell(task, { kind: 'fire', at })
-          task.virtualMs = Math.max(task.virtualMs, dueMs)
+          task.pause(Math.max(0, dueMs - task.virtualMs))
           task.pending.splice(0)
         },
         reject: () => {},
@@ -183,12 +187,12 @@ export class TaskWorker {
 
   #tell(task: Task, message: ToWorker): void {
     task.driverWork = 1
-    this.#virtualMs[0] = task.virtualMs
+    this.#times.set([task.virtualMs, task.clockMs])
     this.#post(message)
   }
 
   #signalTo(task: Task, signal: number): void {
-    this.#virtualMs[0] = task.virtualMs
+    this.#times.set([task.virtualMs, task.clockMs])
     Atomics.store(this.#signal, 0, signal)
     Atomics.notify(this.#signal, 0)
   }

@@ -26,7 +26,7 @@ let reports = 0
 /** How often the thread has stopped for a word of the scheduler's, who waits for one of its own after that. */
 let stops = 0
 
-let task = new Task(start.task, start.index, Math.random)
+let task = new Task(start.task, start.index, Math.random, Date.now())
 
 try {
   await serve()
@@ -76,10 +76,10 @@ async function serve(): Promise<void> {
     }
     if (message.kind === 'run') {
       gate.open()
-      task = new Task(start.task, start.index, seeded(message.seed * 31 + start.index))
+      task = new Task(start.task, start.index, seeded(message.seed * 31 + start.index), start.times[1] ?? 0)
       task.run(treated)
     } else {
-      task.virtualMs = start.virtualMs[0] ?? 0
+      readTimes()
       const [timer] = task.pending.splice(message.at, 1)
       timer?.resolve(undefined)
     }
@@ -148,12 +148,17 @@ function endedWith(value: unknown): FromWorker {
   }
 }
 
+function readTimes(): void {
+  const [virtualMs = 0, clockMs = 0] = start.times
+  Object.assign(task, { virtualMs, clockMs })
+}
+
 function wait(): number {
   stops += 1
   for (;;) {
     const signal = Atomics.exchange(start.signal, 0, 0)
     if (signal !== 0) {
-      task.virtualMs = start.virtualMs[0] ?? 0
+      readTimes()
       return signal
     }
     Atomics.wait(start.signal, 0, 0)

@@ -1,16 +1,16 @@
 /** A worker of the search: loads the race on its own database and runs the units that it is sent, one after another. */
+import { HoldfastError } from '../../core/index.ts'
 import { reportError } from '../error-report.ts'
-import { ScheduleDivergedError } from '../errors.ts'
 import { remediesOf } from '../explore.ts'
 import type { Ground } from '../ground.ts'
 import { loadRace } from '../load-race.ts'
+import { learnNoise, Noise, type Snapshot } from '../noise.ts'
 import { openGround } from '../open-ground.ts'
-import { sameOutcome } from '../outcome.ts'
 import { poolOf, type Race, type ResolvedOptions, resolveOptions } from '../race.ts'
 import { ScheduleRunner } from '../schedule-runner.ts'
 import { endWhereItSpins, watchLoading } from '../spin-watch.ts'
 import { sqliteOf } from '../sqlite/handle.ts'
-import type { SerialOutcome } from '../unit.ts'
+import type { Known } from '../unit.ts'
 import { standIn } from '../virtual.ts'
 import type { FromWorker, Redirect, ToWorker, WorkerStart } from './protocol.ts'
 import { type PgClientClass, redirectPg, redirectPgOf, refusedConnection } from './redirect-pg.ts'
@@ -23,11 +23,8 @@ interface Open {
   readonly runner: ScheduleRunner
 }
 
-// Said to who waits for the answer, in place of it; the process never comes back to its event loop.
-endWhereItSpins((error) => {
-  process.send?.({ kind: 'failed', error: reportError(error) } satisfies FromWorker)
-  process.exit(2)
-})
+// The parent recognizes the signal and tells the error.
+endWhereItSpins(({ message }) => ({ error: `holdfast: ${message}\n`, output: '' }))
 
 let open: Open | undefined
 let failed: unknown
@@ -58,14 +55,14 @@ async function handle(message: ToWorker): Promise<FromWorker | undefined> {
     case 'run':
       return { kind: 'ran', ran: await unlessRefused(runner.run(message.unit)) }
     case 'know':
-      runner.know(message.serial)
-      await compare(runner, message.serial).catch((error: unknown) => {
+      runner.know(message.known)
+      await compare(runner, message.known, Object.keys(race.definition.tasks)).catch((error: unknown) => {
         failed = error
       })
       return undefined
     case 'remedies':
       await ground.end()
-      return { kind: 'remedies', remedies: await remediesOf(race, message.report, options) }
+      return { kind: 'remedies', remedies: await remediesOf(race, message.report, runner.serial, options) }
   }
 }
 
@@ -78,7 +75,15 @@ async function begin({ module, race: name, options: given, redirect }: WorkerSta
   const race = led(await watchLoading(module, () => loadRace(module, name), given.spinMs), module, redirect)
   const options = resolveOptions({ ...race.definition.options, ...given })
   const ground = await unlessRefused(openGround(race, options))
-  const runner = await unlessRefused(ScheduleRunner.open(race, options, ground))
+  const runner = new ScheduleRunner(race, options, ground)
+  // Connections are opened and statements prepared, so that later runs take the same steps.
+  await unlessRefused(
+    runner.run({
+      kind: 'serial',
+      order: Object.keys(race.definition.tasks).map((_, index) => index),
+      draw: 0,
+    }),
+  )
   return { race, options, ground, runner }
 }
 
@@ -117,14 +122,19 @@ function led(race: Race, module: string, redirect: Redirect): Race {
 }
 
 /** Code that tells databases apart, by their names for example, would show races that are none. */
-async function compare(runner: ScheduleRunner, [first]: readonly SerialOutcome[]): Promise<void> {
+async function compare(
+  runner: ScheduleRunner,
+  { noise, serial: [first] }: Known,
+  names: readonly string[],
+): Promise<void> {
   if (first === undefined) return
-  const { outcome } = await runner.run({ kind: 'serial', order: first.order })
-  if (sameOutcome(outcome, first.outcome)) return
-  throw new ScheduleDivergedError(
-    0,
-    'a serial order ends otherwise in another clone of the database: the tasks or setup depend on more than what the database holds',
-  )
+  const { snapshot } = await runner.run({ kind: 'serial', order: first.order, draw: 0 })
+  const { unexplained } = learnNoise(new Noise(noise), first.snapshot, snapshot as Snapshot, names)
+  if (unexplained === undefined) return
+  throw new HoldfastError('RACE_SCHEDULE_DIVERGED', {
+    step: 0,
+    reason: `a serial order ends otherwise in another clone of the database (${unexplained}): the tasks or setup depend on more than what the database holds`,
+  })
 }
 
 /** Rows may hold what only this process knows, such as the values of a type parser. Who asked may be gone. */

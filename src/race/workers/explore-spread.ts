@@ -12,7 +12,7 @@ import { WorkerPool } from './worker-pool.ts'
  * Explores a race in `count` other processes, each with a clone of the database. Nothing of it runs here, so nothing is
  * patched. Clones and processes are gone when it settles.
  *
- * @throws RaceCloneError, RaceModuleError: nothing was run; RaceWorkerLostError; the reason of `signal`; what `explore` throws
+ * @throws HoldfastError<'RACE_CLONE_FAILED'>, RaceModuleError: nothing was run; HoldfastError<'RACE_WORKER_LOST'>; the reason of `signal`; what `explore` throws
  */
 export async function exploreSpread(
   race: Race,

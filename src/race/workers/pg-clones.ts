@@ -1,6 +1,7 @@
 /** Clones of the race's PostgreSQL database, one for each worker. */
+
 import { randomBytes } from 'node:crypto'
-import { RaceCloneError } from '../errors.ts'
+import { HoldfastError } from '../../core/index.ts'
 import type { PoolLike, RawClient } from '../intercept-pg.ts'
 import { openControl } from '../race.ts'
 import { realNow } from '../virtual.ts'
@@ -75,7 +76,9 @@ async function alone(pool: Pool, work: (server: RawClient) => Promise<void>): Pr
   const began = realNow()
   for (let done = false; !done; ) {
     if (realNow() - began > MAKING_MS) {
-      throw new RaceCloneError('another search is making its clones of the same database, and does not end')
+      throw new HoldfastError('RACE_CLONE_FAILED', {
+        reason: 'another search is making its clones of the same database, and does not end',
+      })
     }
     await within(pool, async (server) => {
       const { rows } = await server.query('select pg_try_advisory_lock($1) as mine', [MAKING])
@@ -107,9 +110,13 @@ async function create(server: RawClient, name: string, template: string): Promis
   try {
     await server.query(`create database ${quoted(name)} template ${quoted(template)}`)
   } catch (error) {
-    throw new RaceCloneError(await whyNot(server, template, error as Error & { code?: string }), {
-      cause: error,
-    })
+    throw new HoldfastError(
+      'RACE_CLONE_FAILED',
+      { reason: await whyNot(server, template, error as Error & { code?: string }) },
+      {
+        cause: error,
+      },
+    )
   }
 }
 

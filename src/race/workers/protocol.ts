@@ -3,7 +3,7 @@ import type { ErrorReport } from '../error-report.ts'
 import type { RaceOptions } from '../race.ts'
 import type { RemedyResult } from '../remedy/remedy.ts'
 import type { RaceReport } from '../report.ts'
-import type { Ran, SerialOutcome, Unit } from '../unit.ts'
+import type { Known, Ran, Unit } from '../unit.ts'
 import type { PgRedirect } from './redirect-pg.ts'
 import type { SqliteRedirect } from './redirect-sqlite.ts'
 
@@ -22,7 +22,7 @@ export interface WorkerStart {
 export type ToWorker =
   | { readonly kind: 'start'; readonly start: WorkerStart }
   | { readonly kind: 'run'; readonly unit: Unit }
-  | { readonly kind: 'know'; readonly serial: readonly SerialOutcome[] }
+  | { readonly kind: 'know'; readonly known: Known }
   | { readonly kind: 'remedies'; readonly report: RaceReport }
 
 /** Each message but `know` is answered, in order. */

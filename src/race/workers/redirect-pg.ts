@@ -1,7 +1,8 @@
 /** In a worker: every connection of `pg` that names the race's database is made to the worker's clone, any other is refused. */
+
 import { createRequire } from 'node:module'
 import { fileURLToPath } from 'node:url'
-import { RaceCloneError } from '../errors.ts'
+import { HoldfastError } from '../../core/index.ts'
 import { leadTo } from '../race.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: a driver's methods take many shapes, passed on as they came
@@ -31,10 +32,10 @@ export function addressOf(Client: PgClientClass, options: object): PgAddress {
 }
 
 const redirected = new WeakSet<object>()
-let refused: RaceCloneError | undefined
+let refused: HoldfastError<'RACE_CLONE_FAILED'> | undefined
 
 /** The first connection that was refused, if one was. */
-export function refusedConnection(): RaceCloneError | undefined {
+export function refusedConnection(): HoldfastError<'RACE_CLONE_FAILED'> | undefined {
   return refused
 }
 
@@ -55,7 +56,7 @@ export function redirectPg({ prototype }: PgClientClass, { from, to }: PgRedirec
   if (redirected.has(client)) return
   redirected.add(client)
   const { connect, query } = client
-  const refuse = (error: RaceCloneError, callback: Any): unknown => {
+  const refuse = (error: HoldfastError<'RACE_CLONE_FAILED'>, callback: Any): unknown => {
     refused ??= error
     if (typeof callback !== 'function') return Promise.reject(error)
     process.nextTick(callback, error)
@@ -67,9 +68,9 @@ export function redirectPg({ prototype }: PgClientClass, { from, to }: PgRedirec
     if (this.database !== to) {
       const target = `${host}:${port}/${database}`
       return refuse(
-        new RaceCloneError(
-          `a connection to ${target} was refused: with workers everything has to go to the race's own database (${from.host}:${from.port}/${from.database}), of which each has a clone`,
-        ),
+        new HoldfastError('RACE_CLONE_FAILED', {
+          reason: `a connection to ${target} was refused: with workers everything has to go to the race's own database (${from.host}:${from.port}/${from.database}), of which each has a clone`,
+        }),
         callback,
       )
     }
@@ -79,9 +80,9 @@ export function redirectPg({ prototype }: PgClientClass, { from, to }: PgRedirec
     if (this.database === to) return query.apply(this, args)
     const last = args.at(-1)
     return refuse(
-      new RaceCloneError(
-        `a connection to ${from.database} was made while the file of the race was loaded, by a copy of pg that it does not import itself: workers cannot lead it to their clones`,
-      ),
+      new HoldfastError('RACE_CLONE_FAILED', {
+        reason: `a connection to ${from.database} was made while the file of the race was loaded, by a copy of pg that it does not import itself: workers cannot lead it to their clones`,
+      }),
       typeof last === 'function' ? last : args[0]?.callback,
     )
   }

@@ -1,10 +1,11 @@
 /** In a worker: a handle on the race's file is opened on the worker's copy, any other file is refused. */
+
 import { realpathSync } from 'node:fs'
 import Module, { createRequire, syncBuiltinESMExports } from 'node:module'
 import { resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
+import { HoldfastError, isHoldfastError } from '../../core/index.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
-import { RaceCloneError } from '../errors.ts'
 import type { DriverName } from '../sqlite/driver-of.ts'
 import { fileOf } from '../sqlite/handle.ts'
 
@@ -29,7 +30,7 @@ export function ledTo(): SqliteRedirect | undefined {
 export function redirectSqlite(
   redirect: SqliteRedirect,
   module: string,
-  refused: (error: RaceCloneError) => void,
+  refused: (error: HoldfastError<'RACE_CLONE_FAILED'>) => void,
 ): void {
   led = redirect
   const leading = (Database: Any): Any => leadingTo(redirect, Database, refused)
@@ -62,10 +63,14 @@ function exporting(file: string, change: (exports: Any) => Any, load: () => void
   }
 }
 
-function leadingTo(redirect: SqliteRedirect, Database: Any, refused: (error: RaceCloneError) => void): Any {
+function leadingTo(
+  redirect: SqliteRedirect,
+  Database: Any,
+  refused: (error: HoldfastError<'RACE_CLONE_FAILED'>) => void,
+): Any {
   const copy = (path: unknown): unknown => {
     const led = copyOf(path, redirect)
-    if (led instanceof RaceCloneError) {
+    if (isHoldfastError(led, 'RACE_CLONE_FAILED')) {
       refused(led)
       throw led
     }
@@ -89,9 +94,9 @@ function copyOf(given: unknown, { from, to }: SqliteRedirect): unknown {
   const [, scheme = '', path = '', query = ''] = /^(file:(?:\/\/)?)?([^?]*)(.*)$/s.exec(text) ?? []
   if (samePath(path, from)) return `${scheme}${to}${query}`
   if (samePath(path, to)) return given
-  return new RaceCloneError(
-    `${text} was not opened: with workers every file has to be the race's own (${from}), of which each has a copy`,
-  )
+  return new HoldfastError('RACE_CLONE_FAILED', {
+    reason: `${text} was not opened: with workers every file has to be the race's own (${from}), of which each has a copy`,
+  })
 }
 
 function samePath(one: string, other: string): boolean {
@@ -109,7 +114,7 @@ function samePath(one: string, other: string): boolean {
 export function checkLed(handle: SqliteDatabaseLike, { from, to }: SqliteRedirect): void {
   const file = fileOf(handle)
   if (file === undefined || samePath(file, to)) return
-  throw new RaceCloneError(
-    `a worker has ${file} open, and not its own copy of ${from}: the driver of that handle cannot be led there`,
-  )
+  throw new HoldfastError('RACE_CLONE_FAILED', {
+    reason: `a worker has ${file} open, and not its own copy of ${from}: the driver of that handle cannot be led there`,
+  })
 }

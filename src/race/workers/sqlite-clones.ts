@@ -1,10 +1,11 @@
 /** Copies of the race's SQLite file, one for each worker. */
+
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, mkdtempSync, rmSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
+import { HoldfastError } from '../../core/index.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
-import { RaceCloneError } from '../errors.ts'
 import { loadedDrivers } from '../sqlite/driver-of.ts'
 import { fileOf, type SqliteHandle } from '../sqlite/handle.ts'
 import type { Clones } from './pg-clones.ts'
@@ -31,9 +32,10 @@ export function cloneSqlite(
   try {
     const from = fileOf(handle)
     if (from === undefined) {
-      throw new RaceCloneError(
-        'no copy of the database can be made for a worker: it is in memory or on a server, and not in a file',
-      )
+      throw new HoldfastError('RACE_CLONE_FAILED', {
+        reason:
+          'no copy of the database can be made for a worker: it is in memory or on a server, and not in a file',
+      })
     }
     const targets = Array.from({ length: count }, (_, at) => {
       mkdirSync(join(folder, String(at)))
@@ -59,8 +61,11 @@ function copy(handle: SqliteDatabaseLike, from: string, targets: readonly string
   try {
     handle.exec('begin immediate')
   } catch (cause) {
-    throw new RaceCloneError(
-      `no copy of ${from} can be made for a worker while somebody writes to it (${(cause as Error).message})`,
+    throw new HoldfastError(
+      'RACE_CLONE_FAILED',
+      {
+        reason: `no copy of ${from} can be made for a worker while somebody writes to it (${(cause as Error).message})`,
+      },
       { cause },
     )
   }
@@ -69,7 +74,10 @@ function copy(handle: SqliteDatabaseLike, from: string, targets: readonly string
       encoding: 'utf8',
       input: JSON.stringify({ from, targets }),
     })
-    if (status !== 0) throw new RaceCloneError(`${from} cannot be copied for a worker: ${stderr.trim()}`)
+    if (status !== 0)
+      throw new HoldfastError('RACE_CLONE_FAILED', {
+        reason: `${from} cannot be copied for a worker: ${stderr.trim()}`,
+      })
   } finally {
     handle.exec('rollback')
   }

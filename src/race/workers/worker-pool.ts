@@ -1,6 +1,6 @@
 import type { RemedyResult } from '../remedy/remedy.ts'
 import type { RaceReport } from '../report.ts'
-import type { Ran, Runner, SerialOutcome, Unit } from '../unit.ts'
+import type { Known, Ran, Runner, Unit } from '../unit.ts'
 import type { FromWorker, WorkerStart } from './protocol.ts'
 import { Worker } from './worker.ts'
 
@@ -51,8 +51,10 @@ export class WorkerPool implements Runner {
     }
   }
 
-  know(serial: readonly SerialOutcome[]): void {
-    for (const worker of this.#workers) worker.tell({ kind: 'know', serial })
+  know({ noise: { kinds, constants }, serial }: Known): void {
+    // Plain data: private fields do not cross.
+    for (const worker of this.#workers)
+      worker.tell({ kind: 'know', known: { noise: { kinds, constants }, serial } })
   }
 
   /** By one worker, which depends on what is left of the budget; the others have nothing left to do. */

@@ -1,7 +1,8 @@
 import { type ChildProcess, fork } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
+import { HoldfastError } from '../../core/index.ts'
 import { errorOf } from '../error-report.ts'
-import { RaceWorkerLostError } from '../errors.ts'
+import { SPIN_SIGNAL } from '../spin-cells.ts'
 import type { FromWorker, ToWorker, WorkerStart } from './protocol.ts'
 
 /** Flags of Node that a process needs in order to load the same files. */
@@ -34,7 +35,13 @@ export class Worker {
     this.#exited = new Promise((resolve) => {
       const end = (how: string): void => {
         this.#lose(
-          new RaceWorkerLostError(`worker ${index + 1} of the search ended (${how}) before it had answered`),
+          how === SPIN_SIGNAL
+            ? new HoldfastError('RACE_SPINNING', {
+                reason: `worker ${index + 1} of the search was ended, since its event loop was stuck: standard error names the task`,
+              })
+            : new HoldfastError('RACE_WORKER_LOST', {
+                reason: `worker ${index + 1} of the search ended (${how}) before it had answered`,
+              }),
         )
         resolve()
       }

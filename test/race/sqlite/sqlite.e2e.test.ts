@@ -24,7 +24,7 @@ describe('withdraw', () => {
   let reports: ReadonlyMap<string, RaceReport>
   beforeAll(() => {
     reports = new Map(run('').map((report) => [report.name, report]))
-  }, 240_000)
+  })
 
   it('loses an update, named with its statements', () => {
     const { finding } = reports.get('lost update') as RaceReport
@@ -33,15 +33,16 @@ describe('withdraw', () => {
     expect(finding?.remedy).toContain('BEGIN IMMEDIATE')
   })
 
-  it.each([
-    'immediate',
-    'one statement',
-    'deferred',
-    'ids and pauses',
-    'rejections that nobody handles',
-    'an await that nothing sees',
-  ])('"%s" is clean in every schedule', (name) => {
-    expect(reports.get(name)).toMatchObject({ ok: true, coverage: { exhaustive: true } })
+  it.each(['immediate', 'one statement', 'deferred', 'ids and pauses', 'an await that nothing sees'])(
+    '"%s" is clean in every schedule',
+    (name) => {
+      expect(reports.get(name)).toMatchObject({ ok: true, coverage: { exhaustive: true } })
+    },
+  )
+
+  it('rejections that nobody handles are errors of their tasks', () => {
+    const report = reports.get('rejections that nobody handles')
+    expect(report?.failing.map(({ error }) => error)).toEqual(['Error: gone: 80', 'Error: gone: 50'])
   })
 
   it('a second BEGIN IMMEDIATE waits, and a transaction that read before is refused', () => {

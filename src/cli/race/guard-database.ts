@@ -1,0 +1,139 @@
+/** Keeps the command from changing a database that nobody meant: the set-up of a race deletes rows. */
+import { resolve } from 'node:path'
+import type { Race } from '../../race/index.ts'
+import type { RawClient } from '../../race/intercept-pg.ts'
+import { openControl } from '../../race/race.ts'
+import { fileOf, type SqliteHandle, sqliteOf } from '../../race/sqlite/handle.ts'
+import { SqliteState } from '../../race/sqlite/sqlite-state.ts'
+import { CliError } from '../cli-error.ts'
+import { EXIT, type Given, textValue } from '../command.ts'
+import { storeAddress } from '../open-store.ts'
+import { poolUnder, type RacePool } from './pool-under.ts'
+
+/** Where a client of `pg` that is not connected would connect. */
+interface Address {
+  readonly host?: string
+  readonly port?: number | string
+  readonly database?: string
+}
+
+export interface GuardedDatabase {
+  /** `"shop" on 127.0.0.1:5432`. */
+  readonly name: string
+  /** Deletes what the search left in tables that had no rows before. */
+  clear(): Promise<void>
+}
+
+/** Tables of the user's with their number of rows, as far as one tells: extensions and tools for migrations keep their own. */
+const TABLES = `
+  select format('%I.%I', n.nspname, c.relname) as name
+  from pg_class c join pg_namespace n on n.oid = c.relnamespace
+  where c.relkind in ('r', 'p') and not c.relispartition and n.nspname !~ '^(pg_|information_schema)'
+    and c.relname !~* '(migration|schema_history|^holdfast_|^typeorm_metadata|databasechangelog)'
+    and not exists (select from pg_depend d where d.classid = 'pg_class'::regclass and d.objid = c.oid and d.deptype = 'e')
+  order by 1`
+
+/**
+ * The databases of these races. One on PostgreSQL that holds rows has to be named by --store, so that nobody's rows are deleted
+ * because a variable of the environment, a file .env or a configuration leads there. The rows of an SQLite file are saved and
+ * restored; it has to be named only if the environment alone names it.
+ *
+ * @throws CliError before anything was changed
+ */
+export async function guardDatabases(races: readonly Race[], given: Given): Promise<GuardedDatabase[]> {
+  const pools = new Map<string, RacePool>()
+  for (const race of races) {
+    const pool = sqliteOf(race) === undefined ? poolUnder(race) : undefined
+    if (pool !== undefined) pools.set(addressOf(new pool.Client(pool.options)), pool)
+  }
+  const confirmed = confirmedAddress([...pools.values()][0], given)
+  const guarded: GuardedDatabase[] = []
+  for (const [address, pool] of pools) guarded.push(await guard(address, pool, address === confirmed))
+  const files = new Set<string>()
+  for (const race of races) {
+    const opened = sqliteOf(race)?.open()
+    const file = opened === undefined ? undefined : fileOf(opened.handle)
+    if (opened === undefined || file === undefined || files.has(file)) opened?.close()
+    else {
+      files.add(file)
+      guarded.push(guardFile(file, opened, given))
+    }
+  }
+  return guarded
+}
+
+function guardFile(file: string, { handle, close }: SqliteHandle, given: Given): GuardedDatabase {
+  const state = new SqliteState(handle, 'holdfast_found')
+  state.restore()
+  const { DATABASE_URL: named } = given.io.env
+  const isImplied = named !== undefined && resolve(named.replace(/^(sqlite|file):/, '')) === resolve(file)
+  if (isImplied && textValue(given, 'store') === undefined && state.hadRows) {
+    state.end()
+    close()
+    throw refusal(file, [], 'sqlite:PATH')
+  }
+  return {
+    name: file,
+    async clear() {
+      state.end()
+      close()
+    },
+  }
+}
+
+async function guard(name: string, pool: RacePool, isConfirmed: boolean): Promise<GuardedDatabase> {
+  const full = await withClient(pool, filledTables)
+  if (full.length > 0 && !isConfirmed) throw refusal(name, full)
+  return {
+    name,
+    async clear() {
+      if (full.length > 0) return
+      await withClient(pool, async (client) => {
+        const filled = await filledTables(client)
+        if (filled.length > 0) await client.query(`truncate ${filled.join(', ')} restart identity cascade`)
+      })
+    },
+  }
+}
+
+/** Returns the tables that have rows. */
+async function filledTables(client: RawClient): Promise<readonly string[]> {
+  const names = (await client.query(TABLES)).rows.map(({ name }) => String(name))
+  if (names.length === 0) return []
+  const exist = names.map((name, at) => `exists (select from ${name}) as t${at}`)
+  const [row] = (await client.query(`select ${exist.join(', ')}`)).rows
+  return names.filter((_, at) => row[`t${at}`] === true)
+}
+
+function refusal(name: string, tables: readonly string[], store = 'postgres://…'): CliError {
+  const shown = tables.slice(0, 3).map((table) => table.replace(/^public\./, ''))
+  const rest = tables.length > shown.length ? ` and ${tables.length - shown.length} more tables` : ''
+  const where = tables.length === 0 ? '' : ` (${shown.join(', ')}${rest})`
+  return new CliError(
+    'DATABASE_NOT_EMPTY',
+    EXIT.unreachable,
+    `the database ${name} holds rows${where}, and a search changes and deletes rows: if that is right, name it by --store ${store}; else use an empty one`,
+  )
+}
+
+async function withClient<T>(pool: RacePool, use: (client: RawClient) => Promise<T>): Promise<T> {
+  const client = await openControl(pool as unknown as Parameters<typeof openControl>[0])
+  try {
+    return await use(client)
+  } finally {
+    await client.end()
+  }
+}
+
+function addressOf(client: unknown): string {
+  const { host, port, database } = client as Address
+  return `"${database}" on ${host}:${port}`
+}
+
+/** The address in --store, as the driver of the race reads it. */
+function confirmedAddress(pool: RacePool | undefined, given: Given): string | undefined {
+  if (pool === undefined || !/^postgres(ql)?:/.test(textValue(given, 'store') ?? '')) return undefined
+  const address = storeAddress(given)
+  if (address.kind !== 'postgres') return undefined
+  return addressOf(new pool.Client({ connectionString: address.url }))
+}

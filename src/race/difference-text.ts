@@ -1,0 +1,137 @@
+/** Describes a finding in plain sentences, with the values themselves. */
+import { oneLine } from '../core/printable.ts'
+import { cut } from '../history/report/svg-text.ts'
+import type { Change } from './difference.ts'
+import type { RaceFinding } from './report.ts'
+
+/** Behind the name of a large table, for the rows that were there before. */
+const UNCHANGED = ' (unchanged)'
+
+/** Longer values are cut: the page and `--full` have them whole. */
+const VALUE_MAX = 60
+
+/** One sentence that says what is wrong, with the values themselves. */
+export function headline(finding: RaceFinding, tasks: readonly string[]): string {
+  const { difference, deadlock, violated, explanation } = finding
+  if (violated) return oneLine(explanation)
+  if (deadlock !== undefined) {
+    const stuck = [...new Set(deadlock.map(({ task }) => task))]
+    return oneLine(`${listed(stuck)} wait for each other (deadlock)${victims(finding, tasks)}`)
+  }
+  const refusal = neededRefusal(finding)
+  if (refusal !== undefined)
+    return oneLine(
+      `${listed(tasks)} ${tasks.length === 2 ? 'both' : 'all'} succeed, but one after the other, one of them fails with "${refusal}"`,
+    )
+  const [first, ...others] = [...(difference?.changes ?? [])].sort((a, b) => weight(a) - weight(b))
+  if (first === undefined) return oneLine(explanation)
+  const more =
+    others.length === 0 ? '' : `, and ${others.length} more difference${others.length === 1 ? '' : 's'}`
+  return `${changeText(first)}${more}`
+}
+
+/** The error of the tasks that fail in every serial order, if all of them succeeded here. */
+export function neededRefusal({ outcome, serial }: RaceFinding): string | undefined {
+  if (outcome.errors.some((error) => error !== undefined)) return undefined
+  const errors = serial.map((one) => one.outcome.errors.find((error) => error !== undefined))
+  const [first] = errors
+  return first !== undefined && errors.every((error) => error !== undefined) ? messageOf(first) : undefined
+}
+
+function victims({ outcome }: RaceFinding, tasks: readonly string[]): string {
+  const failed = tasks.filter((_, task) => outcome.errors[task] !== undefined)
+  return failed.length === 0 ? '' : `, and ${listed(failed)} ${failed.length === 1 ? 'fails' : 'fail'}`
+}
+
+/** Rows that are there too often or not at all say the most, values that a task returned the least. */
+function weight(change: Change): number {
+  if (change.kind === 'result') return change.error === undefined && change.insteadError === undefined ? 3 : 2
+  return change.kind === 'row' ? 1 : 0
+}
+
+/** `stock_level 1: stock is 25 instead of 20`. */
+export function changeText(change: Change): string {
+  switch (change.kind) {
+    case 'row': {
+      const [count] = change.columns
+      // Large tables are compared by what changed in them.
+      if (change.table.endsWith(UNCHANGED) && count !== undefined)
+        return `${change.table.slice(0, -UNCHANGED.length)}: ${count.is} rows are unchanged instead of ${count.instead}`
+      const [columns, rest] = [change.columns.slice(0, 3), change.columns.length - 3]
+      const texts = columns.map(({ column, is, instead }) => `${column} is ${contrast(shown, is, instead)}`)
+      const row = change.row === '' ? '' : ` ${cut(change.row, VALUE_MAX)}`
+      return oneLine(
+        `${change.table}${row}: ${texts.join(', ')}${rest > 0 ? `, and ${rest} more columns` : ''}`,
+      )
+    }
+    case 'surplus row':
+    case 'missing row': {
+      const what = `${change.times} row${change.times === 1 ? '' : 's'}`
+      const word = change.kind === 'surplus row' ? 'too many' : 'missing'
+      return oneLine(`${change.table}: ${what} ${word} (${rowText(change.values)})`)
+    }
+    case 'result':
+      return oneLine(resultText(change))
+  }
+}
+
+function resultText(change: Extract<Change, { kind: 'result' }>): string {
+  const { task, value, error, insteadValue, insteadError } = change
+  if (error === undefined && insteadError === undefined)
+    return `${task} returned ${contrast(shownJson, value, insteadValue)}`
+  if (error === undefined)
+    return `${task} succeeded instead of failing with "${messageOf(insteadError as string)}"`
+  if (insteadError === undefined) return `${task} failed with "${messageOf(error)}" instead of succeeding`
+  return `${task} failed with "${messageOf(error)}" instead of "${messageOf(insteadError)}"`
+}
+
+/** `25 instead of 20`. Of two long texts that begin alike, the part around the difference. */
+function contrast<Value>(show: (value: Value) => string, is: Value, instead: Value): string {
+  const texts = [show(is), show(instead)]
+  const isCut = typeof is === 'string' && typeof instead === 'string' && is.length > VALUE_MAX
+  if (texts[0] !== texts[1] || !isCut) return texts.join(' instead of ')
+  let at = 0
+  while (at < is.length && is[at] === instead[at]) at += 1
+  const from = Math.max(0, at - VALUE_MAX / 3)
+  return [is, instead]
+    .map((text) => `'…${cut(withoutNames(text.slice(from)), VALUE_MAX)}'`)
+    .join(' instead of ')
+}
+
+/** `Error: not enough money` without the class that says nothing. */
+function messageOf(error: string): string {
+  return cut(error.replace(/^Error: /, ''), 2 * VALUE_MAX)
+}
+
+function rowText(values: Readonly<Record<string, unknown>>): string {
+  const columns = Object.entries(values).filter(([, value]) => value !== null && !isMade(value))
+  const texts = columns.slice(0, 4).map(([column, value]) => `${column} ${shown(value)}`)
+  return `${texts.join(', ')}${columns.length > 4 ? ', …' : ''}`
+}
+
+/** A name that stands for an id or an instant of this run. */
+function isMade(value: unknown): boolean {
+  return typeof value === 'string' && withoutNames(value) !== value
+}
+
+function shown(value: unknown): string {
+  if (isMade(value)) return cut(withoutNames(value as string), VALUE_MAX)
+  return cut(typeof value === 'string' ? `'${value}'` : (JSON.stringify(value) ?? 'null'), VALUE_MAX)
+}
+
+function shownJson(json: string | undefined): string {
+  if (json === undefined || json === 'undefined') return 'nothing'
+  return cut(withoutNames(json), 2 * VALUE_MAX)
+}
+
+/** Names of generated ids and instants as words. */
+function withoutNames(text: string): string {
+  return text
+    .replace(/"?#[0-9a-z]{12,}"?/g, '(a new id)')
+    .replace(/"?<(now[^<>]*|clock|measured)>"?/g, (_, name) => `(${name === 'clock' ? 'now' : name})`)
+}
+
+/** `alice, bob and carol`. */
+export function listed(names: readonly string[]): string {
+  return names.length < 2 ? (names[0] ?? '') : `${names.slice(0, -1).join(', ')} and ${names.at(-1)}`
+}

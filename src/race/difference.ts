@@ -1,0 +1,216 @@
+/** Compares the outcome of a schedule with the serial order that comes nearest to it. */
+import type { Outcome } from './outcome.ts'
+
+/** The name of an id or another value that differs in each run. */
+export const GENERATED = /#[0-9a-z]{12,}/g
+
+/** One difference. `instead` is the value of the serial order, or undefined if it has none. */
+export type Change =
+  | {
+      readonly kind: 'row'
+      readonly table: string
+      /** The id, key or name of the row; '' if it has none. */
+      readonly row: string
+      readonly columns: readonly {
+        readonly column: string
+        readonly is: unknown
+        readonly instead: unknown
+      }[]
+    }
+  | {
+      readonly kind: 'surplus row' | 'missing row'
+      readonly table: string
+      readonly values: Readonly<Record<string, unknown>>
+      readonly times: number
+    }
+  | {
+      readonly kind: 'result'
+      readonly task: string
+      /** JSON of the returned value, or undefined if the task failed. */
+      readonly value: string | undefined
+      readonly error: string | undefined
+      readonly insteadValue: string | undefined
+      readonly insteadError: string | undefined
+    }
+
+export interface Difference {
+  /** The serial order that comes nearest. */
+  readonly order: readonly string[]
+  /** Rows first, then results. */
+  readonly changes: readonly Change[]
+  /** True if the rows or the failures differ, and not only the returned values. */
+  readonly costly: boolean
+  /** Equal for two schedules that differ from the serial orders in the same tables, columns and results. */
+  readonly kind: string
+}
+
+interface Told {
+  readonly outcome: Outcome
+  readonly serial: readonly { readonly order: readonly string[]; readonly outcome: Outcome }[]
+}
+
+/** Pure. Undefined if no serial order is known. */
+export function differenceOf(tasks: readonly string[], { outcome, serial }: Told): Difference | undefined {
+  const all = serial.map(({ order, outcome: other }) => {
+    const more = minus(outcome.rows, other.rows)
+    const less = minus(other.rows, outcome.rows)
+    const failures = tasks.filter(
+      (_, i) => (outcome.errors[i] === undefined) !== (other.errors[i] === undefined),
+    )
+    const results = tasks.filter((_, i) => resultOf(outcome, i) !== resultOf(other, i))
+    return { order, other, more, less, failures, results }
+  })
+  const [nearest] = all.sort(
+    (a, b) =>
+      a.more.length + a.less.length - b.more.length - b.less.length ||
+      a.failures.length - b.failures.length ||
+      a.results.length - b.results.length,
+  )
+  if (nearest === undefined) return undefined
+  const { order, other, more, less, failures } = nearest
+  const results = tasks.flatMap((task, i): Change[] =>
+    resultOf(outcome, i) === resultOf(other, i)
+      ? []
+      : [
+          {
+            kind: 'result',
+            task,
+            value: outcome.values[i],
+            error: outcome.errors[i],
+            insteadValue: other.values[i],
+            insteadError: other.errors[i],
+          },
+        ],
+  )
+  const rows = rowChanges(more.map(parsed), less.map(parsed))
+  const telling = rows.filter((change) => change.kind !== 'row' || change.columns.some(isTelling))
+  const changes = [...(telling.length > 0 ? telling : rows), ...results]
+  return {
+    order,
+    changes,
+    costly: more.length + less.length + failures.length > 0,
+    kind: [...new Set(changes.map(kindOf))].sort().join('; '),
+  }
+}
+
+function resultOf({ values, errors }: Outcome, task: number): string {
+  return errors[task] === undefined ? `returned ${values[task]}` : `failed ${errors[task]}`
+}
+
+function kindOf(change: Change): string {
+  switch (change.kind) {
+    case 'row':
+      return `${change.table}: ${change.columns.map(({ column }) => column).join()}`
+    case 'result':
+      // Without the task: tasks that run the same code differ in the same way.
+      return change.error === undefined ? 'returned' : 'failed'
+    default:
+      return `${change.kind} of ${change.table}`
+  }
+}
+
+/** The lines of `a` that `b` does not have as often. */
+function minus(a: string, b: string): string[] {
+  const left = new Map<string, number>()
+  for (const line of linesOf(b)) left.set(line, (left.get(line) ?? 0) + 1)
+  return linesOf(a).filter((line) => {
+    const count = left.get(line) ?? 0
+    if (count > 0) left.set(line, count - 1)
+    return count === 0
+  })
+}
+
+function linesOf(rows: string): string[] {
+  return rows.split('\n').filter((line) => line !== '')
+}
+
+interface Line {
+  readonly table: string
+  readonly values: Readonly<Record<string, unknown>>
+}
+
+function parsed(line: string): Line {
+  const at = line.indexOf(' {')
+  return { table: plainTable(line.slice(0, at)), values: JSON.parse(line.slice(at + 1)) }
+}
+
+/** `public.account` is `account`. */
+export function plainTable(name: string): string {
+  return name.replace(/^public\./, '').replaceAll('"', '')
+}
+
+/** Rows of one table that resemble each other are one row with other values. */
+function rowChanges(more: readonly Line[], less: readonly Line[]): Change[] {
+  const left = [...less]
+  const surplus: Line[] = []
+  const changed = more.flatMap((line): Change[] => {
+    const [twin] = left
+      .filter(({ table, values }) => table === line.table && isSameRow(line.values, values))
+      .sort((a, b) => likeness(b, line) - likeness(a, line))
+    if (twin === undefined) {
+      surplus.push(line)
+      return []
+    }
+    left.splice(left.indexOf(twin), 1)
+    const columns = Object.keys(line.values)
+      .filter((column) => !same(line.values[column], twin.values[column]))
+      .map((column) => ({ column, is: line.values[column], instead: twin.values[column] }))
+    // The names of generated values depend on the whole row, so they differ with it.
+    const telling = columns.filter(isTelling)
+    return [
+      {
+        kind: 'row',
+        table: line.table,
+        row: labelOf(line.values),
+        columns: telling.length > 0 ? telling : columns,
+      },
+    ]
+  })
+  return [...changed, ...counted('surplus row', surplus), ...counted('missing row', left)]
+}
+
+/** Two rows with different keys are different rows. */
+function isSameRow(a: Line['values'], b: Line['values']): boolean {
+  const key = keyOf(a)
+  return key === undefined || isAlike(a[key], b[key])
+}
+
+/** False for a generated value that has another name, as it has if a row next to it differs. */
+function isTelling({ is, instead }: { readonly is: unknown; readonly instead: unknown }): boolean {
+  return !isAlike(is, instead)
+}
+
+/** Equal, except for the names of generated values. */
+function isAlike(a: unknown, b: unknown): boolean {
+  const [one, other] = [a, b].map((value) => (JSON.stringify(value) ?? '').replace(GENERATED, '#'))
+  return one === other
+}
+
+function likeness(a: Line, b: Line): number {
+  return Object.keys(a.values).filter((column) => isAlike(a.values[column], b.values[column])).length
+}
+
+function same(a: unknown, b: unknown): boolean {
+  return JSON.stringify(a) === JSON.stringify(b)
+}
+
+function keyOf(values: Line['values']): string | undefined {
+  return ['id', 'key', 'name'].find((column) => values[column] !== undefined && values[column] !== null)
+}
+
+function labelOf(values: Line['values']): string {
+  const key = keyOf(values)
+  const label = key === undefined ? '' : String(values[key])
+  return label.replace(GENERATED, '') === label ? label : ''
+}
+
+function counted(kind: 'surplus row' | 'missing row', lines: readonly Line[]): Change[] {
+  const counts = new Map<string, Line & { times: number }>()
+  for (const line of lines) {
+    const key = JSON.stringify([line.table, line.values])
+    const known = counts.get(key)
+    if (known === undefined) counts.set(key, { ...line, times: 1 })
+    else known.times += 1
+  }
+  return [...counts.values()].map(({ table, values, times }) => ({ kind, table, values, times }))
+}

@@ -1,0 +1,219 @@
+/** Where to interrupt a task first: after a read that another task's write makes stale, before the task acts on it. */
+import type { Step } from './task.ts'
+
+/** The part of a step that says what it touches. */
+export type Statement = Pick<Step, 'task' | 'text' | 'values' | 'with'>
+
+/** The use of one table by one statement. */
+interface Access {
+  /** Its place among the steps of its task. */
+  readonly at: number
+  readonly table: string
+  /** Columns that are compared with or set to one value, which tell rows apart. */
+  readonly keys: ReadonlyMap<string, string>
+  /** The columns that an UPDATE sets. */
+  readonly sets: readonly string[] | undefined
+  readonly text: string
+  readonly writes: boolean
+  readonly locks: boolean
+  /** Its transaction, or the statement alone. */
+  readonly unit: string
+}
+
+/** Take `after` steps of the task, then the other task. */
+export interface Interruption {
+  readonly choices: readonly number[]
+  readonly score: number
+}
+
+/** More would delay the systematic search. */
+const INTERRUPTIONS_MAX = 12
+
+const RELATION = String.raw`(?:only\s+)?((?:"[^"]+"|\w+)(?:\.(?:"[^"]+"|\w+))?)`
+const ALIAS = String.raw`(?:\s+(?:as\s+)?("[^"]+"|(?!on\b|where\b|set\b|left\b|inner\b|join\b|order\b|limit\b|for\b|group\b|using\b|values\b|returning\b)\w+))?`
+const NAMED = new RegExp(String.raw`\b(?:from|join|into|^\s*update)\s+${RELATION}${ALIAS}`, 'gi')
+const EQUAL = /(?:("?\w+"?)\.)?"?(\w+)"?\s*(?:=\s*\$(\d+)|in\s*\(\s*\$(\d+)\s*\))/gi
+/** Columns of housekeeping: a difference in them decides nothing. */
+const STAMP = /^(updated_?at|expires(_?at)?|last_?\w*(at|login|seen))$/
+
+/**
+ * Pure. The preemptions that the statements of the serial orders suggest, the most promising first. A guess decides only the
+ * order of the search: all other schedules are run later.
+ *
+ * @param runs the statements of each serial order, and which task came first there
+ * @see Warszawski, Bailis 2017, ACIDRain: Concurrency-Related Attacks on Database-Backed Web Applications
+ */
+export function interruptionsOf(
+  names: readonly string[],
+  runs: readonly { readonly first: number; readonly steps: readonly Statement[] }[],
+): Interruption[] {
+  const accesses = names.map((name, task) => {
+    const run = runs.find(({ first }) => first === task) ?? runs[0]
+    return accessesOf((run?.steps ?? []).filter((step) => step.task === name))
+  })
+  const found = accesses.flatMap((own, task) =>
+    accesses.flatMap((others, next) =>
+      task === next
+        ? []
+        : windowsOf(own, others).map(({ after, score }) => ({
+            choices: [...Array.from({ length: after }, () => task), next],
+            score,
+          })),
+    ),
+  )
+  return found.sort((a, b) => b.score - a.score).slice(0, INTERRUPTIONS_MAX)
+}
+
+/** One entry per table that a statement names. */
+function accessesOf(steps: readonly Statement[]): Access[] {
+  let [open, units] = [false, 0]
+  return steps.flatMap((step, at) => {
+    const { text, values } = step
+    if (/^\s*(begin|start\s+transaction)\b/i.test(step.with?.before ?? text)) {
+      open = true
+      units += 1
+    }
+    const unit = open ? `t${units}` : `s${at}`
+    if (/^\s*(commit|rollback(?!\s+to)|end)\b/i.test(step.with?.after ?? text)) open = false
+    const kind = /^\s*(select|insert|update|delete|with)\b/i.exec(text)?.[1]?.toLowerCase()
+    if (kind === undefined) return []
+    const named = [...text.matchAll(NAMED)]
+    const main = bare(named[0]?.[1] ?? '')
+    const aliases = new Map<string, string>()
+    for (const [, table = '', alias] of named) {
+      aliases.set(bare(alias ?? table), bare(table))
+      if (!aliases.has(bare(table))) aliases.set(bare(table), bare(table))
+    }
+    const keys = keysOf(kind, text, values, main, aliases)
+    const sets = kind === 'update' ? setColumns(text) : undefined
+    return [...new Set(aliases.values())].map((table) => ({
+      at,
+      table,
+      keys: keys.get(table) ?? new Map(),
+      sets,
+      text,
+      writes: kind !== 'select' && table === main,
+      locks: (kind !== 'select' && table === main) || /\bfor\s+(no\s+key\s+)?update\b/i.test(text),
+      unit,
+    }))
+  })
+}
+
+function bare(name: string): string {
+  return (name.split('.').at(-1) ?? name).replaceAll('"', '').toLowerCase()
+}
+
+/** Per table: the columns that have one value in this statement. */
+function keysOf(
+  kind: string,
+  text: string,
+  values: readonly unknown[],
+  main: string,
+  aliases: ReadonlyMap<string, string>,
+): ReadonlyMap<string, ReadonlyMap<string, string>> {
+  const keys = new Map<string, Map<string, string>>()
+  const note = (table: string, column: string, n: string): void => {
+    const of = keys.get(table) ?? new Map<string, string>()
+    keys.set(table, of.set(column.toLowerCase(), String(values[Number(n) - 1])))
+  }
+  const condition = kind === 'update' ? (/\bwhere\b[\s\S]*$/i.exec(text)?.[0] ?? '') : text
+  for (const [, alias, column = '', n, m] of condition.matchAll(EQUAL))
+    note(alias === undefined ? main : (aliases.get(bare(alias)) ?? main), column, (n ?? m) as string)
+  const into = kind === 'insert' ? /\(([^)]*)\)\s*values\s*\(([^)]*)\)/i.exec(text) : null
+  const given = into?.[2]?.split(',') ?? []
+  for (const [i, column] of (into?.[1]?.split(',') ?? []).entries()) {
+    const n = /\$(\d+)/.exec(given[i] ?? '')?.[1]
+    if (n !== undefined) note(main, bare(column.trim()), n)
+  }
+  return keys
+}
+
+function setColumns(text: string): string[] {
+  const list = /\bset\b([\s\S]*?)(\bwhere\b|$)/i.exec(text)?.[1] ?? ''
+  return [...list.matchAll(/"?(\w+)"?\s*=/g)].map((match) => (match[1] as string).toLowerCase())
+}
+
+/** Where `others` may come in between a read of the task and what the task then does. */
+function windowsOf(own: readonly Access[], others: readonly Access[]): { after: number; score: number }[] {
+  const found = new Map<number, number>()
+  for (const read of own) {
+    if (read.writes) continue
+    for (const write of others) {
+      if (!write.writes || !conflict(read, write)) continue
+      for (const later of own) {
+        if (later.at <= read.at || !others.some((other) => conflict(later, other))) continue
+        if (isKeptOut(own, others, read, write, later)) continue
+        // Both name their rows; the task writes, and writes what it has read.
+        const score =
+          (read.keys.size > 0 && write.keys.size > 0 ? 2 : 0) +
+          (later.writes ? 2 : 0) +
+          (later.table === read.table ? 1 : 0)
+        found.set(read.at + 1, Math.max(found.get(read.at + 1) ?? 0, score))
+      }
+    }
+  }
+  for (const at of deadlocks(own, others)) if (!found.has(at + 1)) found.set(at + 1, DEADLOCK_SCORE)
+  return [...found].map(([after, score]) => ({ after, score }))
+}
+
+/** Above reads whose rows are not known, below those that the task changes. */
+const DEADLOCK_SCORE = 3
+
+/** Locks after which the other task can take what this one needs next, and then waits for this one. */
+function deadlocks(own: readonly Access[], others: readonly Access[]): number[] {
+  const inOneUnit = (a: Access, b: Access): boolean => a.locks && b.locks && a.unit === b.unit && a.at < b.at
+  return own.flatMap((first) =>
+    own.some(
+      (next) =>
+        inOneUnit(first, next) &&
+        others.some(
+          (taken) =>
+            meet(taken, next) &&
+            !meet(taken, first) &&
+            others.some((wanted) => inOneUnit(taken, wanted) && meet(wanted, first)),
+        ),
+    )
+      ? [first.at]
+      : [],
+  )
+}
+
+/** A lock that the task holds from the read to the later statement makes the other one wait. */
+function isKeptOut(
+  own: readonly Access[],
+  others: readonly Access[],
+  read: Access,
+  write: Access,
+  later: Access,
+): boolean {
+  return own.some(
+    (lock) =>
+      lock.locks &&
+      lock.unit === later.unit &&
+      lock.at <= read.at &&
+      others.some((other) => other.locks && other.at <= write.at && meet(lock, other)),
+  )
+}
+
+function meet(a: Access, b: Access): boolean {
+  if (a.table !== b.table) return false
+  for (const [column, value] of a.keys) if (b.keys.has(column) && b.keys.get(column) !== value) return false
+  return true
+}
+
+/** They may touch the same row, and what one changes matters to the other. */
+function conflict(a: Access, b: Access): boolean {
+  if (!(a.writes || b.writes) || !meet(a, b)) return false
+  return (!a.writes || matters(a, b)) && (!b.writes || matters(b, a))
+}
+
+function matters(write: Access, other: Access): boolean {
+  if (write.sets === undefined) return true
+  const sets = write.sets.filter((column) => !STAMP.test(column))
+  if (other.sets !== undefined) return sets.some((column) => other.sets?.includes(column))
+  return (
+    other.writes ||
+    /select\s+(\w+\.)?\*/i.test(other.text) ||
+    sets.some((column) => new RegExp(String.raw`\b${column}\b`, 'i').test(other.text))
+  )
+}

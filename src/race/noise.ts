@@ -1,0 +1,363 @@
+/**
+ * Tells what the tasks did from what chance and time did.
+ *
+ * Two runs of one order of the tasks, one after the other, differ only by random numbers, clocks and generated ids. So
+ * wherever two such runs differ, the place is *noisy*: a column, a field of a returned value, or one word of a text. The
+ * search learns these places from the serial orders and never guesses them from names.
+ *
+ * A noisy value is not ignored, because two equal ids must stay equal:
+ * - an instant is compared by its distance from the run (`now + 1 d`), so that a subscription that was extended twice differs
+ *   from one that was extended once;
+ * - a random value or an id gets a name that depends on where the value occurs;
+ * - only a measured value, such as a duration, is left out.
+ *
+ * A value that changes by the same amount from run to run is not noise but a trace of the runs before: nothing has restored it.
+ */
+
+import { distanceText, isSameDistance, type Period } from './instants.ts'
+import { jsonWithin, type Leaf, mapLeaves } from './leaves.ts'
+import { isMarked, mark, nameMarks } from './marks.ts'
+import type { Outcome, Row } from './outcome.ts'
+
+/** What one run left behind, as it was read. Generated ids are marked. */
+export interface Snapshot {
+  readonly rows: readonly Row[]
+  /** Per task: undefined if it failed. */
+  readonly returned: readonly ({ readonly value: unknown } | undefined)[]
+  readonly errors: readonly (string | undefined)[]
+  readonly period: Period
+}
+
+/** `time`: an instant. `chance`: random, so equal values mean something. `measured`: of no meaning. */
+type Kind = 'time' | 'chance' | 'measured'
+
+/** What crosses of `Noise` to another process. */
+export interface NoiseData {
+  readonly kinds: ReadonlyMap<string, Kind>
+  readonly constants: ReadonlySet<string>
+}
+
+/** Noisy places. A key names the path and, for a text of several words, their number and the word. */
+export class Noise implements NoiseData {
+  readonly kinds: Map<string, Kind>
+  /** Words at noisy paths that were the same in all runs, such as a date that the set-up names. They are compared as they are. */
+  readonly constants: Set<string>
+  readonly #paths: Set<string>
+
+  constructor({ kinds = new Map(), constants = new Set() }: Partial<NoiseData> = {}) {
+    this.kinds = new Map(kinds)
+    this.constants = new Set(constants)
+    this.#paths = new Set([...this.kinds.keys()].map((key) => key.split('\n')[0] as string))
+  }
+
+  at(path: string): boolean {
+    return this.#paths.has(path)
+  }
+
+  /** False if this was known. */
+  learn(path: string, word: string, kind: Kind): boolean {
+    const key = `${path}\n${word}`
+    if (this.kinds.get(key) === kind) return false
+    this.kinds.set(key, kind)
+    this.#paths.add(path)
+    return true
+  }
+
+  /** True if some instants depend on the clock. */
+  get hasTime(): boolean {
+    return [...this.kinds.values()].includes('time')
+  }
+}
+
+/** Instants, times of day, and words with their digits, hyphens and fractions. */
+const WORD =
+  /\uE000[^\uE001]*\uE001|\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:\s?(?:Z|[+-]\d\d(?::?\d\d)?)(?!\d))?)?(?![\w-])|\d\d:\d\d:\d\d(?:\.\d+)?|[\p{L}\p{N}_-]+(?:\.\d+)?/gu
+/** The key of a text that is noisy as a whole. */
+const WHOLE = 'all'
+/** A shorter random value may occur elsewhere by accident. */
+const TELLING = 6
+
+/** The outcome of a run without its noise. Pure. */
+export function outcomeOf(snapshot: Snapshot, noise: Noise): Outcome {
+  const { rows, values, errors } = comparable(snapshot, noise)
+  return { rows: [...rows].sort().join('\n'), values, errors }
+}
+
+interface Comparable {
+  /** In the order of the snapshot. */
+  readonly rows: readonly string[]
+  readonly values: readonly (string | undefined)[]
+  readonly errors: readonly (string | undefined)[]
+}
+
+function comparable({ rows, returned, errors, period }: Snapshot, noise: Noise): Comparable {
+  const drawn = new Set<string>()
+  const quiet = (leaf: Leaf, path: string): unknown => quieted(leaf, path, noise, period, drawn)
+  let trees = [
+    ...rows.map(({ t, r }) => mapLeaves(r, t, quiet)),
+    ...returned.map((one, task) => one && mapLeaves(one.value, returnedBy(task), quiet)),
+    ...errors.map((error, task) => error && quiet(error, errorOf(task))),
+  ]
+  // A random value that went into a text elsewhere is the same value there.
+  if (drawn.size > 0) trees = trees.map((tree) => mapLeaves(tree, '', (leaf) => marked(leaf, drawn)))
+  const lines = nameMarks(
+    trees.map((tree, at) =>
+      at < rows.length ? `${rows[at]?.t} ${JSON.stringify(tree)}` : (JSON.stringify(tree) ?? 'undefined'),
+    ),
+  )
+  const told = lines.slice(rows.length)
+  return {
+    rows: lines.slice(0, rows.length),
+    values: returned.map((one, task) => (one === undefined ? undefined : told[task])),
+    errors: errors.map((error, task) =>
+      error === undefined ? undefined : (JSON.parse(told[returned.length + task] as string) as string),
+    ),
+  }
+}
+
+const returnedBy = (task: number): string => `returned by task ${task}`
+const errorOf = (task: number): string => `error of task ${task}`
+
+function quieted(leaf: Leaf, path: string, noise: Noise, period: Period, drawn: Set<string>): unknown {
+  if (!noise.at(path) || leaf === null || leaf === undefined || typeof leaf === 'boolean') return leaf
+  const text = String(leaf)
+  const replace = (word: string, place: string): string => {
+    const kind = noise.kinds.get(`${path}\n${place}`)
+    if (kind === undefined || isMarked(word) || noise.constants.has(`${path}\n${place}\n${word}`)) return word
+    const distance = kind === 'time' ? distanceText(word, period) : undefined
+    if (distance !== undefined) return `<${distance}>`
+    if (kind === 'measured') return '<measured>'
+    if (word.length >= TELLING) drawn.add(word)
+    return mark(word)
+  }
+  if (noise.kinds.has(`${path}\n${WHOLE}`)) return replace(text, WHOLE)
+  const count = text.match(WORD)?.length ?? 0
+  let at = 0
+  const changed = text.replace(WORD, (word) => replace(word, `${count}.${at++}`))
+  return changed === text ? leaf : changed
+}
+
+function marked(leaf: Leaf, drawn: ReadonlySet<string>): unknown {
+  if (typeof leaf !== 'string') return drawn.has(String(leaf)) ? mark(String(leaf)) : leaf
+  if (drawn.has(leaf)) return mark(leaf)
+  return leaf.replace(WORD, (word) => (drawn.has(word) ? mark(word) : word))
+}
+
+/** One word that differed between two runs. */
+export interface Difference {
+  readonly path: string
+  readonly word: string
+  readonly kind: Kind
+  readonly one: string
+  readonly other: string
+}
+
+export interface Learned {
+  readonly differences: readonly Difference[]
+  /** A difference that no noise explains, for a person: `account.balance is 97, then 94`. */
+  readonly unexplained: string | undefined
+}
+
+/** More rounds would only repeat the last one. */
+const ROUNDS = 6
+
+/** Learns from two runs of the same order whatever differs between them. */
+export function learnNoise(noise: Noise, one: Snapshot, other: Snapshot, names: readonly string[]): Learned {
+  const found = new Map<string, Difference>()
+  for (let round = 0; round < ROUNDS; round += 1) {
+    if (round > 0) noteConstants(noise, one, other)
+    const compared = compare(noise, one, other, names)
+    if (compared === undefined) return { differences: [...found.values()], unexplained: undefined }
+    if (typeof compared === 'string') return { differences: [...found.values()], unexplained: compared }
+    let learned = false
+    const known = new Set(noise.kinds.keys())
+    for (const difference of compared) {
+      const { path, word } = difference
+      // Two runs within one second have the same seconds since 1970.
+      if (
+        [difference.one, difference.other].some((text) => noise.constants.delete(`${path}\n${word}\n${text}`))
+      ) {
+        learned = true
+        continue
+      }
+      // An instant at another distance is a random one.
+      const kind = known.has(`${path}\n${word}`) ? 'chance' : difference.kind
+      learned = noise.learn(path, word, kind) || learned
+      found.set(`${path}\n${word}`, { ...difference, kind })
+    }
+    if (!learned) return { differences: [...found.values()], unexplained: textOf(compared, names) }
+  }
+  return { differences: [...found.values()], unexplained: 'values that change together' }
+}
+
+/** Runs with other random numbers at another time agree only by what is constant. */
+function noteConstants(noise: Noise, one: Snapshot, other: Snapshot): void {
+  const [before, after] = [one, other].map((run) => {
+    const words = new Set<string>()
+    const note = (leaf: Leaf, path: string): Leaf => {
+      if (!noise.at(path) || leaf === null || leaf === undefined) return leaf
+      const found = String(leaf).match(WORD) ?? []
+      const places = found.map((word, at) => [`${found.length}.${at}`, word] as const)
+      for (const [place, word] of [[WHOLE, String(leaf)] as const, ...places])
+        if (distanceText(word, run.period) !== 'now') words.add(`${path}\n${place}\n${word}`)
+      return leaf
+    }
+    for (const { t, r } of run.rows) mapLeaves(r, t, note)
+    for (const [task, value] of run.returned.entries()) mapLeaves(value?.value, returnedBy(task), note)
+    return words
+  })
+  for (const key of before ?? []) if (after?.has(key)) noise.constants.add(key)
+}
+
+/** The first of these that time does not explain, for a person. */
+export function textOf(differences: readonly Difference[], names: readonly string[]): string {
+  const first = differences.find(({ kind }) => kind !== 'time') ?? differences[0]
+  return first === undefined
+    ? 'the same values in other places'
+    : `${placeText(first.path, names)} is ${first.one}, then ${first.other}`
+}
+
+/** A path as a person names the place. */
+export function placeText(path: string, names: readonly string[]): string {
+  const [, what, task, rest = ''] = /^(returned by|error of) task (\d+)(.*)$/.exec(path) ?? []
+  if (what === undefined) return path.replace(/^public\./, '')
+  const name = names[Number(task)]
+  return what === 'error of'
+    ? `the error of ${name}`
+    : `what ${name} returned${rest === '' ? '' : ` (${rest.replace(/^\./, '')})`}`
+}
+
+/** Undefined if equal, a sentence if rows or shapes differ, else the words that differ. */
+function compare(
+  noise: Noise,
+  one: Snapshot,
+  other: Snapshot,
+  names: readonly string[],
+): readonly Difference[] | string | undefined {
+  const [a, b] = [comparable(one, noise), comparable(other, noise)]
+  const pairs: (readonly [path: string, one: unknown, other: unknown])[] = []
+  const [left, right] = [without(one.rows, a.rows, b.rows), without(other.rows, b.rows, a.rows)]
+  for (const table of new Set([...left, ...right].map(({ t }) => t))) {
+    const [ours, theirs] = [left, right].map((rows) => rows.filter(({ t }) => t === table)) as [Row[], Row[]]
+    if (ours.length !== theirs.length) {
+      const [before, after] = [one, other].map(({ rows }) => rows.filter(({ t }) => t === table).length)
+      return `${placeText(table, names)} has ${rowsText(before)}, then ${rowsText(after)}`
+    }
+    for (const row of ours) {
+      const [twin] = theirs.sort((x, y) => likeness(y, row) - likeness(x, row))
+      theirs.shift()
+      pairs.push([table, row.r, twin?.r])
+    }
+  }
+  for (const task of names.keys()) {
+    if (a.values[task] === b.values[task] && a.errors[task] === b.errors[task]) continue
+    const [was, is] = [one, other].map((run) => run.errors[task])
+    if ((was === undefined) !== (is === undefined)) {
+      const [before, after] = [was, is].map((error) =>
+        error === undefined ? 'succeeds' : `fails (${error})`,
+      )
+      return `${names[task]} ${before}, then ${after}`
+    }
+    if (was === undefined)
+      pairs.push([returnedBy(task), one.returned[task]?.value, other.returned[task]?.value])
+    else pairs.push([errorOf(task), was, is])
+  }
+  if (pairs.length === 0) return undefined
+  const differences: Difference[] = []
+  for (const [path, was, is] of pairs) {
+    const shape = differ(was, is, path, (place, x, y) =>
+      differences.push(...wordsOf(place, x, y, one, other)),
+    )
+    if (shape !== undefined)
+      return `${placeText(shape, names)} has another form: ${JSON.stringify(was)}, then ${JSON.stringify(is)}`
+  }
+  return differences
+}
+
+const rowsText = (count = 0): string => `${count} row${count === 1 ? '' : 's'}`
+
+/** The rows whose lines are not among the others', each as often as it is missing there. */
+function without(rows: readonly Row[], lines: readonly string[], others: readonly string[]): Row[] {
+  const counts = new Map<string, number>()
+  for (const line of others) counts.set(line, (counts.get(line) ?? 0) + 1)
+  return rows.filter((_, at) => {
+    const left = counts.get(lines[at] as string) ?? 0
+    counts.set(lines[at] as string, left - 1)
+    return left <= 0
+  })
+}
+
+function likeness(a: Row, b: Row): number {
+  return Object.keys(a.r).filter((column) => JSON.stringify(a.r[column]) === JSON.stringify(b.r[column]))
+    .length
+}
+
+/** Calls `tell` for each leaf that differs. Returns the path at which the values have different forms. */
+function differ(
+  one: unknown,
+  other: unknown,
+  path: string,
+  tell: (path: string, one: string, other: string) => void,
+): string | undefined {
+  const [a, b] = [one, other].map((value) =>
+    typeof value === 'string' ? (jsonWithin(value) ?? value) : value,
+  )
+  if (typeof a !== 'object' || typeof b !== 'object' || a === null || b === null) {
+    if (a === b) return undefined
+    if (a === null || b === null || a === undefined || b === undefined) return path
+    if (typeof a === 'object' || typeof b === 'object' || typeof a === 'boolean' || typeof b === 'boolean')
+      return path
+    tell(path, String(a), String(b))
+    return undefined
+  }
+  const [names, others] = [Object.keys(a), Object.keys(b)]
+  if (names.length !== others.length || Array.isArray(a) !== Array.isArray(b)) return path
+  for (const [at, name] of names.entries()) {
+    const twin = others[at] as string
+    if (name !== twin && !(isMarked(name) && isMarked(twin))) tell(`${path} keys`, name, twin)
+    const place = Array.isArray(a) ? `${path}[]` : `${path}.${name}`
+    const shape = differ((a as Row['r'])[name], (b as Row['r'])[twin], place, tell)
+    if (shape !== undefined) return shape
+  }
+  return undefined
+}
+
+function wordsOf(path: string, one: string, other: string, at: Snapshot, then: Snapshot): Difference[] {
+  const kindOf = (a: string, b: string): Kind =>
+    isSameDistance(a, at.period, b, then.period) ? 'time' : 'chance'
+  const [words, others] = [one.match(WORD) ?? [], other.match(WORD) ?? []]
+  const isAligned = words.length === others.length && one.replace(WORD, '') === other.replace(WORD, '')
+  if (!isAligned) return [{ path, word: WHOLE, kind: 'chance', one, other }]
+  return words.flatMap((word, index) => {
+    const twin = others[index] as string
+    if (word === twin || (isMarked(word) && isMarked(twin))) return []
+    return [{ path, word: `${words.length}.${index}`, kind: kindOf(word, twin), one: word, other: twin }]
+  })
+}
+
+/**
+ * Judges differences between the first three runs of one order. The first two have the same random numbers, so what differs
+ * there comes from the database, the clock, or what a run left behind.
+ *
+ * Returns a sentence for a value that nothing restores. Numbers that merely vary are measured, so they are left out.
+ */
+export function traceOf(
+  noise: Noise,
+  first: readonly Difference[],
+  second: readonly Difference[],
+  names: readonly string[],
+): string | undefined {
+  for (const { path, word, kind, one, other } of first) {
+    const next = second.find((difference) => difference.path === path && difference.word === word)
+    if (kind === 'time' || next === undefined) continue
+    const samples = [one, other, next.other]
+    const [a, b, c] = samples.map(Number) as [number, number, number]
+    const isNumber = samples.every((text) => /^-?\d+(\.\d+)?$/.test(text))
+    // Within a text, a number that counts on is part of a name, such as `request 17`.
+    if (isNumber && word !== '1.0') continue
+    const isTrace = isNumber ? b - a === c - b : new Set(samples).size < samples.length
+    if (isTrace) return `${placeText(path, names)} is ${samples.join(', then ')}`
+    if (isNumber && Math.abs(a) < 1e6) noise.learn(path, word, 'measured')
+  }
+  return undefined
+}

@@ -1,0 +1,90 @@
+/** Reads the rows that are compared on PostgreSQL. */
+
+import type { RawClient } from './intercept-pg.ts'
+import { parseExactly } from './leaves.ts'
+import type { Row, Tables } from './outcome.ts'
+
+/**
+ * A table with more rows is not read as a whole after each run: only its new rows, and which of the others are still there.
+ * Reference data would otherwise take most of the time.
+ */
+const LARGE = 1_000
+
+interface Found {
+  readonly name: string
+  readonly partitioned: boolean
+  /** Of the primary key, quoted; null if there is none. */
+  readonly key: readonly string[] | null
+}
+
+/** Reads the catalogue once, after the first set-up. A partitioned table is read as one. */
+export async function findTables(control: RawClient): Promise<Tables> {
+  const { rows } = await control.query(`
+    select format('%I.%I', n.nspname, c.relname) as name, c.relkind = 'p' as partitioned,
+      (select array_agg('x.' || quote_ident(a.attname)) from pg_catalog.pg_index i
+         join pg_catalog.pg_attribute a on a.attrelid = c.oid and a.attnum = any (i.indkey)
+         where i.indrelid = c.oid and i.indisprimary) as key
+    from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
+    where c.relkind in ('r', 'p') and not c.relispartition and n.nspname !~ '^(pg_|information_schema)' order by 1`)
+  const tables = rows as Found[]
+  const sizes = await sizesOf(control, tables)
+  return {
+    statement: tables.map((table) => reading(table, sizes.get(table.name))).join(' union all '),
+    ids: [],
+    large: sizes.size > 0,
+  }
+}
+
+function reading(table: Found, size: string | undefined): string {
+  const from = fromOf(table)
+  const text = (value: string): string => `'${value.replaceAll("'", "''")}'`
+  const all = `select ${text(table.name)} as t, to_jsonb(x)::text as r from ${from} x`
+  if (size === undefined) return all
+  const key = table.key === null ? 'x' : `row(${table.key.join(', ')})`
+  const kept = `from ${from} x where not ${IS_NEW}`
+  // Which rows are gone is of interest only if some are.
+  return `${all} where ${IS_NEW} union all
+    select ${text(`${table.name} (unchanged)`)}, json_build_object('rows', n, 'keys',
+      case when n <> ${size} then (select sum(pg_catalog.hashtext(${key}::text)) ${kept}) end)::text
+    from (select count(*) as n ${kept}) kept`
+}
+
+/** Written after the set-up: `$1` is the number of a transaction that ended then. */
+const IS_NEW = 'pg_catalog.age(x.xmin) < pg_catalog.age($1::text::xid)'
+
+function fromOf({ name, partitioned }: Found): string {
+  return partitioned ? name : `only ${name}`
+}
+
+/** How many rows the large tables have. */
+async function sizesOf(control: RawClient, tables: readonly Found[]): Promise<ReadonlyMap<string, string>> {
+  if (tables.length === 0) return new Map()
+  const counts = async (some: readonly Found[], count: (from: string) => string) =>
+    (
+      await control.query(
+        some
+          .map((table, at) => `select ${at} as at, (${count(fromOf(table))})::text as n`)
+          .join(' union all '),
+      )
+    ).rows as { readonly at: number; readonly n: string }[]
+  const found = await counts(
+    tables,
+    (from) => `select count(*) from (select from ${from} limit ${LARGE + 1}) first_rows`,
+  )
+  const large = found.filter(({ n }) => Number(n) > LARGE).map(({ at }) => tables[at] as Found)
+  if (large.length === 0) return new Map()
+  const whole = await counts(large, (from) => `select count(*) from ${from}`)
+  return new Map(whole.map(({ at, n }) => [(large[at] as Found).name, n]))
+}
+
+/** `mark`: the number of a transaction that ended after the set-up, if there are large tables. */
+export async function readRows(control: RawClient, tables: Tables, mark: string): Promise<readonly Row[]> {
+  if (tables.statement === '') return []
+  // Prepared: planning a union of all tables takes the server longer than reading them.
+  const { rows } = await control.query({
+    name: 'holdfast_race_rows',
+    text: tables.statement,
+    values: tables.large ? [mark] : [],
+  })
+  return rows.map(({ t, r }) => ({ t, r: parseExactly(r) as Row['r'] }))
+}

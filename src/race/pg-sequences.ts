@@ -1,0 +1,137 @@
+/**
+ * Sequences of PostgreSQL during a search.
+ *
+ * Which task gets which id depends on the order of their statements, so ids must be told from other numbers. Before the tasks
+ * run, each sequence is set to a number of its own that nothing else resembles. Whatever lies behind it is a generated id, in
+ * whichever column, text or returned value it appears. Before the set-up runs, the sequences go back to their first values,
+ * so that the set-up creates the same ids each time.
+ */
+import type { RawClient } from './intercept-pg.ts'
+import { mapLeaves } from './leaves.ts'
+import { mark } from './marks.ts'
+import { wallClock } from './virtual.ts'
+
+/** Below 2^31, since most ids are stored as `int`. */
+const FIRST = 1_100_000_000
+const SPACE = 1_000_000
+/** Of a sequence that ends earlier, such as one of `smallserial`. */
+const SMALL_SPACE = 100
+
+interface Sequence {
+  readonly name: string
+  /** Where its ids begin while tasks run. */
+  readonly start: number
+  /** The last value before the search; null if there was none. */
+  readonly before: string | null
+  readonly first: string
+  /** The last value that the set-up left. */
+  left: string | null
+  used: boolean
+}
+
+export class PgSequences {
+  readonly #control: RawClient
+  #sequences: Sequence[] | undefined
+  #before: ReadonlyMap<string, string | null> = new Map()
+  #all = true
+  /** Ids lie below this. Rows that an earlier search left have some too, of sequences that this one does not use. */
+  #end = FIRST
+  #small: readonly Sequence[] = []
+
+  constructor(control: RawClient) {
+    this.#control = control
+  }
+
+  /** Before the set-up. The first time it only notes where the sequences are. */
+  async restore(): Promise<void> {
+    if (this.#sequences === undefined) {
+      this.#before = new Map((await this.#find()).map(({ name, before }) => [name, before]))
+      return
+    }
+    const used = await this.#set((sequence) => [sequence.before ?? sequence.first, sequence.before !== null])
+    for (const [sequence, last] of used) sequence.used ||= last !== null
+  }
+
+  /** After the set-up, before the tasks. */
+  async lift(): Promise<void> {
+    // The first set-up may have created some.
+    if (this.#sequences === undefined) {
+      this.#sequences = (await this.#find()).map((found) => ({
+        ...found,
+        before: this.#before.get(found.name) ?? null,
+      }))
+      this.#small = this.#sequences.filter(({ start }) => start < FIRST)
+      this.#end = FIRST + this.#sequences.length * SPACE
+    }
+    for (const [sequence, last] of await this.#set(({ start }) => [String(start), false])) {
+      sequence.used ||= last !== sequence.before
+      sequence.left = last
+    }
+  }
+
+  /** The serial orders have run: a sequence that they did not use is left alone from now on. */
+  rest(): void {
+    if (this.#all) this.#sequences = this.#sequences?.filter(({ used }) => used)
+    this.#all = false
+  }
+
+  /** Leaves the sequences as the last set-up did. */
+  async end(): Promise<void> {
+    await this.#set((sequence) => [sequence.left ?? sequence.first, sequence.left !== null])
+  }
+
+  isId(number: number): boolean {
+    if (number >= FIRST) return number < this.#end
+    return this.#small.some(({ start }) => number >= start && number < start + SMALL_SPACE)
+  }
+
+  /** Marks the ids in a value, also within texts. */
+  marked(value: unknown): unknown {
+    if (this.#end === FIRST && this.#small.length === 0) return value
+    const isId = (number: number): boolean => this.isId(number)
+    return mapLeaves(value, '', (leaf) => {
+      if (typeof leaf === 'number') return isId(leaf) ? mark(String(leaf)) : leaf
+      if (typeof leaf !== 'string' || !/\d{5}/.test(leaf)) return leaf
+      return leaf.replace(/\d+/g, (digits) => (isId(Number(digits)) ? mark(digits) : digits))
+    })
+  }
+
+  async #find(): Promise<Sequence[]> {
+    const { rows } = await this.#control.query(`
+      select format('%I.%I', n.nspname, c.relname) as name, s.seqstart::text as first, s.seqmax::text as max,
+        pg_catalog.pg_sequence_last_value(s.seqrelid)::text as before
+      from pg_catalog.pg_sequence s join pg_catalog.pg_class c on c.oid = s.seqrelid
+        join pg_catalog.pg_namespace n on n.oid = c.relnamespace
+      where s.seqincrement > 0 and not s.seqcycle and pg_catalog.has_sequence_privilege(s.seqrelid, 'UPDATE')
+        and not pg_catalog.pg_is_other_temp_schema(n.oid) order by 1`)
+    // Rows that an earlier search left do not have the ids of this one.
+    const unlikely = (Math.floor(wallClock() / 1_000) % 900) * 1_000
+    return rows.map(({ name, first, max, before }, at) => {
+      const isSmall = Number(max) < FIRST + (at + 1) * SPACE
+      const start = isSmall ? Math.floor(Number(max) * 0.6) + at * SMALL_SPACE : FIRST + at * SPACE + unlikely
+      return { name, first, before, start, left: before, used: false }
+    })
+  }
+
+  /** Sets each sequence. Returns its last value until then, without those that do not exist at the moment. */
+  async #set(
+    to: (sequence: Sequence) => readonly [value: string, called: boolean],
+  ): Promise<[Sequence, string | null][]> {
+    const sequences = this.#sequences ?? []
+    if (sequences.length === 0) return []
+    const values = sequences.map(to)
+    const { rows } = await this.#control.query({
+      name: 'holdfast_race_sequences',
+      text: `select at, pg_catalog.pg_sequence_last_value(id)::text as last, pg_catalog.setval(id, value, called)
+        from (select at, pg_catalog.to_regclass(name) as id, value, called
+              from unnest($1::text[], $2::bigint[], $3::bool[]) with ordinality as given(name, value, called, at) offset 0) sequence
+        where id is not null`,
+      values: [
+        sequences.map(({ name }) => name),
+        values.map(([value]) => value),
+        values.map(([, called]) => called),
+      ],
+    })
+    return rows.map(({ at, last }) => [sequences[Number(at) - 1] as Sequence, last])
+  }
+}

@@ -1,0 +1,120 @@
+/**
+ * Restores the rows of a race that has no `setup`.
+ *
+ * The rows are copied once into temporary tables, which end with the connection. After each run only the tables that the run
+ * changed are restored. PostgreSQL numbers its transactions, and `xmin` is the number of the one that wrote a row, so a row is
+ * new if its number is above that of the moment when the tables were complete.
+ */
+import { HoldfastError } from '../core/index.ts'
+import type { RawClient } from './intercept-pg.ts'
+
+interface SavedTable {
+  readonly name: string
+  /** The temporary table. */
+  readonly copy: string
+  /** Columns that can be inserted, quoted: generated ones are computed again. */
+  readonly columns: string
+  /** Columns of the primary key, quoted; undefined if the table has no key. */
+  readonly key: readonly string[] | undefined
+  readonly rows: number
+}
+
+const TABLES = `
+  select format('%I.%I', n.nspname, c.relname) as name,
+    (select string_agg(quote_ident(a.attname), ', ' order by a.attnum) from pg_catalog.pg_attribute a
+       where a.attrelid = c.oid and a.attnum > 0 and not a.attisdropped and a.attgenerated = '') as columns,
+    (select array_agg(quote_ident(a.attname)::text) from pg_catalog.pg_index i
+       join pg_catalog.pg_attribute a on a.attrelid = c.oid and a.attnum = any (i.indkey)
+       where i.indrelid = c.oid and i.indisprimary) as key
+  from pg_catalog.pg_class c join pg_catalog.pg_namespace n on n.oid = c.relnamespace
+  where c.relkind = 'r' and n.nspname !~ '^(pg_|information_schema)' order by 1`
+
+/** Above the number of a transaction that ended when the tables were complete. */
+const isNew = (row: string, mark: string): string =>
+  `pg_catalog.age(${row}.xmin) < pg_catalog.age('${mark}'::xid)`
+
+export class PgState {
+  readonly #control: RawClient
+  #tables: readonly SavedTable[] | undefined
+  #mark = '0'
+
+  constructor(control: RawClient) {
+    this.#control = control
+  }
+
+  /** The first call saves all rows, later ones bring them back. */
+  async restore(): Promise<void> {
+    if (this.#tables === undefined) this.#tables = await this.#save()
+    else {
+      const changed = await this.#changed(this.#tables)
+      if (changed.length === 0) return
+      await this.#write(changed)
+    }
+    this.#mark = await currentTransaction(this.#control)
+  }
+
+  /** Leaves the rows as the search found them. Does nothing if they were not saved. */
+  async end(): Promise<void> {
+    if (this.#tables !== undefined) await this.restore()
+  }
+
+  async #save(): Promise<SavedTable[]> {
+    const { rows } = await this.#control.query(TABLES)
+    const tables: SavedTable[] = []
+    for (const [at, { name, columns, key }] of rows.entries()) {
+      const copy = `pg_temp.holdfast_saved_${at}`
+      const { rowCount } = await this.#control.query(
+        `create temporary table holdfast_saved_${at} as select * from only ${name}`,
+      )
+      tables.push({ name, copy, columns: columns ?? '', key: key ?? undefined, rows: rowCount ?? 0 })
+    }
+    return tables
+  }
+
+  /** Tables with a new row, or with fewer rows than were saved. */
+  async #changed(tables: readonly SavedTable[]): Promise<SavedTable[]> {
+    if (tables.length === 0) return []
+    const counts = tables.map(
+      ({ name }, at) =>
+        `select ${at} as at, count(*) as rows, count(*) filter (where ${isNew('x', this.#mark)}) as new from only ${name} x`,
+    )
+    const { rows } = await this.#control.query(counts.join(' union all '))
+    return rows.flatMap(({ at, rows: count, new: added }) => {
+      const table = tables[Number(at)] as SavedTable
+      return Number(added) > 0 || Number(count) !== table.rows ? [table] : []
+    })
+  }
+
+  /** Foreign keys and triggers are off in this transaction, so the order of the tables does not matter. */
+  async #write(tables: readonly SavedTable[]): Promise<void> {
+    const statements = tables.flatMap(({ name, copy, columns, key }) => {
+      const insert = `insert into ${name} (${columns}) overriding system value select ${columns} from ${copy} saved`
+      if (key === undefined) return [`delete from only ${name}`, insert]
+      const same = key.map((column) => `kept.${column} = saved.${column}`).join(' and ')
+      return [
+        `delete from only ${name} x where ${isNew('x', this.#mark)}`,
+        `${insert} where not exists (select from only ${name} kept where ${same})`,
+      ]
+    })
+    try {
+      await this.#control.query(
+        `begin; set local session_replication_role = replica; ${statements.join('; ')}; commit`,
+      )
+    } catch (error) {
+      await this.#control.query('rollback')
+      if ((error as { code?: unknown }).code !== '42501') throw error
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: 'race',
+        problems: [
+          `setup is missing, and this database user may not restore the rows of ${tables.map(({ name }) => name).join(', ')} without it: that takes a superuser, or "grant set on parameter session_replication_role"`,
+        ],
+      })
+    }
+  }
+}
+
+/** The number of a transaction that has just ended, as an xid. */
+export async function currentTransaction(control: RawClient): Promise<string> {
+  const { rows } = await control.query(`select (pg_catalog.txid_current() % 4294967296)::text as id`)
+  return rows[0].id
+}

@@ -1,0 +1,53 @@
+/** Learns from the serial orders what is noise. */
+import { HoldfastError } from '../core/index.ts'
+import { learnNoise, Noise, outcomeOf, type Snapshot, textOf, traceOf } from './noise.ts'
+import { sameOutcome } from './outcome.ts'
+import type { Known } from './unit.ts'
+
+/** The runs of one order: two with other random numbers. The first order has another one before, with those of the second. */
+export interface SerialRuns {
+  readonly order: readonly number[]
+  readonly runs: readonly Snapshot[]
+}
+
+export interface Learned extends Known {
+  /** How the very first run differed from all later ones; undefined if it did not. */
+  readonly firstRun: string | undefined
+}
+
+/**
+ * Pure. @throws ScheduleDivergedError if two runs of one order differ by more than chance and time
+ */
+export function learnSerialRuns(race: string, names: readonly string[], all: readonly SerialRuns[]): Learned {
+  const noise = new Noise()
+  let firstRun: string | undefined
+  for (const { order, runs } of all) {
+    const [again, other] = runs.slice(-2) as [Snapshot, Snapshot]
+    const learned = learnNoise(noise, again, other, names)
+    const fail = (how: string): never => {
+      const orderText = order.map((index) => names[index]).join(', then ')
+      throw new HoldfastError('RACE_SCHEDULE_DIVERGED', {
+        step: 0,
+        reason: `race "${race}": the serial order ${orderText} gave two different outcomes: ${how}. The tasks or setup are not deterministic, or there is no setup that undoes what the last run left`,
+      })
+    }
+    if (learned.unexplained !== undefined) fail(learned.unexplained)
+    if (runs.length < 3) continue
+    const first = runs[0] as Snapshot
+    const early = learnNoise(new Noise(), first, again, names)
+    const trace = traceOf(noise, early.differences, learned.differences, names)
+    if (trace !== undefined) fail(trace)
+    if (sameOutcome(outcomeOf(first, noise), outcomeOf(again, noise))) continue
+    // A second may have begun between the two.
+    const timed = new Noise(noise)
+    for (const { path, word, kind } of early.differences) if (kind === 'time') timed.learn(path, word, kind)
+    if (sameOutcome(outcomeOf(first, timed), outcomeOf(again, timed))) {
+      for (const { path, word, kind } of early.differences) if (kind === 'time') noise.learn(path, word, kind)
+    } else firstRun = early.unexplained ?? textOf(early.differences, names)
+  }
+  return {
+    noise,
+    serial: all.map(({ order, runs }) => ({ order, snapshot: runs.at(-2) as Snapshot })),
+    firstRun,
+  }
+}

@@ -1,0 +1,85 @@
+import { describe, expect, it } from 'vitest'
+import { type Change, differenceOf } from '../../src/race/difference.ts'
+import { changeText } from '../../src/race/difference-text.ts'
+import type { Outcome } from '../../src/race/outcome.ts'
+
+const outcome = (
+  rows: readonly (readonly [string, object])[],
+  values: readonly (string | undefined)[] = ['1', '1'],
+  errors: readonly (string | undefined)[] = [],
+): Outcome => ({
+  rows: rows.map(([table, row]) => `${table} ${JSON.stringify(row)}`).join('\n'),
+  values,
+  errors: values.map((_, at) => errors[at]),
+})
+
+const against = (found: Outcome, ...serial: Outcome[]) =>
+  differenceOf(['ann', 'ben'], {
+    outcome: found,
+    serial: serial.map((one, at) => ({ order: at === 0 ? ['ann', 'ben'] : ['ben', 'ann'], outcome: one })),
+  })
+const texts = (changes: readonly Change[] = []) => changes.map(changeText)
+
+describe('the difference', () => {
+  const stock = (level: number, note = 'x') =>
+    outcome([['public.stock_level', { id: 1, stock: level, note }]])
+
+  it('names the column, and the value of the serial order that comes nearest', () => {
+    const far = outcome([
+      ['public.stock_level', { id: 1, stock: 10, note: 'x' }],
+      ['public.log', { n: 1 }],
+    ])
+    const difference = against(stock(25), far, stock(20))
+    expect(texts(difference?.changes)).toEqual(['stock_level 1: stock is 25 instead of 20'])
+    expect(difference).toMatchObject({ order: ['ben', 'ann'], costly: true })
+  })
+
+  it('tells a row that is there twice from one that has other values', () => {
+    const paid = ['payment', { id: '#1dqeuj9ws7cf3', amount: 5 }] as const
+    expect(texts(against(outcome([paid, paid]), outcome([paid]))?.changes)).toEqual([
+      'payment: 1 row too many (amount 5)',
+    ])
+    expect(texts(against(outcome([]), outcome([paid, paid]))?.changes)).toEqual([
+      'payment: 2 rows missing (amount 5)',
+    ])
+  })
+
+  it('pairs rows without a key by what they share', () => {
+    const seats = (...who: string[]) => outcome(who.map((name, seat) => ['seat', { seat, guest: name }]))
+    expect(texts(against(seats('ann', 'ann', 'eve'), seats('ann', 'ben', 'eve'))?.changes)).toEqual([
+      "seat: guest is 'ann' instead of 'ben'",
+    ])
+  })
+
+  it('is costly if a task fails or succeeds otherwise, and not if only a returned value differs', () => {
+    const same = [['a', { id: 1 }]] as const
+    const value = against(outcome(same, ['200', '200']), outcome(same, ['200', '409']))
+    expect(texts(value?.changes)).toEqual(['ben returned 200 instead of 409'])
+    expect(value?.costly).toBe(false)
+    const failure = against(outcome(same), outcome(same, ['1', undefined], [undefined, 'Error: no money']))
+    expect(texts(failure?.changes)).toEqual(['ben succeeded instead of failing with "no money"'])
+    expect(failure?.costly).toBe(true)
+  })
+
+  it('has the same kind for other values and for the other task', () => {
+    const kinds = [against(stock(25), stock(20)), against(stock(7), stock(9))].map((one) => one?.kind)
+    expect(kinds[0]).toBe(kinds[1])
+    expect(kinds[0]).not.toBe(against(stock(20, 'y'), stock(20))?.kind)
+  })
+})
+
+it('compares rows whose ids are made anew by their other columns', () => {
+  const member = (id: string, points: number) => outcome([['member', { id, name: 'ann', points }]])
+  const one = against(member('#1dqeuj9ws7cf3', 1), member('#00qeuj9ws7xyz', 3))
+  expect(texts(one?.changes)).toEqual(['member: points is 1 instead of 3'])
+  const moved = against(member('#1dqeuj9ws7cf3', 1), member('#00qeuj9ws7xyz', 1))
+  expect(texts(moved?.changes)).toEqual(['member: id is (a new id) instead of (a new id)'])
+})
+
+it('leaves out rows that differ only because another row is there too often', () => {
+  const user = (id: string) => ['user', { id, name: 'ann' }] as const
+  const session = (user: string) => ['session', { token: 'x', user }] as const
+  const found = outcome([user('#1dqeuj9ws7cf3'), user('#2dqeuj9ws7cf3'), session('#1dqeuj9ws7cf3')])
+  const one = against(found, outcome([user('#00qeuj9ws7xyz'), session('#00qeuj9ws7xyz')]))
+  expect(texts(one?.changes)).toEqual(["user: 1 row too many (name 'ann')"])
+})

@@ -1,0 +1,184 @@
+/** What two runs of one order show to be chance or time, and what remains to be compared. */
+import { describe, expect, it } from 'vitest'
+import { distanceText } from '../../src/race/instants.ts'
+import { mark } from '../../src/race/marks.ts'
+import { learnNoise, Noise, outcomeOf, type Snapshot } from '../../src/race/noise.ts'
+import type { Row } from '../../src/race/outcome.ts'
+import { learnSerialRuns } from '../../src/race/serial-runs.ts'
+import { markIds, refsByName } from '../../src/race/sqlite/generated-ids.ts'
+
+const NOON = Date.parse('2026-05-04T12:00:00Z')
+const DAY = 86_400_000
+
+function run(rows: Row[], { at = NOON, values = [] as unknown[] } = {}): Snapshot {
+  return {
+    rows,
+    returned: values.map((value) => ({ value })),
+    errors: values.map(() => undefined),
+    period: { fromMs: at, toMs: at + 40, aheadMs: 0 },
+  }
+}
+
+const names = ['ann', 'ben']
+/** The noise of two runs that differ only by chance and time. */
+function learned(one: Snapshot, other: Snapshot): Noise {
+  const noise = new Noise()
+  expect(learnNoise(noise, one, other, names).unexplained).toBeUndefined()
+  expect(outcomeOf(one, noise)).toEqual(outcomeOf(other, noise))
+  return noise
+}
+
+describe('instants', () => {
+  const period = { fromMs: NOON, toMs: NOON + 40, aheadMs: 0 }
+  it.each([
+    ['2026-05-04T12:00:00.017123+00:00', 'now'],
+    ['2026-05-04 14:00:00.02+02', 'now'],
+    ['2026-05-04', 'now'],
+    [String(NOON / 1_000), 'now'],
+    [String(NOON + 20), 'now'],
+    ['12:00:00', 'now'],
+    ['2026-05-05T12:00:00.030Z', 'now + 1 d'],
+    ['2026-05-04T12:00:30.005Z', 'now + 30 s'],
+    ['2026-05-04T11:59:00.005Z', 'now - 1 min'],
+    ['ann', undefined],
+    ['12', undefined],
+  ])('%s is %s', (text, distance) => {
+    expect(distanceText(text, period)).toBe(distance)
+  })
+})
+
+describe('noise', () => {
+  const row = (r: Row['r'], t = 'abo'): Row => ({ t, r })
+
+  it('a date that depends on the clock is compared by its distance, so that a lost day shows', () => {
+    const paid = (at: number, days: number) =>
+      run([row({ until: new Date(at + days * DAY).toISOString() })], { at })
+    const noise = learned(paid(NOON, 2), paid(NOON + 5_000, 2))
+    expect(outcomeOf(paid(NOON + 60_000, 2), noise)).toEqual(outcomeOf(paid(NOON, 2), noise))
+    expect(outcomeOf(paid(NOON, 1), noise)).not.toEqual(outcomeOf(paid(NOON, 2), noise))
+  })
+
+  it('a constant date in the same column stays as it is', () => {
+    const both = (at: number, fixed = '2040-01-01T00:00:00Z') =>
+      run([row({ until: new Date(at).toISOString() }), row({ until: fixed })], { at })
+    const noise = learned(both(NOON), both(NOON + 5_000))
+    expect(outcomeOf(both(NOON + 90_000), noise)).toEqual(outcomeOf(both(NOON), noise))
+    expect(outcomeOf(both(NOON, '2040-01-02T00:00:00Z'), noise)).not.toEqual(outcomeOf(both(NOON), noise))
+  })
+
+  it('random codes are named, so that two equal ones differ from two different ones', () => {
+    const codes = (a: string, b: string) => run([row({ who: 'ann', code: a }), row({ who: 'ben', code: b })])
+    const noise = learned(codes('V1StGXR8', 'Zn29fkQp'), codes('a8Kd72mN', 'Lk3jd9sW'))
+    expect(outcomeOf(codes('Qw8erTy1', 'pL0oKm9N'), noise)).toEqual(
+      outcomeOf(codes('V1StGXR8', 'Zn29fkQp'), noise),
+    )
+    expect(outcomeOf(codes('Qw8erTy1', 'Qw8erTy1'), noise)).not.toEqual(
+      outcomeOf(codes('a8Kd72mN', 'Lk3jd9sW'), noise),
+    )
+  })
+
+  it('a random word within a text, or in JSON within a text, leaves the rest of it', () => {
+    const mail = (code: string, who: string) =>
+      run([row({ body: `order ${code} of ${who}`, data: JSON.stringify({ code, who }) })], {
+        values: [{ location: `/orders/${code}` }],
+      })
+    const noise = learned(mail('V1StGXR8', 'ann'), mail('Zn29fkQp', 'ann'))
+    expect(outcomeOf(mail('a8Kd72mN', 'ann'), noise)).toEqual(outcomeOf(mail('V1StGXR8', 'ann'), noise))
+    expect(outcomeOf(mail('a8Kd72mN', 'ben'), noise).rows).not.toBe(
+      outcomeOf(mail('V1StGXR8', 'ann'), noise).rows,
+    )
+  })
+
+  it('generated ids get names by what refers to them', () => {
+    const order = (id: number, who: string): Row => row({ id: mark(String(id)), who }, 'orders')
+    const item = (id: number, of: number, dish: string): Row =>
+      row({ id: mark(String(id)), order: mark(String(of)), dish }, 'item')
+    const at = (...rows: Row[]) => outcomeOf(run(rows), new Noise()).rows
+    const right = at(order(1, 'ann'), order(2, 'ben'), item(5, 1, 'soup'), item(6, 2, 'rice'))
+    expect(at(order(9, 'ben'), order(8, 'ann'), item(7, 8, 'soup'), item(6, 9, 'rice'))).toBe(right)
+    expect(at(order(1, 'ann'), order(2, 'ben'), item(5, 2, 'soup'), item(6, 1, 'rice'))).not.toBe(right)
+  })
+
+  it('another number of rows is not noise', () => {
+    const found = learnNoise(new Noise(), run([row({ n: 1 })]), run([row({ n: 1 }), row({ n: 1 })]), names)
+    expect(found.unexplained).toBe('abo has 1 row, then 2 rows')
+  })
+})
+
+describe('serial orders', () => {
+  const balance = (n: unknown, t = 'account'): Snapshot => run([{ t, r: { balance: n } }], { values: [null] })
+  const learn = (...runs: Snapshot[]) => learnSerialRuns('deposits', ['ann'], [{ order: [0], runs }])
+
+  it('that count on from run to run have no setup that restores them', () => {
+    expect(() => learn(balance(97), balance(94), balance(91))).toThrow(
+      /race "deposits": the serial order ann gave two different outcomes: account.balance is 97, then 94, then 91/,
+    )
+    expect(() => learn(balance('on'), balance('off'), balance('on'))).toThrow(
+      /account.balance is on, then off/,
+    )
+  })
+
+  it('that number their requests have names, not balances', () => {
+    const { noise } = learn(balance('request 1'), balance('request 3'), balance('request 5'))
+    expect(outcomeOf(balance('request 9'), new Noise(noise))).toEqual(
+      outcomeOf(balance('request 3'), new Noise(noise)),
+    )
+  })
+
+  it('have names that contain the same number twice', () => {
+    const holder = (n: number) => balance(`ann:${n}:1`)
+    expect(learn(holder(1), holder(3), holder(5)).firstRun).toBeUndefined()
+  })
+
+  it('whose numbers merely vary are measurements', () => {
+    const { noise } = learn(balance(3), balance(0), balance(7))
+    expect(outcomeOf(balance(12), new Noise(noise))).toEqual(outcomeOf(balance(0), new Noise(noise)))
+  })
+
+  it('whose first run alone differs have something that outlives the set-up', () => {
+    expect(learn(balance('new'), balance('old'), balance('old')).firstRun).toBe(
+      'account.balance is new, then old',
+    )
+    expect(learn(balance('old'), balance('old'), balance('old')).firstRun).toBeUndefined()
+  })
+})
+
+describe('ids of SQLite', () => {
+  const tables = [
+    { name: 'orders', own: ['id'], refs: [] },
+    { name: 'item', own: ['id'], refs: [{ column: 'order_id', table: 'orders' }] },
+    { name: 'room', own: [], refs: [] },
+  ]
+  const order = (id: number, who: string): Row => ({ t: 'orders', r: { id, who } })
+  const at = (before: Row[], after: Row[], value?: unknown) => {
+    const marked = markIds(tables, before, after)
+    return outcomeOf(run([...marked.rows], { values: [marked.value(value)] }), new Noise())
+  }
+
+  it('are known by their columns, and only if the tasks created them', () => {
+    expect(at([], [order(1, 'ann')])).toEqual(at([], [order(7, 'ann')]))
+    expect(at([order(1, 'ann')], [order(1, 'ann')]).rows).toContain('"id":1')
+    const room: Row = { t: 'room', r: { id: 7 } }
+    expect(at([room], [room, order(7, 'ann')]).rows).toContain('room {"id":7}')
+  })
+
+  it('are renamed in returned values too', () => {
+    const both = [order(1, 'ann'), order(2, 'ben')]
+    const value = (id: number) => at([], both, { lastInsertRowid: id }).values
+    expect(value(1)).not.toEqual(value(2))
+    expect(value(1)).toEqual(at([], [order(4, 'ben'), order(5, 'ann')], { lastInsertRowid: 5 }).values)
+  })
+
+  it('are found in references without a foreign key by their names', () => {
+    expect(
+      refsByName(
+        ['order_id', 'category_id', 'userId', 'id', 'paid', 'note'],
+        ['public.orders', 'public.categories', 'public."User"'],
+      ),
+    ).toEqual([
+      { column: 'order_id', table: 'public.orders' },
+      { column: 'category_id', table: 'public.categories' },
+      { column: 'userId', table: 'public."User"' },
+    ])
+  })
+})
