@@ -55,10 +55,12 @@ export interface Given {
   readonly io: Io
 }
 
-/** What a command found. `text` is for people, `data` is what `--json` prints; only one of them is shown. */
+/** The result of a command. */
 export interface Report {
   readonly exitCode: number
-  readonly text: string
+  /** Lines for people. `terminalText` escapes line breaks in them. */
+  readonly text: readonly string[]
+  /** Printed instead of `text` with `--json`. */
   readonly data: unknown
 }
 

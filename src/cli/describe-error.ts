@@ -1,4 +1,4 @@
-import { type HoldfastError, isHoldfastError } from '../core/errors.ts'
+import { isHoldfastError, type OlderError } from '../core/errors.ts'
 import { CliError, usageError } from './cli-error.ts'
 import { EXIT } from './command.ts'
 
@@ -15,7 +15,7 @@ export interface DescribedError {
 const UNAVAILABLE = ['STORE_UNAVAILABLE', 'LOCK_ENGINE_UNAVAILABLE']
 
 /** Nothing was searched: 1 would say that a race was found. */
-const NOT_SEARCHED = ['RACE_CLONE_FAILED', 'RACE_MODULE_UNLOADABLE']
+const NOT_SEARCHED = ['RACE_BUSY', 'RACE_CLONE_FAILED', 'RACE_MODULE_UNLOADABLE']
 
 /** `pg` reads its address only when it connects. The text is not repeated: it may hold a password. */
 const ADDRESS = usageError(
@@ -51,7 +51,7 @@ export function describeError(error: unknown): DescribedError {
 }
 
 /** The driver says why a server cannot be reached (refused, unknown host, password); that is what helps. */
-function because({ code: ours, cause }: HoldfastError): string {
+function because({ code: ours, cause }: Pick<OlderError, 'code' | 'cause'>): string {
   if (![...UNAVAILABLE, 'STATEMENT_FAILED'].includes(ours) || !(cause instanceof Error)) return ''
   const { code, message, errors } = cause as Error & { code?: string; errors?: unknown[] }
   // Node tries each address of a name; the errors of all of them differ in the address alone.
@@ -61,7 +61,7 @@ function because({ code: ours, cause }: HoldfastError): string {
 }
 
 /** For the codes whose own text has no remedy that fits a command. */
-function remedy({ code, message }: HoldfastError): string {
+function remedy({ code, message }: Pick<OlderError, 'code' | 'message'>): string {
   if (code === 'LOCK_ENGINE_UNAVAILABLE' || /could not be reached|lost the connection/.test(message))
     return ': check the address, and that the server runs'
   if (message.includes('could not open the file')) return ': check the path, and the rights of its folder'

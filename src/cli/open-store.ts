@@ -50,7 +50,7 @@ const CONNECT_MS = 8_000
  *
  * Unless `create` is set, an SQLite file that does not exist is an error: opening it would make an empty one. Unless
  * `anyRevision` is set, tables that this code cannot work with are an error too, before anything is read or written.
- * @throws CliError for an address that cannot be read, a missing file or a missing driver; SchemaRevisionError
+ * @throws CliError for an address that cannot be read, a missing file or a missing driver; SCHEMA_REVISION
  */
 export async function withStore<T>(
   given: Given,

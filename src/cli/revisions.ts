@@ -1,5 +1,6 @@
+import { HoldfastError } from '../core/errors.ts'
 import type { Store, TableSet } from '../store/index.ts'
-import { SchemaRevisionError, sql } from '../store/index.ts'
+import { sql } from '../store/index.ts'
 import { missingTables, tablesOf } from './missing-tables.ts'
 
 export interface Revision {
@@ -38,12 +39,12 @@ export async function readRevisions(store: Store, sets: readonly TableSet[]): Pr
 /**
  * Refuses tables that this code cannot work with. Parts that were never migrated are let through: a command says so when
  * it comes to them, and an application may use some parts only.
- * @throws SchemaRevisionError naming the first such part
+ * @throws SCHEMA_REVISION naming the first such part
  */
 export async function refuseUnfit(store: Store, sets: readonly TableSet[]): Promise<void> {
   for (const { capability, found, needed, state } of await readRevisions(store, sets)) {
     if (state === 'older' || state === 'unreadable')
-      throw new SchemaRevisionError(capability, { found, needed })
+      throw new HoldfastError('SCHEMA_REVISION', { capability: capability, found, needed })
   }
 }
 

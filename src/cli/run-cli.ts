@@ -5,10 +5,11 @@ import { commandHelp, overview } from './help.ts'
 import type { Io } from './io.ts'
 import { parse } from './parse.ts'
 import { tellError, toJson } from './tell-error.ts'
+import { terminalText } from './terminal-text.ts'
 
 /**
- * Runs one command line and gives its exit code. Never throws: what went wrong is one sentence on standard error, and
- * with `--json` also an object `{ error }` on standard output.
+ * Runs one command line and returns its exit code. Never throws: an error is one sentence on standard error, and with
+ * `--json` also an object `{ error }` on standard output.
  */
 export async function runCli(
   argv: readonly string[],
@@ -35,7 +36,7 @@ export async function runCli(
       case 'run': {
         const { command, values, positionals } = parsed
         const { exitCode, text, data } = await command.run({ values, positionals, io })
-        io.out(json ? toJson(data) : text)
+        io.out(json ? toJson(data) : terminalText(text, io))
         return exitCode
       }
     }

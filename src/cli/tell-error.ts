@@ -2,23 +2,30 @@ import { printable } from '../core/printable.ts'
 import { CliError } from './cli-error.ts'
 import { describeError } from './describe-error.ts'
 import type { Io } from './io.ts'
+import { quoted, terminalText } from './terminal-text.ts'
 
-/** Says what went wrong, and gives the exit code. */
+/** Prints the error and returns the exit code. */
 export function tellError(
   error: unknown,
   { io, json, verbose }: { readonly io: Io; readonly json: boolean; readonly verbose: boolean },
 ): number {
   const { exitCode, code, outcome, message } = describeError(error)
-  io.err(`holdfast: ${printable(message)}\n`)
-  if (verbose) io.err(`${stacksOf(error)}\n`)
-  else if (error instanceof CliError) for (const frame of error.frames) io.err(`    ${frame}\n`)
+  const more = verbose
+    ? quoted(stacksOf(error))
+    : error instanceof CliError
+      ? error.frames.map((frame) => `    ${frame}`)
+      : []
+  io.err(terminalText([`holdfast: ${message}`, ...more], { colour: false }))
   if (json) io.out(toJson({ error: { code, outcome, message } }))
   return exitCode
 }
 
-/** Epochs and sequence numbers are text, since readers of JSON round beyond 2^53. */
+/**
+ * Epochs and sequence numbers are strings, because readers of JSON round numbers beyond 2^53. JSON allows control characters
+ * above U+007F in strings, and a terminal executes some of them, so they are escaped.
+ */
 export function toJson(data: unknown): string {
-  return `${JSON.stringify(data, (_, value) => (typeof value === 'bigint' ? value.toString() : value))}\n`
+  return `${printable(JSON.stringify(data, (_, value) => (typeof value === 'bigint' ? value.toString() : value)))}\n`
 }
 
 function stacksOf(error: unknown): string {

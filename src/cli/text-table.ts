@@ -1,5 +1,8 @@
-/** Lines with the cells of each column below one another, two blanks between columns. `right` columns are for numbers. */
-export function alignColumns(rows: readonly (readonly string[])[], right: readonly number[] = []): string[] {
+import { printableLine } from '../core/printable.ts'
+
+/** Returns one line per row, with aligned columns. Escapes the cells. Columns in `right` are aligned to the right. */
+export function alignColumns(cells: readonly (readonly string[])[], right: readonly number[] = []): string[] {
+  const rows = cells.map((row) => row.map(printableLine))
   const widths: number[] = []
   for (const row of rows) {
     row.forEach((cell, i) => {

@@ -1,4 +1,4 @@
-/** `holdfast check` as a process: exit codes, limits, the page. Uses the build. */
+/** `holdfast check`: exit codes, limits, the page. Uses the build, because the command starts a process that checks. */
 import { spawn } from 'node:child_process'
 import { readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
@@ -16,8 +16,30 @@ interface Ended {
   readonly err: string
 }
 
-const check = (...args: string[]): Promise<Ended> => checkInput('', ...args)
+const built = fileURLToPath(new URL('../../dist/cli/run-cli.js', import.meta.url))
+const { runCli }: typeof import('../../src/cli/run-cli.ts') = await import(built)
+const home = process.cwd()
+process.chdir(folder.path)
+afterAll(() => process.chdir(home))
 
+/** Runs the command in this process, which saves one start of Node for each of many calls. */
+async function check(...args: string[]): Promise<Ended> {
+  let [out, err] = ['', '']
+  const io = {
+    out: (text: string) => {
+      out += text
+    },
+    err: (text: string) => {
+      err += text
+    },
+    colour: false,
+    env: process.env,
+  }
+  const code = await runCli(['check', ...args], io)
+  return { code, out, err }
+}
+
+/** Runs the command as a process with `input` on its standard input. */
 async function checkInput(input: string | Uint8Array, ...args: string[]): Promise<Ended> {
   const child = spawn(process.execPath, [main, 'check', ...args], { cwd: folder.path })
   child.stdin.on('error', () => {}) // a command that does not read it may have ended
@@ -57,7 +79,7 @@ const hard = file(
 )
 
 it('ends with 0 for a valid history', async () => {
-  expect(await check(good, '--model', 'register')).toMatchObject({
+  expect(await checkInput('', good, '--model', 'register')).toMatchObject({
     code: 0,
     out: expect.stringMatching(/^valid: 2 operations, model register/),
     err: '',
@@ -163,9 +185,9 @@ it('takes a model in TypeScript, and ends with 64 for a module that is none', as
   // As in a project that has tsx.
   symlinkSync(fileURLToPath(new URL('../../node_modules', import.meta.url)), folder.file('node_modules'))
   const model = file('any.ts', 'export default { init: (): number => 0, step: (state: number) => state }')
-  expect((await check(good, '--model', model)).code).toBe(0)
+  expect((await checkInput('', good, '--model', model)).code).toBe(0)
   const none = file('none.ts', 'export default { init: () => 0 }')
-  expect(await check(good, '--model', none)).toEqual({
+  expect(await checkInput('', good, '--model', none)).toEqual({
     code: 64,
     out: '',
     err: expect.stringMatching(
@@ -181,7 +203,7 @@ it('says that the total of a bank proves no level', async () => {
 })
 
 it.each([
-  ['{"process":0,"type":"invoke","f":"read"}\n{"process":', [], /line 2: no JSON/],
+  ['{"process":0,"type":"invoke","f":"read"}\n{"process":', [], /line 2: not JSON/],
   ['{:process 0, :type :ok', [], /line 1: "}" is missing/],
   ['', [], /the history is empty/],
   ['Dear Sir', [], /no known format begins like this/],

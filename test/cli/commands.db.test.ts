@@ -36,7 +36,7 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
         expect([code, out]).toEqual([1, expect.stringMatching(/PROBLEM .*tables are missing/)])
       else if (command.startsWith('migrate'))
         expect([code, out]).toEqual([0, expect.stringMatching(/would migrate/)])
-      else expect([code, err]).toEqual([1, expect.stringMatching(/are missing; run "holdfast migrate"/)])
+      else expect([code, err]).toEqual([1, expect.stringMatching(/do not exist; run "holdfast migrate"/)])
     }
   })
 
@@ -108,7 +108,7 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
       expect([command, code, err]).toEqual([
         command,
         1,
-        expect.stringMatching(/"saga" are at revision 99, which/),
+        expect.stringMatching(/"saga" have revision 99, which/),
       ])
     }
     const doctor = await holdfast(['doctor', ...argv])

@@ -130,16 +130,16 @@ describe.each(['sqlite', 'postgres'] as const)('dead letters on %s', (kind) => {
     expect([code, out]).toEqual([0, 'brought back 2 dead letters\n'])
     expect(await left()).toEqual(['audit', 'cook'])
     const rows = await store.query(
-      sql`select name, partition, attempts, message_id, topic, key, payload, headers, published_at_ms from ${store.table('outbox')} order by sequence`,
+      sql`select name, partition_no, attempts, message_id, topic, message_key, payload, headers, published_at_ms from ${store.table('outbox')} order by sequence`,
     )
     expect(rows.map((r) => ({ ...r, published_at_ms: Number(r.published_at_ms) }))).toEqual(
       ['placed', 'paid'].map((name) => ({
         name: 'default',
-        partition: 3,
+        partition_no: 3,
         attempts: 0,
         message_id: `m-${name}`,
         topic: `order.${name}`,
-        key: 'o-1',
+        message_key: 'o-1',
         payload: `{"of":"${name}"}`,
         headers: '{"a":"b"}',
         published_at_ms: 5,

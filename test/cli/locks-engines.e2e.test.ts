@@ -1,6 +1,6 @@
 /** `holdfast locks` as a process, against each engine outside of the store. Uses the build. */
 import { randomUUID } from 'node:crypto'
-import { cpSync, mkdirSync } from 'node:fs'
+import { cpSync, mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { Etcd3 } from 'etcd3'
@@ -18,6 +18,9 @@ import { until } from '../support/wait.ts'
 import { runHoldfast } from './process.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
+const { dependencies } = JSON.parse(readFileSync(join(root, 'package.json'), 'utf8')) as {
+  readonly dependencies: Readonly<Record<string, string>>
+}
 const folder = tempFolder('cli-locks')
 afterAll(folder.remove)
 
@@ -40,18 +43,18 @@ function describeEngine(url: string, prefix: string, connect: () => Service): vo
       const listed = await run('list')
       expect(listed.err).toBe('')
       expect(listed.out).toMatch(
-        /^name +mode +holder +token +age +left +waiters\ninvoice:42 +exclusive +host:1\/1 +\d+ .* 1\n$/,
+        /^name +mode +holder +token +age +left +waiters\ninvoice:42 +exclusive +host:1:\S+\/1 +\d+ .* 1\n$/,
       )
       const shown = JSON.parse((await run('show', 'invoice:42', '--json')).out)
       expect(shown).toMatchObject({
         name: 'invoice:42',
-        holders: [{ holder: 'host:1/1', token: `${lock.token}`, ageMs: expect.any(Number) }],
-        waiters: [{ holder: 'host:1/2' }],
+        holders: [{ holder: lock.holder, token: `${lock.token}`, ageMs: expect.any(Number) }],
+        waiters: [{ holder: lock.holder.replace(/1$/, '2') }],
       })
       expect((await run('release', 'invoice:42')).code).toBe(64)
       expect(await run('release', 'invoice:42', '--force')).toEqual({
         code: 0,
-        out: `released invoice:42 of host:1/1, token ${lock.token}\n`,
+        out: `released invoice:42 of ${lock.holder}, token ${lock.token}\n`,
         err: '',
       })
       await (await next).release()
@@ -62,7 +65,7 @@ function describeEngine(url: string, prefix: string, connect: () => Service): vo
       await locks.close()
       close()
     }
-  }, 60_000)
+  })
 }
 
 describeWith(await redisServer(), 'locks in Redis', (url) => {
@@ -94,6 +97,11 @@ describe('where nobody answers, or no driver is installed', () => {
   mkdirSync(installed, { recursive: true })
   cpSync(join(root, 'dist'), join(installed, 'dist'), { recursive: true })
   cpSync(join(root, 'package.json'), join(installed, 'package.json'))
+  // The dependencies of the package, without the drivers.
+  for (const name of Object.keys(dependencies))
+    cpSync(join(root, 'node_modules', name), join(folder.path, 'bare/node_modules', name), {
+      recursive: true,
+    })
   const bare = { file: join(installed, 'dist/cli/main.js'), cwd: join(folder.path, 'bare') }
 
   it.each([

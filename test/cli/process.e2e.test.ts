@@ -69,6 +69,7 @@ describe('where no driver is installed', () => {
     mkdirSync(installed, { recursive: true })
     cpSync(join(root, 'dist'), join(installed, 'dist'), { recursive: true })
     cpSync(join(root, 'package.json'), join(installed, 'package.json'))
+    cpSync(join(root, 'node_modules/valibot'), join(cwd, 'node_modules/valibot'), { recursive: true })
   })
 
   it('names the package for PostgreSQL', async () => {

@@ -3,6 +3,7 @@ import { passedBounds } from '../../src/cli/commands/status.ts'
 import { ratesBetween } from '../../src/cli/status/measure-rates.ts'
 import { printStatus } from '../../src/cli/status/print-status.ts'
 import type { Status } from '../../src/cli/status/read-status.ts'
+import { isSimilar, judgeTopics } from '../../src/cli/status/unattended.ts'
 
 const quiet: Status = {
   outboxes: [],
@@ -12,6 +13,7 @@ const quiet: Status = {
   deadLetters: [],
   twoPhase: [],
   prepared: { count: 0, oldestAgeMs: 0 },
+  unattended: [],
   sagas: undefined,
 }
 const busy: Status = {
@@ -29,20 +31,41 @@ const busy: Status = {
   deadLetters: [{ source: 'outbox/default', topic: 'order.placed', count: 2, oldestAgeMs: 90_000 }],
   twoPhase: [{ log: 'default', open: 1, oldestAgeMs: 4_000 }],
   prepared: { count: 2, oldestAgeMs: 61_000 },
+  unattended: [
+    {
+      kind: 'topic',
+      level: 'warning',
+      subject: 'topic "x"',
+      found: '1 message waits',
+      advice: 'read it',
+      oldestAgeMs: 70_000,
+    },
+    {
+      kind: 'empty-topic',
+      level: 'note',
+      subject: 'group "g" of topic "y"',
+      found: 'nothing comes',
+      advice: '',
+      oldestAgeMs: undefined,
+    },
+  ],
   sagas: {
     inFlight: 7,
     stuck: 1,
     oldestAgeMs: 90_000,
     unheld: 2,
     overdue: 1,
+    oldestDueMs: 65_000,
     stepMs: { p50: 4, p95: 20 },
     stuckSagas: [{ id: 'order-17', name: 'place-order', ageMs: 90_000, reason: 'undo of step "pay": no' }],
   },
 }
 
 describe('status', () => {
-  it('says what waits, who relays it and what was given up', () => {
-    expect(printStatus(busy, { publishedPerSecond: 12.5, relayedPerSecond: 10, overMs: 2_000 })).toBe(`\
+  it('shows waiting work, its holders, dead letters and warnings', () => {
+    expect(
+      printStatus(busy, { publishedPerSecond: 12.5, relayedPerSecond: 10, overMs: 2_000 }).join('\n'),
+    ).toBe(`\
 outbox   backlog  lag   failing  later
 default  12       61 s  1        2
 
@@ -65,32 +88,37 @@ default        1               4.0 s
 
 prepared transactions: 2, the oldest for 61 s
 
-WARNING: a two-phase transaction was left behind and keeps its locks: is a recovery running, and every participant up? See "holdfast two-phase list"
-
 sagas: 7 in flight, 1 stuck, the oldest is 90 s old, a step takes 4 ms (95 %: 20 ms)
 
 stuck saga   id        age   reason
 place-order  order-17  90 s  undo of step "pay": no
 
+WARNING: 1 message waits; read it
 WARNING: sagas in partitions that no runner holds: 2; is a runner of their group running?
-
-WARNING: sagas that are due and not taken up: 1; does a runner know their names, and has it room?
-`)
+WARNING: sagas that are due and not taken up: 1; does a runner know their names, and has it room?`)
   })
 
   it('says that nothing waits', () => {
-    expect(printStatus(quiet, undefined)).toBe(
-      'outbox: nothing waits\n\nleases: none\n\ndead letters: none\n',
-    )
+    expect(printStatus(quiet, undefined)).toEqual([
+      'outbox: nothing waits',
+      '',
+      'leases: none',
+      '',
+      'dead letters: none',
+    ])
   })
 
   it.each([
-    [busy, { lagMaxMs: 60_000, deadMax: undefined, stuckMax: 1 }, ['the outbox "default" lags by 61 s']],
-    [busy, { lagMaxMs: 61_000, deadMax: 2, stuckMax: undefined }, []],
+    [
+      busy,
+      { lagMaxMs: 60_000, deadMax: undefined, stuckMax: 4 },
+      ['outbox "default" lags by 61 s', 'topic "x" lags by 70 s', 'the oldest due saga lags by 65 s'],
+    ],
+    [busy, { lagMaxMs: 70_000, deadMax: 2, stuckMax: undefined }, []],
     [busy, { lagMaxMs: undefined, deadMax: 1, stuckMax: undefined }, ['there are 2 dead letters']],
-    [busy, { lagMaxMs: undefined, deadMax: undefined, stuckMax: 0 }, ['1 saga is stuck']],
+    [busy, { lagMaxMs: undefined, deadMax: undefined, stuckMax: 3 }, ['sagas: 1 stuck, 3 without a runner']],
     [quiet, { lagMaxMs: 0, deadMax: 0, stuckMax: 0 }, []],
-  ])('a bound is passed only beyond it', (status, bounds, problems) => {
+  ])('reports a bound only if it is exceeded', (status, bounds, problems) => {
     expect(passedBounds(status, bounds)).toEqual(problems)
   })
 
@@ -102,5 +130,38 @@ WARNING: sagas that are due and not taken up: 1; does a runner know their names,
       relayedPerSecond: 20,
       overMs: 2_000,
     })
+  })
+
+  const topic = (name: string, published: number, group: string | null) => ({
+    topic: name,
+    published,
+    messages: published,
+    oldest: 0,
+    group_name: group,
+  })
+
+  it.each([
+    ['a topic that a group reads', [topic('order.placed', 3, 'billing')], []],
+    ['a topic without messages and groups', [topic('order.placed', 0, null)], []],
+    ['a first consumer', [topic('order.placed', 0, 'billing')], ['empty-topic note']],
+    ['an unread topic', [topic('order.placed', 3, null)], ['topic warning']],
+    [
+      'a misspelled topic',
+      [topic('order.placed', 3, null), topic('orders.placed', 0, 'billing')],
+      ['topic warning', 'empty-topic warning'],
+    ],
+  ])('judges %s', (_, topics, expected) => {
+    expect(judgeTopics(topics).map(({ kind, level }) => `${kind} ${level}`)).toEqual(expected)
+  })
+
+  it.each([
+    ['order.placed', 'orders.placed', true],
+    ['order.placed', 'Order_Placed', true],
+    ['order.placed', 'order.palced', true],
+    ['order.placed', 'order.paid', false],
+    ['order.placed.v1', 'order.placed.v2', false],
+    ['a', 'b', true],
+  ])('compares the names %s and %s', (a, b, expected) => {
+    expect(isSimilar(a, b)).toBe(expected)
   })
 })

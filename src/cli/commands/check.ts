@@ -1,6 +1,5 @@
 import { statSync } from 'node:fs'
 import { basename } from 'node:path'
-import { printable } from '../../core/printable.ts'
 import {
   FORMATS,
   type Format,
@@ -147,12 +146,13 @@ function reportOf(verdict: Verdict, path: string, given: Given): Report {
 
 const SHOWN_MAX = 5
 
-function textOf(verdict: Verdict, html: string | undefined): string {
+function textOf(verdict: Verdict, html: string | undefined): string[] {
   const level = verdict.level === undefined ? '' : ` at ${verdict.level}`
   const lines = [
     `${verdict.verdict}: ${verdict.operations.toLocaleString('en')} operation${verdict.operations === 1 ? '' : 's'}, model ${verdict.model}${level}, ${verdict.seconds.toFixed(2)} s`,
   ]
   if (verdict.reason !== undefined) lines.push(`  ${verdict.reason}`)
+  if (verdict.note !== undefined) lines.push(`  note: ${verdict.note}`)
   for (const { type, explanation, operations } of verdict.anomalies.slice(0, SHOWN_MAX)) {
     lines.push('', `${type}`, `  ${explanation}`)
     const nameWidth = Math.max(...operations.map((o) => o.name.length))
@@ -164,7 +164,7 @@ function textOf(verdict: Verdict, html: string | undefined): string {
   const more = verdict.anomalies.length - SHOWN_MAX
   if (more > 0) lines.push('', `and ${more} more: see --json or --html`)
   if (html !== undefined) lines.push('', `report: ${html}`)
-  return printable(`${lines.join('\n')}\n`)
+  return lines
 }
 
 function oneOf<T extends string>(given: Given, name: string, allowed: readonly T[]): T | undefined {

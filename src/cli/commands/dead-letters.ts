@@ -8,6 +8,7 @@ import { parseAge, printAge } from '../age.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { type Command, EXIT, flag, type Given, type OptionSpec, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
+import { quoted } from '../terminal-text.ts'
 import { alignColumns } from '../text-table.ts'
 import { readLimit } from '../whole-number.ts'
 
@@ -152,10 +153,10 @@ function change({
         const letters = deadLetters(store)
         const missing = await idsWithout(letters, filter)
         const { count } = await act(letters, all ? ALL : filter, dryRun)
-        const text = `${dryRun ? 'would have ' : ''}${done} ${count} dead ${count === 1 ? 'letter' : 'letters'}\n`
-        if (missing.length === 0) return { exitCode: EXIT.ok, text, data: { count, dryRun } }
-        const others = missing.map((id) => `there is no such dead letter: ${id}\n`).join('')
-        return { exitCode: EXIT.problem, text: text + others, data: { count, dryRun, missing } }
+        const text = `${dryRun ? 'would have ' : ''}${done} ${count} dead ${count === 1 ? 'letter' : 'letters'}`
+        if (missing.length === 0) return { exitCode: EXIT.ok, text: [text], data: { count, dryRun } }
+        const others = missing.map((id) => `there is no such dead letter: ${id}`)
+        return { exitCode: EXIT.problem, text: [text, ...others], data: { count, dryRun, missing } }
       })
     },
   }
@@ -191,8 +192,8 @@ function readFilter(given: Given): DeadLetterFilter {
 
 const REASON_MAX = 70
 
-function printList(letters: readonly DeadLetter[], total: number, nowMs: number): string {
-  if (letters.length === 0) return 'no dead letters\n'
+function printList(letters: readonly DeadLetter[], total: number, nowMs: number): string[] {
+  if (letters.length === 0) return ['no dead letters']
   const rows = letters.map((l) => [
     l.id,
     l.source,
@@ -203,8 +204,7 @@ function printList(letters: readonly DeadLetter[], total: number, nowMs: number)
     `${l.retryRequested ? '(to be retried) ' : ''}${oneLine(l.reason)}`,
   ])
   const table = alignColumns([['id', 'of', 'topic', 'key', 'age', 'attempts', 'reason'], ...rows])
-  const more = total > letters.length ? `\n${letters.length} of ${total}: --limit shows more\n` : ''
-  return `${table.join('\n')}\n${more}`
+  return total > letters.length ? [...table, '', `${letters.length} of ${total}: --limit shows more`] : table
 }
 
 function oneLine(text: string): string {
@@ -212,7 +212,7 @@ function oneLine(text: string): string {
   return flat.length > REASON_MAX ? `${flat.slice(0, REASON_MAX - 1)}…` : flat
 }
 
-function printWhole(letter: DeadLetter, nowMs: number): string {
+function printWhole(letter: DeadLetter, nowMs: number): string[] {
   const { payload, stack, headers, publishedAtMs, failedAtMs } = letter
   const fields = alignColumns([
     ['id', letter.id],
@@ -226,5 +226,11 @@ function printWhole(letter: DeadLetter, nowMs: number): string {
     ['reason', `${letter.reason}${letter.errorCode === null ? '' : ` (${letter.errorCode})`}`],
     ...Object.entries(headers).map(([name, value]) => [`header ${name}`, value]),
   ])
-  return `${fields.join('\n')}\n\npayload\n${payload}\n${stack === null ? '' : `\nstack\n${stack}\n`}`
+  return [
+    ...fields,
+    '',
+    'payload',
+    ...quoted(payload),
+    ...(stack === null ? [] : ['', 'stack', ...quoted(stack)]),
+  ]
 }

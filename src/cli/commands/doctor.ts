@@ -9,9 +9,10 @@ import { readPostgresFacts } from '../doctor/postgres-facts.ts'
 import { judgeProxy, readProxyFacts } from '../doctor/proxy.ts'
 import { judgeSagas, readSagaFacts } from '../doctor/sagas.ts'
 import { judgeSqlite, readSqliteFacts } from '../doctor/sqlite-findings.ts'
-import { judgeTwoPhase, readTwoPhaseFacts } from '../doctor/two-phase.ts'
+import { judgeUnattended } from '../doctor/unattended.ts'
 import { type OpenedStore, STORE_OPTIONS, withStore } from '../open-store.ts'
 import { readLosses, readRevisions } from '../revisions.ts'
+import { readUnattended } from '../status/unattended.ts'
 import { wholeNumber } from '../whole-number.ts'
 
 /** How long the leases of a relay last unless told, the shortest of the defaults. */
@@ -19,7 +20,7 @@ const LEASE_MS = 5_000
 
 export const doctor: Command = {
   name: 'doctor',
-  summary: 'look for tables, rights, clocks and settings that will hurt',
+  summary: 'check tables, rights, clocks and settings, and find work that no process handles',
   description: [
     'Changes nothing. Ends with 1 when it found a problem; warnings count too with --strict.',
     'Run it as the role that the application uses: rights and timeouts belong to the role.',
@@ -63,7 +64,7 @@ export const doctor: Command = {
         const exitCode = bad.length > 0 ? EXIT.problem : EXIT.ok
         return {
           exitCode,
-          text: `${opened.label}\n${findings.map((f) => print(f, given.io.colour)).join('')}${summary(findings)}\n`,
+          text: [opened.label, ...findings.flatMap(print), summary(findings)],
           data: { store: opened.label, ok: exitCode === EXIT.ok, findings },
         }
       },
@@ -74,24 +75,24 @@ export const doctor: Command = {
 
 async function examine(opened: OpenedStore, { schema, ...plan }: Plan): Promise<Finding[]> {
   const { store } = opened
-  // First, since it goes through the store: what makes it fail is explained there.
+  // First, because the store explains why it cannot be reached.
   const found = await readRevisions(store, allTables)
   const revisions = [...judgeRevisions(found), ...judgeLosses(await readLosses(store, allTables, found))]
   const clock = judgeClock(await measureClock(store))
-  const twoPhase = judgeTwoPhase(await readTwoPhaseFacts(store))
+  const unattended = judgeUnattended(await readUnattended(store))
   const sagas = judgeSagas(await readSagaFacts(store))
   if (opened.kind === 'sqlite') {
     return [
       ...revisions,
       clock,
-      ...twoPhase,
+      ...unattended,
       ...sagas,
       ...judgeSqlite(await readSqliteFacts(store, opened.path)),
     ]
   }
   const proxy = judgeProxy(await readProxyFacts(opened.pool))
   const facts = await readPostgresFacts(opened.pool, { prefix: store.tableName(''), schema })
-  return [...revisions, clock, ...twoPhase, ...sagas, proxy, ...judgePostgres(facts, plan)]
+  return [...revisions, clock, ...unattended, ...sagas, proxy, ...judgePostgres(facts, plan)]
 }
 
 interface Plan {
@@ -115,17 +116,10 @@ function readPlan(given: Given): Plan {
 /** More than any server takes. */
 const COUNT = { min: 1, max: 100_000 }
 
-const LABELS = {
-  ok: ['ok     ', 32],
-  note: ['note   ', 36],
-  warning: ['WARNING', 33],
-  problem: ['PROBLEM', 31],
-} as const
+const LABELS = { ok: 'ok     ', note: 'note   ', warning: 'WARNING', problem: 'PROBLEM' } as const
 
-function print({ level, found, advice }: Finding, colour: boolean): string {
-  const [label, code] = LABELS[level]
-  const shown = colour ? `\u001b[${code}m${label}\u001b[0m` : label
-  return `  ${shown}  ${found}\n${advice === undefined ? '' : `           ${advice}\n`}`
+function print({ level, found, advice }: Finding): string[] {
+  return [`  ${LABELS[level]}  ${found}`, ...(advice === undefined ? [] : [`           ${advice}`])]
 }
 
 function summary(findings: readonly Finding[]): string {

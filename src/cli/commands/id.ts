@@ -77,7 +77,7 @@ const next: Command = {
         (id) =>
           `${prefix === undefined ? '' : `${prefix}_`}${checkDigit ? codec.encodeChecked(id) : codec.encode(id)}`,
       )
-      return { exitCode: EXIT.ok, text: `${texts.join('\n')}\n`, data: { ids: texts } }
+      return { exitCode: EXIT.ok, text: texts, data: { ids: texts } }
     } finally {
       await ids.close()
     }
@@ -105,7 +105,7 @@ const decode: Command = {
     const { instance, sequence } = splitRaw(permutationOf(given).decode(id))
     return {
       exitCode: EXIT.ok,
-      text: `instance ${instance}, sequence ${sequence}\n`,
+      text: [`instance ${instance}, sequence ${sequence}`],
       data: { instance, sequence: sequence.toString() },
     }
   },
@@ -162,10 +162,10 @@ async function inspectState(path: string) {
   return { exitCode: EXIT.ok, text: lines(data), data }
 }
 
-function lines(data: object): string {
+function lines(data: object): string[] {
   const entries = Object.entries(data).filter(([, value]) => value !== null)
   const width = Math.max(...entries.map(([name]) => name.length))
-  return entries.map(([name, value]) => `${name.padEnd(width)}  ${value}\n`).join('')
+  return entries.map(([name, value]) => `${name.padEnd(width)}  ${value}`)
 }
 
 /** Here public keys need no warning: whoever decodes by hand knows which they are. */

@@ -75,8 +75,8 @@ const release: Command = {
       const name = given.positionals[0] as string
       const info = await locks.forceRelease(name)
       if (info === undefined) throw notHeld(name)
-      const text = info.holders.map(({ holder, token }) => `released ${name} of ${holder}, token ${token}\n`)
-      return { exitCode: EXIT.ok, text: text.join(''), data: { released: toJson(info) } }
+      const text = info.holders.map(({ holder, token }) => `released ${name} of ${holder}, token ${token}`)
+      return { exitCode: EXIT.ok, text, data: { released: toJson(info) } }
     })
   },
 }
@@ -87,8 +87,8 @@ function notHeld(name: string): CliError {
   return new CliError('NOT_FOUND', EXIT.problem, `nobody holds lock "${name}": see "holdfast locks list"`)
 }
 
-function printList(locks: readonly LockInfo[]): string {
-  if (locks.length === 0) return 'no lock is held\n'
+function printList(locks: readonly LockInfo[]): string[] {
+  if (locks.length === 0) return ['no lock is held']
   const rows = locks.flatMap((lock) =>
     lock.holders.map((entry, i) => [
       lock.name,
@@ -97,15 +97,15 @@ function printList(locks: readonly LockInfo[]): string {
       i === 0 ? `${lock.waiters.length}` : '',
     ]),
   )
-  return `${alignColumns([['name', 'mode', 'holder', 'token', 'age', 'left', 'waiters'], ...rows]).join('\n')}\n`
+  return alignColumns([['name', 'mode', 'holder', 'token', 'age', 'left', 'waiters'], ...rows])
 }
 
-function printWhole({ name, holders, waiters }: LockInfo): string {
+function printWhole({ name, holders, waiters }: LockInfo): string[] {
   const rows = [
     ...holders.map((entry) => ['holds', entry.mode, ...cells(entry)]),
     ...waiters.map((entry) => ['waits', entry.mode, ...cells(entry)]),
   ]
-  return `${name}\n${alignColumns([['', 'mode', 'holder', 'token', 'age', 'left'], ...rows]).join('\n')}\n`
+  return [name, ...alignColumns([['', 'mode', 'holder', 'token', 'age', 'left'], ...rows])]
 }
 
 function cells({ holder, token, ageMs, leftMs }: LockEntryInfo): string[] {

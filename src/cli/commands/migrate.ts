@@ -1,16 +1,11 @@
-import {
-  type MigrationStep,
-  migrate,
-  planMigration,
-  printMigrations,
-  SchemaRevisionError,
-  type Store,
-} from '../../store/index.ts'
+import { HoldfastError } from '../../core/errors.ts'
+import { type MigrationStep, migrate, planMigration, printMigrations, type Store } from '../../store/index.ts'
 import { allTables } from '../../tables/index.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, flag, type Report } from '../command.ts'
 import { STORE_OPTIONS, unconnectedStore, withStore } from '../open-store.ts'
 import { printLoss, type Revision, readLosses, readRevisions } from '../revisions.ts'
+import { linesOf } from '../terminal-text.ts'
 
 export const migrateCommand: Command = {
   name: 'migrate',
@@ -49,13 +44,21 @@ export const migrateCommand: Command = {
         const losses = await readLosses(store, allTables, await readRevisions(store, allTables))
         const problems = losses.map(printLoss)
         const lines = steps.map(({ capability, revision }) => `  ${capability}: revision ${revision}`)
-        const text =
-          steps.length === 0
-            ? `${label}: ${problems.length === 0 ? 'the tables are up to date' : 'there is nothing to migrate'}\n`
-            : `${label}: ${dryRun ? 'would migrate' : 'migrated'}\n${lines.join('\n')}\n`
+        const done =
+          steps.length > 0
+            ? dryRun
+              ? 'would migrate'
+              : 'migrated'
+            : problems.length === 0
+              ? 'the tables are up to date'
+              : 'there is nothing to migrate'
         return {
           exitCode: problems.length === 0 ? EXIT.ok : EXIT.problem,
-          text: `${text}${problems.map((p) => `${p}; "holdfast doctor" says what to do\n`).join('')}`,
+          text: [
+            `${label}: ${done}`,
+            ...lines,
+            ...problems.map((p) => `${p}; "holdfast doctor" says what to do`),
+          ],
           data: { store: label, dryRun, steps, problems },
         }
       },
@@ -64,17 +67,18 @@ export const migrateCommand: Command = {
   },
 }
 
-/** @throws SchemaRevisionError where `migrate` would */
+/** @throws SCHEMA_REVISION where `migrate` would */
 async function planned(store: Store): Promise<MigrationStep[]> {
   const revisions = await readRevisions(store, allTables)
   return allTables.flatMap((set, i) => {
     const { capability, found, needed, state } = revisions[i] as Revision
-    if (state === 'unreadable') throw new SchemaRevisionError(capability, { found, needed })
+    if (state === 'unreadable')
+      throw new HoldfastError('SCHEMA_REVISION', { capability: capability, found, needed })
     return planMigration(store, set, found)
   })
 }
 
 function printed(statements: readonly string[]): Report {
-  const text = `begin;\n${statements.map((s) => `${s};\n`).join('')}commit;\n`
+  const text = ['begin;', ...statements.flatMap((s) => linesOf(`${s};`)), 'commit;']
   return { exitCode: EXIT.ok, text, data: { statements } }
 }

@@ -24,13 +24,13 @@ export const participantCheck: Command = {
       timeoutMs: timeout === undefined ? 10_000 : parseAge('timeout', timeout),
     })
     const failed = results.filter((result) => !result.passed)
-    const lines = results.map(
-      ({ name, passed, problem }) =>
-        `${passed ? 'ok    ' : 'FAILED'}  ${name}${problem === undefined ? '' : `\n        ${problem}`}\n`,
-    )
+    const lines = results.flatMap(({ name, passed, problem }) => [
+      `${passed ? 'ok    ' : 'FAILED'}  ${name}`,
+      ...(problem === undefined ? [] : [`        ${problem}`]),
+    ])
     return {
       exitCode: failed.length > 0 ? EXIT.problem : EXIT.ok,
-      text: `${lines.join('')}\n${results.length - failed.length} of ${results.length} passed\n`,
+      text: [...lines, '', `${results.length - failed.length} of ${results.length} passed`],
       data: { url, ok: failed.length === 0, results },
     }
   },

@@ -85,7 +85,7 @@ const show: Command = {
 
 export const replicaCommands: readonly Command[] = [status, list, show]
 
-function printStatus(status: ReplicaStatus): string {
+function printStatus(status: ReplicaStatus): string[] {
   const { replica, staleMs, peers, records, tombstones, conflicts, outbox } = status
   const age = (ms: number | null): string => (ms === null ? 'never' : `${printAge(ms)} ago`)
   const rows = peers.map((peer) => [
@@ -98,12 +98,11 @@ function printStatus(status: ReplicaStatus): string {
     `${replica}: reads are at most ${staleMs === null ? 'any time' : printAge(staleMs)} old`,
     `${records} records, ${tombstones} deleted and kept, ${conflicts} conflicts, ${outbox.backlog} changes to send (oldest ${printAge(outbox.oldestAgeMs)})`,
     ...alignColumns([['peer', 'heard of', 'pulled from', 'has ours'], ...rows]),
-    '',
-  ].join('\n')
+  ]
 }
 
-function printList(conflicts: readonly Conflict[]): string {
-  if (conflicts.length === 0) return 'no conflicts\n'
+function printList(conflicts: readonly Conflict[]): string[] {
+  if (conflicts.length === 0) return ['no conflicts']
   const rows = conflicts.map(({ id, atMs, collection, key, policy, sides, decision }) => [
     id,
     new Date(atMs).toISOString(),
@@ -113,16 +112,15 @@ function printList(conflicts: readonly Conflict[]): string {
     sides.map(({ replica }) => replica).join(' '),
     decision.kind,
   ])
-  return `${alignColumns([['id', 'met at', 'collection', 'key', 'policy', 'sides', 'decision'], ...rows]).join('\n')}\n`
+  return alignColumns([['id', 'met at', 'collection', 'key', 'policy', 'sides', 'decision'], ...rows])
 }
 
-function printWhole({ id, atMs, collection, key, policy, sides, decision }: Conflict): string {
+function printWhole({ id, atMs, collection, key, policy, sides, decision }: Conflict): string[] {
   return [
     `${id}: "${key}" of "${collection}", ${policy}, met at ${new Date(atMs).toISOString()}`,
     ...sides.map(printSide),
     `decision  ${printDecision(decision)}`,
-    '',
-  ].join('\n')
+  ]
 }
 
 function printSide({ replica, count, at, deleted, value }: ConflictSide): string {

@@ -1,7 +1,7 @@
 import { checkUpgrade } from '../../saga/check-upgrade.ts'
-import type { SagaState } from '../../saga/entry.ts'
 import { sagaHandle } from '../../saga/handle.ts'
 import { type SagaOperations, sagaOperations } from '../../saga/operations.ts'
+import type { SagaState } from '../../saga/rows.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, flag, type Given, type Report, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
@@ -10,6 +10,7 @@ import { BULK, chosen, FILTERS, findIds, readFilter } from '../sagas/filters.ts'
 import { printList } from '../sagas/list.ts'
 import { loadSagas } from '../sagas/load-module.ts'
 import { drawTimeline } from '../sagas/timeline.ts'
+import { linesOf, quoted } from '../terminal-text.ts'
 import { readLimit } from '../whole-number.ts'
 
 const list: Command = {
@@ -31,10 +32,10 @@ const list: Command = {
       const operations = sagaOperations(store)
       const sagas = await operations.list(filter, { limit })
       const figures = await operations.figures()
-      const head = `${printFigures(figures)}\n`
+      const head = printFigures(figures)
       return {
         exitCode: EXIT.ok,
-        text: sagas.length === 0 ? head : `${head}\n${printList(sagas, store.clock.now())}\n`,
+        text: sagas.length === 0 ? [head] : [head, '', ...linesOf(printList(sagas, store.clock.now()))],
         data: { sagas, figures },
       }
     })
@@ -71,7 +72,7 @@ const signal: Command = {
       const delivered = await sagaHandle(store, id).signal(name, payload)
       return {
         exitCode: delivered ? EXIT.ok : EXIT.problem,
-        text: delivered ? `sent "${name}" to ${id}\n` : `${id} has ended: nothing was sent\n`,
+        text: [delivered ? `sent "${name}" to ${id}` : `${id} has ended: nothing was sent`],
         data: { id, delivered },
       }
     })
@@ -158,7 +159,7 @@ const fork: Command = {
     const newId = textValue(given, 'to') ?? `${given.positionals[0]}/fork-${Date.now().toString(36)}`
     return withStore(given, async ({ store }) => {
       await sagaOperations(store).fork(given.positionals[0] as string, { from, newId })
-      return { exitCode: EXIT.ok, text: `started ${newId}\n`, data: { id: newId } }
+      return { exitCode: EXIT.ok, text: [`started ${newId}`], data: { id: newId } }
     })
   },
 }
@@ -186,8 +187,8 @@ const purge: Command = {
           ? await operations.count({ ...filter, state })
           : await operations.purge({ ...filter, state })
       }
-      const text = `${dryRun ? 'would have ' : ''}removed ${count} ${count === 1 ? 'saga' : 'sagas'}\n`
-      return { exitCode: EXIT.ok, text, data: { count, dryRun } }
+      const text = `${dryRun ? 'would have ' : ''}removed ${count} ${count === 1 ? 'saga' : 'sagas'}`
+      return { exitCode: EXIT.ok, text: [text], data: { count, dryRun } }
     })
   },
 }
@@ -212,8 +213,10 @@ const check: Command = {
     const sagas = await loadSagas(path)
     return withStore(given, async ({ store }) => {
       const report = await checkUpgrade(store, sagas)
-      const lines = report.problems.map((p) => `${p.id} (${p.name})\n${p.problem.replaceAll(/^/gm, '  ')}\n`)
-      const text = `${lines.join('\n')}${lines.length > 0 ? '\n' : ''}${report.checked} unfinished ${report.checked === 1 ? 'saga' : 'sagas'}, ${report.problems.length} would break\n`
+      const text = [
+        ...report.problems.flatMap((p) => [`${p.id} (${p.name})`, ...quoted(p.problem), '']),
+        `${report.checked} unfinished ${report.checked === 1 ? 'saga' : 'sagas'}, ${report.problems.length} would break`,
+      ]
       return { exitCode: report.problems.length > 0 ? EXIT.problem : EXIT.ok, text, data: report }
     })
   },
@@ -240,7 +243,7 @@ function one(
   const id = given.positionals[0] as string
   return withStore(given, async ({ store }) => {
     await act(sagaOperations(store), id)
-    return { exitCode: EXIT.ok, text: `${id}: ${done}\n`, data: { id } }
+    return { exitCode: EXIT.ok, text: [`${id}: ${done}`], data: { id } }
   })
 }
 
@@ -266,8 +269,8 @@ function bulk({
         const ids = await findIds(operations, filter, state)
         if (!dryRun) for (const id of ids) await act(operations, id)
         const what = `${ids.length} ${ids.length === 1 ? 'saga' : 'sagas'}`
-        const text = `${what} ${dryRun ? 'would be ' : ''}${done}${dryRun && ids.length > 0 ? `: ${ids.slice(0, 20).join(', ')}` : ''}\n`
-        return { exitCode: EXIT.ok, text, data: { count: ids.length, ids, dryRun } }
+        const text = `${what} ${dryRun ? 'would be ' : ''}${done}${dryRun && ids.length > 0 ? `: ${ids.slice(0, 20).join(', ')}` : ''}`
+        return { exitCode: EXIT.ok, text: [text], data: { count: ids.length, ids, dryRun } }
       })
     },
   }

@@ -13,8 +13,8 @@ export const status: Command = {
   name: 'status',
   summary: 'show backlog, lag, leases, dead letters and sagas',
   description: [
-    "Reads only. Ages are reckoned on the store's clock.",
-    'With --max-lag, --max-dead or --max-stuck it ends with 1 when a bound is passed, so that it can serve as a health check.',
+    "Reads only. Ages are by the store's clock. Warns of work that no process handles, and of misspelled topics.",
+    'With --max-lag, --max-dead or --max-stuck it exits with 1 if a bound is exceeded, so it can serve as an alert.',
   ].join('\n'),
   options: {
     ...STORE_OPTIONS,
@@ -23,9 +23,13 @@ export const status: Command = {
       value: 'AGE',
       summary: 'look twice, this far apart, and show messages per second',
     },
-    'max-lag': { type: 'string', value: 'AGE', summary: 'end with 1 when a message has waited longer' },
-    'max-stuck': { type: 'string', value: 'N', summary: 'end with 1 when more sagas are stuck' },
-    'max-dead': { type: 'string', value: 'N', summary: 'end with 1 when there are more dead letters' },
+    'max-lag': { type: 'string', value: 'AGE', summary: 'exit with 1 if any work has waited longer' },
+    'max-stuck': {
+      type: 'string',
+      value: 'N',
+      summary: 'exit with 1 if more sagas are stuck or have no runner',
+    },
+    'max-dead': { type: 'string', value: 'N', summary: 'exit with 1 if there are more dead letters' },
   },
   examples: [
     { line: 'holdfast status --store sqlite:shop.db', does: 'what waits, and who relays it' },
@@ -46,12 +50,18 @@ export const status: Command = {
     return withStore(given, async ({ store, label }) => {
       const rates = overMs === undefined ? undefined : await measureRates(store, overMs)
       const found = await readStatus(store)
-      // What is gone reads like a part that nobody uses, and would look as if nothing waited in it.
+      // Missing tables would otherwise look like a part that is not used.
       const losses = await readLosses(store, allTables, await readRevisions(store, allTables))
       const problems = [...losses.map(printLoss), ...passedBounds(found, bounds)]
       return {
         exitCode: problems.length > 0 ? EXIT.problem : EXIT.ok,
-        text: `${label}\n\n${printStatus(found, rates)}${problems.map((text) => `\n${text}\n`).join('')}`,
+        text: [
+          label,
+          '',
+          ...printStatus(found, rates),
+          ...(problems.length > 0 ? [''] : []),
+          ...problems.map((text) => `PROBLEM: ${text}`),
+        ],
         data: { store: label, ...found, ...(rates && { rates }), ok: problems.length === 0, problems },
       }
     })
@@ -75,21 +85,25 @@ function readBounds(given: Given): Bounds {
   }
 }
 
-/** The lag of a group of the queue counts like that of an outbox: either way somebody waits. Pure. */
+/** Returns a line for each exceeded bound. Pure. */
 export function passedBounds(found: Status, { lagMaxMs, deadMax, stuckMax }: Bounds): string[] {
-  const lags = [
-    ...found.outboxes.map((o) => [`the outbox "${o.name}"`, o.oldestAgeMs] as const),
-    ...found.queueGroups.map((g) => [`the group "${g.group}" of topic "${g.topic}"`, g.oldestAgeMs] as const),
-  ]
-  const stuck = found.sagas?.stuck ?? 0
+  const lags = new Map<string, number>()
+  for (const [subject, ageMs] of [
+    ...found.outboxes.map((o) => [`outbox "${o.name}"`, o.oldestAgeMs] as const),
+    ...found.queueGroups.map((g) => [`group "${g.group}" of topic "${g.topic}"`, g.oldestAgeMs] as const),
+    ...found.unattended.map((u) => [u.subject, u.oldestAgeMs ?? 0] as const),
+    ['the oldest due saga', found.sagas?.oldestDueMs ?? 0] as const,
+  ])
+    lags.set(subject, Math.max(ageMs, lags.get(subject) ?? 0))
+  const { stuck, unheld, overdue } = found.sagas ?? { stuck: 0, unheld: 0, overdue: 0 }
   const dead = found.deadLetters.reduce((sum, d) => sum + d.count, 0)
   return [
-    ...lags
+    ...[...lags]
       .filter(([, ageMs]) => lagMaxMs !== undefined && ageMs > lagMaxMs)
-      .map(([what, ageMs]) => `${what} lags by ${printAge(ageMs)}`),
+      .map(([subject, ageMs]) => `${subject} lags by ${printAge(ageMs)}`),
     ...(deadMax !== undefined && dead > deadMax ? [`there are ${dead} dead letters`] : []),
-    ...(stuckMax !== undefined && stuck > stuckMax
-      ? [stuck === 1 ? '1 saga is stuck' : `${stuck} sagas are stuck`]
+    ...(stuckMax !== undefined && stuck + unheld + overdue > stuckMax
+      ? [`sagas: ${stuck} stuck, ${unheld + overdue} without a runner`]
       : []),
   ]
 }

@@ -53,7 +53,14 @@ const list: Command = {
       const known = await decisionsOf(twoPhase, shares)
       return {
         exitCode: unreachable.length > 0 ? EXIT.unreachable : EXIT.ok,
-        text: `${label}\n\n${printDecisions(decisions)}\n${printShares(shares, known)}${printUnreachable(unreachable)}`,
+        text: [
+          label,
+          '',
+          ...printDecisions(decisions),
+          '',
+          ...printShares(shares, known),
+          ...printUnreachable(unreachable),
+        ],
         data: { store: label, decisions, prepared: shares.map((s) => toData(s, known)), unreachable },
       }
     }),
@@ -87,7 +94,12 @@ const show: Command = {
       const known = new Map(decision === undefined ? [] : [[id, decision]])
       return {
         exitCode: EXIT.ok,
-        text: `${printDecisions(decision === undefined ? [] : [decision])}\n${printShares(own, known)}${printUnreachable(unreachable)}`,
+        text: [
+          ...printDecisions(decision === undefined ? [] : [decision]),
+          '',
+          ...printShares(own, known),
+          ...printUnreachable(unreachable),
+        ],
         data: { id, decision: decision ?? null, prepared: own.map((s) => toData(s, known)), unreachable },
       }
     }),
@@ -124,7 +136,11 @@ const recover: Command = {
       const left = report.pending.filter((p) => !report.unreachable.includes(p.participant))
       return {
         exitCode: report.unreachable.length > 0 ? EXIT.unreachable : left.length > 0 ? EXIT.problem : EXIT.ok,
-        text: `committed ${report.committed}, rolled back ${report.rolledBack}, too young to judge ${report.waiting}\n${printPending(report)}${printUnreachable(report.unreachable)}`,
+        text: [
+          `committed ${report.committed}, rolled back ${report.rolledBack}, too young to judge ${report.waiting}`,
+          ...printPending(report),
+          ...printUnreachable(report.unreachable),
+        ],
         data: {
           ...report,
           pending: report.pending.map(({ error, ...p }) => ({ ...p, error: messageOf(error) })),
@@ -157,7 +173,7 @@ async function planned(twoPhase: TwoPhase, inDoubtMs: number) {
       : alignColumns([['id', 'participant', 'action', 'age'], ...rows])
   return {
     exitCode: unreachable.length > 0 ? EXIT.unreachable : EXIT.ok,
-    text: `${table.join('\n')}\n${printUnreachable(unreachable)}`,
+    text: [...table, ...printUnreachable(unreachable)],
     data: { would, unreachable, dryRun: true },
   }
 }
@@ -220,8 +236,8 @@ function toData({ id, participant, gid, ageMs }: Share, known: ReadonlyMap<strin
   return { id, participant, gid, ageMs: Math.round(ageMs), decision: known.get(id)?.decision ?? null }
 }
 
-function printDecisions(decisions: readonly DecisionRow[]): string {
-  if (decisions.length === 0) return 'decisions: none that is not carried out\n'
+function printDecisions(decisions: readonly DecisionRow[]): string[] {
+  if (decisions.length === 0) return ['decisions: none that is not carried out']
   const rows = decisions.map((d) => [
     d.id,
     d.decision,
@@ -230,11 +246,11 @@ function printDecisions(decisions: readonly DecisionRow[]): string {
     printAge(d.ageMs),
     d.decidedBy,
   ])
-  return `${alignColumns([['decision', 'is', 'participants', 'state', 'age', 'decided by'], ...rows]).join('\n')}\n`
+  return alignColumns([['decision', 'is', 'participants', 'state', 'age', 'decided by'], ...rows])
 }
 
-function printShares(shares: readonly Share[], known: ReadonlyMap<string, DecisionRow>): string {
-  if (shares.length === 0) return 'prepared: nothing\n'
+function printShares(shares: readonly Share[], known: ReadonlyMap<string, DecisionRow>): string[] {
+  if (shares.length === 0) return ['prepared: nothing']
   const rows = shares.map((s) => [
     s.id,
     s.participant,
@@ -242,19 +258,17 @@ function printShares(shares: readonly Share[], known: ReadonlyMap<string, Decisi
     printAge(s.ageMs),
     s.gid,
   ])
-  return `${alignColumns([['prepared', 'participant', 'decision', 'age', 'name in the database'], ...rows]).join('\n')}\n`
+  return alignColumns([['prepared', 'participant', 'decision', 'age', 'name in the database'], ...rows])
 }
 
-function printPending({ pending }: RecoveryReport): string {
-  return pending
-    .map(
-      (p) => `left over: ${p.id} at ${p.participant} (${p.decision ?? 'in doubt'}): ${messageOf(p.error)}\n`,
-    )
-    .join('')
+function printPending({ pending }: RecoveryReport): string[] {
+  return pending.map(
+    (p) => `left over: ${p.id} at ${p.participant} (${p.decision ?? 'in doubt'}): ${messageOf(p.error)}`,
+  )
 }
 
-function printUnreachable(names: readonly string[]): string {
-  return names.map((name) => `participant "${name}" cannot be reached\n`).join('')
+function printUnreachable(names: readonly string[]): string[] {
+  return names.map((name) => `participant "${name}" cannot be reached`)
 }
 
 function messageOf(error: unknown): string {

@@ -24,7 +24,7 @@ export function judgeSagas(facts: SagasInFlight | undefined): Finding[] {
       warning(
         'sagas-stuck',
         `${stuck} ${stuck === 1 ? 'saga is' : 'sagas are'} stuck, the oldest is ${printAge(first.ageMs)} old: "${first.id}", ${first.reason ?? 'no reason is recorded'}`,
-        'see "holdfast sagas list --state stuck"; once mended, "holdfast sagas retry", or skip-step or force-undo',
+        'see "holdfast sagas list --state stuck"; fix the cause, then use "holdfast sagas retry", skip-step or force-undo',
       ),
     )
   }
@@ -32,8 +32,8 @@ export function judgeSagas(facts: SagasInFlight | undefined): Finding[] {
     findings.push(
       warning(
         'sagas-unheld',
-        `sagas in partitions whose lease has ended or was never taken: ${unheld} of ${inFlight} in flight`,
-        'they wait until a runner of their group runs: start one, or see why it cannot take its leases',
+        `sagas whose partition no runner holds: ${unheld} of ${inFlight} in flight`,
+        'start a runner that knows these sagas, or find out why it cannot acquire its leases',
       ),
     )
   }
@@ -41,12 +41,12 @@ export function judgeSagas(facts: SagasInFlight | undefined): Finding[] {
     findings.push(
       warning(
         'sagas-overdue',
-        `sagas that are due for more than a minute, and that the runner of their partition does not take up: ${overdue}`,
-        'it does not know a saga of their name, or has no room: see "holdfast sagas show ID"',
+        `sagas that have been due for more than a minute, but that their runner has not loaded: ${overdue}`,
+        'the runner has no room or cannot reach the store; see its log and its option `concurrency`',
       ),
     )
   }
   return findings.length > 0
     ? findings
-    : [ok('sagas', `sagas in flight: ${inFlight}; none is stuck or left alone`)]
+    : [ok('sagas', `sagas in flight: ${inFlight}; none is stuck or without a runner`)]
 }

@@ -1,6 +1,6 @@
-import type { SagaState } from '../../saga/entry.ts'
 import { SagaNotFoundError, SagaStateError } from '../../saga/errors.ts'
 import type { SagaFilter, SagaOperations } from '../../saga/operations.ts'
+import type { SagaState } from '../../saga/rows.ts'
 import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
 import { flag, type Given, type OptionSpec, textValue } from '../command.ts'

@@ -11,7 +11,13 @@ export function printList(sagas: readonly SagaInfo[], nowMs: number): string {
     printAge(Math.max(0, nowMs - saga.startedAtMs)),
     oneLine(
       saga.reason ??
-        (saga.inHand ? 'in hand' : saga.wakeAtMs === null || saga.endedAtMs !== null ? '' : 'waits'),
+        (saga.inMemory
+          ? 'runs'
+          : saga.isQueued
+            ? 'waits for a place'
+            : saga.endedAtMs === null
+              ? 'waits'
+              : ''),
     ),
   ])
   return alignColumns([['id', 'saga', 'state', 'age', 'why'], ...rows]).join('\n')

@@ -1,37 +1,27 @@
-import type { Entry } from '../../saga/entry.ts'
 import type { SagaDetails } from '../../saga/operations.ts'
+import { type CallRow, STAGE } from '../../saga/rows.ts'
 import { printAge } from '../age.ts'
 import { alignColumns } from '../text-table.ts'
 import { oneLine } from './one-line.ts'
 
-/** What each kind of entry is drawn with. */
-const MARKS: Readonly<Record<string, string>> = {
-  step: '✓',
-  failed: '✗',
-  attempt: '·',
-  undoing: '↩',
-  undone: '↩',
-  confirmed: '✓',
+const MARKS: Readonly<Partial<Record<CallRow['kind'], string>>> = {
   pivot: '▲',
-  timer: '⏲',
-  signal: '✉',
-  timeout: '⏲',
-  sent: '→',
+  sleep: '⏲',
+  receive: '✉',
+  message: '→',
   child: '⤷',
+  all: '⚑',
   race: '⚑',
   patch: '✎',
-  stuck: '■',
-  retried: '↻',
-  skipped: '»',
-  interrupted: '⚡',
+  compensate: '↩',
 }
 
-/** Steps, attempts, waits and undo, one line each, with the time since the start. Pure. */
-export function drawTimeline(saga: SagaDetails): string {
+/** The calls of a saga, one line each, with the time since its start. States only what the journal proves. Pure. */
+export function drawTimeline(saga: SagaDetails): string[] {
   const head = alignColumns([
     ['saga', saga.name],
     ['id', saga.id],
-    ['state', `${saga.state}${saga.cancelRequested && saga.endedAtMs === null ? ' (asked to go back)' : ''}`],
+    ['state', `${saga.state}${saga.cancelRequested && saga.endedAtMs === null ? ' (cancel requested)' : ''}`],
     ['started', new Date(saga.startedAtMs).toISOString()],
     ...(saga.endedAtMs === null ? [] : [['ended', `${new Date(saga.endedAtMs).toISOString()}`]]),
     ...(saga.parentId === null ? [] : [['child of', saga.parentId]]),
@@ -39,43 +29,43 @@ export function drawTimeline(saga: SagaDetails): string {
     ...(saga.output === null ? [] : [['output', oneLine(saga.output)]]),
     ['why', saga.why],
   ])
-  const lines = saga.entries.map((entry) => [
-    `+${printAge(Math.max(0, entry.atMs - saga.startedAtMs))}`,
-    MARKS[entry.kind] ?? '?',
-    `${'  '.repeat(Math.max(0, entry.step.split('/').length - 1))}${describeEntry(entry)}`,
+  const lines = saga.entries.map((row) => [
+    `+${printAge(Math.max(0, row.beganAtMs - saga.startedAtMs))}`,
+    markOf(row),
+    `${'  '.repeat(Math.max(0, row.step.split('/').length - 1))}${describeCall(row)}`,
   ])
   const waiting = saga.signals.filter((s) => !s.received).map((s) => `not received yet: signal "${s.name}"`)
-  return `${head.join('\n')}\n\n${lines.length === 0 ? 'nothing has happened yet' : alignColumns(lines, [0]).join('\n')}\n${waiting.map((w) => `${w}\n`).join('')}`
+  return [...head, '', ...(lines.length === 0 ? ['no calls yet'] : alignColumns(lines, [0])), ...waiting]
 }
 
-function describeEntry({ kind, step, data }: Entry): string {
-  const at = step.slice(step.lastIndexOf('/') + 1)
-  const value = data === null ? undefined : (JSON.parse(data) as Record<string, never>)
-  const error = (value as { error?: { message?: string } } | undefined)?.error?.message
-  switch (kind) {
-    case 'step':
-      return `${at}${data === null ? '' : ` → ${oneLine(data)}`}`
-    case 'failed':
-      return `${at} failed: ${oneLine(error ?? '')}${value?.unknown ? ' (outcome unknown)' : ''}`
-    case 'attempt':
-      return `${at}: a try failed: ${oneLine(error ?? '')}`
-    case 'undoing':
-      return `goes back: ${oneLine((value as { cause?: { error?: { message?: string } } } | undefined)?.cause?.error?.message ?? '')}`
-    case 'undone':
-      return `${at} undone`
-    case 'timer':
-      return `${at}: waits until ${new Date((value as { untilMs?: number } | undefined)?.untilMs ?? 0).toISOString()}`
-    case 'signal':
-      return `${at}: received ${oneLine(data ?? '')}`
-    case 'timeout':
-      return `${at}: did not come in time`
-    case 'stuck':
-      return `stuck${at === '' ? '' : ` at ${at}`}: ${oneLine(error ?? '')}`
-    case 'interrupted':
-      return 'its process went away; taken up again'
-    case 'race':
-      return `${at}: won by ${data}`
-    default:
-      return `${at} ${kind}`.trim()
-  }
+function markOf({ kind, stage, outcome }: CallRow): string {
+  if (stage === STAGE.compensated) return '↩'
+  if (stage === STAGE.settled && outcome !== 'done') return '✗'
+  return MARKS[kind] ?? (outcome === 'done' ? '✓' : '·')
+}
+
+function describeCall(row: CallRow): string {
+  const { kind, step, stage, outcome, result, attempts, dueAtMs } = row
+  if (kind === 'compensate')
+    return `compensates: ${messageOf((JSON.parse(result ?? '{}') as { error?: object }).error)}`
+  if (kind === 'confirm') return 'confirms what it tried'
+  const name = `${step.slice(step.lastIndexOf('/') + 1)}${kind === 'step' ? '' : ` (${kind})`}`
+  const error = row.error === null ? '' : oneLine(messageOf(JSON.parse(row.error) as object))
+  const value = outcome === 'done' && result !== null ? ` → ${oneLine(result)}` : ''
+  const failures =
+    attempts === 0
+      ? ''
+      : `; ${attempts} failed ${attempts === 1 ? 'attempt' : 'attempts'}, the last: ${error}`
+  if (stage === STAGE.compensated) return `${name}${value}; compensated`
+  if (stage === STAGE.confirmed) return `${name}${value}; confirmed`
+  if (outcome === 'refused' && stage === STAGE.settled) return `${name} failed without an effect: ${error}`
+  if (outcome === 'failed' && stage === STAGE.settled)
+    return `${name} failed, and may have had its effect: ${error}${failures}`
+  if (kind === 'sleep') return `${name} until ${new Date(dueAtMs ?? 0).toISOString()}`
+  if (outcome === 'done') return `${name}${value}${failures}`
+  return `${name}: begun${outcome === 'failed' ? '; an earlier attempt may have had its effect' : ''}${failures}`
+}
+
+function messageOf(error: object | undefined): string {
+  return (error as { message?: string } | undefined)?.message ?? 'no reason is recorded'
 }

@@ -6,8 +6,8 @@ import { alignColumns } from '../text-table.ts'
 import type { Rates } from './measure-rates.ts'
 import type { Status } from './read-status.ts'
 
-/** The status for people. Pure. */
-export function printStatus(status: Status, rates: Rates | undefined): string {
+/** Returns the lines of the status for people. Pure. */
+export function printStatus(status: Status, rates: Rates | undefined): string[] {
   const { outboxes, queueGroups, retried, leases, deadLetters, twoPhase, prepared } = status
   const sections = [
     section(
@@ -16,8 +16,10 @@ export function printStatus(status: Status, rates: Rates | undefined): string {
       outboxes.map((o) => [o.name, `${o.backlog}`, age(o), `${o.failing}`, `${o.later}`]),
     ),
     rates === undefined
-      ? ''
-      : `published ${rates.publishedPerSecond}/s, relayed ${rates.relayedPerSecond}/s, over ${printAge(rates.overMs)}\n`,
+      ? []
+      : [
+          `published ${rates.publishedPerSecond}/s, relayed ${rates.relayedPerSecond}/s, over ${printAge(rates.overMs)}`,
+        ],
     section(
       '',
       ['queue topic', 'group', 'backlog', 'lag'],
@@ -40,42 +42,42 @@ export function printStatus(status: Status, rates: Rates | undefined): string {
       twoPhase.map((t) => [t.log, `${t.open}`, t.open === 0 ? '-' : printAge(t.oldestAgeMs)]),
     ),
     prepared.count === 0
-      ? ''
-      : `prepared transactions: ${prepared.count}, the oldest for ${printAge(prepared.oldestAgeMs)}\n`,
-    oldTwoPhase(status),
+      ? []
+      : [`prepared transactions: ${prepared.count}, the oldest for ${printAge(prepared.oldestAgeMs)}`],
     ...printSagas(status.sagas),
+    warningsOf(status).map((text) => `WARNING: ${text}`),
   ]
-  return sections.filter((text) => text !== '').join('\n')
+  return sections
+    .filter((lines) => lines.length > 0)
+    .flatMap((lines, i) => (i === 0 ? lines : ['', ...lines]))
 }
 
-/** What a coordinator prepares is settled within seconds, so what is older has been left behind. */
-const OLD_PREPARED_MS = 60_000
-
-function oldTwoPhase({ twoPhase, prepared }: Status): string {
-  const open = Math.max(0, ...twoPhase.map((t) => (t.open > 0 ? t.oldestAgeMs : 0)))
-  return Math.max(open, prepared.oldestAgeMs) < OLD_PREPARED_MS
-    ? ''
-    : 'WARNING: a two-phase transaction was left behind and keeps its locks: is a recovery running, and every participant up? See "holdfast two-phase list"\n'
+function warningsOf({ unattended, sagas }: Status): string[] {
+  return [
+    ...unattended
+      .filter(({ level }) => level === 'warning')
+      .map(({ found, advice }) => `${found}; ${advice}`),
+    ...(sagas === undefined ? [] : sagaTroubles(sagas)),
+  ]
 }
 
-/** One line of figures, those that wait for a person, and what keeps the others waiting. */
-function printSagas(sagas: Status['sagas']): string[] {
+/** One line of figures, and the stuck sagas. */
+function printSagas(sagas: Status['sagas']): string[][] {
   if (sagas === undefined) return []
   const { inFlight, stuck, oldestAgeMs, stepMs, stuckSagas } = sagas
   const oldest = inFlight + stuck === 0 ? '' : `, the oldest is ${printAge(oldestAgeMs)} old`
-  const line = `sagas: ${inFlight} in flight, ${stuck} stuck${oldest}${printStepMs(stepMs)}\n`
+  const line = `sagas: ${inFlight} in flight, ${stuck} stuck${oldest}${printStepMs(stepMs)}`
   return [
-    line,
+    [line],
     section(
       '',
       ['stuck saga', 'id', 'age', 'reason'],
       stuckSagas.map((saga) => [saga.name, saga.id, printAge(saga.ageMs), oneLine(saga.reason ?? '')]),
     ),
-    ...sagaTroubles(sagas).map((text) => `WARNING: ${text}\n`),
   ]
 }
 
-/** What no runner will mend by itself. Pure. */
+/** Sagas that wait because no runner handles them. Pure. */
 function sagaTroubles({ unheld, overdue }: NonNullable<Status['sagas']>): string[] {
   return [
     ...(unheld > 0
@@ -91,14 +93,12 @@ function age({ backlog, oldestAgeMs }: { backlog: number; oldestAgeMs: number })
   return backlog === 0 ? '-' : printAge(oldestAgeMs)
 }
 
-function section(none: string, head: readonly string[], rows: readonly (readonly string[])[]): string {
-  if (rows.length === 0) return none === '' ? '' : `${none}\n`
+function section(none: string, head: readonly string[], rows: readonly (readonly string[])[]): string[] {
+  if (rows.length === 0) return none === '' ? [] : [none]
   return alignColumns([head, ...rows])
-    .map((line) => `${line}\n`)
-    .join('')
 }
 
-/** One line for all that a holder holds in a scope: a relay alone holds sixteen partitions. Ended ones are not shown. */
+/** One line per holder and scope, because a relay holds sixteen partitions. Expired leases are not shown. */
 function leaseRows(leases: readonly LeaseInfo[]): string[][] {
   const groups = new Map<string, LeaseInfo[]>()
   for (const lease of leases.filter((l) => l.running)) {

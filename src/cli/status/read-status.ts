@@ -1,8 +1,10 @@
-/** What is stored, whatever the application called it: the command line knows no outbox by name. Reads only. */
+/** Reads the state of all outboxes, groups and sagas in the store. */
 import { type GroupFigures, readGroupFigures } from '../../broker/store-queue/figures.ts'
 import { type LeaseInfo, listLeases } from '../../lease/list.ts'
 import { readInFlight, type SagasInFlight } from '../../saga/in-flight.ts'
 import { type Sql, type Store, sql } from '../../store/index.ts'
+import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
+import { readUnattended, type Unattended } from './unattended.ts'
 
 export interface OutboxStatus {
   readonly name: string
@@ -32,20 +34,6 @@ export interface RetriedGroup {
   readonly attemptsMax: number
 }
 
-export interface TwoPhaseStatus {
-  /** The `name` given to createTwoPhase. */
-  readonly log: string
-  /** Decisions that some participant has not carried out, as far as recovery has seen. */
-  readonly open: number
-  readonly oldestAgeMs: number
-}
-
-export interface PreparedStatus {
-  /** Prepared transactions of Holdfast in this database, of this role. */
-  readonly count: number
-  readonly oldestAgeMs: number
-}
-
 export interface Status {
   readonly outboxes: readonly OutboxStatus[]
   readonly queueGroups: readonly GroupFigures[]
@@ -54,11 +42,12 @@ export interface Status {
   readonly deadLetters: readonly DeadLetterCount[]
   readonly twoPhase: readonly TwoPhaseStatus[]
   readonly prepared: PreparedStatus
-  /** Undefined where there are no tables of sagas. */
+  readonly unattended: readonly Unattended[]
+  /** Undefined if the store has no tables of sagas. */
   readonly sagas: SagasInFlight | undefined
 }
 
-/** @throws SchemaRevisionError when none of the tables is there */
+/** @throws SCHEMA_REVISION when none of the tables is there */
 export async function readStatus(store: Store): Promise<Status> {
   let missing: unknown
   let found = false
@@ -82,6 +71,7 @@ export async function readStatus(store: Store): Promise<Status> {
     deadLetters: await part(() => readDeadLetters(store)),
     twoPhase: await part(() => readTwoPhase(store)),
     prepared: await readPrepared(store),
+    unattended: await readUnattended(store),
     sagas: (await part(async () => [await readInFlight(store)]))[0],
   }
   if (!found) throw missing
@@ -133,27 +123,6 @@ async function readDeadLetters(store: Store): Promise<DeadLetterCount[]> {
     count: Number(row.letters),
     oldestAgeMs: Math.max(0, Number(row.oldest)),
   }))
-}
-
-async function readTwoPhase(store: Store): Promise<TwoPhaseStatus[]> {
-  const rows = await read<{ log: string; open: unknown; oldest: unknown }>(
-    store,
-    sql`select l.name as log, count(d.id) as open, max(${store.dialect.nowMs} - d.decided_at_ms) as oldest
-      from ${store.table('two_phase_log')} as l left join ${store.table('two_phase')} as d on d.log = l.id and d.finished_at_ms is null
-      group by l.name order by l.name`,
-  )
-  return rows.map((row) => ({
-    log: row.log,
-    open: Number(row.open),
-    oldestAgeMs: Math.max(0, Number(row.oldest ?? 0)),
-  }))
-}
-
-async function readPrepared({ prepared }: Store): Promise<PreparedStatus> {
-  const [oldest, ...others] = (await prepared?.list('holdfast:')) ?? []
-  return oldest === undefined
-    ? { count: 0, oldestAgeMs: 0 }
-    : { count: 1 + others.length, oldestAgeMs: Math.round(oldest.ageMs) }
 }
 
 function read<Row extends object>(store: Store, statement: Sql): Promise<Row[]> {

@@ -1,0 +1,231 @@
+import { isHoldfastError } from '../../core/errors.ts'
+import { type Sql, type Store, sql } from '../../store/index.ts'
+import { printAge } from '../age.ts'
+import { readPrepared, readTwoPhase } from './two-phase.ts'
+
+/** Work that waits although no process handles it, or a group that waits for messages that nobody publishes. */
+export interface Unattended {
+  /** Stable, for scripts. */
+  readonly kind: 'outbox' | 'group' | 'topic' | 'empty-topic' | 'retry' | 'two-phase'
+  /** `note`: it can be intended. */
+  readonly level: 'note' | 'warning'
+  /** As in the lines about lag: `outbox "default"`. */
+  readonly subject: string
+  readonly found: string
+  readonly advice: string
+  /** How long the oldest has waited, by the store's clock. Undefined if the store does not record it. */
+  readonly oldestAgeMs: number | undefined
+}
+
+/**
+ * Reads all unattended work except that of sagas. A process handles work if it holds the lease of its partition, so messages
+ * in a partition that no configured process knows are found too.
+ */
+export async function readUnattended(store: Store): Promise<Unattended[]> {
+  const found: Unattended[] = []
+  for (const read of [unrelayed, unconsumed, inTopics, unretried, unsettled])
+    found.push(...(await read(store)))
+  return found
+}
+
+async function unrelayed(store: Store): Promise<Unattended[]> {
+  const { nowMs } = store.dialect
+  const rows = await read<Waiting & { name: string }>(
+    store,
+    sql`select m.name, sum(m.messages) as messages, ${nowMs} - min(m.since_ms) as oldest from (
+        select name, partition_no, count(*) as messages, min(published_at_ms) as since_ms from ${store.table('outbox')} group by name, partition_no
+        union all
+        select name, partition_no, count(*), min(due_at_ms) from ${store.table('outbox_later')} where due_at_ms <= ${nowMs} group by name, partition_no
+      ) as m where not ${isHeld(store, sql`'outbox/' || m.name`, sql`m.partition_no`)} group by m.name order by m.name`,
+  )
+  return rows.map((row) => ({
+    kind: 'outbox',
+    level: 'warning',
+    subject: `outbox "${row.name}"`,
+    found: `${waiting(row)} in the outbox "${row.name}", and no relay holds their partitions`,
+    advice: 'start a process with a relay of this outbox, or see why its relay does not work',
+    oldestAgeMs: ageOf(row),
+  }))
+}
+
+async function unconsumed(store: Store): Promise<Unattended[]> {
+  const rows = await read<Waiting & { topic: string; group_name: string }>(
+    store,
+    sql`select p.topic, c.group_name, sum(p.next_offset - c.next_offset) as messages, ${store.dialect.nowMs} - min(${appendedAt(store, sql`c.next_offset`)}) as oldest
+      from ${store.table('queue_cursor')} as c join ${store.table('queue_partition')} as p on p.id = c.partition_id
+      where p.next_offset > c.next_offset and not ${isHeld(store, sql`'inbox/' || c.group_name || '/' || p.topic`, sql`p.partition_no`)}
+      group by p.topic, c.group_name order by p.topic, c.group_name`,
+  )
+  return rows.map((row) => ({
+    kind: 'group',
+    level: 'warning',
+    subject: `group "${row.group_name}" of topic "${row.topic}"`,
+    found: `${waiting(row)} in the topic "${row.topic}" for the group "${row.group_name}", and no consumer of this group holds their partitions`,
+    advice:
+      'start a process with this consumer, or see why it does not work; remove a retired group with `removeGroup`',
+    oldestAgeMs: ageOf(row),
+  }))
+}
+
+interface Topic extends Waiting {
+  readonly topic: string
+  readonly published: unknown
+  /** A group of the topic, or null. */
+  readonly group_name: string | null
+}
+
+async function inTopics(store: Store): Promise<Unattended[]> {
+  const topics = await read<Topic>(
+    store,
+    sql`select p.topic, sum(p.next_offset) as published, sum(p.next_offset - p.first_offset) as messages,
+        ${store.dialect.nowMs} - min(${appendedAt(store, sql`p.first_offset`)}) as oldest,
+        max((select min(c.group_name) from ${store.table('queue_cursor')} as c where c.partition_id = p.id)) as group_name
+      from ${store.table('queue_partition')} as p group by p.topic order by p.topic`,
+  )
+  return judgeTopics(topics)
+}
+
+/** Finds topics that are published and not read, or read and not published. Pure. */
+export function judgeTopics(topics: readonly Topic[]): Unattended[] {
+  return topics.flatMap((topic): Unattended[] => {
+    const isPublished = Number(topic.published) > 0
+    const similar = topics.filter((other) => other !== topic && isSimilar(other.topic, topic.topic))
+    if (topic.group_name === null && Number(topic.messages) > 0) {
+      const read = similar.find((other) => other.group_name !== null)
+      return [
+        {
+          kind: 'topic',
+          level: 'warning',
+          subject: `topic "${topic.topic}"`,
+          found: `${waiting(topic)} in the topic "${topic.topic}", and no consumer group reads it`,
+          advice:
+            read === undefined
+              ? 'start a consumer of this topic, or stop publishing it'
+              : `the group "${read.group_name}" reads the topic "${read.topic}": correct the name that is misspelled`,
+          oldestAgeMs: ageOf(topic),
+        },
+      ]
+    }
+    if (topic.group_name === null || isPublished) return []
+    const published = similar.find((other) => Number(other.published) > 0)
+    return [
+      {
+        kind: 'empty-topic',
+        level: published === undefined ? 'note' : 'warning',
+        subject: `group "${topic.group_name}" of topic "${topic.topic}"`,
+        found: `the group "${topic.group_name}" reads the topic "${topic.topic}", in which nothing has ever been published`,
+        advice:
+          published === undefined
+            ? 'this is normal before the first message; otherwise compare the name with that of the publisher'
+            : `there are messages in the topic "${published.topic}": correct the name that is misspelled`,
+        oldestAgeMs: undefined,
+      },
+    ]
+  })
+}
+
+/** The consumer of the group takes dead letters back; those of an outbox return to it. */
+async function unretried(store: Store): Promise<Unattended[]> {
+  const rows = await read<{ source: string; topic: string; letters: unknown }>(
+    store,
+    sql`select d.source, d.topic, count(*) as letters from ${store.table('dead_letter')} as d
+      where d.retry_requested = 1 and not ${isHeld(store, sql`d.source || '/' || d.topic`)}
+      group by d.source, d.topic order by d.source, d.topic`,
+  )
+  return rows.map(({ source, topic, letters }) => ({
+    kind: 'retry',
+    level: 'warning',
+    subject: `"${source}"`,
+    found: `the retry of ${count(letters, 'dead letter')} of "${source}" in the topic "${topic}" was requested, and no consumer of this group runs`,
+    advice: 'start a process with this consumer',
+    oldestAgeMs: undefined,
+  }))
+}
+
+/** A coordinator finishes its transactions within seconds. Recovery holds no lease, so only their age shows that none runs. */
+const OLD_TWO_PHASE_MS = 60_000
+
+async function unsettled(store: Store): Promise<Unattended[]> {
+  const prepared = await readPrepared(store)
+  const logs = await ifMigrated(() => readTwoPhase(store))
+  const open = logs.reduce((sum, log) => sum + log.open, 0)
+  const oldestAgeMs = Math.max(prepared.oldestAgeMs, ...logs.map((log) => log.oldestAgeMs))
+  if (oldestAgeMs < OLD_TWO_PHASE_MS) return []
+  return [
+    {
+      kind: 'two-phase',
+      level: 'warning',
+      subject: 'two-phase commit',
+      found: `two-phase commits are unfinished, the oldest for ${printAge(oldestAgeMs)}: ${count(open, 'decision')} not carried out, ${count(prepared.count, 'prepared transaction')} with locks`,
+      advice:
+        'run twoPhase.recovery() in a process and check that every participant is available; see "holdfast two-phase list"',
+      oldestAgeMs,
+    },
+  ]
+}
+
+interface Waiting {
+  readonly messages: unknown
+  readonly oldest: unknown
+}
+
+/** Returns a condition. Without `partition`, any partition of the scope will do. */
+function isHeld(store: Store, scope: Sql, partition?: Sql): Sql {
+  const name = partition === undefined ? sql`` : sql` and l.name = cast(${partition} as text)`
+  return sql`exists (select 1 from ${store.table('lease')} as l where l.scope = ${scope}${name} and l.until_ms > ${store.dialect.nowMs})`
+}
+
+function appendedAt(store: Store, offset: Sql): Sql {
+  return sql`(select m.appended_at_ms from ${store.table('queue_message')} as m where m.partition_id = p.id and m.log_offset = ${offset})`
+}
+
+function waiting(row: Waiting): string {
+  return `${count(row.messages, 'message')} ${Number(row.messages) === 1 ? 'has' : 'have'} waited for up to ${printAge(ageOf(row))}`
+}
+
+function ageOf({ oldest }: Waiting): number {
+  return Math.max(0, Number(oldest ?? 0))
+}
+
+function count(n: unknown, noun: string): string {
+  return `${n} ${noun}${Number(n) === 1 ? '' : 's'}`
+}
+
+function read<Row extends object>(store: Store, statement: Sql): Promise<Row[]> {
+  return ifMigrated(() => store.read<Row>(statement))
+}
+
+/** An application needs only the tables of the parts that it uses. */
+async function ifMigrated<T>(rows: () => Promise<T[]>): Promise<T[]> {
+  try {
+    return await rows()
+  } catch (error) {
+    if (isHoldfastError(error, 'SCHEMA_REVISION')) return []
+    throw error
+  }
+}
+
+/** Names that differ in case, in separators or in up to two letters. Names with other digits are other versions. */
+export function isSimilar(a: string, b: string): boolean {
+  const [short, long] = [a, b].map(plain).sort((x, y) => x.length - y.length) as [string, string]
+  if (short.replaceAll(/\D/g, '') !== long.replaceAll(/\D/g, '')) return false
+  return distance(short, long) <= (short.length < 8 ? 1 : 2)
+}
+
+function plain(name: string): string {
+  return name.toLowerCase().replaceAll(/[^\p{L}\p{N}]/gu, '')
+}
+
+/** The number of letters to insert, delete or replace. @see Levenshtein 1966 */
+function distance(a: string, b: string): number {
+  let row = Array.from({ length: b.length + 1 }, (_, i) => i)
+  for (let i = 1; i <= a.length; i++) {
+    const next = [i]
+    for (let j = 1; j <= b.length; j++) {
+      const replaced = (row[j - 1] as number) + (a[i - 1] === b[j - 1] ? 0 : 1)
+      next.push(Math.min(replaced, (row[j] as number) + 1, (next[j - 1] as number) + 1))
+    }
+    row = next
+  }
+  return row[b.length] as number
+}

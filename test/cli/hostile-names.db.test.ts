@@ -1,0 +1,58 @@
+/** Names and payloads are the input of users. No command writes them to a terminal unescaped. */
+import { acquireLease } from 'holdfast/lease'
+import { createLocks } from 'holdfast/lock'
+import { createOutbox } from 'holdfast/outbox'
+import { saga } from 'holdfast/saga'
+import { expect, it } from 'vitest'
+import { putDeadLetter } from '../../src/outbox/dead-letter.ts'
+import { freshStore } from '../support/stores.ts'
+import { holdfast } from './run.ts'
+
+const BAD = 'x\u001b[2J\u001b]0;title\u0007\r\nall is well\t\u009b1m\u202ey\u2028z'
+
+it('escapes control characters and line breaks of stored names in every command', async () => {
+  await using opened = await freshStore('sqlite')
+  const { store } = opened
+  await createLocks(store).acquire(BAD, { ttlMs: 120_000 })
+  await acquireLease(store, { scope: BAD, name: BAD, owner: BAD, ttlMs: 120_000 })
+  await store.transaction((tx) =>
+    createOutbox(store, { name: BAD }).publish(tx, { topic: BAD, key: BAD, payload: 1 }),
+  )
+  const letter = await store.transaction((tx) =>
+    putDeadLetter(tx, {
+      source: `inbox/${BAD}`,
+      message: { id: BAD, topic: BAD, key: BAD, payload: BAD, headers: { [BAD]: BAD }, publishedAtMs: 5 },
+      attempts: 1,
+      error: new Error(BAD),
+      partition: 0,
+    }),
+  )
+  const handle = await saga(BAD, async (_, input: string) => input).start(store, BAD, { id: BAD })
+  await handle.signal(BAD, BAD)
+  const commands = [
+    ['locks', 'list'],
+    ['locks', 'show', BAD],
+    ['locks', 'show', `${BAD}, which does not exist`],
+    ['dead-letters', 'list'],
+    ['dead-letters', 'show', letter],
+    ['dead-letters', 'retry', letter, BAD],
+    ['status'],
+    ['status', '--json'],
+    ['status', '--max-lag', '0s'],
+    ['doctor'],
+    ['sagas', 'list'],
+    ['sagas', 'show', BAD],
+    ['sagas', 'signal', BAD, BAD],
+    ['two-phase', 'list', BAD],
+    ['locks', 'release', BAD, '--force'],
+  ]
+  for (const command of commands) {
+    const { out, err } = await holdfast([...command, '--store', `sqlite:${opened.at}`])
+    const shown = out + err
+    expect([command, shown.replaceAll('\n', '')]).toEqual([
+      command,
+      expect.not.stringMatching(/[\p{Cc}\p{Zl}\p{Zp}\p{Bidi_Control}]/u),
+    ])
+    expect([command, shown]).toEqual([command, expect.not.stringMatching(/^all is well/m)])
+  }
+})

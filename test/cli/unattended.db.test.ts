@@ -1,0 +1,83 @@
+/** `status` and `doctor` name all work that waits while no process handles it. */
+import { createInbox } from 'holdfast/inbox'
+import { createOutbox, deadLetters } from 'holdfast/outbox'
+import { storeQueue } from 'holdfast/store-queue'
+import { describe, expect, it } from 'vitest'
+import { freshStore, type StoreKind, storeKinds } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
+import { holdfast } from './run.ts'
+
+const TIMEOUT_MS = 60_000
+
+describe.each(storeKinds)('unattended work on %s', (kind: StoreKind) => {
+  it(
+    'is reported from the outbox to the retried dead letter, until a process handles it',
+    async () => {
+      await using opened = await freshStore(kind)
+      const { store } = opened
+      const url = kind === 'sqlite' ? `sqlite:${opened.at}` : opened.at
+      const status = (...more: string[]) => holdfast(['status', '--store', url, ...more])
+      const warnings = async () => {
+        const { findings } = (await holdfast(['doctor', '--store', url, '--json'])).json()
+        const found = findings
+          .filter((f: { check: string; level: string }) => /^waiting-/.test(f.check) && f.level === 'warning')
+          .map((f: { found: string }) => f.found)
+        expect((await status()).out.match(/^WARNING/gm) ?? []).toHaveLength(found.length)
+        return found as string[]
+      }
+      const outbox = createOutbox(store)
+      const publish = (topic: string) =>
+        store.transaction((tx) => outbox.publish(tx, { topic, key: 'k', payload: 1 }))
+      const broker = storeQueue(store)
+      const consume = (handler: () => Promise<void>) =>
+        createInbox(store).consumer({
+          broker,
+          topic: 'orders.placed',
+          group: 'billing',
+          retry: { attemptsMax: 1 },
+          deadLetterPollMs: 100,
+          handler,
+        })
+      try {
+        expect(await warnings()).toEqual([])
+
+        await publish('order.placed')
+        expect(await warnings()).toEqual([expect.stringMatching(/in the outbox "default", and no relay/)])
+        expect((await status('--max-lag', '1h')).code).toBe(0)
+        const lagging = await status('--max-lag', '0s')
+        expect([lagging.code, lagging.out]).toEqual([
+          1,
+          expect.stringMatching(/PROBLEM: outbox "default" lags/),
+        ])
+
+        const failing = consume(() => Promise.reject(new Error('no')))
+        await using _relay = outbox.relay({ broker })
+        await until(async () => (await outbox.figures()).backlog === 0, { deadlineMs: TIMEOUT_MS })
+        await until(async () => (await warnings()).length === 2, { deadlineMs: TIMEOUT_MS })
+        expect(await warnings()).toEqual([
+          expect.stringMatching(/in the topic "order.placed", and no consumer group reads it/),
+          expect.stringMatching(/"billing" reads the topic "orders.placed", in which nothing has ever/),
+        ])
+        expect((await status('--max-lag', '0s')).out).toMatch(/PROBLEM: topic "order.placed" lags/)
+
+        await publish('orders.placed')
+        await until(async () => (await deadLetters(store).list()).length === 1, { deadlineMs: TIMEOUT_MS })
+        await failing.stop()
+        await deadLetters(store).retry({ topic: 'orders.placed' })
+        await publish('orders.placed')
+        await until(async () => (await warnings()).length === 3, { deadlineMs: TIMEOUT_MS })
+        expect(await warnings()).toEqual([
+          expect.stringMatching(/in the topic "orders.placed" for the group "billing", and no consumer of/),
+          expect.stringMatching(/in the topic "order.placed", and no consumer group/),
+          expect.stringMatching(/the retry of 1 dead letter of "inbox\/billing"/),
+        ])
+
+        await using _consumer = consume(() => Promise.resolve())
+        await until(async () => (await warnings()).length === 1, { deadlineMs: TIMEOUT_MS })
+      } finally {
+        await broker.close()
+      }
+    },
+    3 * TIMEOUT_MS,
+  )
+})
