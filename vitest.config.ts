@@ -19,9 +19,16 @@ const alias = Object.entries(exports).flatMap(([entry, { default: built }]) => {
 // Drizzle's driver imports better-sqlite3, whose interface libsql has and which needs no compiler.
 const withLibsql = [...alias, { find: 'better-sqlite3', replacement: 'libsql' }]
 
-const shared = { testTimeout: 30_000, hookTimeout: 60_000, retry: 0, pool: 'forks' } as const
+// The limits only end what hangs. No test relies on them, so a busy machine does not fail a test that passes on an idle one.
+const shared = {
+  testTimeout: 240_000,
+  hookTimeout: 240_000,
+  expect: { poll: { timeout: 120_000, interval: 10 } },
+  retry: 0,
+  pool: 'forks',
+} as const
 
-/** Those with processes and faults take long, whatever their size: begun last, they would be waited for alone. */
+/** Starts the tests with processes and faults first. They take longest, and would otherwise run alone at the end. */
 class LongestFirst extends BaseSequencer {
   override async sort(files: TestSpecification[]): Promise<TestSpecification[]> {
     const isLong = ({ moduleId }: TestSpecification): boolean => /\.(fault|e2e)\.test\.ts$/.test(moduleId)
@@ -30,27 +37,32 @@ class LongestFirst extends BaseSequencer {
   }
 }
 
+/** The tests with databases, brokers and processes. */
+export const systems = {
+  resolve: { alias: withLibsql },
+  test: {
+    ...shared,
+    name: 'systems',
+    server: { deps: { inline: ['drizzle-orm'] } },
+    include: ['test/**/*.{db,fault,e2e}.test.ts'],
+    globalSetup: 'test/support/global-setup.ts',
+  },
+}
+
 export default defineConfig({
   test: {
-    // One more than CI has cores: many of these tests wait, for a lease to run out or for a process to start.
+    // One more than CI has cores, because many tests wait for a lease to expire or for a process to start.
     maxWorkers: 3,
+    // Holdfast writes warnings to the console by default, and most tests cause some.
+    silent: 'passed-only',
     sequence: { sequencer: LongestFirst },
     projects: [
       {
         resolve: { alias },
-        // They are of pure code, so one may find what another has loaded: a third of their processor time was loading it again.
+        // Tests of pure code can share loaded modules. Loading them again took a third of the processor time.
         test: { ...shared, name: 'unit', include: ['test/**/*.unit.test.ts'], isolate: false },
       },
-      {
-        resolve: { alias: withLibsql },
-        test: {
-          ...shared,
-          name: 'systems',
-          server: { deps: { inline: ['drizzle-orm'] } },
-          include: ['test/**/*.{db,fault,e2e}.test.ts'],
-          globalSetup: 'test/support/global-setup.ts',
-        },
-      },
+      systems,
     ],
   },
 })

@@ -1,4 +1,4 @@
-/** Runs every check, also after one failed, and says how long each took. */
+/** Runs every check, even if an earlier one failed, and prints how long each took. */
 import { run } from './tool.mjs'
 
 const checks = [
@@ -6,6 +6,7 @@ const checks = [
   ['types', 'tsc', ['--noEmit', '-p', 'tsconfig.json']],
   ['import directions', process.execPath, ['scripts/check-imports.mjs']],
   ['build', process.execPath, ['scripts/build.mjs']],
+  ['errors page', process.execPath, ['scripts/errors-page.mjs', '--check']],
   ['exports', process.execPath, ['scripts/check-exports.mjs']],
   ['documentation', process.execPath, ['scripts/check-docs.mjs']],
 ]

@@ -3,12 +3,11 @@
  * a temporary folder, and prints the variables that the tests read. Ctrl-C stops all of it. `--docker` prints the variables
  * for compose.yaml instead.
  */
-import { tempFolder } from '../test/support/files.ts'
 import { startPostgres } from '../test/support/postgres-server.ts'
+import { openRunFolder } from '../test/support/run-folder.ts'
 import {
   etcdServer,
   natsServer,
-  RUN_FOLDER,
   rabbitmqServer,
   redisServer,
   type Server,
@@ -32,8 +31,7 @@ if (more.length > 0 || (option !== undefined && option !== '--docker')) {
 } else if (option === '--docker') {
   for (const [name, url] of Object.entries(OF_COMPOSE)) print(name, { url })
 } else {
-  const folder = tempFolder('services')
-  process.env[RUN_FOLDER] = folder.path
+  const folder = openRunFolder()
   const postgres = await startPostgres()
   const stop = (): void => {
     postgres.killSync()

@@ -1,8 +1,15 @@
 /** The demo as a program: it forks its services, does its harm, and leaves nothing behind. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
+import { type AddressInfo, connect, createServer } from 'node:net'
+import { queueTables, storeQueue } from 'holdfast/store-queue'
+import pg from 'pg'
 import { describe, expect, inject, it, onTestFinished } from 'vitest'
+import { startHoldfast } from '../../examples/food-delivery/holdfast/start.ts'
+import { createTables } from '../../examples/food-delivery/shared/schema.ts'
 import { pairOperations } from '../../src/history/index.ts'
 import { tempFolder } from '../support/files.ts'
+import { freshDatabase } from '../support/postgres.ts'
+import { freshStore } from '../support/stores.ts'
 import { until } from '../support/wait.ts'
 import { startDemo } from './start-demo.ts'
 
@@ -174,7 +181,7 @@ describe('holdfast demo', () => {
           const found = childrenOf(pid)
           return found.length >= count && running.test(demo.stdout()) ? found : undefined
         },
-        { deadlineMs: 60_000, what: `${who} to run` },
+        { what: `${who} to run` },
       )
       demo.child.kill('SIGINT')
       expect(await demo.exited).toBe(130)
@@ -215,3 +222,56 @@ describe('holdfast demo', () => {
     }
   })
 })
+
+it('runs a service that starts before its database', async () => {
+  await using database = await freshDatabase()
+  const client = new pg.Client({ connectionString: database.url })
+  await client.connect()
+  onTestFinished(() => client.end())
+  for (const statement of createTables('payment', 'postgres')) await client.query(statement)
+  await client.query("insert into account values ('ada', 5000, 5000)")
+
+  const url = new URL(database.url)
+  const server = { port: Number(url.port), host: url.hostname }
+  let isUp = false
+  let refused = 0
+  const door = createServer((socket) => {
+    socket.on('error', () => {})
+    if (!isUp) {
+      refused++
+      socket.destroy()
+      return
+    }
+    const inside = connect(server).on('error', () => {})
+    socket.pipe(inside).pipe(socket)
+  })
+  await new Promise<void>((resolve) => door.listen(0, '127.0.0.1', resolve))
+  onTestFinished(() => void door.close())
+  url.host = `127.0.0.1:${(door.address() as AddressInfo).port}`
+
+  await using queue = await freshStore('sqlite', { tables: [queueTables] })
+  await using broker = storeQueue(queue.store, { partitions: 1 })
+  const starting = startHoldfast('payment', {
+    database: { kind: 'postgres', url: url.href },
+    broker,
+    losesCommit: undefined,
+    without: undefined,
+  })
+  await until(() => refused > 1, { what: 'the service to look for its database' })
+  const order = { kind: 'placed', orderId: 'o1', customer: 'ada', totalCents: 2_000 }
+  await broker.publish(
+    [{ id: 'm1', topic: 'orders', key: 'o1', payload: JSON.stringify(order), headers: {}, publishedAtMs: 1 }],
+    { signal: AbortSignal.timeout(10_000) },
+  )
+
+  isUp = true
+  const service = await starting
+  try {
+    await until(
+      async () => (await client.query('select balance_cents from account')).rows[0].balance_cents === '3000',
+      { deadlineMs: 30_000, what: 'the order to be charged' },
+    )
+  } finally {
+    await service.stop()
+  }
+}, 60_000)

@@ -29,7 +29,7 @@ it('newer rows that win lose writes; replicas lose none, and go on while sites a
   for (const run of runs) expect(run.answered + run.failed + run.unanswered).toBe(300)
   expect(holdfast.cuts + holdfast.kills).toBeGreaterThan(0)
   expect(holdfast.settledMs).not.toBeNull()
-}, 150_000)
+})
 
 it('without the vector, what was replaced comes back', async () => {
   const { code, runs } = await demo(
@@ -37,7 +37,7 @@ it('without the vector, what was replaced comes back', async () => {
   )
   expect(code).toBe(1)
   expect(runs[0]?.anomalies.cameBack).toBeGreaterThan(0)
-}, 150_000)
+})
 
 it('reads its options, and refuses what is none', () => {
   expect(readReplicasOptions([])).toMatchObject({ orders: 1500, faults: 'default', without: undefined })

@@ -21,17 +21,17 @@ it('each order is whole or given back, with its services killed and its own proc
   expect(holdfast.everythingEnded).toBe(true)
   expect(holdfast.kills).toBeGreaterThan(0)
   expect(holdfast.faults.pause).toBeGreaterThan(0)
-}, 180_000)
+})
 
 it('without the epoch, what a process says that was stopped and overtaken is heard', async () => {
   const { code, runs } = await demo('--orders 60 --without epoch')
   expect(code).toBe(1)
   const told = runs[0]?.findings.filter(({ text }) => /and the customer is told "asked"$/.test(text))
   expect(told?.length, JSON.stringify(runs[0])).toBeGreaterThan(0)
-}, 180_000)
+})
 
 it('charges twice without the barrier, and says so with its exit code', async () => {
   const { code, runs } = await demo('--orders 60 --without barrier --faults heavy')
   expect(code).toBe(1)
   expect(runs[0]?.anomalies.chargedTwice, JSON.stringify(runs[0])).toBeGreaterThan(0)
-}, 180_000)
+})

@@ -22,13 +22,13 @@ it('two commits one after the other break; two-phase commit does not, with its c
   expect(Object.values(holdfast.anomalies)).toEqual([0, 0, 0, 0, 0, 0])
   expect(holdfast.kills).toBeGreaterThan(0)
   expect(holdfast.both).toBeGreaterThanOrEqual(holdfast.placed)
-}, 120_000)
+})
 
 it('without the decision, recovery has to guess, and orders are half done', async () => {
   const { code, runs } = await demo(...'--orders 60 --only holdfast --without decision'.split(' '))
   expect(code).toBe(1)
   expect(runs[0]?.anomalies.halfDone).toBeGreaterThan(0)
-}, 120_000)
+})
 
 it('reads its own options, and refuses what is none', async () => {
   expect(await readFlow(['--orders', '1'])).toBeUndefined()

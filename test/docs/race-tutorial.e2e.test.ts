@@ -1,6 +1,6 @@
 /**
- * Follows docs/tutorial/first-race.md as a reader does, with a database that is there and without trying the remedies,
- * which saves the time of both. `sh finds` is a command that ends with 1.
+ * Follows the pages that lead to a first race as a reader does, with a database that is there and without trying the
+ * remedies, which saves the time of both. `sh finds` is a command that ends with 1.
  */
 import { spawnSync } from 'node:child_process'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -12,9 +12,12 @@ import { freshDatabase } from '../support/postgres.ts'
 import { readBlocks } from './blocks.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
-const page = readFileSync(join(root, 'docs/tutorial/first-race.md'), 'utf8')
 
-it('leads from an empty folder to a race found and repaired', async () => {
+it.each([
+  ['docs/tutorial/first-race.md', '## Where next'],
+  ['README.md', 'See it happen under load'],
+])('%s leads from an empty folder to a race found and repaired', async (name, end) => {
+  const [page = ''] = readFileSync(join(root, name), 'utf8').split(end)
   await using database = await freshDatabase()
   using folder = tempFolder('race-tutorial')
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')

@@ -86,7 +86,9 @@ it('the rights of rights.md suffice for everything but migrate', async () => {
     expect(json().findings.filter(isBad)).toEqual([])
     expect(code).toBe(0)
     expect((await holdfast(['status', '--store', url.href, '--rates', '100ms'])).code).toBe(0)
-    await expect(store.execute('create table not_mine (id int)')).rejects.toMatchObject({ sqlState: '42501' })
+    await expect(store.execute('create table not_mine (id int)')).rejects.toMatchObject({
+      details: { sqlState: '42501' },
+    })
   } finally {
     await pool.end()
     await database.pool.query(`drop owned by ${role}; drop role ${role}`)

@@ -29,7 +29,7 @@ afterAll(async () => {
   folder.remove()
 })
 
-it('leads from an empty folder to a working outbox', { timeout: 180_000 }, async () => {
+it('leads from an empty folder to a working outbox', async () => {
   await using database = await freshDatabase()
   const blocks = readBlocks(page.replaceAll(POSTGRES, database.url))
   expect(blocks.length).toBeGreaterThan(20)
@@ -45,8 +45,7 @@ it('leads from an empty folder to a working outbox', { timeout: 180_000 }, async
     for (const line of block.text.split('\n')) {
       if (/^(mkdir|npm) /.test(line)) continue
       if (how === 'background') await start(line)
-      else if (how === 'until')
-        await until(async () => (await run(line)).code === 0, { deadlineMs: 20_000, what: line })
+      else if (how === 'until') await until(async () => (await run(line)).code === 0, { what: line })
       else {
         const { code, output } = await run(line)
         expect(`${line}\n${code === 0 ? 'succeeds' : `fails: ${output}`}`).toMatch(
@@ -82,7 +81,6 @@ async function expectToSee(text: string, lastOutput: string): Promise<void> {
   if (text.startsWith('cooking')) {
     const kitchen = running.get('kitchen.ts')
     await until(() => kitchen?.output.includes(text), {
-      deadlineMs: 30_000,
       what: `the kitchen to print "${text}"`,
     })
     return

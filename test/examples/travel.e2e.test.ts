@@ -24,14 +24,14 @@ function start(
 function hasHotel(file: string): boolean {
   const db = openSqlite(file)
   try {
-    const entry = `select 1 from holdfast_saga_entry where saga_id = 'trip-3' and step = 'hotel'`
+    const entry = `select 1 from holdfast_saga_call join holdfast_saga using (incarnation) where id = 'trip-3' and step = 'hotel' and outcome = 'done'`
     return db.prepare(entry).all().length === 1
   } finally {
     db.close()
   }
 }
 
-it('every trip is whole or given back, though the worker is killed', { timeout: 60_000 }, async () => {
+it('every trip is whole or given back, though the worker is killed', async () => {
   const { child, output, closed } = start(root, ['--import', 'tsx', 'examples/travel/main.ts'])
   await closed
   expect(`${output()}\n${child.exitCode}`).toMatch(
@@ -39,9 +39,7 @@ it('every trip is whole or given back, though the worker is killed', { timeout: 
   )
 })
 
-it('the tutorial leads from an empty folder to a saga that survives its worker', {
-  timeout: 120_000,
-}, async () => {
+it('the tutorial leads from an empty folder to a saga that survives its worker', async () => {
   using folder = tempFolder('travel')
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
   mkdirSync(folder.file('node_modules'))
@@ -77,13 +75,12 @@ it('the tutorial leads from an empty folder to a saga that survives its worker',
             worker = start(folder.path, command(line))
             const { output } = worker
             await until(() => output().includes('the worker is ready'), {
-              deadlineMs: 30_000,
               what: output(),
             })
           } else if (how === 'later') {
             later = start(folder.path, command(line))
             const output = worker?.output
-            await until(() => output?.().includes('trip-3: booked the hotel'), { deadlineMs: 30_000 })
+            await until(() => output?.().includes('trip-3: booked the hotel'))
             // It says so inside its transaction; what is to survive the kill is there once the journal has it.
             await until(() => hasHotel(folder.file('trips.db')), { what: 'the hotel in the journal' })
           } else if (how === 'kill') {

@@ -39,14 +39,13 @@ export function leaderOf<N extends { readonly url: string }>(
       const leading = await Promise.all(nodes.map((node) => leads(kind, node.url)))
       return nodes.find((_, i) => leading[i])
     },
-    { deadlineMs: 60_000, everyMs: 100, what: `${kind} to have a leader` },
+    { everyMs: 100, what: `${kind} to have a leader` },
   )
 }
 
 export async function untilListening(url: string): Promise<void> {
   const { hostname, port } = addressOf(url)
   await until(() => isListening(port, hostname), {
-    deadlineMs: 60_000,
     everyMs: 50,
     what: `${url} to listen`,
   })

@@ -15,6 +15,7 @@ import {
 } from './cluster-node.ts'
 import { type TempFolder, tempFolder } from './files.ts'
 import { givenCluster } from './given-cluster.ts'
+import { undoIfInterrupted } from './run-folder.ts'
 
 const ZOOKEEPER_JAR = '/usr/share/java/zookeeper.jar'
 
@@ -66,16 +67,19 @@ async function startCluster(kind: ClusterKind): Promise<Cluster> {
       }
     }
   }
-  process.once('exit', cleanUp) // an interrupted run does not reach the end of the test
   try {
+    const remove = (...args: string[]): void => {
+      undoIfInterrupted('ip', ...args)
+      undo.push(() => ip(...args))
+    }
+    remove('link', 'del', bridge)
     ip('link', 'add', bridge, 'type', 'bridge')
-    undo.push(() => ip('link', 'del', bridge))
     ip('addr', 'add', `${subnet}.1/24`, 'dev', bridge)
     ip('link', 'set', bridge, 'up')
     const nodes = hosts.map((host, i) => {
       const [space, outer, inner] = [`hfn${id}${i}`, `hfo${id}${i}`, `hfi${id}${i}`]
+      remove('netns', 'del', space)
       ip('netns', 'add', space)
-      undo.push(() => ip('netns', 'del', space))
       ip('link', 'add', outer, 'type', 'veth', 'peer', 'name', inner)
       ip('link', 'set', outer, 'master', bridge, 'up')
       ip('link', 'set', inner, 'netns', space)
@@ -94,7 +98,6 @@ async function startCluster(kind: ClusterKind): Promise<Cluster> {
       nodes,
       leader,
       async [Symbol.asyncDispose]() {
-        process.off('exit', cleanUp)
         await Promise.all(nodes.map((node) => node.kill()))
         cleanUp()
       },

@@ -1,4 +1,4 @@
-import { existsSync, mkdtempSync, readdirSync, readFileSync, rmSync, statfsSync } from 'node:fs'
+import { mkdtempSync, readFileSync, rmSync, statfsSync } from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 
@@ -16,31 +16,24 @@ export function tempFolder(name = 'test'): TempFolder {
   return { path, file: (name) => join(path, name), remove, [Symbol.dispose]: remove }
 }
 
-/** Removes what runs that were killed have left in memory: nothing else would before the machine is started again. */
-export function removeLeftovers(): void {
-  if (temporary() !== MEMORY) return
-  for (const name of readdirSync(MEMORY)) {
-    const [, pid] = /^holdfast-.*-(\d+)-\w+$/.exec(name) ?? []
-    if (pid !== undefined && !existsSync(`/proc/${pid}`))
-      rmSync(join(MEMORY, name), { recursive: true, force: true })
-  }
-}
-
-/** What all databases of a run take together, many times over. */
+/** Many times the size of all databases of a run. */
 const ROOM_BYTES = 4 * 2 ** 30
 
 /**
- * In memory where there is plenty of it, unless TMPDIR says otherwise. Databases are made and removed by the hundred, and what
- * the tests write to them has to outlive processes and never a power failure: on a disk, most of the work would be the file
- * system's. Programs are started from there too, which some systems forbid.
+ * The folder of the run, which is removed even if the run is interrupted. It is in memory if there is enough, unless TMPDIR
+ * is set. The tests create and remove hundreds of databases, whose data has to survive processes but not a power failure, so
+ * a disk would only cost time. Tests also start programs from there, which some systems forbid.
  */
 function temporary(): string {
-  place ??= process.env.TMPDIR === undefined && isRoomy(MEMORY) ? MEMORY : tmpdir()
-  return place
+  const ofRun = process.env[RUN_FOLDER]
+  if (ofRun !== undefined) return ofRun
+  return process.env.TMPDIR === undefined && isRoomy(MEMORY) ? MEMORY : tmpdir()
 }
 
+/** The environment variable with the folder that all processes of one test run share. */
+export const RUN_FOLDER = 'HOLDFAST_TEST_RUN_FOLDER'
+
 const MEMORY = '/dev/shm'
-let place: string | undefined
 
 function isRoomy(path: string): boolean {
   try {

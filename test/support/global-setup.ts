@@ -1,9 +1,9 @@
 /** Runs once before the tests that need a database, in the main process; the workers inherit its environment. */
 import type { TestProject } from 'vitest/node'
 import { type DatabaseSources, prepareDatabaseSources } from './database-sources.ts'
-import { removeLeftovers, tempFolder } from './files.ts'
 import { startPostgres } from './postgres-server.ts'
-import { RUN_FOLDER, stopSharedServers } from './servers.ts'
+import { openRunFolder } from './run-folder.ts'
+import { stopSharedServers } from './servers.ts'
 
 declare module 'vitest' {
   export interface ProvidedContext {
@@ -15,14 +15,12 @@ declare module 'vitest' {
 }
 
 export default async function setup(project: TestProject): Promise<() => Promise<void>> {
-  removeLeftovers()
+  const folder = openRunFolder()
   const given = process.env.HOLDFAST_TEST_POSTGRES_URL
   const own = given === undefined ? await startPostgres() : undefined
   const postgresUrl = given ?? own?.url ?? ''
-  const folder = tempFolder('run')
   project.provide('postgresUrl', postgresUrl)
   process.env.HOLDFAST_TEST_POSTGRES_URL = postgresUrl
-  process.env[RUN_FOLDER] = folder.path
 
   const killSync = () => {
     own?.killSync()

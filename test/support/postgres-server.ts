@@ -82,7 +82,7 @@ export async function startPostgres(
       stdio: ['ignore', log, log],
     })
     server = started
-    await until(() => hasExited(started) || accepts(url), { deadlineMs: 30_000, what: 'PostgreSQL to start' })
+    await until(() => hasExited(started) || accepts(url), { what: 'PostgreSQL to start' })
     if (hasExited(started)) throw new Error(`PostgreSQL ended at its start, code ${started.exitCode}`)
   }
 

@@ -18,11 +18,9 @@ import {
 import { connect } from 'node:net'
 import { basename, delimiter, dirname, join } from 'node:path'
 import { describe } from 'vitest'
+import { RUN_FOLDER } from './files.ts'
 import { freePorts, isListening } from './ports.ts'
 import { until } from './wait.ts'
-
-/** Names the environment variable that carries the folder shared by all processes of one test run. */
-export const RUN_FOLDER = 'HOLDFAST_TEST_RUN_FOLDER'
 
 export type Server = { readonly url: string } | { readonly missing: string }
 
@@ -245,7 +243,7 @@ async function own(
   let running = launchIt()
   async function start(): Promise<void> {
     writeFileSync(join(folder, 'group'), String(running.pid))
-    await until(running.ready, { deadlineMs: 45_000, everyMs: 50, what: `${name} to start` })
+    await until(running.ready, { everyMs: 50, what: `${name} to start` })
   }
   const restart = (): Promise<void> => {
     running = launchIt()
@@ -288,7 +286,6 @@ export async function shared(name: string, start: (folder: string) => Promise<St
     mkdirSync(folder)
   } catch {
     await until(() => existsSync(answerFile), {
-      deadlineMs: 60_000,
       what: `${name}, which another test file starts`,
     })
     return JSON.parse(readFileSync(answerFile, 'utf8')) as Server
@@ -301,7 +298,7 @@ export async function shared(name: string, start: (folder: string) => Promise<St
   try {
     const { url, pid, ready } = await start(folder)
     writeFileSync(join(folder, 'group'), String(pid))
-    await until(ready, { deadlineMs: 45_000, everyMs: 50, what: `${name} to start` })
+    await until(ready, { everyMs: 50, what: `${name} to start` })
     return answer({ url })
   } catch (error) {
     return answer({ missing: `${name} is installed and did not start: ${String(error)}` })

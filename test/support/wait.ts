@@ -1,24 +1,24 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 
 export interface UntilOptions {
-  /** Gives up after this long. Default 10 000. */
+  /** Default 120,000. It only ends a wait that would never end, so leave it alone unless passing it is the result. */
   readonly deadlineMs?: number
-  /** Pause between two looks. Default 10. */
+  /** Pause between two evaluations. Default 10. */
   readonly everyMs?: number
-  /** Said in the error: "gave up waiting for …". */
+  /** Completes the error message "gave up waiting for …". */
   readonly what?: string
 }
 
 /**
- * Waits until `condition` answers something truthy, and returns that. Used instead of fixed sleeps.
+ * Waits until `condition` returns a truthy value, and returns it. Use it instead of fixed sleeps.
  *
- * A condition that throws counts as "not yet"; its last error is the `cause` when the deadline passes.
+ * A condition that throws is evaluated again. If the deadline passes, its last error is the `cause`.
  */
 export async function until<T>(
   condition: () => T | Promise<T>,
   options: UntilOptions = {},
 ): Promise<NonNullable<T>> {
-  const { deadlineMs = 10_000, everyMs = 10, what = 'the condition' } = options
+  const { deadlineMs = 120_000, everyMs = 10, what = 'the condition' } = options
   const endMs = performance.now() + deadlineMs
   let cause: unknown
   for (;;) {
