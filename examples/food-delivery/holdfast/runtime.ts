@@ -1,4 +1,12 @@
-import type { OwnTransaction, Sql, Store, TableSet, Transaction } from 'holdfast'
+import {
+  type Background,
+  backgroundGroup,
+  type OwnTransaction,
+  type Sql,
+  type Store,
+  type TableSet,
+  type Transaction,
+} from 'holdfast'
 import type { Broker } from 'holdfast/broker'
 import { effectTables } from 'holdfast/effects'
 import { createInbox, inboxTables } from 'holdfast/inbox'
@@ -73,8 +81,7 @@ export async function startRuntime(options: RuntimeOptions): Promise<Runtime> {
   const inbox = createInbox(store)
   const ttlMs = LEASE_MS[database.kind]
   const retry = { baseMs: 20, capMs: 500 }
-  const relay = outbox.relay({ broker, ttlMs, pollMaxMs: 100, retry })
-  const consumers: ReturnType<typeof inbox.consumer>[] = []
+  const parts: Record<string, Background> = { relay: outbox.relay({ broker, ttlMs, pollMaxMs: 100, retry }) }
   const atRisk = losesCommit === undefined ? () => {} : injectLostCommits(losesCommit)
   const work = async <T>(tx: OwnTransaction, run: (tx: OwnTransaction) => Promise<T>): Promise<T> => {
     const result = await run(around(tx))
@@ -94,17 +101,15 @@ export async function startRuntime(options: RuntimeOptions): Promise<Runtime> {
       handle: (tx: OwnTransaction, message: Received<Payload>) => Promise<unknown>,
       source = broker,
     ): void {
-      consumers.push(
-        inbox.consumer({
-          broker: source,
-          topic,
-          group,
-          ttlMs,
-          retry,
-          handler: (tx, message) =>
-            work(tx, async (scope) => void (await handle(scope, message as Received<Payload>))),
-        }),
-      )
+      parts[topic] = inbox.consumer({
+        broker: source,
+        topic,
+        group,
+        ttlMs,
+        retry,
+        handler: (tx, message) =>
+          work(tx, async (scope) => void (await handle(scope, message as Received<Payload>))),
+      })
     },
     async inHand() {
       const { backlog, later } = await outbox.figures()
@@ -112,7 +117,7 @@ export async function startRuntime(options: RuntimeOptions): Promise<Runtime> {
     },
     async stop() {
       failpoints.reset()
-      await Promise.all([...consumers, relay].map((part) => part.stop({ drainMs: 500 })))
+      await backgroundGroup(parts).stop({ drainMs: 300 })
       await close()
     },
   }

@@ -14,12 +14,13 @@ export const PREVENTS = {
   version: 'outdatedPrice',
 } as const satisfies Record<Mechanism, string>
 
-/** What Holdfast itself sends at the end of a transaction. */
+/** Holdfast's own way to send the last statement of a transaction, which does not check its text. */
 interface Unguarded {
-  runLast(last: {
-    readonly statement: { readonly text: string; readonly values: readonly []; readonly prepare: false }
-    readonly onRows: () => void
-  }): Promise<void>
+  runLast(statement: {
+    readonly text: string
+    readonly values: readonly []
+    readonly prepare: false
+  }): Promise<unknown>
 }
 
 /**
@@ -29,8 +30,7 @@ interface Unguarded {
 export function eachStatementAlone(tx: OwnTransaction, breaks: () => void): OwnTransaction {
   // Holdfast refuses these words, since they end its transaction behind its back: they go past it, as nothing else does.
   const { runLast } = tx as unknown as Unguarded
-  const run = (text: string): Promise<void> =>
-    runLast.call(tx, { statement: { text, values: [], prepare: false }, onRows: () => {} })
+  const run = (text: string): Promise<unknown> => runLast.call(tx, { text, values: [], prepare: false })
   const alone =
     <Arguments extends unknown[], Result>(perform: (...given: Arguments) => Promise<Result>) =>
     async (...given: Arguments): Promise<Result> => {

@@ -1,4 +1,5 @@
-import { type Broker, BrokerUnavailableError, type Delivery } from 'holdfast/broker'
+import { HoldfastError } from 'holdfast'
+import type { Broker, Delivery } from 'holdfast/broker'
 
 /** A broker that a site can be cut off from: it can send nothing, and what comes waits until it is healed. */
 export interface Gate {
@@ -16,7 +17,7 @@ export function gate(inner: Broker): Gate {
       name: inner.name,
       partitions: inner.partitions,
       publish: async (batch, options) => {
-        if (isCut) throw new BrokerUnavailableError(inner.name, { cause: 'cut off' })
+        if (isCut) throw new HoldfastError('BROKER_UNAVAILABLE', { broker: inner.name }, { cause: 'cut off' })
         return inner.publish(batch, options)
       },
       subscribe: (subscription, deliver) =>

@@ -1,21 +1,22 @@
 import { setTimeout as sleep } from 'node:timers/promises'
 import { isHoldfastError, migrate, type Store, type TableSet } from 'holdfast'
 
-const TRIES = 20
+const WAIT_MS = 60_000
 const RETRY_MS = 50
 
 /**
- * Makes the tables at the start of a service. The connection may be cut here as anywhere else; what `migrate` finds done
- * it leaves alone, so an unknown COMMIT is answered by asking for the same again.
+ * Creates the tables when a service starts, and waits for a database that starts later. `migrate` can be repeated, also after
+ * a COMMIT without a reply.
  */
 export async function prepareTables(store: Store, sets: readonly TableSet[]): Promise<void> {
-  for (let tries = 1; ; tries++) {
+  const endMs = performance.now() + WAIT_MS
+  for (;;) {
     try {
       await migrate(store, sets)
       return
     } catch (error) {
       const lost = isHoldfastError(error) && LOST.has(error.code)
-      if (!lost || tries === TRIES) throw error
+      if (!lost || performance.now() > endMs) throw error
       await sleep(RETRY_MS)
     }
   }
