@@ -57,9 +57,15 @@ const OUTCOMES: ReadonlySet<unknown> = new Set(['applied', 'not-applied', 'unkno
 
 /** Returns whether waiting cannot fix the error, so that a background part ends with it. */
 export function isPermanent(error: unknown): boolean {
-  if (!isHoldfastError(error)) return false
-  const kind: ErrorKind | undefined = (ERRORS as Record<string, ErrorKind>)[error.code]
-  return kind?.permanent === true
+  return kindOf(error)?.permanent === true
+}
+
+export function remedyOf(error: unknown): string | undefined {
+  return kindOf(error)?.remedy
+}
+
+function kindOf(error: unknown): ErrorKind | undefined {
+  return isHoldfastError(error) ? (ERRORS as Record<string, ErrorKind>)[error.code] : undefined
 }
 
 /** The base of error classes in folders that are not converted to the table of codes yet. */

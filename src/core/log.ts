@@ -1,6 +1,6 @@
-import { isHoldfastError } from './errors.ts'
+import { isHoldfastError, remedyOf } from './errors.ts'
 import { printable, printableLine } from './printable.ts'
-import { tame } from './thrown.ts'
+import { isError, reasonOf, tame } from './thrown.ts'
 
 export type LogFields = Readonly<Record<string, unknown>>
 
@@ -38,8 +38,8 @@ export const silentLog: Log = { debug: nothing, info: nothing, warn: nothing, er
 export const consoleLog: Log = {
   debug: nothing,
   info: nothing,
-  warn: (message, fields) => console.warn(toLine(message, fields)),
-  error: (message, fields) => console.error(toLine(message, fields)),
+  warn: (message, fields) => guarded(() => console.warn(toLine(message, fields))),
+  error: (message, fields) => guarded(() => console.error(toLine(message, fields))),
 }
 
 const converted = new WeakMap<object, Log>()
@@ -47,8 +47,8 @@ const converted = new WeakMap<object, Log>()
 /**
  * Returns the log that writes to `logger`, by default warnings and errors to the console.
  *
- * Fields are safe for `JSON.stringify`. The field `error` arrives as `err`, with message, stack and cause. A logger that
- * throws or rejects has no effect on the caller.
+ * Fields are safe for `JSON.stringify`. The field `error` arrives as `err`, with message, stack, cause and remedy. A
+ * logger that throws or rejects has no effect on the caller.
  */
 export function toLog(logger: Logger = consoleLog): Log {
   if (logger === consoleLog) return consoleLog
@@ -60,19 +60,31 @@ export function toLog(logger: Logger = consoleLog): Log {
   return log
 }
 
+/** Returns the log for a part within another part, whose start and stop are not worth a line. `log` is a result of `toLog`. */
+export function withInfoAsDebug(log: Log): Log {
+  const quiet = { ...log, info: log.debug }
+  converted.set(quiet, quiet)
+  return quiet
+}
+
 function writer(logger: Logger, level: Level): Log[Level] {
   const methods = logger as unknown as Record<string, ((...args: unknown[]) => unknown) | undefined>
-  return (message, fields = {}) => {
-    try {
+  return (message, fields = {}) =>
+    guarded(() => {
       // The logger of NestJS has `log` instead of `info`.
       const method = methods[level] ?? (level === 'info' ? methods.log : undefined)
-      const result = takesFieldsFirst(methods)
+      return takesFieldsFirst(methods)
         ? method?.call(logger, toFields(fields), message)
         : method?.call(logger, message, toFields(fields))
-      if (result instanceof Promise) result.catch(nothing)
-    } catch {
-      // The work goes on without the line.
-    }
+    })
+}
+
+function guarded(write: () => unknown): void {
+  try {
+    const result = write()
+    if (result !== undefined) Promise.resolve(result).catch(nothing)
+  } catch {
+    // The work goes on without the line.
   }
 }
 
@@ -93,7 +105,7 @@ function toJsonValue(value: unknown, depth: number): unknown {
   if (typeof value === 'bigint' || typeof value === 'symbol') return String(value)
   if (typeof value !== 'object' || value === null || value instanceof Date) return value
   if (depth > DEPTH_MAX) return '…'
-  if (value instanceof Error) return describeThrown(value, depth)
+  if (isError(value)) return describeThrown(value, depth)
   if (Array.isArray(value)) return value.map((item) => toJsonValue(item, depth + 1))
   return Object.fromEntries(
     Object.entries(value).map(([name, field]) => [name, toJsonValue(field, depth + 1)]),
@@ -106,9 +118,9 @@ function describeThrown(thrown: Error, depth: number): object {
   return {
     __proto__: null, // pino then takes the type from `name`
     name,
-    message,
+    message: message || reasonOf(thrown),
     ...((typeof code === 'string' || typeof code === 'number') && { code }),
-    ...(isHoldfastError(thrown) && { outcome: thrown.outcome }),
+    ...(isHoldfastError(thrown) && { outcome: thrown.outcome, remedy: remedyOf(thrown) }),
     stack,
     ...(cause !== undefined && { cause: toJsonValue(cause, depth + 1) }),
   }
@@ -128,9 +140,11 @@ function toLine(message: string, { error, ...fields }: LogFields = {}): string {
 
 function textOf(thrown: unknown): string {
   const error = tame(thrown)
-  if (!(error instanceof Error)) return String(error)
-  if (!isHoldfastError(error)) return error.stack ?? String(error)
-  const { message, cause } = error
-  const reason = cause instanceof Error ? String(cause.message) : ''
-  return reason === '' || message.includes(reason) ? message : `${message}: ${reason}`
+  const reason = reasonOf(error)
+  if (isHoldfastError(error)) {
+    const remedy = remedyOf(error)
+    return remedy === undefined ? reason : `${reason}. ${remedy}`
+  }
+  if (!isError(error) || typeof error.stack !== 'string') return reason
+  return error.stack.includes(reason) ? error.stack : `${reason}\n${error.stack}`
 }

@@ -1,4 +1,5 @@
 import { Writable } from 'node:stream'
+import { runInNewContext } from 'node:vm'
 import { HoldfastError } from 'holdfast'
 import { pino } from 'pino'
 import { afterEach, describe, expect, it, vi } from 'vitest'
@@ -28,6 +29,7 @@ describe('the log of an application', () => {
       err: {
         code: 'STORE_UNAVAILABLE',
         outcome: 'not-applied',
+        remedy: expect.stringContaining('Check the server'),
         message: 'PostgreSQL could not be reached',
         cause: { code: 'ECONNREFUSED', message: cause.message },
       },
@@ -92,10 +94,33 @@ describe('the log of an application', () => {
     consoleLog.info('started')
     expect(warn.mock.calls).toEqual([
       [
-        'holdfast: could not read the outbox; retrying (outbox=default, epoch="3"): PostgreSQL could not be reached: connect ECONNREFUSED 127.0.0.1:5432',
+        'holdfast: could not read the outbox; retrying (outbox=default, epoch="3"): PostgreSQL could not be reached: connect ECONNREFUSED 127.0.0.1:5432. Check the server, then retry. Background parts retry by themselves.',
       ],
     ])
     expect(info).not.toHaveBeenCalled()
+  })
+
+  it('has no effect on the work if it is the console and the console throws', () => {
+    vi.spyOn(console, 'warn').mockImplementation(() => {
+      throw new Error('this test forbids warnings')
+    })
+    expect(() => toLog().warn('late')).not.toThrow()
+  })
+
+  it.each([
+    ['each address of a host', new AggregateError([cause], '')],
+    ['the cause of a cause', new TypeError('fetch failed', { cause })],
+    ['an error of another realm', runInNewContext(`new Error('${cause.message}')`)],
+    ['an object with a message', { message: cause.message }],
+  ])('has the reason from %s', (_what, thrown) => {
+    const warn = vi.spyOn(console, 'warn').mockImplementation(() => {})
+    const wrapped = new HoldfastError('STORE_UNAVAILABLE', { reason: 'down' }, { cause: thrown })
+    for (const log of [toLog(), toLog(console)]) {
+      for (const error of [thrown, wrapped]) {
+        log.warn('late', { error })
+        expect(JSON.stringify(warn.mock.lastCall)).toContain(cause.message)
+      }
+    }
   })
 
   it('escapes names and messages on the console', () => {
