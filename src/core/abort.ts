@@ -6,8 +6,14 @@ export function throwIfAborted(signal: AbortSignal | undefined): void {
 /** Returns a signal that fires with the first of `signals`, and ignores undefined entries. */
 export function anySignal(...signals: readonly (AbortSignal | undefined)[]): AbortSignal | undefined {
   const present = signals.filter((s) => s !== undefined)
-  return present.length > 1 ? AbortSignal.any(present) : present[0]
+  if (present.length <= 1) return present[0]
+  const combined = AbortSignal.any(present)
+  sources.set(combined, present)
+  return combined
 }
+
+/** `AbortSignal.any` holds its sources weakly. This keeps a source such as `AbortSignal.timeout` alive while it is needed. */
+const sources = new WeakMap<AbortSignal, readonly AbortSignal[]>()
 
 /** Resolves if `signal` has fired. Removes its listener if `done` fires first, and then never settles. */
 export function aborted(signal: AbortSignal, done?: AbortSignal): Promise<void> {

@@ -1,3 +1,4 @@
+import { anySignal } from '../../core/abort.ts'
 import { checkOptions, isDuration, isUrl, optionsOf } from '../../core/options.ts'
 import type { PeerLink } from '../peer-link.ts'
 
@@ -26,7 +27,7 @@ export function httpPeer(options: HttpPeerOptions): PeerLink {
         method: 'POST',
         headers: { 'content-type': 'application/json', ...headers },
         body: JSON.stringify(question),
-        signal: AbortSignal.any([signal, AbortSignal.timeout(timeoutMs)]),
+        signal: anySignal(signal, AbortSignal.timeout(timeoutMs)) as AbortSignal,
       })
       if (!response.ok)
         throw new Error(`answered ${response.status}: ${(await response.text()).slice(0, 200)}`)

@@ -1,0 +1,34 @@
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { setFlagsFromString } from 'node:v8'
+import { runInNewContext } from 'node:vm'
+import { callStep } from 'holdfast/participant'
+import { httpPeer } from 'holdfast/replica'
+import { expect, it, onTestFinished } from 'vitest'
+
+setFlagsFromString('--expose-gc')
+const collectGarbage = runInNewContext('gc') as () => void
+const { signal } = new AbortController()
+const timeoutMs = 1_000
+
+it.each([
+  [
+    'a question to a peer',
+    (url: string) => httpPeer({ url, timeoutMs }).ask({ v: 1, set: 's', from: 'a', ask: 'sums' }, { signal }),
+  ],
+  [
+    'a call of a step',
+    (url: string) =>
+      callStep(url, { saga: 's', step: 'a', phase: 'do', epoch: 1n, input: 1, timeoutMs, signal }).catch(
+        (error: Error) => Promise.reject(error.cause ?? error),
+      ),
+  ],
+])('keeps the time limit of %s through a garbage collection', async (_what, call) => {
+  const server = createServer(() => collectGarbage()).listen(0, '127.0.0.1')
+  onTestFinished(() => server.close().closeAllConnections())
+  await once(server, 'listening')
+  await expect(call(`http://127.0.0.1:${(server.address() as AddressInfo).port}`)).rejects.toMatchObject({
+    name: 'TimeoutError',
+  })
+})
