@@ -203,6 +203,35 @@ const store = {
   },
 } as const satisfies Record<string, ErrorKind>
 
+const versions = {
+  VERSION_CONFLICT: {
+    outcome: 'not-applied',
+    message: (d: {
+      readonly table: string
+      readonly expected: bigint | string
+      readonly actual: bigint | string | undefined
+    }) =>
+      d.actual === undefined
+        ? `the row of "${d.table}" with version ${d.expected} is gone`
+        : `the row of "${d.table}" has version ${d.actual}, not ${d.expected}`,
+    cause: 'The row has another version (`expected`, `actual`), or it was deleted (`actual` is undefined).',
+    remedy: 'Read the row and decide again, or use `mergeVersioned`.',
+  },
+  MERGE_CONFLICT: {
+    outcome: 'not-applied',
+    message: (d: { readonly columns: readonly string[] }) =>
+      `both sides changed ${d.columns.map((column) => `"${column}"`).join(', ')}`,
+    cause: 'Both sides changed the same `columns` to different values.',
+    remedy: 'Ask the user, or pass `onConflict`.',
+  },
+  ROW_NOT_FOUND: {
+    outcome: 'not-applied',
+    message: (d: { readonly table: string }) => `no row of "${d.table}" has that key`,
+    cause: 'The row that `mergeVersioned` should change does not exist.',
+    remedy: 'Check the key, or insert the row.',
+  },
+} as const satisfies Record<string, ErrorKind>
+
 const ownership = {
   LEASE_LOST: {
     outcome: 'not-applied',
@@ -383,11 +412,12 @@ export const ERROR_SECTIONS = {
   General: general,
   Race: race,
   Store: store,
+  'Versioned updates': versions,
   'Leases, effects, fences': ownership,
   'Outbox, inbox, brokers': messages,
 } as const
 
-export const ERRORS = { ...general, ...race, ...store, ...ownership, ...messages } as const
+export const ERRORS = { ...general, ...race, ...store, ...versions, ...ownership, ...messages } as const
 
 export type ErrorCode = keyof typeof ERRORS
 export type ErrorDetails<Code extends ErrorCode> = (typeof ERRORS)[Code] extends {

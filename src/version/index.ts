@@ -1,4 +1,3 @@
-export { MergeConflictError, RowNotFoundError, VersionConflictError } from './errors.ts'
 export { fulfilsIfMatch, type IfMatch, parseIfMatch, toEtag } from './etag.ts'
 export { type MergeFieldsOptions, type MergeOptions, mergeFields, mergeVersioned } from './merge.ts'
 export {

@@ -1,11 +1,11 @@
 import { isDeepStrictEqual } from 'node:util'
 import { type Backoff, backoffMs } from '../core/backoff.ts'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { checkArguments, checkOptions, isCount, isFunction, isObject } from '../core/options.ts'
 import { isStoreOrTransaction } from '../store/arguments.ts'
 import type { SqlValue } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Row, Transaction } from '../store/transaction.ts'
-import { MergeConflictError, RowNotFoundError, VersionConflictError } from './errors.ts'
 import {
   type Changes,
   checkRow,
@@ -19,7 +19,7 @@ import {
 } from './version.ts'
 
 export interface MergeFieldsOptions {
-  /** Decides a column that both sides changed. Without it such a column is a MergeConflictError. */
+  /** Decides a column that both sides changed. Without it such a column is a MERGE_CONFLICT. */
   readonly onConflict?: (
     column: string,
     values: { readonly base: unknown; readonly mine: unknown; readonly theirs: unknown },
@@ -32,7 +32,7 @@ export interface MergeFieldsOptions {
  *
  * Shape: the columns to write over `theirs`; empty when there is nothing left to write. Columns missing from `mine` count
  * as unchanged. Pure.
- * @throws MergeConflictError, naming all columns that differ on both sides
+ * @throws MERGE_CONFLICT, naming all columns that differ on both sides
  */
 export function mergeFields(
   sides: { readonly base: object; readonly mine: object; readonly theirs: object },
@@ -65,7 +65,7 @@ export function mergeFields(
       if (!isDeepStrictEqual(decided, theirs[column])) changes[column] = decided
     }
   }
-  if (conflicts.length > 0) throw new MergeConflictError(conflicts)
+  if (conflicts.length > 0) throw new HoldfastError('MERGE_CONFLICT', { columns: conflicts })
   return changes
 }
 
@@ -83,7 +83,7 @@ const BACKOFF: Backoff = { baseMs: 2, capMs: 100 }
  *
  * With a store, each attempt is a transaction of its own; with a transaction, all are part of it. `merge` may run
  * several times, so it must do nothing but decide; an empty object (or undefined) means that nothing is left to write.
- * @throws VersionConflictError after `attemptsMax` attempts; RowNotFoundError; whatever `merge` throws
+ * @throws VERSION_CONFLICT after `attemptsMax` attempts; ROW_NOT_FOUND; whatever `merge` throws
  */
 export async function mergeVersioned<R extends object = Row>(
   on: Store | Transaction,
@@ -115,7 +115,7 @@ export async function mergeVersioned<R extends object = Row>(
         ? await mergeOnce(on, attempt)
         : await on.transaction((tx) => mergeOnce(tx, attempt), { ...(signal && { signal }) })
     } catch (error) {
-      if (!(error instanceof VersionConflictError) || error.actual === undefined) throw error
+      if (!isHoldfastError(error, 'VERSION_CONFLICT') || error.details.actual === undefined) throw error
       if (attempt >= attemptsMax) throw error
       await clock.sleep(backoffMs(attempt, BACKOFF, clock), stop)
     }
@@ -123,7 +123,7 @@ export async function mergeVersioned<R extends object = Row>(
 
   async function mergeOnce(tx: Transaction, attempt: number): Promise<Versioned<R>> {
     const current = await readVersioned<R>(tx, table, key, versionOptions)
-    if (current === undefined) throw new RowNotFoundError(table)
+    if (current === undefined) throw new HoldfastError('ROW_NOT_FOUND', { table })
     const changes = await merge(current.row, attempt)
     if (changes === undefined || Object.keys(changes).length === 0) return current
     const version: Version = await updateVersioned(tx, table, key, current.version, changes, versionOptions)

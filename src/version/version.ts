@@ -4,7 +4,6 @@ import { isTransaction } from '../store/arguments.ts'
 import { type Sql, type SqlValue, sql } from '../store/sql.ts'
 import type { Row, Transaction } from '../store/transaction.ts'
 import { equalTo } from '../store/where.ts'
-import { VersionConflictError } from './errors.ts'
 
 /** A `bigint` for a counter, the database's own text for a timestamp. */
 export type Version = bigint | string
@@ -63,7 +62,7 @@ export async function readVersioned<R extends object = Row>(
  * Guarantee: of several updates with one expected version, at most one is applied. The transaction stays usable after a
  * conflict. At repeatable read and above, the database reports the conflict itself, as SERIALIZATION_FAILURE, which
  * `store.transaction` retries.
- * @throws VersionConflictError with the version the row has now; CONFIG_INVALID when the key fits several rows
+ * @throws VERSION_CONFLICT with the version the row has now; CONFIG_INVALID when the key fits several rows
  */
 export async function updateVersioned(
   tx: Transaction,
@@ -100,7 +99,7 @@ export async function updateVersioned(
     options,
   )
   if (changed === 1 && now !== undefined) return now.version // as the database writes it
-  throw new VersionConflictError(table, { expected, actual: now?.version })
+  throw new HoldfastError('VERSION_CONFLICT', { table, expected, actual: now?.version })
 }
 
 const TEXT = 'holdfast_version_text'

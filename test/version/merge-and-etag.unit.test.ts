@@ -17,7 +17,7 @@ describe('mergeFields', () => {
   it('different changes of one column are refused, with all their names', () => {
     const theirs = { name: 'c', price: 3, tags: ['x'] }
     expect(() => mergeFields({ base, mine: { name: 'b', price: 2 }, theirs })).toThrow(
-      expect.objectContaining({ code: 'MERGE_CONFLICT', columns: ['name', 'price'] }),
+      expect.objectContaining({ code: 'MERGE_CONFLICT', details: { columns: ['name', 'price'] } }),
     )
   })
   it('or decided by onConflict', () => {

@@ -71,8 +71,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
       .catch((e) => e)
     expect(error).toMatchObject({
       code: 'VERSION_CONFLICT',
-      expected: 1n,
-      actual: 2n,
+      details: { expected: 1n, actual: 2n },
       outcome: 'not-applied',
     })
     expect(await read()).toMatchObject({ version: 2n, row: { price: 6 } })
@@ -80,7 +79,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
 
   it('a row that is gone is a conflict without an actual version; reading it gives undefined', async () => {
     const gone = store.transaction((tx) => updateVersioned(tx, 'dish', { id: 'none' }, 1n, { price: 7 }))
-    await expect(gone).rejects.toMatchObject({ code: 'VERSION_CONFLICT', actual: undefined })
+    await expect(gone).rejects.toMatchObject({ code: 'VERSION_CONFLICT', details: { actual: undefined } })
     expect(await store.transaction((tx) => readVersioned(tx, 'dish', { id: 'none' }))).toBeUndefined()
   })
 
@@ -178,7 +177,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
     const again = mergeVersioned(store, 'dish', key, (theirs) =>
       mergeFields({ base: base.row, mine: { name: 'broth' }, theirs }),
     )
-    await expect(again).rejects.toMatchObject({ code: 'MERGE_CONFLICT', columns: ['name'] })
+    await expect(again).rejects.toMatchObject({ code: 'MERGE_CONFLICT', details: { columns: ['name'] } })
   })
 
   it('merging is bounded, reads again each time, and gives the conflict when it gives up', async () => {
@@ -197,7 +196,10 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
         { attemptsMax: 3 },
       ),
     )
-    await expect(failed).rejects.toMatchObject({ code: 'VERSION_CONFLICT', expected: 3n, actual: 4n })
+    await expect(failed).rejects.toMatchObject({
+      code: 'VERSION_CONFLICT',
+      details: { expected: 3n, actual: 4n },
+    })
     expect(seen).toEqual([5, 6, 7])
   })
 
