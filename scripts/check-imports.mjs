@@ -73,7 +73,7 @@ const ONLY_CLI = [
  * Timers and back-off belong to the worker engine, so that all background work starts, retries and stops in the same way.
  * These files retry or limit one call, for which somebody waits.
  */
-const TIMING = /\b(?:setTimeout|setInterval|backoffMs)\s*\(/g
+const TIMING = /\b(?:setTimeout|setInterval|backoffMs)\b|\bnode:timers\b/g
 const TIMING_FOLDERS = ['core', 'worker', 'race', 'testing']
 const TIMING_FILES = {
   'src/store/run-transaction.ts': 'retries one transaction',

@@ -17,7 +17,9 @@ import type { Clock } from '../core/clock.ts'
 import { deferred } from '../core/deferred.ts'
 import { isHoldfastError, isPermanent } from '../core/errors.ts'
 import type { Log, LogFields } from '../core/log.ts'
+import { tame } from '../core/thrown.ts'
 import { resolveDrainMs } from './drain.ts'
+import { FailureLines } from './failure-lines.ts'
 import type { Health, HealthState } from './health.ts'
 
 export interface Background extends AsyncDisposable {
@@ -28,7 +30,10 @@ export interface Background extends AsyncDisposable {
   /** Starts a part that was created with `autostart: false`. Has no effect on others. */
   start(): void
   health(): Health
-  /** Accepts no new work, waits at most `drainMs` for the work in flight, then aborts it. */
+  /**
+   * Accepts no new work, waits at most `drainMs` for the work in flight, then aborts it. A second call with `drainMs` can
+   * shorten the wait.
+   */
   stop(options?: { readonly drainMs?: number }): Promise<void>
 }
 
@@ -78,9 +83,6 @@ export interface Activity {
 
 export const RETRY_BACKOFF: Backoff = { baseMs: 50, capMs: 5_000 }
 
-/** A failure that lasts is logged immediately and then at this interval. */
-const LOG_AGAIN_MS = 30_000
-
 export function background(options: BackgroundOptions, run: (life: Life) => Promise<void>): Background {
   return new BackgroundPart(options, run)
 }
@@ -95,8 +97,8 @@ class BackgroundPart implements Background {
   readonly #aborting = new AbortController()
   /** The activities that fail now, with their names. */
   readonly #failing = new Map<Activity, string>()
-  /** When failures of activities with this name were last logged. */
-  readonly #loggedAtMs = new Map<string, number>()
+  /** By the name of the activity. */
+  readonly #lines = new Map<string, FailureLines>()
   readonly #drained = new AbortController()
   /** Failures of `run` itself. */
   readonly #runs: Activity
@@ -153,7 +155,9 @@ class BackgroundPart implements Background {
 
   stop(options: { readonly drainMs?: number } = {}): Promise<void> {
     const drainMs = resolveDrainMs(`${this.#options.name}.stop`, options, this.#options.drainMs)
-    this.#stopped ??= this.#stop(drainMs)
+    const setsLimit = this.#stopped === undefined || options.drainMs !== undefined
+    this.#stopped ??= this.#stop()
+    if (setsLimit) this.#abortAfter(drainMs)
     return this.#stopped
   }
 
@@ -167,36 +171,35 @@ class BackgroundPart implements Background {
   }
 
   #activity(name: string, backoff: Partial<Backoff> = {}): Activity {
-    const { log, clock } = this.#life
-    const [failing, loggedAtMs] = [this.#failing, this.#loggedAtMs]
-    const update = (error?: unknown): void => this.#update(error)
+    const { log, clock, stopping } = this.#life
+    const failing = this.#failing
+    const lines = this.#lines.get(name) ?? new FailureLines()
+    this.#lines.set(name, lines)
+    const update = (error?: string): void => this.#update(error)
     let failures = 0
     const activity: Activity = {
       get failures() {
         return failures
       },
       succeeded() {
-        activity.ended()
-        if (!loggedAtMs.has(name) || [...failing.values()].includes(name)) return
-        loggedAtMs.delete(name)
-        log.info(`can ${name} again`)
+        failures = 0
+        failing.delete(activity)
+        update()
+        if (![...failing.values()].includes(name) && lines.recovered()) log.info(`can ${name} again`)
       },
       failed(error, fields) {
         failures++
         const waitMs = backoffMs(failures, { ...RETRY_BACKOFF, ...backoff }, clock)
         failing.set(activity, name)
-        update(error)
-        const nowMs = clock.monotonic()
-        if (nowMs - (loggedAtMs.get(name) ?? Number.NEGATIVE_INFINITY) >= LOG_AGAIN_MS) {
-          loggedAtMs.set(name, nowMs)
+        update(describe(error))
+        if (lines.failed(clock.monotonic()))
           log.warn(`could not ${name}; retrying`, { ...fields, failures, error })
-        }
         return waitMs
       },
       ended() {
         failures = 0
         failing.delete(activity)
-        update()
+        if (!stopping.aborted) update()
       },
     }
     return activity
@@ -220,6 +223,7 @@ class BackgroundPart implements Background {
           this.#fail(error)
           return
         }
+        this.#failing.clear() // the next run has its own activities
         await clock.sleep(this.#runs.failed(error), stopping).catch(() => {})
       }
     }
@@ -229,22 +233,23 @@ class BackgroundPart implements Background {
     this.#life.log.error(`the ${this.#options.name} has ended, because a retry cannot fix the error`, {
       error,
     })
-    this.#update(error, 'failed')
+    this.#update(describe(error), 'failed')
     this.#ready.reject(error)
     this.#done.reject(error)
     this.#stopping.abort()
     this.#aborting.abort()
   }
 
-  async #stop(drainMs: number): Promise<void> {
-    const { name } = this.#options
-    this.#stopping.abort(new DOMException(`the ${name} was stopped`, 'AbortError'))
-    const abort = (): void =>
-      this.#aborting.abort(
-        new DOMException(`the ${name} was stopped and did not finish within ${drainMs} ms`, 'AbortError'),
-      )
+  #abortAfter(drainMs: number): void {
+    const reason = `the ${this.#options.name} was stopped and did not finish within ${drainMs} ms`
+    const abort = (): void => this.#aborting.abort(new DOMException(reason, 'AbortError'))
     if (drainMs === 0) abort()
     else this.#life.clock.sleep(drainMs, this.#drained.signal).then(abort, () => {})
+  }
+
+  async #stop(): Promise<void> {
+    const { name } = this.#options
+    this.#stopping.abort(new DOMException(`the ${name} was stopped`, 'AbortError'))
     await this.#running
     this.#drained.abort()
     if (this.#health.state === 'failed') return
@@ -255,7 +260,7 @@ class BackgroundPart implements Background {
     this.#done.resolve()
   }
 
-  #update(error?: unknown, end?: 'failed' | 'stopped'): void {
+  #update(error?: string, end?: 'failed' | 'stopped'): void {
     const { state, since, lastSuccess, lastError } = this.#health
     if (state === 'failed' || state === 'stopped') return
     const isWorking = this.#hasStarted && this.#failing.size === 0
@@ -266,7 +271,7 @@ class BackgroundPart implements Background {
       state: next,
       since: next === state ? since : now,
       lastSuccess: isWorking && end === undefined ? now : lastSuccess,
-      lastError: error === undefined ? lastError : describe(error),
+      lastError: error ?? lastError,
     }
     if (next === 'working' && lastSuccess === undefined) {
       this.#life.log.info(`the ${this.#options.name} has started`)
@@ -275,7 +280,8 @@ class BackgroundPart implements Background {
   }
 }
 
-function describe(error: unknown): string {
+function describe(thrown: unknown): string {
+  const error = tame(thrown)
   if (isHoldfastError(error)) return `${error.code}: ${error.message}`
   return error instanceof Error ? `${error.name}: ${error.message}` : String(error)
 }

@@ -1,5 +1,5 @@
 import { isPermanent } from '../core/errors.ts'
-import type { Life } from './background.ts'
+import { type Life, RETRY_BACKOFF } from './background.ts'
 
 export interface EveryOptions {
   /** What the work does, as a verb: "delete old effects". */
@@ -20,7 +20,7 @@ export async function every(
   work: (signal: AbortSignal) => Promise<'more' | unknown>,
 ): Promise<void> {
   const { clock, stopping } = life
-  const activity = life.activity(name, { capMs: everyMs })
+  const activity = life.activity(name, { capMs: Math.min(everyMs, RETRY_BACKOFF.capMs) })
   const pause = (ms: number): Promise<void> => clock.sleep(ms, stopping).catch(() => {})
   const interval = (): number => everyMs * (0.75 + clock.random() / 2)
   if (isDelayed) await pause(interval())

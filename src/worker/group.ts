@@ -30,10 +30,17 @@ export function backgroundGroup<Name extends string>(
   const all = entries.map(([, part]) => part)
   const ready = settled(all.map((part) => part.ready))
   const done = settled(all.map((part) => part.done))
-  let stopped: Promise<void> | undefined
 
-  async function stopAll(options?: { readonly drainMs?: number }): Promise<void> {
-    for (const part of all.toReversed()) await part.stop(options)
+  async function stop(options?: { readonly drainMs?: number }): Promise<void> {
+    const errors: unknown[] = []
+    for (const part of all.toReversed()) {
+      try {
+        await part.stop(options)
+      } catch (error) {
+        errors.push(error)
+      }
+    }
+    if (errors.length > 0) throw errors[0]
   }
 
   return {
@@ -56,13 +63,8 @@ export function backgroundGroup<Name extends string>(
         parts: Object.fromEntries(healths) as Record<Name, Health>,
       }
     },
-    stop(options) {
-      stopped ??= stopAll(options)
-      return stopped
-    },
-    [Symbol.asyncDispose]() {
-      return this.stop()
-    },
+    stop,
+    [Symbol.asyncDispose]: () => stop(),
   }
 }
 

@@ -1,6 +1,7 @@
 import { getEventListeners } from 'node:events'
 import { HoldfastError, type Log } from 'holdfast'
 import { beforeEach, describe, expect, it } from 'vitest'
+import { aborted } from '../../src/core/abort.ts'
 import { type Background, background, type Life } from '../../src/worker/background.ts'
 import { every } from '../../src/worker/every.ts'
 import { backgroundGroup } from '../../src/worker/group.ts'
@@ -170,6 +171,67 @@ describe('a background part', () => {
     await start(untilStopped, { signal: life.signal }).done
   })
 
+  it.each([Object.create(null), undefined])('survives and reports a thrown %o', async (thrown) => {
+    let runs = 0
+    const part = start(async (life) => {
+      if (++runs === 1) throw thrown
+      life.started()
+      await untilStopped(life)
+    })
+    await clock.pass(1_000)
+    expect(part.health()).toMatchObject({ state: 'working', lastError: expect.any(String) })
+    await part.stop()
+  })
+
+  it('does not wait for the activities of a run that has ended', async () => {
+    let runs = 0
+    const part = start(async (life) => {
+      life.started()
+      if (++runs > 1) return untilStopped(life)
+      life.activity('read the outbox').failed(LATE)
+      throw LATE
+    })
+    await clock.pass(1_000)
+    expect(part.health().state).toBe('working')
+    await part.stop()
+  })
+
+  it('does not become ready because its failing work ends with the stop', async () => {
+    const part = start(async (life) => {
+      const reading = life.activity('read a partition')
+      reading.failed(LATE)
+      life.started()
+      await untilStopped(life)
+      reading.ended()
+    })
+    await part.stop()
+    await expect(part.ready).rejects.toMatchObject({ name: 'AbortError' })
+    expect(part.health().lastSuccess).toBeUndefined()
+  })
+
+  it('logs work that fails every other time now and then', async () => {
+    let calls = 0
+    const part = start((life) =>
+      every(life, { name: 'read the outbox', everyMs: 100 }, async () => {
+        if (++calls % 2 === 1) throw LATE
+      }),
+    )
+    await clock.pass(45_000)
+    expect(lines.map(([level]) => level)).toEqual(Array(6).fill(['warn', 'info']).flat())
+    await part.stop()
+  })
+
+  it.each([
+    ['alone', (part: Background) => part],
+    ['in a group', (part: Background) => backgroundGroup({ part })],
+  ])('shortens its drain at a second stop, %s', async (_how, wrap) => {
+    const part = wrap(start((life) => aborted(life.aborting)))
+    const first = part.stop({ drainMs: 60_000 })
+    void part.stop({ drainMs: 100 })
+    await clock.pass(100)
+    expect(await isSettled(first)).toBe(true)
+  })
+
   it('refuses a drainMs that no timer can wait for', () => {
     const part = start(untilStopped)
     expect(() => part.stop({ drainMs: -1 })).toThrow(/relay.stop: drainMs must be a number of milliseconds/)
@@ -188,6 +250,18 @@ describe('periodic work', () => {
     )
     await clock.pass(1_500)
     expect(calls).toEqual([0, 0, 0, 1_000, 1_000, 1_000])
+    await part.stop()
+  })
+
+  it('works again within seconds after a long outage, whatever its interval', async () => {
+    const part = start((life) => {
+      life.started()
+      return every(life, { name: 'delete old rows', everyMs: 600_000 }, async () => {
+        if (clock.monotonic() < 900_000) throw LATE
+      })
+    })
+    await clock.pass(905_000)
+    expect(part.health().state).toBe('working')
     await part.stop()
   })
 
@@ -230,6 +304,20 @@ describe('a group', () => {
     await group.stop()
     expect(stops).toEqual(['late', 'relay'])
     expect(group.health().state).toBe('stopped')
+  })
+
+  it('can be stopped after a stop with wrong options', async () => {
+    const group = backgroundGroup({ relay: start(untilStopped) })
+    await expect(group.stop({ drainMs: -1 })).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+    await group.stop()
+    expect(group.health().state).toBe('stopped')
+  })
+
+  it('stops the other parts if the stop of one throws', async () => {
+    const relay = start(untilStopped)
+    const own = Object.assign(start(untilStopped), { stop: () => Promise.reject(LATE) })
+    await expect(backgroundGroup({ relay, own }).stop()).rejects.toBe(LATE)
+    expect(relay.health().state).toBe('stopped')
   })
 
   it('has failed if one part has failed', async () => {
