@@ -13,7 +13,6 @@ export const OWNER_LABEL_MAX = 150
  * default label is host and process id, so that an operator who reads the table knows where to look.
  */
 export function uniqueOwner(label = `${hostname().slice(0, 60)}:${process.pid}`): string {
-  if (label.endsWith(`:${PROCESS}`)) return label // made by an earlier call
   owners++
   return `${label}:${owners}:${PROCESS}`
 }

@@ -23,6 +23,7 @@ import { checkArguments, hasMethods, isFunction } from '../core/options.ts'
 import type { FencedLock } from '../fence/fence.ts'
 import { type Background, background, type Life } from '../worker/background.ts'
 import type { Health } from '../worker/health.ts'
+import { CONTACT, type Contact } from './contact.ts'
 import type { ExclusiveLock } from './held-lock.ts'
 import type { Locks } from './locks.ts'
 
@@ -212,18 +213,18 @@ class Campaign implements Candidate {
   async #run(life: Life): Promise<void> {
     const { clock, stopping } = life
     const campaign = life.activity('take part in the election')
+    const contact: Contact = {
+      succeeded() {
+        campaign.succeeded()
+        life.started()
+      },
+      failed: (error) => void campaign.failed(error),
+    }
+    const options = { ttlMs: this.#parts.ttlMs, waitMs: WAIT_MS, signal: stopping, [CONTACT]: contact }
     while (!stopping.aborted) {
       let pauseMs = this.#pauseMs
       try {
-        // A follower waits in the queue without a reply, so ask once whether the engine answers.
-        await this.#locks.show(this.#lockName)
-        campaign.succeeded()
-        life.started()
-        const { ttlMs } = this.#parts
-        await this.#lead(
-          await this.#locks.acquire(this.#lockName, { ttlMs, waitMs: WAIT_MS, signal: stopping }),
-          life,
-        )
+        await this.#lead(await this.#locks.acquire(this.#lockName, options), life)
       } catch (error) {
         if (stopping.aborted) return
         if (isPermanent(error)) throw error
@@ -261,8 +262,12 @@ class Campaign implements Candidate {
     try {
       await Promise.race([Promise.resolve(term).then(this.#parts.work), late])
     } catch (error) {
-      life.log.error('the work of the leader has thrown', { error })
+      // Node's own functions wrap the reason of a signal.
+      const isAbort = signal.aborted && [error, (error as Error | undefined)?.cause].includes(signal.reason)
+      if (!isAbort) life.log.error('the work of the leader has thrown', { error })
     } finally {
+      if (lock.signal.aborted && !life.stopping.aborted)
+        life.log.warn('lost the leadership; campaigning again', { error: lock.signal.reason })
       ended.abort()
       this.#term = undefined
       resigned.abort(new Error('the term has ended'))

@@ -2,6 +2,7 @@ import { backoffMs } from '../core/backoff.ts'
 import type { Clock } from '../core/clock.ts'
 import type { Log } from '../core/log.ts'
 import { type Alarm, after, within } from '../core/timer.ts'
+import type { Contact } from './contact.ts'
 import type { Grant, LockEngine, LockMode, LockRequest } from './engine.ts'
 import { LockEngineError, LockLostError } from './errors.ts'
 import type { HeldLock } from './held-lock.ts'
@@ -30,8 +31,8 @@ export class LockKeeper {
     return this.#held
   }
 
-  keep(request: LockRequest, grant: Grant): Holding {
-    const holding = new Holding(this, request, grant)
+  keep(request: LockRequest, grant: Grant, contact?: Contact): Holding {
+    const holding = new Holding(this, request, grant, contact)
     this.#held.add(holding)
     this.#set(holding.dueAtMs)
     return holding
@@ -67,15 +68,18 @@ export class LockKeeper {
   /** Never rejects. A renewal that fails is tried again until the lock is given up. */
   async #renew(holding: Holding): Promise<void> {
     const { clock } = this.engine
-    const { request, ttlMs } = holding
+    const { request, ttlMs, contact } = holding
     holding.renewing = true
     try {
       const renewed = await within(clock, ttlMs / 3, this.engine.renew(request), () => new Error('no answer'))
       if (renewed === undefined) holding.end('it had ended at the engine, or was taken away')
       else holding.renewed(renewed.validUntilMs)
+      contact?.succeeded()
     } catch (error) {
       holding.failed(error, backoffMs(holding.failures + 1, { baseMs: 25, capMs: ttlMs / 6 }, clock))
-      this.log.warn('a lock could not be renewed; trying again', { name: request.name, error })
+      if (contact !== undefined) contact.failed(error)
+      else if (holding.failures === 1)
+        this.log.warn('could not renew a lock; retrying', { lock: request.name, error })
     } finally {
       holding.renewing = false
       if (this.#held.has(holding)) this.#set(holding.dueAtMs)
@@ -88,6 +92,7 @@ export class Holding implements HeldLock {
   readonly request: LockRequest
   readonly token: bigint
   readonly ttlMs: number
+  readonly contact: Contact | undefined
   renewing = false
   failures = 0
   renewAtMs: number
@@ -101,7 +106,8 @@ export class Holding implements HeldLock {
   #failure: unknown
   #releasing: Promise<boolean> | undefined
 
-  constructor(keeper: LockKeeper, request: LockRequest, grant: Grant) {
+  constructor(keeper: LockKeeper, request: LockRequest, grant: Grant, contact: Contact | undefined) {
+    this.contact = contact
     this.#keeper = keeper
     this.#clock = keeper.engine.clock
     this.request = request
@@ -181,8 +187,8 @@ export class Holding implements HeldLock {
   /** What cannot be released ends by itself, so this does not hide the error with which a block is left. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release().catch((error: unknown) => {
-      this.#keeper.log.warn('a lock could not be released; it is free when its lease has ended', {
-        name: this.name,
+      this.#keeper.log.warn('could not release a lock; it expires by itself', {
+        lock: this.name,
         error,
       })
     })

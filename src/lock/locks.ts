@@ -17,6 +17,7 @@ import { within } from '../core/timer.ts'
 import { uniqueOwner } from '../lease/owner.ts'
 import { isStore } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'
+import { CONTACT, type Contact } from './contact.ts'
 import type { LockEngine, LockInfo, LockMode, LockRequest } from './engine.ts'
 import { LockEngineError, LockNotAcquiredError } from './errors.ts'
 import type { ExclusiveLock, HeldLock, LockSet, SemaphorePermit, SharedLock } from './held-lock.ts'
@@ -229,11 +230,12 @@ class LocksOn implements Locks {
     name: string,
     mode: LockMode,
     limit: number,
-    options: AcquireLockOptions,
+    options: AcquireLockOptions & { readonly [CONTACT]?: Contact },
   ): Promise<HeldLock> {
     const { ttlMs = DEFAULT_TTL_MS, waitMs = DEFAULT_WAIT_MS, signal } = optionsOf('locks.acquire', options)
     checkOptions('locks.acquire', options, ACQUIRE_OPTIONS, [isName('name', name), ...this.#checks(options)])
-    const lock = await take(this.#taking, this.#request(name, mode, limit, ttlMs), waitMs, signal)
+    const request = this.#request(name, mode, limit, ttlMs)
+    const lock = await take(this.#taking, request, waitMs, signal, options[CONTACT])
     if (lock === undefined) throw new LockNotAcquiredError(name, waitMs)
     return lock
   }

@@ -20,6 +20,7 @@ export interface OwnershipOptions {
   readonly ttlMs?: number
   /** Bound of `onDrain`. Default 5 000. */
   readonly drainMs?: number
+  readonly autostart?: boolean
   readonly log?: Logger
   readonly signal?: AbortSignal
 }
@@ -104,6 +105,7 @@ const OPTION_NAMES = [
   'onLost',
   'ttlMs',
   'drainMs',
+  'autostart',
   'log',
   'signal',
 ]

@@ -5,6 +5,7 @@ import { isHoldfastError, isPermanent } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import type { Log } from '../core/log.ts'
 import { within } from '../core/timer.ts'
+import type { Contact } from './contact.ts'
 import type { Grant, LockAnswer, LockEngine, LockRequest } from './engine.ts'
 import { LockQueueFullError } from './errors.ts'
 import type { HeldLock } from './held-lock.ts'
@@ -33,6 +34,7 @@ export async function take(
   request: LockRequest,
   waitMs: number,
   signal: AbortSignal | undefined,
+  contact?: Contact,
 ): Promise<HeldLock | undefined> {
   throwIfAborted(signal)
   const { clock } = engine
@@ -67,11 +69,12 @@ export async function take(
         }
         failure = undefined
         failures = 0
+        if (answer.kind !== 'full') contact?.succeeded()
         const paused = failpoint('lock.asked')
         if (paused !== undefined) await paused
         if (answer.kind === 'held') {
           if (signal?.aborted) break
-          const holding = keeper.keep(request, answer)
+          const holding = keeper.keep(request, answer, contact)
           if (holding.isHeld()) return holding
           pauseMs = 0 // granted so long ago that it is over again: ask anew
         } else if (answer.kind === 'refused') return undefined
@@ -90,7 +93,8 @@ export async function take(
         failure = error
         failures += 1
         pauseMs = backoffMs(failures, { baseMs: 20, capMs: request.ttlMs / 4 }, clock)
-        log.warn('a lock could not be asked for; trying again', { name: request.name, error })
+        if (contact !== undefined) contact.failed(error)
+        else if (failures === 1) log.warn('could not request a lock; retrying', { lock: request.name, error })
       }
       const leftMs = endMs - clock.monotonic()
       if (leftMs <= 0 || signal?.aborted) break

@@ -1,7 +1,9 @@
+import { setTimeout as sleep } from 'node:timers/promises'
 import { type Store, sql } from 'holdfast'
 import { fence } from 'holdfast/fence'
-import { createLocks, election, type Owned, ownership, type Term } from 'holdfast/lock'
-import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { keepLeases } from 'holdfast/lease'
+import { createLocks, election, type Owned, ownership, storeLocks, type Term } from 'holdfast/lock'
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { stores } from '../inbox/stores.ts'
 import { until } from '../support/wait.ts'
 
@@ -21,6 +23,38 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(() => election(createLocks(store), 'reports').run(undefined as never)).toThrow(
       'work must be a function',
     )
+  })
+
+  it('logs no error if the work ends with the abort of its term', async () => {
+    const write = vi.fn()
+    const vote = election(createLocks(store), 'reports', { log: { warn: write, error: write } })
+    const candidate = vote.run(({ signal }) => sleep(600_000, undefined, { signal }))
+    await until(() => candidate.term)
+    await candidate.stop()
+    expect(write).not.toHaveBeenCalled()
+  })
+
+  it('reports the outage of a follower in its health and in one line', async () => {
+    await using leader = election(createLocks(store), 'reports').run(untilAborted)
+    await until(() => leader.term)
+    const write = vi.fn()
+    const log = { warn: write, error: write }
+    const engine = storeLocks(store)
+    await using follower = election(createLocks(engine, { log }), 'reports', { log }).run(untilAborted)
+    await follower.ready
+    const ask = vi.spyOn(engine, 'ask').mockRejectedValue(new Error('down'))
+    await until(() => ask.mock.calls.length > 3)
+    expect(follower.health()).toMatchObject({ state: 'waiting', lastError: 'Error: down' })
+    expect(write).toHaveBeenCalledOnce()
+    ask.mockRestore()
+    await until(() => follower.health().state === 'working')
+  })
+
+  it('treats the owner of another part as a label', async () => {
+    const options = { scope: 's', names: ['0'], onGained: () => {}, autostart: false }
+    await using first = keepLeases(store, options)
+    await using second = keepLeases(store, { ...options, owner: first.owner })
+    expect(second.owner).not.toBe(first.owner)
   })
 
   it('one candidate leads at a time; resigning and handing over go to the next, under a higher token', async () => {

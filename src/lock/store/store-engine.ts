@@ -1,10 +1,12 @@
 import { HoldfastError } from '../../core/errors.ts'
+import { type Log, type Logger, toLog } from '../../core/log.ts'
 import { checkArguments, checkOptions, isFunction, isObject } from '../../core/options.ts'
 import { isStore } from '../../store/arguments.ts'
 import { channelOf, Listener, type OpenListenClient } from '../../store/listener.ts'
 import { requireRevision } from '../../store/migrations.ts'
 import { type Sql, sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
+import { FailureLines } from '../../worker/failure-lines.ts'
 import type {
   Grant,
   LockAnswer,
@@ -34,6 +36,8 @@ export interface StoreLocksOptions {
    * those of other processes look every 200 ms. Not through a transaction-pooling proxy.
    */
   readonly listen?: OpenListenClient
+  /** Receives a warning if the client of `listen` fails. Default: the console. */
+  readonly log?: Logger
 }
 
 /** The store's clock is read in whole milliseconds, once when the lease is written and once when it is judged. */
@@ -51,7 +55,7 @@ export function storeLocks(store: Store, options: StoreLocksOptions = {}): LockE
   checkOptions(
     'storeLocks',
     options,
-    ['listen'],
+    ['listen', 'log'],
     [options.listen === undefined || isFunction('listen', options.listen)],
   )
   if (options.listen !== undefined && store.dialect.notify === undefined) {
@@ -59,7 +63,7 @@ export function storeLocks(store: Store, options: StoreLocksOptions = {}): LockE
       reason: `storeLocks({ listen }) needs LISTEN/NOTIFY, which ${store.dialect.name} does not have`,
     })
   }
-  return new StoreEngine(store, options.listen)
+  return new StoreEngine(store, options.listen, toLog(options.log))
 }
 
 interface StoredEntry {
@@ -79,11 +83,12 @@ class StoreEngine implements LockEngine {
   /** Who was seen beside others, so that the statements for who is alone would be in vain. */
   readonly #beside = new Set<string>()
 
-  constructor(store: Store, listen: OpenListenClient | undefined) {
+  constructor(store: Store, listen: OpenListenClient | undefined, log: Log) {
     this.name = `${store.dialect.name} locks`
     this.#store = store
     this.#channel = channelOf(store, 'lock', 'wake')
     const { clock, dialect } = store
+    const lines = new FailureLines()
     this.#listener =
       listen &&
       new Listener({
@@ -91,6 +96,10 @@ class StoreEngine implements LockEngine {
         open: listen,
         listen: dialect.notify?.listen(this.#channel) ?? '',
         onHeard: (name) => (name === undefined ? wakersOf(store).wakeAll() : wakersOf(store).wake(name)),
+        onBroken: (error) => {
+          if (lines.failed(clock.monotonic()))
+            log.warn('could not listen for released locks; polling and reconnecting', { error })
+        },
       })
   }
 
