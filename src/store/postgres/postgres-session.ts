@@ -46,7 +46,7 @@ export class PostgresSession extends PostgresStatements implements Session {
     this.#client = client
     this.#pool = pool
     this.#beginText = textOfBegin(begin)
-    this.#readOnly = begin.readOnly === true
+    this.#readOnly = begin.readOnly === true && !alone // a single statement has no BEGIN READ ONLY
     this.#health = healthOf(client)
     this.#leave = leave
   }
@@ -154,12 +154,14 @@ export class PostgresSession extends PostgresStatements implements Session {
   protected override translate(error: unknown, phase: Phase): unknown {
     const { code } = error as { code?: string }
     this.#stale ||= code === '0A000'
-    if (code === '25006' && !this.#readOnly)
+    if (code === '25006' && !this.#readOnly) {
+      this.#mayStand = false
       return new HoldfastError(
         'STORE_UNAVAILABLE',
         { reason: 'PostgreSQL rejects writes: the server is a standby, or read-only by default' },
         { cause: error },
       )
+    }
     return super.translate(error, phase)
   }
 

@@ -1,0 +1,13 @@
+import { sql } from 'holdfast'
+import { postgres } from 'holdfast/postgres'
+import { expect, it } from 'vitest'
+import { freshPool } from '../support/postgres.ts'
+
+it('reports a single statement on a read-only connection as not applied, and replaces the connection', async () => {
+  await using database = await freshPool({ max: 1 })
+  await database.pool.query('create table t (n integer); set default_transaction_read_only = on')
+  const insert = () => postgres(database.pool).autocommit(sql`insert into t values (1)`)
+  await expect(insert()).rejects.toMatchObject({ code: 'STORE_UNAVAILABLE', outcome: 'not-applied' })
+  await insert()
+  expect((await database.pool.query('select n from t')).rows).toEqual([{ n: 1 }])
+})
