@@ -1,7 +1,8 @@
 import * as v from 'valibot'
 import { type Clock, systemClock } from '../core/clock.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { clock, type EntriesOf, storedName, valueThat } from '../core/option-schemas.ts'
+import { type Logger, toLog } from '../core/log.ts'
+import { clock, type EntriesOf, log, storedName, valueThat } from '../core/option-schemas.ts'
 import { checkArguments, hasMethods, isFunction, isObject } from '../core/options.ts'
 import { autocommit } from './autocommit.ts'
 import type { Engine } from './engine.ts'
@@ -28,6 +29,8 @@ export interface StoreOptions {
    * transactions with a witness delete old witnesses. Default 604,800,000 (7 days).
    */
   readonly witnessWindowMs?: number | undefined
+  /** Receives a warning if old witnesses cannot be deleted. Default: the console. */
+  readonly log?: Logger | undefined
 }
 
 const WITNESS_WINDOW_MS = 7 * 86_400_000
@@ -55,6 +58,7 @@ export const storeEntries = {
     ),
     WITNESS_WINDOW_MS,
   ),
+  log,
 } satisfies EntriesOf<StoreOptions>
 
 /** Returns a store on the engine of an adapter. It has the rules of transactions, which are the same for all databases. */
@@ -141,7 +145,7 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
     close: () => engine.close(),
     [Symbol.asyncDispose]: () => engine.close(),
   }
-  const pruneOldWitnesses = witnessPruner(store, witnessWindowMs)
+  const pruneOldWitnesses = witnessPruner(store, witnessWindowMs, toLog(options.log))
   return store
 
   function textOf(statement: Sql | string): string {

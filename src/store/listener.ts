@@ -97,7 +97,7 @@ export class Listener {
     try {
       client = await this.#within(opening)
     } catch (error) {
-      opening.then((late) => late.end()).catch(() => {})
+      opening.then(discard).catch(() => {})
       throw error
     }
     const broken = new Promise<never>((_, reject) => {
@@ -139,4 +139,9 @@ export class Listener {
       over.abort()
     }
   }
+}
+
+function discard(client: ListenClient): Promise<void> {
+  client.on('error', () => {}) // an event without a listener ends the process
+  return client.end()
 }

@@ -1,3 +1,5 @@
+import { isPermanent } from '../core/errors.ts'
+import type { Log } from '../core/log.ts'
 import type { Store } from './store.ts'
 import { pruneWitnesses } from './witness.ts'
 
@@ -8,7 +10,7 @@ const EVERY_MAX_MS = 600_000
  * Removes old witnesses now and then. A store has no part that runs in the background, so this is done beside the
  * commits that write witnesses: the caller does not wait for it, and what fails is tried again next time.
  */
-export function witnessPruner(store: Store, windowMs: number): () => void {
+export function witnessPruner(store: Store, windowMs: number, log: Log): () => void {
   const everyMs = Math.min(EVERY_MAX_MS, Math.max(EVERY_MIN_MS, windowMs / 20))
   let dueMs: number | undefined
   return () => {
@@ -18,6 +20,9 @@ export function witnessPruner(store: Store, windowMs: number): () => void {
     if (dueMs !== undefined && !due) return
     // Random, so that the processes of a service take turns.
     dueMs = nowMs + everyMs * (0.5 + clock.random())
-    if (due) pruneWitnesses(store, { olderThanMs: windowMs }).catch(() => {})
+    if (!due) return
+    pruneWitnesses(store, { olderThanMs: windowMs }).catch((error: unknown) => {
+      if (!isPermanent(error)) log.warn('could not delete old witnesses; retrying later', { error })
+    })
   }
 }

@@ -56,6 +56,17 @@ describe.each(Object.entries(stores))('witnesses on %s', (_, open) => {
   const count = async () =>
     Number((await store.query<{ n: number }>(sql`select count(*) as n from ${store.table('witness')}`))[0]?.n)
 
+  it('that cannot be deleted cause a warning', async () => {
+    const lines: string[] = []
+    const warn = (message: string) => lines.push(message)
+    store = opened.make({ clock, witnessWindowMs: DAY_MS, log: { warn, error: warn } })
+    await write()
+    await clock.advance(DAY_MS * 2)
+    failpoints.arm('store.commit.before', () => Promise.reject(new Error('disk full')), { skip: 1 })
+    await write()
+    await expect.poll(() => lines).toEqual(['could not delete old witnesses; retrying later'])
+  })
+
   it('older than the window are removed beside a later transaction, and the rest stay', async () => {
     await write()
     await clock.advance(DAY_MS / 2)

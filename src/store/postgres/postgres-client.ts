@@ -7,7 +7,6 @@ export interface PgPoolLike {
   connect(): Promise<PgClientLike>
   // biome-ignore lint/suspicious/noExplicitAny: the events have different values
   on?(event: 'error' | 'acquire', listener: (value: any) => void): unknown
-  listenerCount?(event: 'error'): number
   /** `max` is the most connections that the pool opens. */
   readonly options?: { readonly max?: number | undefined }
   /** How many wait for a connection. */

@@ -61,7 +61,7 @@ const watched = new WeakSet<PgPoolLike>()
 function survivePoolErrors(pool: PgPoolLike): void {
   if (watched.has(pool)) return
   watched.add(pool)
-  if (pool.listenerCount?.('error') === 0) pool.on?.('error', () => {})
+  pool.on?.('error', () => {})
   pool.on?.('acquire', (client: PgClientLike) => void healthOf(client))
 }
 

@@ -1,0 +1,41 @@
+/** An 'error' event without a listener ends the process. */
+import { EventEmitter } from 'node:events'
+import { storeLocks } from 'holdfast/lock'
+import { postgres } from 'holdfast/postgres'
+import pg from 'pg'
+import { expect, it, vi } from 'vitest'
+import { deferred } from '../../src/core/deferred.ts'
+import { type ListenClient, Listener } from '../../src/store/listener.ts'
+import { ManualClock } from '../worker/manual-clock.ts'
+
+it('survives errors of a pool after the listener of the application is gone', () => {
+  const pool = new pg.Pool().once('error', () => {})
+  postgres(pool)
+  pool.emit('error', new Error('first restart'))
+  expect(() => pool.emit('error', new Error('second restart'))).not.toThrow()
+})
+
+it('survives errors of a listening connection that opens too late', async () => {
+  const clock = new ManualClock()
+  const opening = deferred<ListenClient>()
+  const listener = new Listener({ clock, open: () => opening.promise, listen: '', onHeard: () => {} })
+  listener.start()
+  await listener.stop()
+  const client = Object.assign(new EventEmitter(), { query: async () => {}, end: async () => {} })
+  opening.resolve(client)
+  await clock.pass(0)
+  expect(() => client.emit('error', new Error('restart'))).not.toThrow()
+})
+
+it('warns once if the listening connection of locks cannot be opened', async () => {
+  const clock = new ManualClock()
+  const write = vi.fn()
+  const engine = storeLocks(postgres(new pg.Pool(), { clock }), {
+    listen: () => Promise.reject(new Error('wrong password')),
+    log: { warn: write, error: write },
+  })
+  engine.watch({ name: 'a', holder: 'b', mode: 'exclusive', limit: 1, ttlMs: 1_000 }, () => {})
+  await clock.pass(20_000)
+  await engine.close()
+  expect(write).toHaveBeenCalledOnce()
+})
