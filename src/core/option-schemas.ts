@@ -89,7 +89,7 @@ export function valueThat<T>(
 }
 
 /** The longest time that a timer of Node can wait. */
-const TIMER_MAX_MS = 2_147_483_647
+export const TIMER_MAX_MS = 2_147_483_647
 
 /** A number of milliseconds for which a timer can wait. */
 export function durationMs({

@@ -52,8 +52,8 @@ export async function prune(
       ...(signal && { signal }),
     })
   }
-  const conflicts = await deleteOlder(store, 'replica_conflict', conflictsKeptMs)
-  const acks = await deleteOlder(store, 'replica_ack', ACK_KEPT_MS)
+  const conflicts = await deleteOlder(store, 'replica_conflict', conflictsKeptMs, signal)
+  const acks = await deleteOlder(store, 'replica_ack', ACK_KEPT_MS, signal)
   return { tombstones, conflicts, acks }
 }
 
@@ -85,8 +85,23 @@ async function deleteOlder(
   store: Store,
   name: 'replica_conflict' | 'replica_ack',
   keptMs: number,
+  signal: AbortSignal | undefined,
 ): Promise<number> {
-  return store.execute(
-    sql`delete from ${store.table(name)} where at_ms < ${store.dialect.nowMs} - ${Math.ceil(keptMs)}`,
-  )
+  const { dialect } = store
+  const table = store.table(name)
+  const key = name === 'replica_ack' ? sql`change_id, replica` : sql`id`
+  // Processes that prune concurrently skip each other's rows.
+  const old = sql`select ${key} from ${table} where at_ms < ${dialect.nowMs} - ${Math.ceil(keptMs)}
+    limit ${BATCH}${dialect.forUpdate(dialect.skipLocked ? { skipLocked: true } : {})}`
+  let total = 0
+  for (let deleted = BATCH; deleted >= BATCH; total += deleted) {
+    deleted = await store.transaction(
+      (tx) => tx.execute(sql`delete from ${table} where (${key}) in (${old})`),
+      {
+        isolation: 'read-committed',
+        ...(signal && { signal }),
+      },
+    )
+  }
+  return total
 }

@@ -1,4 +1,5 @@
 import { compareVectors, type ReplicaId, type VersionVector } from '../causality/index.ts'
+import { orAbort } from '../core/abort.ts'
 import { isHoldfastError } from '../core/errors.ts'
 import type { Log } from '../core/log.ts'
 import { sql } from '../store/sql.ts'
@@ -178,7 +179,9 @@ function asker({ link, peer, options, signal }: PullSettings): Ask {
   return async (question) => {
     signal.throwIfAborted()
     try {
-      return await link.ask({ v: 1, set: options.set, from: options.id, ...question }, { signal })
+      const answer = link.ask({ v: 1, set: options.set, from: options.id, ...question }, { signal })
+      // The link is the application's and may ignore the signal.
+      return await orAbort(Promise.resolve(answer), signal)
     } catch (cause) {
       if (signal.aborted) throw signal.reason
       throw isHoldfastError(cause) && cause.code === 'REPLICA_PEER_UNAVAILABLE'

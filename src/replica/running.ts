@@ -1,9 +1,12 @@
 import { randomUUID } from 'node:crypto'
 import type { Broker } from '../broker/index.ts'
 import type { ReplicaId } from '../causality/index.ts'
+import { aborted } from '../core/abort.ts'
 import { HoldfastError } from '../core/errors.ts'
-import type { Log } from '../core/log.ts'
+import { type Log, withInfoAsDebug } from '../core/log.ts'
+import { TIMER_MAX_MS } from '../core/option-schemas.ts'
 import { checkArguments, isText } from '../core/options.ts'
+import { after } from '../core/timer.ts'
 import { type Consumer, type ConsumerFigures, createInbox } from '../inbox/index.ts'
 import type { Relay, RelayFigures } from '../outbox/index.ts'
 import { requireRevision } from '../store/migrations.ts'
@@ -13,6 +16,7 @@ import { type Background, background, type Life } from '../worker/background.ts'
 import { every } from '../worker/every.ts'
 import { backgroundGroup } from '../worker/group.ts'
 import type { Health } from '../worker/health.ts'
+import { runTogether } from '../worker/run-together.ts'
 import type { MergeSettings } from './merge-incoming.ts'
 import { encodeMessage, topicOf } from './message.ts'
 import { prune } from './prune.ts'
@@ -48,11 +52,14 @@ export function startReplica(replica: Replica, given: StartOptions, parts: Runni
 }
 
 class RunningReplica implements Running {
+  /** Waits for relay and consumer but not for peers, because a replica works without them. */
+  readonly ready: Promise<void>
   readonly #part: Background
   readonly #parts: RunningParts
   readonly #given: ResolvedStart
   readonly #replica: Replica
-  readonly #stopping = new AbortController()
+  /** Ends the pulls that the application has started. */
+  readonly #ended = new AbortController()
   #relay: Relay | undefined
   #consumer: Consumer | undefined
   #pulls = 0
@@ -76,10 +83,12 @@ class RunningReplica implements Running {
       },
       (life) => this.#run(life),
     )
-  }
-
-  get ready(): Promise<void> {
-    return this.#part.ready
+    this.ready = this.#part.ready.then(async () => {
+      await Promise.all([this.#relay?.ready, this.#consumer?.ready])
+    })
+    this.ready.catch(() => {}) // the part has logged its error
+    const end = (): void => this.#ended.abort(new DOMException('the replica was stopped', 'AbortError'))
+    this.#part.done.then(end, end)
   }
 
   get done(): Promise<void> {
@@ -98,7 +107,11 @@ class RunningReplica implements Running {
     return [relay, consumer].find((health) => health !== undefined && health.state !== 'working') ?? own
   }
 
-  async pull(peer: ReplicaId): Promise<PullReport> {
+  pull(peer: ReplicaId): Promise<PullReport> {
+    return this.#pull(peer, this.#ended.signal)
+  }
+
+  async #pull(peer: ReplicaId, stopping: AbortSignal): Promise<PullReport> {
     const { peers, pullTimeoutMs } = this.#given
     checkArguments('replica.pull', isText('peer', peer))
     const link = peers[peer]
@@ -107,7 +120,11 @@ class RunningReplica implements Running {
         subject: 'replica.pull',
         problems: [`"${peer}" has no link`],
       })
-    const signal = AbortSignal.any([this.#stopping.signal, AbortSignal.timeout(pullTimeoutMs)])
+    const late = new AbortController()
+    const alarm = after(this.#parts.store.clock, pullTimeoutMs, () =>
+      late.abort(new DOMException(`the pull did not finish within ${pullTimeoutMs} ms`, 'TimeoutError')),
+    )
+    const signal = AbortSignal.any([stopping, late.signal])
     try {
       const report = await pull({ ...this.#parts, peer, link, signal })
       this.#pulls++
@@ -115,6 +132,8 @@ class RunningReplica implements Running {
     } catch (error) {
       this.#pullsFailed++
       throw error
+    } finally {
+      alarm.cancel()
     }
   }
 
@@ -128,9 +147,7 @@ class RunningReplica implements Running {
   }
 
   stop(options?: { readonly drainMs?: number }): Promise<void> {
-    const stopped = this.#part.stop(options)
-    this.#stopping.abort(new DOMException('the replica was stopped', 'AbortError'))
-    return stopped
+    return this.#part.stop(options)
   }
 
   [Symbol.asyncDispose](): Promise<void> {
@@ -139,33 +156,34 @@ class RunningReplica implements Running {
 
   async #run(life: Life): Promise<void> {
     const { store } = this.#parts
-    await store.transaction(async (tx) => {
-      await requireRevision(tx, replicaTables)
-      await this.#parts.identify(tx)
-    })
+    await store.transaction(
+      async (tx) => {
+        await requireRevision(tx, replicaTables)
+        await this.#parts.identify(tx)
+      },
+      { signal: life.stopping, timeoutMs: START_MS },
+    )
     const { broker, peers, pullEveryMs, pulseEveryMs, pruneEveryMs } = this.#given
-    const messages = broker && this.#startMessages(broker)
-    life.started()
-    try {
-      await Promise.all([
-        ...Object.keys(peers).map((peer) =>
-          every(life, { name: `pull from ${peer}`, everyMs: pullEveryMs }, () => this.pull(peer)),
-        ),
-        broker &&
-          every(life, { name: 'send a pulse', everyMs: pulseEveryMs }, () =>
-            this.#pulse(broker, life.stopping),
-          ),
-        every(life, { name: 'prune records', everyMs: pruneEveryMs }, () => this.#prune(life.stopping)),
-      ])
-    } finally {
-      await messages?.stop()
+    const tasks = Object.keys(peers).map((peer) =>
+      periodic(`pull from ${peer}`, pullEveryMs, (signal) => this.#pull(peer, signal)),
+    )
+    tasks.push(periodic('prune records', pruneEveryMs, (signal) => this.#prune(signal)))
+    if (broker !== undefined) {
+      const messages = this.#startMessages(broker)
+      tasks.push(
+        (inner) => runWithin(inner, messages),
+        periodic('send a pulse', pulseEveryMs, (signal) => this.#pulse(broker, signal)),
+      )
     }
+    life.started()
+    await runTogether(life, ...tasks)
   }
 
   #startMessages(broker: Broker): Background {
     const { set, id } = this.#parts.options
     const { concurrency, ttlMs, peers, messageAgeMaxMs } = this.#given
-    const { log, store } = this.#parts
+    const { store } = this.#parts
+    const log = withInfoAsDebug(this.#parts.log)
     // Without links to peers no deleted record is pruned, so a message of any age can be merged.
     const ageMaxMs = Object.keys(peers).length > 0 ? messageAgeMaxMs : undefined
     const relay = this.#replica.outbox.relay({ broker, ttlMs, log })
@@ -198,6 +216,23 @@ class RunningReplica implements Running {
     return prune(store, options, { messageAgeMaxMs, conflictsKeptMs, signal })
   }
 }
+
+function periodic(name: string, everyMs: number, work: (signal: AbortSignal) => Promise<unknown>) {
+  return (life: Life): Promise<void> => every(life, { name, everyMs }, work)
+}
+
+/** Stops `part` with `life`, within the same time limit. @throws the error with which `part` has ended */
+async function runWithin(life: Life, part: Background): Promise<void> {
+  void aborted(life.aborting).then(() => part.stop({ drainMs: 0 }))
+  try {
+    await Promise.race([part.done, aborted(life.stopping)])
+  } finally {
+    await part.stop(life.stopping.aborted ? { drainMs: TIMER_MAX_MS } : {})
+  }
+}
+
+/** A database that does not answer at the start is logged after this time. */
+const START_MS = 5_000
 
 /** A message that is merged twice changes nothing, so the inbox only saves work. */
 const DUPLICATES_MS = 3_600_000

@@ -94,6 +94,33 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     expect((await berlin.replica.get(berlin.store, 'cart', 'k')).value).toEqual(['still'])
   })
 
+  it('stops with its signal while a peer does not answer', async () => {
+    await using berlin = await openSite('berlin', kind)
+    const stop = new AbortController()
+    const ask = (): Promise<never> => new Promise(() => stop.abort())
+    await berlin.replica.start({ peers: { paris: { ask } }, signal: stop.signal }).done
+  })
+
+  it('reports a link that ignores the time limit of a pull', async () => {
+    await using berlin = await openSite('berlin', kind)
+    const ask = (): Promise<never> => new Promise(() => {})
+    await using running = berlin.replica.start({ peers: { paris: { ask } }, pullTimeoutMs: 300 })
+    await until(() => running.health().lastError?.includes('TimeoutError'))
+  })
+
+  it('prunes more old confirmations than one batch holds', async () => {
+    await using berlin = await openSite('berlin', kind)
+    await using paris = await openSite('paris', kind)
+    const rows = Array.from({ length: 1_200 }, (_, i) => `('c${i}', 'paris', 1)`)
+    await berlin.store.execute(
+      `insert into holdfast_replica_ack values ${rows}, ('c0', 'oslo', ${Date.now()})`,
+    )
+    await using _running = berlin.replica.start({ peers: links(paris), pruneEveryMs: 2_000_000 })
+    await expect
+      .poll(() => berlin.store.read('select replica from holdfast_replica_ack'))
+      .toEqual([{ replica: 'oslo' }])
+  })
+
   it('a deleted record goes once all have pulled it, and does not come back by an old message', async () => {
     await using berlin = await openSite('berlin', kind)
     await using oslo = await openSite('oslo', kind)
