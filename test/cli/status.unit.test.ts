@@ -132,22 +132,27 @@ WARNING: sagas that are due and not taken up: 1; does a runner know their names,
     })
   })
 
-  const topic = (name: string, published: number, group: string | null) => ({
+  const topic = (name: string, published: number, ...groups: string[]) => ({
     topic: name,
     published,
     messages: published,
     oldest: 0,
-    group_name: group,
+    groups,
   })
 
   it.each([
     ['a topic that a group reads', [topic('order.placed', 3, 'billing')], []],
-    ['a topic without messages and groups', [topic('order.placed', 0, null)], []],
+    ['a topic without messages and groups', [topic('order.placed', 0)], []],
     ['a first consumer', [topic('order.placed', 0, 'billing')], ['empty-topic note']],
-    ['an unread topic', [topic('order.placed', 3, null)], ['topic warning']],
+    [
+      'each group of an empty topic',
+      [topic('order.placed', 0, 'billing', 'mail')],
+      ['empty-topic note', 'empty-topic note'],
+    ],
+    ['an unread topic', [topic('order.placed', 3)], ['topic warning']],
     [
       'a misspelled topic',
-      [topic('order.placed', 3, null), topic('orders.placed', 0, 'billing')],
+      [topic('order.placed', 3), topic('orders.placed', 0, 'billing')],
       ['topic warning', 'empty-topic warning'],
     ],
   ])('judges %s', (_, topics, expected) => {

@@ -70,19 +70,28 @@ async function unconsumed(store: Store): Promise<Unattended[]> {
 interface Topic extends Waiting {
   readonly topic: string
   readonly published: unknown
-  /** A group of the topic, or null. */
-  readonly group_name: string | null
+  readonly groups: readonly string[]
 }
 
 async function inTopics(store: Store): Promise<Unattended[]> {
-  const topics = await read<Topic>(
+  const topics = await read<Omit<Topic, 'groups'>>(
     store,
     sql`select p.topic, sum(p.next_offset) as published, sum(p.next_offset - p.first_offset) as messages,
-        ${store.dialect.nowMs} - min(${appendedAt(store, sql`p.first_offset`)}) as oldest,
-        max((select min(c.group_name) from ${store.table('queue_cursor')} as c where c.partition_id = p.id)) as group_name
+        ${store.dialect.nowMs} - min(${appendedAt(store, sql`p.first_offset`)}) as oldest
       from ${store.table('queue_partition')} as p group by p.topic order by p.topic`,
   )
-  return judgeTopics(topics)
+  const readers = await readGroups(store)
+  const groupsOf = (topic: string) =>
+    readers.filter((row) => row.topic === topic).map((row) => row.group_name)
+  return judgeTopics(topics.map((row) => ({ ...row, groups: groupsOf(row.topic) })))
+}
+
+function readGroups(store: Store): Promise<{ topic: string; group_name: string }[]> {
+  return read(
+    store,
+    sql`select distinct p.topic, c.group_name from ${store.table('queue_cursor')} as c
+      join ${store.table('queue_partition')} as p on p.id = c.partition_id order by c.group_name`,
+  )
 }
 
 /** Finds topics that are published and not read, or read and not published. Pure. */
@@ -90,8 +99,8 @@ export function judgeTopics(topics: readonly Topic[]): Unattended[] {
   return topics.flatMap((topic): Unattended[] => {
     const isPublished = Number(topic.published) > 0
     const similar = topics.filter((other) => other !== topic && isSimilar(other.topic, topic.topic))
-    if (topic.group_name === null && Number(topic.messages) > 0) {
-      const read = similar.find((other) => other.group_name !== null)
+    if (topic.groups.length === 0 && Number(topic.messages) > 0) {
+      const read = similar.find((other) => other.groups.length > 0)
       return [
         {
           kind: 'topic',
@@ -101,26 +110,24 @@ export function judgeTopics(topics: readonly Topic[]): Unattended[] {
           advice:
             read === undefined
               ? 'start a consumer of this topic, or stop publishing it'
-              : `the group "${read.group_name}" reads the topic "${read.topic}": correct the name that is misspelled`,
+              : `the group "${read.groups[0]}" reads the topic "${read.topic}": correct the name that is misspelled`,
           oldestAgeMs: ageOf(topic),
         },
       ]
     }
-    if (topic.group_name === null || isPublished) return []
+    if (isPublished) return []
     const published = similar.find((other) => Number(other.published) > 0)
-    return [
-      {
-        kind: 'empty-topic',
-        level: published === undefined ? 'note' : 'warning',
-        subject: `group "${topic.group_name}" of topic "${topic.topic}"`,
-        found: `the group "${topic.group_name}" reads the topic "${topic.topic}", in which nothing has ever been published`,
-        advice:
-          published === undefined
-            ? 'this is normal before the first message; otherwise compare the name with that of the publisher'
-            : `there are messages in the topic "${published.topic}": correct the name that is misspelled`,
-        oldestAgeMs: undefined,
-      },
-    ]
+    return topic.groups.map((group) => ({
+      kind: 'empty-topic',
+      level: published === undefined ? 'note' : 'warning',
+      subject: `group "${group}" of topic "${topic.topic}"`,
+      found: `the group "${group}" reads the topic "${topic.topic}", in which nothing has ever been published`,
+      advice:
+        published === undefined
+          ? 'this is normal before the first message; otherwise compare the name with that of the publisher'
+          : `there are messages in the topic "${published.topic}": correct the name that is misspelled`,
+      oldestAgeMs: undefined,
+    }))
   })
 }
 
