@@ -1,13 +1,14 @@
+import * as v from 'valibot'
 import {
-  type Check,
-  checkArguments,
-  checkOptions,
-  isCount,
-  isName,
-  isObject,
-  optionsOf,
-  show,
-} from '../core/options.ts'
+  ageMs,
+  count,
+  type EntriesOf,
+  flag,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../core/option-schemas.ts'
+import { checkArguments, isName, isObject } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import type { InsertColumn } from '../store/dialect.ts'
 import { type Sql, type SqlValue, sql } from '../store/sql.ts'
@@ -98,44 +99,39 @@ export function deadLetters(store: Store): DeadLetters {
     },
     async purge(filter, options = {}) {
       const dryRun = isDryRun('deadLetters.purge', options)
-      checkFilter('deadLetters.purge', filter, [
-        CRITERIA.some((name) => filter?.[name] !== undefined) ||
+      checkFilter('deadLetters.purge', filter)
+      checkArguments(
+        'deadLetters.purge',
+        CRITERIA.some((name) => filter[name] !== undefined) ||
           'the filter is empty; to delete all, pass { olderThanMs: 0 }',
-      ])
+      )
       return change(store, matching(store, filter), { limit: filter.limit, dryRun }, remove)
     },
   }
 }
 
-function isDryRun(subject: string, options: { readonly dryRun?: boolean }): boolean {
-  const { dryRun = false } = optionsOf(subject, options)
-  checkOptions(subject, options, ['dryRun'], [typeof dryRun === 'boolean' || 'dryRun must be true or false'])
-  return dryRun
+const ChangeOptions = v.object({ dryRun: v.optional(flag, false) })
+
+function isDryRun(subject: string, options: unknown): boolean {
+  return resolveOptions(subject, ChangeOptions, options).dryRun
 }
 
 const CRITERIA = ['ids', 'source', 'topic', 'key', 'olderThanMs'] as const
 
-function checkFilter(subject: string, filter: DeadLetterFilter, more: readonly Check[] = []): void {
+const Filter = v.object({
+  ids: v.optional(
+    valueThat<readonly string[]>('an array of strings', (ids) => v.is(v.array(v.string()), ids)),
+  ),
+  source: v.optional(storedName(300)),
+  topic: v.optional(storedName()),
+  key: v.optional(storedName(1_000)),
+  olderThanMs: v.optional(ageMs),
+  limit: v.optional(count(1, LIMIT_MAX)),
+} satisfies EntriesOf<DeadLetterFilter>)
+
+function checkFilter(subject: string, filter: DeadLetterFilter): void {
   checkArguments(subject, isObject('filter', filter))
-  const { ids, source, topic, key, olderThanMs, limit } = filter
-  checkOptions(
-    subject,
-    filter,
-    [...CRITERIA, 'limit'],
-    [
-      ids === undefined ||
-        (Array.isArray(ids) && ids.every((id) => typeof id === 'string')) ||
-        'ids must be an array of strings',
-      source === undefined || isName('source', source, 300),
-      topic === undefined || isName('topic', topic),
-      key === undefined || isName('key', key, 1_000),
-      olderThanMs === undefined ||
-        (Number.isFinite(olderThanMs) && olderThanMs >= 0) ||
-        `olderThanMs must be 0 or a positive number of milliseconds, got ${show(olderThanMs)}`,
-      limit === undefined || isCount('limit', limit, 1, LIMIT_MAX),
-      ...more,
-    ],
-  )
+  resolveOptions(subject, Filter, filter)
 }
 
 function matching(store: Store, { ids, source, topic, key, olderThanMs }: DeadLetterFilter): Sql {
