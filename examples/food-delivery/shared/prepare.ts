@@ -1,7 +1,6 @@
-import { setTimeout as sleep } from 'node:timers/promises'
 import { isHoldfastError, migrate, type Store, type TableSet } from 'holdfast'
 
-const WAIT_MS = 60_000
+const WARN_EVERY_MS = 30_000
 const RETRY_MS = 50
 
 /**
@@ -9,17 +8,21 @@ const RETRY_MS = 50
  * a COMMIT without a reply.
  */
 export async function prepareTables(store: Store, sets: readonly TableSet[]): Promise<void> {
-  const endMs = performance.now() + WAIT_MS
+  const { clock } = store
+  let warnAtMs = 0
   for (;;) {
     try {
       await migrate(store, sets)
       return
     } catch (error) {
-      const lost = isHoldfastError(error) && LOST.has(error.code)
-      if (!lost || performance.now() > endMs) throw error
-      await sleep(RETRY_MS)
+      if (!isHoldfastError(error) || !LOST.has(error.code)) throw error
+      if (clock.monotonic() >= warnAtMs) {
+        warnAtMs = clock.monotonic() + WARN_EVERY_MS
+        console.warn(`could not create the tables; retrying: ${error.message}`)
+      }
+      await clock.sleep(RETRY_MS)
     }
   }
 }
 
-const LOST: ReadonlySet<string> = new Set(['COMMIT_UNKNOWN', 'STORE_UNAVAILABLE'])
+const LOST: ReadonlySet<string> = new Set(['COMMIT_UNKNOWN', 'STORE_UNAVAILABLE', 'TRANSACTION_TIMEOUT'])

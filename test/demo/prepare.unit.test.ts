@@ -1,0 +1,18 @@
+import { postgres } from 'holdfast/postgres'
+import { allTables } from 'holdfast/tables'
+import { expect, it, onTestFinished, vi } from 'vitest'
+import { prepareTables } from '../../examples/food-delivery/shared/prepare.ts'
+import { ManualClock } from '../worker/manual-clock.ts'
+
+it('waits for the database of a service without a limit, and says so', async () => {
+  const warn = vi.spyOn(console, 'warn').mockImplementation(() => {})
+  onTestFinished(() => warn.mockRestore())
+  const clock = new ManualClock()
+  const store = postgres({ connect: () => Promise.reject(new Error('ECONNREFUSED')) }, { clock })
+  const ended = prepareTables(store, allTables).catch((error: unknown) => error)
+  await clock.pass(70_000)
+  await store.close()
+  await clock.pass(1_000)
+  expect(await ended).toMatchObject({ code: 'STORE_CLOSED' })
+  expect(warn).toHaveBeenCalledTimes(3)
+})
