@@ -1,0 +1,163 @@
+/** Every background part meets the same troubles of its database, and behaves in the same way. */
+import { getEventListeners } from 'node:events'
+import { type Background, type Logger, migrate, type Store } from 'holdfast'
+import { createInbox } from 'holdfast/inbox'
+import { keepLeases } from 'holdfast/lease'
+import { createLocks, election, ownership } from 'holdfast/lock'
+import { createOutbox } from 'holdfast/outbox'
+import { postgres } from 'holdfast/postgres'
+import { createReplica } from 'holdfast/replica'
+import { saga, sagaRunner } from 'holdfast/saga'
+import { storeQueue } from 'holdfast/store-queue'
+import { allTables } from 'holdfast/tables'
+import { memoryBroker, tcpProxy } from 'holdfast/testing'
+import { createTwoPhase } from 'holdfast/two-phase'
+import pg from 'pg'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { aborted } from '../../src/core/abort.ts'
+import { COLLECTIONS, MEMBERS } from '../replica/world.ts'
+import type { Contents } from '../support/database-sources.ts'
+import { freshDatabase } from '../support/postgres.ts'
+import { until } from '../support/wait.ts'
+
+interface Shared {
+  readonly log: Logger
+  readonly autostart?: boolean
+  readonly signal?: AbortSignal
+}
+type Create = (store: Store, shared: Shared) => Background
+
+const nothing = async (): Promise<void> => {}
+
+const PARTS: Record<string, Create> = {
+  relay: (store, shared) => createOutbox(store).relay({ broker: memoryBroker(), ...shared }),
+  'consumer of the store queue': (store, shared) =>
+    createInbox(store).consumer({
+      broker: storeQueue(store, { partitions: 2, log: shared.log }),
+      topic: 't',
+      group: 'g',
+      handler: nothing,
+      ...shared,
+    }),
+  'saga runner': (store, shared) => sagaRunner(store, { sagas: [saga('s', nothing)], ...shared }),
+  'lease keeper': (store, shared) =>
+    keepLeases(store, { scope: 's', names: ['0'], onGained: nothing, ...shared }),
+  ownership: (store, shared) => ownership(store, { name: 'o', partitions: 2, onGained: nothing, ...shared }),
+  candidate: (store, { log, ...shared }) =>
+    election(createLocks(store, { log }), 'e', { log }).run(async ({ signal }) => {
+      await aborted(signal)
+      signal.throwIfAborted()
+    }, shared),
+  'two-phase recovery': (store, { log, ...shared }) =>
+    createTwoPhase(store, { participants: { store }, log }).recovery({ everyMs: 200, ...shared }),
+  replica: (store, shared) =>
+    createReplica(store, { id: 'oslo', members: MEMBERS, collections: COLLECTIONS }).start({
+      broker: memoryBroker({ partitions: 2 }),
+      pruneEveryMs: 3_600_000,
+      ...shared,
+    }),
+}
+
+describe.each(Object.entries(PARTS))('the %s', (_name, create) => {
+  it('waits for a database that is late, and reports a later outage', async () => {
+    const { start, proxy, lines } = await open(create)
+    proxy.refuse()
+    const part = start()
+    await until(() => part.health().lastError)
+    expect(part.health()).toMatchObject({ state: 'starting', lastSuccess: undefined })
+    expect(lines).toEqual([expect.stringMatching(/^warn: could not .*PostgreSQL/)])
+    proxy.heal()
+    await part.ready
+    expect(part.health().state).toBe('working')
+
+    proxy.refuse()
+    proxy.cut()
+    await until(() => part.health().state === 'waiting')
+    proxy.heal()
+    await until(() => part.health().state === 'working')
+  })
+
+  it('waits for its migration, and ends with a logged error when the store is closed', async () => {
+    const { start, store, lines } = await open(create, 'empty')
+    const part = start()
+    await until(() => part.health().lastError)
+    expect(lines).toEqual([expect.stringMatching(/^warn: could not .*holdfast migrate/)])
+    await migrate(store, allTables)
+    await part.ready
+
+    await store.close()
+    await expect(part.done).rejects.toMatchObject({ code: 'STORE_CLOSED' })
+    expect(part.health().state).toBe('failed')
+    expect(lines).toContainEqual(expect.stringMatching(/^error: .* has ended.*the store is closed/))
+  })
+
+  it('is not ready while the database is read-only', async () => {
+    const { start, setReadOnly } = await open(create)
+    await setReadOnly(true)
+    const part = start()
+    await until(() => part.health().lastError ?? part.health().lastSuccess)
+    expect(part.health()).toMatchObject({
+      state: 'starting',
+      lastError: expect.stringContaining('read-only'),
+    })
+    await setReadOnly(false)
+    await part.ready
+  })
+
+  it('starts on request, stops with its signal, and logs one line for each', async () => {
+    const { start, pool, lines } = await open(create)
+    const stop = new AbortController()
+    const part = start({ autostart: false, signal: stop.signal })
+    await new Promise(setImmediate)
+    expect(pool.totalCount).toBe(0)
+    part.start()
+    await part.ready
+    stop.abort()
+    await part.done
+    expect(part.health().state).toBe('stopped')
+    expect(getEventListeners(stop.signal, 'abort')).toEqual([])
+    expect(lines.filter((line) => !line.includes('store queue'))).toEqual([
+      expect.stringMatching(/^info: .* has started/),
+      expect.stringMatching(/^info: .* has stopped/),
+    ])
+  })
+})
+
+/** The pool has no listener for errors, as in most applications. */
+async function open(create: Create, contents: Contents = 'all tables') {
+  const database = await freshDatabase(contents)
+  const admin = new pg.Client({ connectionString: database.url })
+  await admin.connect()
+  const url = new URL(database.url)
+  const proxy = await tcpProxy({ target: { host: url.hostname, port: Number(url.port) } })
+  url.host = `${proxy.host}:${proxy.port}`
+  const pool = new pg.Pool({ connectionString: url.href })
+  const store = postgres(pool)
+  const lines: string[] = []
+  const write =
+    (level: string) =>
+    (message: string, { err }: { err?: { message: string } }) => {
+      lines.push(`${level}: ${message}: ${err?.message}`)
+      throw new Error('the disk of the logger is full')
+    }
+  const log = { info: write('info'), warn: write('warn'), error: write('error') }
+  let part: Background | undefined
+  onTestFinished(async () => {
+    await part?.stop()
+    await Promise.all([pool.end(), admin.end()])
+    await proxy.close()
+    await database.drop()
+  })
+  return {
+    store,
+    pool,
+    proxy,
+    lines,
+    start(more: Omit<Shared, 'log'> = {}): Background {
+      part = create(store, { log, ...more })
+      return part
+    },
+    setReadOnly: (isOn: boolean) =>
+      admin.query(`alter database ${url.pathname.slice(1)} set default_transaction_read_only = ${isOn}`),
+  }
+}
