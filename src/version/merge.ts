@@ -83,7 +83,7 @@ const BACKOFF: Backoff = { baseMs: 2, capMs: 100 }
  *
  * With a store, each attempt is a transaction of its own; with a transaction, all are part of it. `merge` may run
  * several times, so it must do nothing but decide; an empty object (or undefined) means that nothing is left to write.
- * @throws VERSION_CONFLICT after `attemptsMax` attempts; ROW_NOT_FOUND; whatever `merge` throws
+ * @throws VERSION_CONFLICT after `attemptsMax` attempts; ROW_NOT_FOUND; errors of `merge`
  */
 export async function mergeVersioned<R extends object = Row>(
   on: Store | Transaction,
