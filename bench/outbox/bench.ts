@@ -5,6 +5,7 @@ import { Ledger, perSecond, until } from '../lib/clients.ts'
 import { atLeast, atMost, pairedRatio, quantile, type Sample, toRows } from '../lib/report.ts'
 import { withDatabase } from '../lib/server.ts'
 import type { Bench, BenchOptions } from '../main.ts'
+import { standstill, standstillTargets } from './standstill.ts'
 import type { BenchMessage, OpenSystem, OutboxSystem } from './system.ts'
 import {
   control,
@@ -40,6 +41,7 @@ export const bench: Bench = {
   async run(options) {
     const samples: Sample[] = []
     for (let round = 1; round <= options.rounds; round++) {
+      if (options.only === 'standstill') samples.push(...(await standstill(options)))
       for (const [name, measure] of Object.entries(MEASURES)) {
         if (options.only !== undefined && !name.includes(options.only)) continue
         // In turn forwards and backwards: a disk that gets slower must not always meet the same system.
@@ -69,6 +71,7 @@ export const bench: Bench = {
         atLeast('outbox.live.vsBestPeer', ratio('live', PEERS), 1),
         atMost('outbox.latencyP50.vsBestPeer', ratio('latency p50, same process', PEERS, 'lowest'), 1),
         atMost('outbox.latencyOtherP50.vsBestPeer', ratio('latency p50, other process', PEERS, 'lowest'), 1),
+        ...standstillTargets(samples),
       ].filter((target) => !Number.isNaN(target.value)),
     }
   },

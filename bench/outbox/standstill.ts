@@ -1,0 +1,119 @@
+/** The latency of healthy keys beside each kind of blocked work, and without it. */
+import { setTimeout as sleep } from 'node:timers/promises'
+import { migrate, silentLog } from 'holdfast'
+import { directBroker } from 'holdfast/broker'
+import { createInbox } from 'holdfast/inbox'
+import { createOutbox, type OutboundMessage } from 'holdfast/outbox'
+import { postgres } from 'holdfast/postgres'
+import { storeQueue } from 'holdfast/store-queue'
+import { allTables } from 'holdfast/tables'
+import { until } from '../lib/clients.ts'
+import { atMost, pairedRatio, quantile, type Sample } from '../lib/report.ts'
+import { openPool, withDatabase } from '../lib/server.ts'
+import type { BenchOptions } from '../main.ts'
+
+interface Scene {
+  readonly name: string
+  /** Where the latency ends: at the relay's broker, or in the handler of a consumer. */
+  readonly end: 'relay' | 'consumer'
+  readonly count: number
+  readonly message?: (n: number) => Partial<OutboundMessage>
+}
+
+const HOUR_MS = 3_600_000
+
+const SCENES: readonly Scene[] = [
+  { name: 'undisturbed', end: 'relay', count: 0 },
+  { name: 'waitingKey', end: 'relay', count: 200_000, message: () => ({ key: 'bad' }) },
+  { name: 'refusedTopic', end: 'relay', count: 50_000, message: (n) => ({ topic: 'new', key: `bad${n}` }) },
+  {
+    name: 'delayedBurst',
+    end: 'relay',
+    count: 200_000,
+    message: (n) => ({ key: `later${n % 500}`, deliverAfterMs: HOUR_MS }),
+  },
+  { name: 'undisturbed', end: 'consumer', count: 0 },
+  { name: 'failingKey', end: 'consumer', count: 20_000, message: () => ({ key: 'bad' }) },
+]
+
+export async function standstill(options: BenchOptions): Promise<Sample[]> {
+  const samples: Sample[] = []
+  for (const scene of SCENES) {
+    const value = await withDatabase(options.serverUrl, (url) => measure(url, scene, options.scale))
+    options.progress(`${metricOf(scene)}: ${scene.name}: ${value.toFixed(2)} ms`)
+    samples.push({ system: scene.name, metric: metricOf(scene), unit: 'ms', value })
+  }
+  return samples
+}
+
+export function standstillTargets(samples: readonly Sample[]) {
+  return SCENES.filter(({ count }) => count > 0).map((scene) =>
+    atMost(
+      `outbox.standstill.${scene.name}`,
+      pairedRatio(samples, metricOf(scene), scene.name, 'undisturbed'),
+      3,
+    ),
+  )
+}
+
+function metricOf({ end }: Scene): string {
+  return `p99 of healthy keys at the ${end}`
+}
+
+/** Sends 200 healthy messages per second. Returns the p99 from the start of the transaction to the handler. */
+async function measure(url: string, { end, count, message }: Scene, scale: number): Promise<number> {
+  const pool = openPool(url, 20)
+  const store = postgres(pool)
+  await migrate(store, allTables)
+  const outbox = createOutbox(store)
+  const handledAt = new Map<string, number>()
+  const handle = ({ id, key }: { id: string; key: string | null }): void => {
+    if (key?.startsWith('bad')) throw new Error('refused')
+    if (key?.startsWith('good')) handledAt.set(id, performance.now())
+  }
+  const log = silentLog
+  const broker = end === 'relay' ? directBroker({ handle }) : storeQueue(store)
+  const relay = outbox.relay({ broker, log })
+  const consumer =
+    end === 'consumer'
+      ? createInbox(store).consumer({
+          broker,
+          log,
+          topic: 't',
+          group: 'g',
+          handler: async (_, m) => handle(m),
+        })
+      : undefined
+
+  async function sendHealthy(total: number): Promise<number[]> {
+    handledAt.clear()
+    const sentAt: Promise<[string, number]>[] = []
+    for (let n = 0; n < total; n++) {
+      const atMs = performance.now()
+      const sent = store.transaction((tx) => outbox.publish(tx, { topic: 't', key: `good${n}`, payload: n }))
+      sentAt.push(sent.then(({ id }) => [id, atMs]))
+      await sleep(5)
+    }
+    await until('the healthy messages', () => handledAt.size === total, 300_000)
+    return (await Promise.all(sentAt)).map(([id, atMs]) => (handledAt.get(id) as number) - atMs)
+  }
+
+  try {
+    for (let first = 0; first < count * scale; first += 1_000)
+      await store.transaction(async (tx) => {
+        for (let n = first; n < first + 1_000; n++)
+          await outbox.publish(tx, { topic: 't', payload: n, ...message?.(n) })
+      })
+    // Warms the process up, and ends when each partition has met its blocked work once.
+    await sendHealthy(200)
+    await pool.query('update holdfast_outbox_later set due_at_ms = due_at_ms - $1', [HOUR_MS])
+    outbox.committed()
+    return quantile(await sendHealthy(Math.round(1_000 * scale)), 0.99)
+  } finally {
+    await consumer?.stop()
+    await relay.stop()
+    await broker.close()
+    await store.close()
+    await pool.end()
+  }
+}
