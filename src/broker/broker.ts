@@ -42,6 +42,8 @@ export interface Broker extends AsyncDisposable {
   readonly name: string
   /** Fixed for the life of a topic: another number would move keys to other partitions. */
   readonly partitions: number
+  /** The adapter's own time limit, if it has one. The relay abandons a call of `publish` that takes 30 seconds longer. */
+  readonly timeoutMs?: number
   /**
    * Stores a batch and returns one result per message, in the order of `batch`.
    *

@@ -4,7 +4,7 @@ import { failpoint } from '../core/failpoint.ts'
 import type { Activity } from '../worker/background.ts'
 import type { Partition } from './partition.ts'
 import type { RelayContext } from './relay-context.ts'
-import { deleteMessages, findStanding, lockFree, type ReadyRow, type RowPlace } from './relay-statements.ts'
+import { deleteMessages, findRows, nameOfRow, type ReadyRow, type RowName } from './relay-statements.ts'
 
 /** Limit of the rows that one transaction deletes, unless a single batch has more. */
 const DELETE_MAX = 5_000
@@ -19,12 +19,12 @@ const DELETE_EVERY_MS = 10
 const DELETE_AGAIN_MS = 1_000
 
 /** Limited, because a suspended process may hold locks on the rows. */
-export const DELETE_OPTIONS = { isolation: 'read-committed', timeoutMs: 2_000 } as const
+const DELETE_OPTIONS = { isolation: 'read-committed', timeoutMs: 2_000 } as const
 
 /** Messages of one partition that the broker has stored. */
 interface Stored {
   readonly partition: Partition
-  readonly rows: readonly RowPlace[]
+  readonly rows: readonly RowName[]
   /** Another transaction had locked some of them during the last attempt. */
   readonly isContended: boolean
 }
@@ -49,12 +49,17 @@ export class Deleter {
 
   /** Excludes `rows` from all further reads, and deletes them soon. */
   add(partition: Partition, rows: readonly ReadyRow[]): void {
-    // Only the places, so that the payloads do not stay in memory until the delete.
-    const places: RowPlace[] = rows.map((row) => ({ partition_no: row.partition_no, sequence: row.sequence }))
-    for (const { sequence } of places) partition.deleting.add(sequence)
-    this.#waiting += places.length
+    // Only the names, so that the payloads do not stay in memory until the delete.
+    const names = rows.map(({ partition_no, sequence, message_id, published_at_ms }) => ({
+      partition_no,
+      sequence,
+      message_id,
+      published_at_ms,
+    }))
+    for (const name of names) partition.deleting.add(name)
+    this.#waiting += names.length
     if (this.#waiting >= this.#context.options.batchSize) this.#enough.ring()
-    this.#push({ partition, rows: places, isContended: false })
+    this.#push({ partition, rows: names, isContended: false })
   }
 
   /** Resolves when the queue is empty. */
@@ -121,7 +126,7 @@ export class Deleter {
 
   #deleted({ partition, rows, isContended }: Stored, locked: ReadonlySet<string>): void {
     if (!isContended) this.#context.inFlight -= rows.length
-    const isLocked = ({ sequence }: RowPlace): boolean => locked.size > 0 && locked.has(String(sequence))
+    const isLocked = (row: RowName): boolean => locked.size > 0 && locked.has(nameOfRow(row))
     const left = rows.filter(isLocked)
     partition.deleted(left.length === 0 ? rows : rows.filter((row) => !isLocked(row)))
     if (left.length > 0) void this.#retryLater({ partition, rows: left, isContended: true })
@@ -136,13 +141,13 @@ export class Deleter {
   }
 
   /**
-   * Deletes the rows and returns the sequence numbers of the rows that remain.
+   * Deletes the rows and returns the names of the rows that remain.
    *
    * A process may be suspended during this transaction. If another relay then takes over the partition and publishes the
    * rows again, the suspended process still holds locks on them. With `skipLocked`, the delete leaves such rows alone
    * instead of waiting for the locks.
    */
-  async #delete(rows: readonly RowPlace[], skipLocked: boolean): Promise<ReadonlySet<string>> {
+  async #delete(rows: readonly RowName[], skipLocked: boolean): Promise<ReadonlySet<string>> {
     const { store, outbox } = this.#context
     return store.transaction(async (tx) => {
       if (!skipLocked) {
@@ -150,10 +155,12 @@ export class Deleter {
         await failpoint('outbox.relay.deleting')
         return NONE
       }
-      const free = await tx.query<RowPlace>(lockFree(store, outbox.name, rows))
+      const find = async (lock: boolean): Promise<ReadonlySet<string>> =>
+        new Set((await tx.query<RowName>(findRows(store, outbox.name, rows, { lock }))).map(nameOfRow))
+      const locked = await find(true)
+      const free = rows.filter((row) => locked.has(nameOfRow(row)))
       if (free.length > 0) await tx.execute(deleteMessages(store, outbox.name, free))
-      const remaining = await tx.query<RowPlace>(findStanding(store, outbox.name, rows))
-      return new Set(remaining.map((row) => String(row.sequence)))
+      return find(false)
     }, DELETE_OPTIONS)
   }
 }

@@ -1,21 +1,50 @@
-import { failpoint } from '../core/failpoint.ts'
-import { type NewDeadLetter, putDeadLetters } from './dead-letter.ts'
-import type { Partition } from './partition.ts'
+import type { PublishResult } from '../broker/broker.ts'
 import type { RelayContext } from './relay-context.ts'
-import {
-  deleteMessages,
-  insertPostponed,
-  lockMessages,
-  postponeMessages,
-  toMessage,
-} from './relay-statements.ts'
-import type { Refusal } from './settle.ts'
-import { sourceOf } from './tables.ts'
+import type { ReadyRow } from './relay-statements.ts'
 
-/** Interval between two warnings about refused messages: if a queue is missing, the broker refuses every message. */
-const LOG_AGAIN_MS = 30_000
+/** A message that the broker has not stored, and the reason. */
+export interface Refusal {
+  readonly row: ReadyRow
+  readonly error: unknown
+  /** True if the broker will never accept the message. */
+  readonly isFinal?: boolean | undefined
+}
 
-/** A message that the broker refused, and the decision about it. */
+/** The results of one batch. Later messages of a key whose message failed are in none of the lists. */
+export interface Settled {
+  readonly stored: ReadyRow[]
+  /** Failed attempts, at most one per key. */
+  readonly refused: Refusal[]
+  /** The first message without a reply, unless an earlier message of its key failed. The broker may be unavailable. */
+  readonly unknown: Refusal | undefined
+}
+
+/** Sorts the messages of a batch by result. Uses no clock and no I/O. */
+export function settle(rows: readonly ReadyRow[], results: readonly PublishResult[]): Settled {
+  const stored: ReadyRow[] = []
+  const refused: Refusal[] = []
+  let unknown: Refusal | undefined
+  let failedKeys: Set<string> | undefined
+  for (let i = 0; i < rows.length; i++) {
+    const row = rows[i] as ReadyRow
+    const result = results[i]
+    if (result?.kind === 'stored') {
+      stored.push(row)
+      continue
+    }
+    if (row.message_key !== null) {
+      if (failedKeys?.has(row.message_key)) continue
+      failedKeys ??= new Set()
+      failedKeys.add(row.message_key)
+    }
+    if (result?.kind === 'refused') refused.push({ row, error: result.error, isFinal: result.isFinal })
+    else
+      unknown ??= { row, error: result?.error ?? new Error('the broker returned no result for the message') }
+  }
+  return { stored, refused, unknown }
+}
+
+/** A message that the broker has not stored, and the decision about it. */
 export interface Failure extends Refusal {
   /**
    * - `wait`: it stays the first message of its key until the next attempt.
@@ -23,102 +52,47 @@ export interface Failure extends Refusal {
    * - `dead-letter`: it had its last attempt, or the broker will never accept it.
    */
   readonly fate: 'wait' | 'aside' | 'dead-letter'
+  /** The counted attempts, including this one if it counts. */
+  readonly attempts: number
   /** Wait before the next attempt; 0 for a dead letter. */
   readonly delayMs: number
 }
 
-/**
- * Counts one attempt of each refused message and stores the decision about it, in one transaction.
- * @throws errors of the store; no attempt was counted then
- */
-export async function recordRefusals(
-  context: RelayContext,
-  partition: Partition,
-  refused: readonly Refusal[],
-): Promise<void> {
-  if (!partition.lease.isHeld()) return
-  const recorded = await storeFailures(
-    context,
-    refused.map((refusal) => decide(context, refusal)),
-  )
-  await failpoint('outbox.relay.failures.recorded')
-  const nowMs = context.store.clock.monotonic()
-  for (const failure of recorded) follow(context, partition, failure, nowMs)
-}
-
-function decide({ life, outbox, options }: RelayContext, refusal: Refusal): Failure {
+/** Counts the attempt and decides about the next one. */
+export function countedFailure({ life, outbox, options }: RelayContext, refusal: Refusal): Failure {
   const { row, isFinal } = refusal
   const topic = outbox.topics.get(row.topic)
   const { attemptsMax = options.retry.attemptsMax } = topic ?? {}
-  const attempts = row.attempts + 1
-  if (isFinal || attempts >= attemptsMax) return { ...refusal, fate: 'dead-letter', delayMs: 0 }
+  const attempts = (row.attempts ?? 0) + 1
+  if (isFinal || attempts >= attemptsMax) return { ...refusal, fate: 'dead-letter', attempts, delayMs: 0 }
   // Messages without a key have no order to keep.
   const waits = row.message_key !== null && topic?.onFailure !== 'skip'
   const delayMs = Math.ceil(life.pauseMs(attempts, options.retry))
-  return { ...refusal, fate: waits ? 'wait' : 'aside', delayMs }
+  return { ...refusal, fate: waits ? 'wait' : 'aside', attempts, delayMs }
 }
 
-/**
- * Returns the failures that were stored. Skips rows that have changed since they were read, because another relay holds
- * the partition now and has handled them.
- */
-export function storeFailures(
-  { store, outbox: { name } }: Pick<RelayContext, 'store'> & { readonly outbox: { readonly name: string } },
-  failures: readonly Failure[],
-): Promise<readonly Failure[]> {
-  return store.transaction(async (tx) => {
-    const found = await tx.query<{ sequence: unknown; attempts: number }>(
-      lockMessages(
-        store,
-        name,
-        failures.map(({ row }) => row),
-      ),
-    )
-    const attempts = new Map(found.map((row) => [String(row.sequence), Number(row.attempts)]))
-    const unchanged = failures.filter(({ row }) => attempts.get(String(row.sequence)) === row.attempts)
-    const withFate = (fate: Failure['fate']): Failure[] => unchanged.filter((f) => f.fate === fate)
-    const [waiting, aside, dead] = [withFate('wait'), withFate('aside'), withFate('dead-letter')]
-    if (waiting.length > 0) {
-      const places = waiting.map(({ row: { partition_no, sequence }, delayMs }) => ({
-        partition_no,
-        sequence,
-        delayMs,
-      }))
-      await tx.execute(postponeMessages(store, name, places))
-    }
-    const leaving = [...aside, ...dead].map(({ row }) => row)
-    if (leaving.length > 0) await tx.execute(deleteMessages(store, name, leaving))
-    await failpoint('outbox.relay.failures.removed')
-    if (aside.length > 0) await tx.execute(insertPostponed(store, name, aside))
-    if (dead.length > 0)
-      await putDeadLetters(
-        tx,
-        dead.map((failure) => toDeadLetter(sourceOf(name), failure)),
-      )
-    return unchanged
-  })
+/** Lets other keys overtake a message without counting its attempt, because the broker may be at fault. */
+export function uncountedFailure(refusal: Refusal, delayMs: number): Failure {
+  const { message_key, attempts = 0 } = refusal.row
+  return { ...refusal, fate: message_key === null ? 'aside' : 'wait', attempts, delayMs: Math.ceil(delayMs) }
 }
 
-function toDeadLetter(source: string, { row, error }: Failure): NewDeadLetter {
-  return { source, message: toMessage(row), attempts: row.attempts + 1, error, partition: row.partition_no }
-}
+/** Interval between two warnings about refused messages: if a queue is missing, the broker refuses every message. */
+const LOG_AGAIN_MS = 30_000
 
-function follow(context: RelayContext, partition: Partition, failure: Failure, nowMs: number): void {
+/** Logs a stored failure and adds it to the figures. */
+export function reportFailure(context: RelayContext, { row, error, fate, attempts }: Failure): void {
+  if (attempts === (row.attempts ?? 0)) return
   const { counts, life } = context
-  const { row, error, fate, delayMs } = failure
-  const fields = { topic: row.topic, id: row.message_id, attempts: row.attempts + 1, error }
+  const fields = { topic: row.topic, id: row.message_id, attempts, error }
   if (fate === 'dead-letter') {
     counts.deadLetters++
     life.log.error('a message has become a dead letter', fields)
     return
   }
   counts.addRetry()
-  const isDue = nowMs >= context.nextRefusalLogAtMs
-  if (isDue) context.nextRefusalLogAtMs = nowMs + LOG_AGAIN_MS
-  life.log[isDue ? 'warn' : 'debug']('the broker refused a message; retrying', {
-    ...fields,
-    refusals: counts.retries,
-  })
-  if (fate === 'wait') partition.block(row.message_key as string, nowMs + delayMs)
-  else context.nextLaterAtMs = Math.min(context.nextLaterAtMs, nowMs + delayMs)
+  const nowMs = life.clock.monotonic()
+  if (nowMs < context.nextRefusalLogAtMs) return
+  context.nextRefusalLogAtMs = nowMs + LOG_AGAIN_MS
+  life.log.warn('the broker refused a message; retrying', { ...fields, refusals: counts.retries })
 }

@@ -11,8 +11,6 @@ export interface RelayFigures {
   /** Attempts that the broker refused. */
   readonly retries: number
   readonly deadLetters: number
-  /** Keys whose later messages wait now. */
-  readonly blockedKeys: number
   /** Messages in flight now: being published, or stored by the broker and not yet deleted. */
   readonly inFlight: number
   /** Reads of the outbox, including `emptyReads`. */

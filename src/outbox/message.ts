@@ -5,6 +5,7 @@ import { encodeJson } from '../core/json.ts'
 import { type Check, isName, show } from '../core/options.ts'
 import { checkSchema, type SchemaInput, type StandardSchemaV1 } from '../core/standard-schema.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
+import { PARTITIONS } from './tables.ts'
 
 export interface TopicOptions {
   /** A Standard Schema (zod, valibot, arktype) that checks the payload. It describes the payload as it is published. */
@@ -121,7 +122,7 @@ function isDelay(value: number): Check {
 function toRow(options: ResolvedOutboxOptions, message: OutboundMessage): OutboxRow {
   const { topic, key = null, id = randomUUID(), payload, headers, deliverAfterMs = 0 } = message
   return {
-    partition: partitionOf(key ?? id, options.partitions),
+    partition: partitionOf(key ?? id, PARTITIONS),
     id,
     topic,
     key,

@@ -23,11 +23,6 @@ export interface OutboxOptions<T extends Topics = Topics> {
   readonly otherTopics?: 'allow' | 'refuse' | undefined
   /** Distinguishes several outboxes in one store. Default `default`. */
   readonly name?: string | undefined
-  /**
-   * The number of partitions that relays can share. All processes must configure the same number. It can only change while
-   * the outbox is empty. Default 16.
-   */
-  readonly partitions?: number | undefined
   /** Limit of one payload as JSON, in UTF-8 bytes. Default 1 MiB. */
   readonly payloadLimitBytes?: number | undefined
   /**
@@ -60,7 +55,6 @@ const Options = v.object({
   topics: v.optional(v.record(storedName(), Topic, 'must be an object')),
   otherTopics: v.optional(oneOf('allow', 'refuse')),
   name: v.optional(storedName(100), 'default'),
-  partitions: v.optional(count(1, 1024), 16),
   payloadLimitBytes: v.optional(count(1, 268_435_456), 1_048_576),
   notify: v.optional(flag, false),
   log,

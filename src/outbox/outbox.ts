@@ -33,7 +33,9 @@ export interface OutboxFigures {
   readonly backlog: number
   /** Age of the oldest of them on the store's clock. 0 if there is none. */
   readonly oldestAgeMs: number
-  /** Delayed messages, and messages of `skip` topics that wait for a retry. */
+  /** The part of the backlog that waits for a retry, or behind a message of its key that does. */
+  readonly parked: number
+  /** Delayed messages. */
   readonly later: number
   readonly deadLetters: number
   readonly published: number
@@ -190,7 +192,7 @@ class StoreOutbox implements Outbox {
     const store = this.#store
     return store.transaction(
       async (tx) => {
-        const [ready] = await tx.query<{ backlog: unknown; oldest_age_ms: unknown }>(
+        const [ready] = await tx.query<{ backlog: unknown; parked: unknown; oldest_age_ms: unknown }>(
           readBacklog(store, this.name),
         )
         const [delayed] = await tx.query<{ later: unknown }>(countLater(store, this.name))
@@ -199,6 +201,7 @@ class StoreOutbox implements Outbox {
           name: this.name,
           backlog: Number(ready?.backlog),
           oldestAgeMs: Math.max(0, Number(ready?.oldest_age_ms)),
+          parked: Number(ready?.parked),
           later: Number(delayed?.later),
           deadLetters: Number(dead?.dead),
           published: this.#published.total,

@@ -1,39 +1,57 @@
 import { deferred } from '../core/deferred.ts'
 import type { HeldLease } from '../lease/index.ts'
-import type { SqlValue } from '../store/sql.ts'
 import type { Activity, Life } from '../worker/background.ts'
 import type { LeasedPart } from '../worker/run-partitions.ts'
-import type { ReadyRow, RowPlace } from './relay-statements.ts'
+import type { RowName } from './relay-statements.ts'
 import { Silences } from './silences.ts'
 
-/** Limit of the keys of one partition that wait for a retry. Above it, the whole partition waits. */
-export const BLOCKED_KEYS_MAX = 1_000
+/** Carries one batch at a time from a partition to the broker. */
+export class Route {
+  readonly publishing: Activity
+  readonly silences = new Silences()
+  /** True while a batch is at the broker, or its failures are being stored. */
+  isBusy = false
+  /** On the monotonic clock. */
+  pausedUntilMs = 0
+  #calls = new AbortController()
+
+  constructor(life: Life) {
+    this.publishing = life.activity('publish to the broker')
+  }
+
+  /** The signal for the next call of the broker. */
+  get signal(): AbortSignal {
+    return this.#calls.signal
+  }
+
+  /** Aborts the running call of the broker. */
+  abandon(reason: unknown): void {
+    this.#calls.abort(reason)
+    this.#calls = new AbortController()
+  }
+}
 
 /**
- * The state of a partition that this relay holds. Times are on the monotonic clock.
+ * The state of a partition that this relay holds.
  *
- * Invariant: the relay reads a partition again only after the publish of the previous read has settled. This keeps the
- * order within the partition, whatever the order in which transactions commit.
+ * Invariant: the relay reads for a route again only after the route's previous batch has settled, and a key uses one route
+ * at a time. This keeps the order of each key, whatever the order in which transactions commit.
  */
 export class Partition implements LeasedPart {
   readonly id: number
   readonly lease: HeldLease
   /** Fires if the lease is lost, or if the relay stops without waiting any longer. */
   readonly signal: AbortSignal
-  readonly publishing: Activity
-  /** True while its messages are at the broker, or a failure is being stored. */
-  busy = false
+  /** The route of new messages. */
+  readonly ready: Route
+  /** The route of parked messages, so that a slow retry does not delay new messages. */
+  readonly parked: Route
   /** There may be messages that have not been read. */
   dirty = true
   /** Messages that the broker has stored and that are not deleted yet. */
-  readonly deleting = new Set<SqlValue>()
-  readonly silences = new Silences()
-  #pausedUntilMs = 0
-  /** Keys whose first message failed, with the time of its next attempt. */
-  readonly #blocked = new Map<string, number>()
-  /** Messages without a key that later messages overtake until the given time, by sequence. */
-  readonly #avoided = new Map<SqlValue, number>()
-  #nextUnblockMs = Number.POSITIVE_INFINITY
+  readonly deleting = new Set<RowName>()
+  /** The id of the last delayed message that was made ready, until the relay has read it. */
+  lastMovedId: string | undefined
   readonly #drained = deferred<void>()
   #isLeaving = false
 
@@ -41,36 +59,22 @@ export class Partition implements LeasedPart {
     this.id = Number(lease.name)
     this.lease = lease
     this.signal = AbortSignal.any([lease.signal, life.aborting])
-    this.publishing = life.activity('publish to the broker')
+    this.ready = new Route(life)
+    this.parked = new Route(life)
     this.signal.addEventListener('abort', () => this.#settle(), { once: true })
   }
 
-  get blockedKeys(): readonly string[] {
-    return this.#blocked.size === 0 ? NONE : [...this.#blocked.keys()]
+  /** False if the partition is lost or goes to another relay. */
+  get isOpen(): boolean {
+    return !this.#isLeaving && !this.signal.aborted
   }
 
-  /** The rows that the next read excludes. */
-  *exceptSequences(): Iterable<SqlValue> {
-    yield* this.deleting
-    if (this.#avoided.size > 0) yield* this.#avoided.keys()
-  }
-
-  get isLeaving(): boolean {
-    return this.#isLeaving
-  }
-
-  get blockedCount(): number {
-    return this.#blocked.size
-  }
-
-  get nextUnblockMs(): number {
-    return this.#nextUnblockMs
+  get isBusy(): boolean {
+    return this.ready.isBusy || this.parked.isBusy
   }
 
   isReadable(nowMs: number): boolean {
-    return (
-      this.dirty && !this.busy && !this.#isLeaving && nowMs >= this.#pausedUntilMs && !this.signal.aborted
-    )
+    return this.dirty && this.isOpen && !this.ready.isBusy && nowMs >= this.ready.pausedUntilMs
   }
 
   /**
@@ -84,83 +88,25 @@ export class Partition implements LeasedPart {
   }
 
   /** Call this when a publish and the handling of its failures have ended. */
-  published(): void {
-    this.busy = false
+  published(route: Route): void {
+    route.isBusy = false
     this.#settle()
   }
 
   /** Call this when these rows are deleted, or when the relay no longer tries to delete them. */
-  deleted(rows: readonly RowPlace[]): void {
-    for (const row of rows) this.deleting.delete(row.sequence)
+  deleted(rows: readonly RowName[]): void {
+    for (const row of rows) this.deleting.delete(row)
     this.#settle()
   }
 
   #settle(): void {
     const isLost = this.signal.aborted
-    if (isLost) this.publishing.ended()
-    if (this.busy) return
+    if (isLost)
+      for (const route of [this.ready, this.parked]) {
+        route.abandon(this.signal.reason)
+        route.publishing.ended()
+      }
+    if (this.isBusy) return
     if (isLost || (this.#isLeaving && this.deleting.size === 0)) this.#drained.resolve()
   }
-
-  /** Excludes a key from the reads until the next attempt at its first message. */
-  block(key: string, untilMs: number): void {
-    this.#blocked.set(key, untilMs)
-    this.#nextUnblockMs = Math.min(this.#nextUnblockMs, untilMs)
-    if (this.#blocked.size >= BLOCKED_KEYS_MAX)
-      this.#pausedUntilMs = Math.max(this.#pausedUntilMs, this.#nextUnblockMs)
-  }
-
-  /** Lets other messages of the partition overtake this one. Messages with the same key still wait for it. */
-  avoid(row: ReadyRow, untilMs: number): void {
-    if (row.message_key !== null) {
-      this.block(row.message_key, untilMs)
-      return
-    }
-    this.#avoided.set(row.sequence, untilMs)
-    this.#nextUnblockMs = Math.min(this.#nextUnblockMs, untilMs)
-  }
-
-  /** Call this after a read without a result. A failure to publish is then over, for example because of a purge. */
-  foundEmpty(): void {
-    if (this.publishing.failures > 0 && this.#blocked.size === 0 && this.#avoided.size === 0)
-      this.publishing.ended()
-  }
-
-  pause(untilMs: number): void {
-    this.#pausedUntilMs = untilMs
-    this.#nextUnblockMs = Math.min(this.#nextUnblockMs, untilMs)
-  }
-
-  /** Includes the keys and messages again whose time has come. */
-  unblock(nowMs: number): void {
-    if (nowMs < this.#nextUnblockMs) return
-    let next = this.#pausedUntilMs > nowMs ? this.#pausedUntilMs : Number.POSITIVE_INFINITY
-    for (const [key, untilMs] of this.#blocked) {
-      if (untilMs <= nowMs) this.#blocked.delete(key)
-      else next = Math.min(next, untilMs)
-    }
-    for (const [sequence, untilMs] of this.#avoided) {
-      if (untilMs <= nowMs) this.#avoided.delete(sequence)
-      else next = Math.min(next, untilMs)
-    }
-    this.#nextUnblockMs = next
-    this.dirty = true
-  }
-
-  /**
-   * Returns the rows that may be published now. A row whose next attempt is not due blocks its key, so later rows of the
-   * key are excluded too. Such an attempt was made by the relay that held the partition before.
-   */
-  admit(rows: readonly ReadyRow[], nowMs: number): readonly ReadyRow[] {
-    if (!rows.some((row) => row.wait_ms !== null && Number(row.wait_ms) > 0)) return rows
-    return rows.filter((row) => {
-      if (row.message_key !== null && this.#blocked.has(row.message_key)) return false
-      const waitMs = row.wait_ms === null ? 0 : Number(row.wait_ms)
-      if (waitMs <= 0) return true
-      if (row.message_key !== null) this.block(row.message_key, nowMs + waitMs)
-      return false
-    })
-  }
 }
-
-const NONE: readonly string[] = []

@@ -2,107 +2,181 @@ import type { Message, PublishResult } from '../broker/broker.ts'
 import { orAbort } from '../core/abort.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
-import { after } from '../core/timer.ts'
+import type { LogFields } from '../core/log.ts'
+import { within } from '../core/timer.ts'
 import { raiseEpoch } from '../lease/raise-epoch.ts'
 import type { Deleter } from './deleter.ts'
-import { recordRefusals } from './failures.ts'
-import type { Partition } from './partition.ts'
-import { type Chunk, largeBytes } from './reader.ts'
+import {
+  countedFailure,
+  type Failure,
+  type Refusal,
+  reportFailure,
+  settle,
+  uncountedFailure,
+} from './failures.ts'
+import { park, readDueLanes, readLanes, storeRetry } from './parking.ts'
+import type { Partition, Route } from './partition.ts'
+import { type Chunk, largeBytes, withPayloads } from './reader.ts'
 import type { RelayContext } from './relay-context.ts'
 import { type ReadyRow, toMessage } from './relay-statements.ts'
-import { type Refusal, settle } from './settle.ts'
 import { sourceOf } from './tables.ts'
 
-/** A broker that needs longer for a batch is reported. Its partition waits, because the messages may still be on their way. */
+/** A batch without a reply is abandoned after this time. The next batch is half as large, so a slow broker still succeeds. */
 const REPLY_MS = 30_000
 
-/** Publishes the messages that were read, several partitions concurrently, and acts on the result of each. */
+/** Limits of one retry. Small, because new messages share the process and the database with it. */
+const RETRY_LANES_MAX = 50
+const RETRY_MESSAGES_MAX = 200
+
+interface Attempt {
+  readonly stored: readonly ReadyRow[]
+  readonly failures: readonly Failure[]
+}
+
+const NO_ATTEMPT: Attempt = { stored: [], failures: [] }
+
+/** Publishes messages, several partitions concurrently, and acts on the result of each. */
 export class Publisher {
   readonly #context: RelayContext
   readonly #deleter: Deleter
-  #publishing = 0
 
   constructor(context: RelayContext, deleter: Deleter) {
     this.#context = context
     this.#deleter = deleter
   }
 
-  get isIdle(): boolean {
-    return this.#publishing === 0
-  }
-
-  send({ partition, rows }: Chunk): void {
+  /** Publishes new messages, and parks those that fail or must wait. Never rejects. */
+  async send({ partition, rows }: Chunk): Promise<void> {
     const context = this.#context
-    const due = partition.admit(rows, context.store.clock.monotonic())
-    if (due.length === 0) return
-    const admitted = partition.silences.limit(due)
-    if (admitted.length < due.length) partition.dirty = true
-    const large = admitted.reduce((sum, row) => sum + largeBytes(row), 0)
-    partition.busy = true
-    this.#publishing++
-    context.inFlight += admitted.length
+    const large = rows.reduce((sum, row) => sum + largeBytes(row), 0)
+    context.inFlight += rows.length
     context.largeBytes += large
-    void this.#publish(partition, admitted).finally(() => {
-      this.#publishing--
-      context.largeBytes -= large
-      partition.published()
-      context.bell.ring()
+    await this.#onRoute(partition, partition.ready, async () => {
+      const free = rows.filter((row) => !row.is_behind)
+      const attempt = await this.#attempt(partition, partition.ready, free)
+      const { stored, failures } = attempt
+      try {
+        if (stored.length > 0) this.#deleter.add(partition, stored)
+        if (stored.length === rows.length) return
+        partition.dirty = true
+        const behind = rowsBehind(rows, attempt)
+        if (failures.length + behind.length === 0 || !partition.lease.isHeld()) return
+        const at = { name: context.outbox.name, partition: partition.id }
+        await this.#report(await park(context.store, at, { failures, behind }))
+      } finally {
+        context.inFlight -= rows.length - stored.length
+        context.largeBytes -= large
+      }
     })
   }
 
-  /** Never rejects. */
-  async #publish(partition: Partition, rows: readonly ReadyRow[]): Promise<void> {
+  /** Publishes the first messages of the lanes that are due. Returns whether any has left its lane. Never rejects. */
+  async retry(partition: Partition): Promise<boolean> {
+    const { store, outbox, options } = this.#context
+    const at = { name: outbox.name, partition: partition.id }
+    const limit = Math.min(RETRY_MESSAGES_MAX, options.batchSize)
+    let hasAdvanced = false
+    await this.#onRoute(partition, partition.parked, async () => {
+      const due = await store.read<{ lane: string }>(
+        readDueLanes(store, at, Math.min(RETRY_LANES_MAX, limit)),
+      )
+      const lanes = due.map(({ lane }) => lane)
+      if (lanes.length === 0) return
+      const rows = await store.read<ReadyRow>(
+        readLanes(store, at.name, lanes, Math.floor(limit / lanes.length)),
+      )
+      const attempt = await this.#attempt(
+        partition,
+        partition.parked,
+        await withPayloads(this.#context, rows),
+      )
+      if (!partition.lease.isHeld()) return
+      await this.#report(await storeRetry(store, at, { lanes, ...attempt }))
+      hasAdvanced = attempt.stored.length > 0 || attempt.failures.some(({ fate }) => fate === 'dead-letter')
+    })
+    return hasAdvanced
+  }
+
+  /** Occupies the route during `work`, and pauses it if the store fails. */
+  async #onRoute(partition: Partition, route: Route, work: () => Promise<void>): Promise<void> {
     const context = this.#context
+    route.isBusy = true
+    try {
+      await work()
+    } catch (error) {
+      if (partition.signal.aborted) return
+      context.lastError = error
+      route.pausedUntilMs = context.store.clock.monotonic() + context.access.failed(error)
+    } finally {
+      partition.published(route)
+      if (route === partition.parked) context.nextDueAtMs = 0
+      context.bell.ring()
+    }
+  }
+
+  async #report(failures: readonly Failure[]): Promise<void> {
+    await failpoint('outbox.relay.failures.recorded')
+    for (const failure of failures) reportFailure(this.#context, failure)
+    this.#context.nextDueAtMs = 0
+  }
+
+  /** Publishes as many of the rows as the route allows. Never rejects. */
+  async #attempt(partition: Partition, route: Route, given: readonly ReadyRow[]): Promise<Attempt> {
+    if (given.length === 0) return NO_ATTEMPT
+    const context = this.#context
+    const rows = route.silences.limit(given)
     let results: readonly PublishResult[]
     try {
-      results = await this.#send(partition, rows)
+      results = await this.#publish(partition, route, rows)
       await failpoint('outbox.relay.published')
     } catch (error) {
-      context.inFlight -= rows.length
-      partition.dirty = true
-      if (partition.signal.aborted) return
-      this.#pause(partition, error)
+      if (partition.signal.aborted) return NO_ATTEMPT
+      this.#pause(route, error, { partition: partition.id })
       if (isHoldfastError(error, 'STALE_FENCE')) await this.#raiseEpoch(partition, error.details.current)
-      return
+      return NO_ATTEMPT
     }
     const { stored, refused, unknown } = settle(rows, results)
-    context.inFlight -= rows.length - stored.length
-    if (stored.length > 0) {
-      context.counts.addRelayed(stored.length)
-      this.#deleter.add(partition, stored)
-    }
-    if (partition.signal.aborted) return
-    if (stored.length < rows.length) partition.dirty = true
+    context.counts.addRelayed(stored.length)
+    if (partition.signal.aborted) return { stored, failures: [] }
+    const failures = refused.map((refusal) => countedFailure(context, refusal))
     if (unknown === undefined) {
-      partition.silences.answered(rows)
-      partition.publishing.succeeded()
-    } else if (this.#suspect(partition, unknown, rows.length) === 'count') refused.push(unknown)
-    if (refused.length > 0) await this.#record(partition, refused)
+      route.silences.answered(rows)
+      route.publishing.succeeded()
+    } else failures.push(...this.#suspect(route, unknown, rows.length))
+    return { stored, failures }
   }
 
   /** @throws errors that state that nothing was sent */
-  async #send(partition: Partition, rows: readonly ReadyRow[]): Promise<readonly PublishResult[]> {
+  async #publish(
+    { signal, lease, id }: Partition,
+    route: Route,
+    rows: readonly ReadyRow[],
+  ): Promise<readonly PublishResult[]> {
     const { store, options, outbox } = this.#context
-    const { signal, lease, id } = partition
     if (!lease.isHeld()) throw lease.signal.reason
-    const { owner, epoch } = lease
-    const publisher = { scope: sourceOf(outbox.name), partition: String(id), epoch, owner }
+    signal.throwIfAborted()
+    const { broker } = options
+    const publisher = {
+      scope: sourceOf(outbox.name),
+      partition: String(id),
+      epoch: lease.epoch,
+      owner: lease.owner,
+    }
     const batch: Message[] = rows.map(toMessage)
-    const { name } = options.broker
-    const late = after(store.clock, REPLY_MS, () => {
-      const reason = `no reply for ${REPLY_MS} ms; still waiting`
-      const error = new HoldfastError('BROKER_UNAVAILABLE', { broker: name, reason }, { outcome: 'unknown' })
-      partition.publishing.failed(error, { partition: id, messages: batch.length })
-    })
+    const limitMs = REPLY_MS + (broker.timeoutMs ?? 0)
     try {
       // A broker that ignores the signal must not delay `stop`.
-      return await orAbort(options.broker.publish(batch, { signal, publisher }), signal)
+      const reply = orAbort(broker.publish(batch, { signal: route.signal, publisher }), route.signal)
+      return await within(store.clock, limitMs, reply, () => {
+        const details = { broker: broker.name, reason: `no reply for ${limitMs} ms` }
+        const error = new HoldfastError('BROKER_UNAVAILABLE', details, { outcome: 'unknown' })
+        route.abandon(error)
+        return error
+      })
     } catch (error) {
       // Any other error may be the fault of one message.
       if (signal.aborted || (isHoldfastError(error) && error.outcome === 'not-applied')) throw error
       return batch.map(() => ({ kind: 'unknown', error }))
-    } finally {
-      late.cancel()
     }
   }
 
@@ -121,36 +195,30 @@ export class Publisher {
       )
   }
 
-  async #record(partition: Partition, refused: readonly Refusal[]): Promise<void> {
-    const context = this.#context
-    try {
-      await recordRefusals(context, partition, refused)
-    } catch (error) {
-      if (partition.signal.aborted) return
-      context.lastError = error
-      partition.pause(context.store.clock.monotonic() + context.access.failed(error))
-    }
-  }
-
-  /** Pauses the partition. Returns the length of the pause. */
-  #pause(partition: Partition, error: unknown, fields: object = {}): number {
-    const waitMs = partition.publishing.failed(error, { partition: partition.id, ...fields })
+  /** Pauses the route. Returns the length of the pause. */
+  #pause(route: Route, error: unknown, fields: LogFields): number {
+    const waitMs = route.publishing.failed(error, fields)
     this.#context.lastError = error
-    partition.pause(this.#context.store.clock.monotonic() + waitMs)
+    route.pausedUntilMs = this.#context.store.clock.monotonic() + waitMs
     return waitMs
   }
 
   /** Handles a message without a reply: it may be at fault, or the broker may be unavailable. */
-  #suspect(partition: Partition, { row, error }: Refusal, tried: number): 'pause' | 'avoid' | 'count' {
-    const { store, counts } = this.#context
-    const { silences } = partition
-    const verdict = silences.unanswered({ id: row.message_id, tried, relayed: counts.relayed })
-    const waitMs = this.#pause(partition, error, { id: row.message_id })
-    if (verdict === 'avoid') {
-      // Longer than the pause, so that the other messages go first after it.
-      const avoidMs = waitMs * (1 + silences.ofSuspect(row.message_id) / 2)
-      partition.avoid(row, store.clock.monotonic() + avoidMs)
-    }
-    return verdict
+  #suspect(route: Route, unknown: Refusal, tried: number): Failure[] {
+    const { message_id: id, partition_no: partition } = unknown.row
+    const verdict = route.silences.unanswered({ id, tried, relayed: this.#context.counts.relayed })
+    const waitMs = this.#pause(route, unknown.error, { partition, id, messages: tried })
+    if (verdict === 'pause') return []
+    // Longer than the pause, so that the other messages go first after it.
+    if (verdict === 'avoid') return [uncountedFailure(unknown, 2 * waitMs)]
+    return [countedFailure(this.#context, unknown)]
   }
+}
+
+/** Returns the rows that wait for a parked or failed message of their key. */
+function rowsBehind(rows: readonly ReadyRow[], { stored, failures }: Attempt): ReadyRow[] {
+  const failedKeys = new Set(failures.map(({ row }) => row.message_key))
+  failedKeys.delete(null)
+  const tried = new Set([...stored, ...failures.map(({ row }) => row)])
+  return rows.filter((row) => row.is_behind || (failedKeys.has(row.message_key) && !tried.has(row)))
 }

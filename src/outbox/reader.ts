@@ -1,8 +1,8 @@
 import { failpoint } from '../core/failpoint.ts'
-import type { SqlValue } from '../store/sql.ts'
 import type { Partition } from './partition.ts'
 import type { RelayContext } from './relay-context.ts'
-import { type ReadyRow, readPayloads, type readReady } from './relay-statements.ts'
+import { nameOfRow, type ReadyRow, type RowName, readPayloads, type readReady } from './relay-statements.ts'
+import { PARTITIONS } from './tables.ts'
 
 /** A read can exclude this many rows at a negligible cost. */
 const EXCEPTIONS_FEW = 200
@@ -33,67 +33,51 @@ export class Reader {
     const { store, options, outbox, counts } = this.#context
     const served = this.#nextServed(store.clock.monotonic())
     if (served.length === 0) return []
-    const exceptSequences: SqlValue[] = []
-    const exceptKeys: string[] = []
-    for (const partition of served) {
-      // Before the read, so that a commit during the read marks the partition again.
-      partition.dirty = false
-      for (const sequence of partition.exceptSequences()) exceptSequences.push(sequence)
-      exceptKeys.push(...partition.blockedKeys)
-    }
+    // Before the read, so that a commit during the read marks the partition again.
+    for (const partition of served) partition.dirty = false
+    const moved = served.filter(({ lastMovedId }) => lastMovedId !== undefined)
     counts.reads++
     try {
       const request = {
         name: outbox.name,
         partitions: served.map(({ id }) => id),
         limit: options.batchSize,
-        exceptSequences,
-        exceptKeys,
+        except: served.flatMap(({ deleting }) => [...deleting]),
       }
       const rows = await store.read<ReadyRow>(this.#readReady(store, request))
       await failpoint('outbox.relay.read')
       const chunks = inOrder(served, rows)
       if (rows.length >= options.batchSize) this.#markRest(served, rows)
-      else for (const partition of served) if (!chunks.has(partition)) partition.foundEmpty()
+      // A failure to publish is over if its messages are gone, for example because an operator has deleted them.
+      else for (const partition of served) if (!chunks.has(partition)) partition.ready.publishing.ended()
       if (rows.length === 0) counts.emptyReads++
-      return rows.some(isCut) ? await this.#fetchLarge(chunks) : toChunks(chunks)
+      const found = rows.some(isCut) ? await this.#fetchLarge(served, chunks) : chunks
+      const isAll = found === chunks && rows.length < options.batchSize
+      for (const partition of moved) this.#noteMoved(partition, found.get(partition) ?? [], isAll)
+      return [...found].map(([partition, rows]) => ({ partition, rows }))
     } catch (error) {
       for (const partition of served) partition.dirty = true
       throw error
     }
   }
 
-  /** Fetches the payloads that the read has omitted, up to `LARGE_BYTES_MAX`. Later rows stay for the next read. */
-  async #fetchLarge(chunks: ReadonlyMap<Partition, readonly ReadyRow[]>): Promise<readonly Chunk[]> {
-    const { store, outbox } = this.#context
-    const fitting = new Map<Partition, readonly ReadyRow[]>()
-    let bytes = 0
-    for (const [partition, rows] of chunks) {
-      const end = rows.findIndex((row) => {
-        const large = largeBytes(row)
-        if (large > 0 && bytes > 0 && bytes + large > LARGE_BYTES_MAX) return true
-        bytes += large
-        return false
-      })
-      if (end !== -1) partition.dirty = true
-      fitting.set(partition, end === -1 ? rows : rows.slice(0, end))
-    }
-    const places = [...fitting.values()].flatMap((rows) => rows.filter(isCut))
-    const found = await store.read<{ sequence: unknown; payload: string }>(
-      readPayloads(store, outbox.name, places),
-    )
-    const payloads = new Map(found.map((row) => [String(row.sequence), row.payload]))
-    for (const [partition, rows] of fitting) {
-      // A row without a payload was deleted after the first read.
-      const whole = rows.map((row) =>
-        isCut(row) ? { ...row, payload: payloads.get(String(row.sequence)) ?? null } : row,
-      )
-      fitting.set(
-        partition,
-        whole.filter((row) => row.payload !== null),
-      )
-    }
-    return toChunks(fitting)
+  /** Leaves the rows that exceed the limit in bytes for the next read. */
+  async #fetchLarge(
+    served: readonly Partition[],
+    chunks: ReadonlyMap<Partition, readonly ReadyRow[]>,
+  ): Promise<ReadonlyMap<Partition, readonly ReadyRow[]>> {
+    const fitting = inOrder(served, await withPayloads(this.#context, [...chunks.values()].flat()))
+    for (const [partition, rows] of chunks)
+      if (fitting.get(partition)?.length !== rows.length) partition.dirty = true
+    return fitting
+  }
+
+  /** Asks for more delayed messages if the reads have passed the last ones. */
+  #noteMoved(partition: Partition, rows: readonly ReadyRow[], isAll: boolean): void {
+    const { lastMovedId, dirty } = partition
+    if (!isAll && dirty && !rows.some((row) => row.message_id === lastMovedId)) return
+    partition.lastMovedId = undefined
+    this.#context.nextDueAtMs = 0
   }
 
   /** If the limit was reached, the last partition of the result and all partitions after it may have more rows. */
@@ -116,18 +100,49 @@ export class Reader {
       0,
       readable.findIndex(({ id }) => id >= this.#turn),
     )
-    this.#turn = ((readable[first] as Partition).id + 1) % this.#context.outbox.partitions
+    this.#turn = ((readable[first] as Partition).id + 1) % PARTITIONS
     return [...readable.slice(first), ...readable.slice(0, first)]
   }
 }
 
-/** The size of a payload that the read has omitted because it is large, else 0. */
-export function largeBytes(row: ReadyRow): number {
-  return row.large_bytes === null ? 0 : Number(row.large_bytes)
+/**
+ * Fetches the payloads that a read has omitted. Returns the first rows, up to `LARGE_BYTES_MAX` or up to a row that no
+ * longer exists. Another relay may have parked that row, so later rows must not overtake it.
+ */
+export async function withPayloads(
+  { store, outbox }: RelayContext,
+  rows: readonly ReadyRow[],
+): Promise<readonly ReadyRow[]> {
+  if (!rows.some(isCut)) return rows
+  let bytes = 0
+  const fitting = takeWhile(rows, (row) => {
+    const isFirst = bytes === 0
+    bytes += largeBytes(row)
+    return isFirst || bytes <= LARGE_BYTES_MAX
+  })
+  const found = await store.read<RowName & { payload: string }>(
+    readPayloads(store, outbox.name, fitting.filter(isCut)),
+  )
+  const payloads = new Map(found.map((row) => [nameOfRow(row), row.payload]))
+  const whole = fitting.map((row) =>
+    isCut(row) ? { ...row, payload: payloads.get(nameOfRow(row)) ?? null } : row,
+  )
+  return takeWhile(whole, (row) => !isCut(row))
 }
 
+function takeWhile<T>(items: readonly T[], isTaken: (item: T) => boolean): readonly T[] {
+  const end = items.findIndex((item) => !isTaken(item))
+  return end === -1 ? items : items.slice(0, end)
+}
+
+/** The size of a payload that the read has omitted because it is large, else 0. */
+export function largeBytes(row: ReadyRow): number {
+  return row.large_bytes === null || row.is_behind ? 0 : Number(row.large_bytes)
+}
+
+/** A message that is going to be parked does not need its payload. */
 function isCut(row: ReadyRow): boolean {
-  return row.payload === null
+  return row.payload === null && !row.is_behind
 }
 
 /** Returns the rows by partition, in the order in which the partitions are served. */
@@ -144,8 +159,4 @@ function inOrder(served: readonly Partition[], rows: readonly ReadyRow[]): Map<P
     if (chunk !== undefined) chunks.set(partition, chunk)
   }
   return chunks
-}
-
-function toChunks(chunks: ReadonlyMap<Partition, readonly ReadyRow[]>): readonly Chunk[] {
-  return [...chunks].flatMap(([partition, rows]) => (rows.length === 0 ? [] : [{ partition, rows }]))
 }

@@ -25,8 +25,8 @@ export interface RelayContext {
   largeBytes: number
   /** Refused messages are logged again after this time, on the monotonic clock. */
   nextRefusalLogAtMs: number
-  /** When to look for delayed messages again, on the monotonic clock. */
-  nextLaterAtMs: number
+  /** When delayed or parked messages may be due, on the monotonic clock. */
+  nextDueAtMs: number
   /** The last failure of store or broker since the last `drainOnce`, which rejects with it. */
   lastError: unknown
 }

@@ -1,9 +1,10 @@
 /**
  * The loop of a relay. It holds a share of the partitions, asks `nextRelayStep` for the next step, and runs it.
  *
- * One read runs at a time. Publishes run concurrently, one per partition, and deletes run beside them. The loop reads
- * after a commit of its own process, after an announcement, and by polling.
+ * One read runs at a time. Publishes run concurrently, one per partition, and deletes, retries and the moves of delayed
+ * messages run beside them. The loop reads after a commit of its own process, after an announcement, and by polling.
  */
+import { setImmediate } from 'node:timers/promises'
 import { Bell } from '../core/bell.ts'
 import { type Deferred, deferred } from '../core/deferred.ts'
 import { HoldfastError, isPermanent } from '../core/errors.ts'
@@ -16,8 +17,8 @@ import type { Life } from '../worker/background.ts'
 import { runPartitions } from '../worker/run-partitions.ts'
 import { runTogether } from '../worker/run-together.ts'
 import { listenForCommits } from './announcements.ts'
-import { LATER_POLL_MS, moveDue } from './delayed.ts'
 import { Deleter } from './deleter.ts'
+import { DUE_POLL_MS, DueWork } from './due-work.ts'
 import type { RelayCounts } from './figures.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
 import { Partition } from './partition.ts'
@@ -27,7 +28,7 @@ import type { RelayContext } from './relay-context.ts'
 import type { ResolvedRelayOptions } from './relay-options.ts'
 import { type Glance, glance, type readReady } from './relay-statements.ts'
 import { nextRelayStep, type RelayState } from './relay-step.ts'
-import { sourceOf } from './tables.ts'
+import { PARTITIONS, sourceOf } from './tables.ts'
 import { addRelay, type LocalRelay } from './wake.ts'
 
 /** Longest wait between two steps. A timer cannot exceed 2^31 ms. */
@@ -40,6 +41,9 @@ const WAIT_MAX_MS = 60_000
 const READ_EVERY_MS = 2
 
 const FEW = 100
+
+/** Calls of SQLite are synchronous. A relay with a backlog would never let timers and requests run by itself. */
+const YIELD_EVERY_MS = 5
 
 /** If the pause between polls is at least this long, a poll first checks for ready and delayed messages in one statement. */
 const GLANCE_FROM_MS = 100
@@ -66,6 +70,7 @@ export class RelayLoop implements LocalRelay {
   readonly #reader: Reader
   readonly #publisher: Publisher
   readonly #deleter: Deleter
+  readonly #due: DueWork
   readonly #listener: Listener | undefined
   readonly #pace = new PollPace()
   /** Rung for each partition that this relay gains. */
@@ -90,12 +95,13 @@ export class RelayLoop implements LocalRelay {
       inFlight: 0,
       largeBytes: 0,
       nextRefusalLogAtMs: 0,
-      nextLaterAtMs: 0,
+      nextDueAtMs: 0,
       lastError: undefined,
     }
     this.#owner = owner
     this.#deleter = new Deleter(this.#context)
     this.#publisher = new Publisher(this.#context, this.#deleter)
+    this.#due = new DueWork(this.#context, this.#publisher)
     this.#reader = new Reader(this.#context, readReady)
     if (options.listen !== undefined)
       this.#listener = listenForCommits(store, {
@@ -124,7 +130,7 @@ export class RelayLoop implements LocalRelay {
     this.#listener?.start()
     const leases = {
       scope: sourceOf(outbox.name),
-      names: Array.from({ length: outbox.partitions }, (_, id) => String(id)),
+      names: Array.from({ length: PARTITIONS }, (_, id) => String(id)),
       owner: this.#owner,
       ttlMs: options.ttlMs,
       // At each renewal, so that an idle relay needs one short transaction for both.
@@ -146,6 +152,7 @@ export class RelayLoop implements LocalRelay {
     } finally {
       leave()
       await this.#listener?.stop()
+      await this.#due.running
       await this.#deleter.settled()
       this.#endDrain(failure)
     }
@@ -162,9 +169,10 @@ export class RelayLoop implements LocalRelay {
     await this.#untilAllHeld()
     const { partitions, bell } = this.#context
     this.#context.lastError = undefined
-    this.#context.nextLaterAtMs = 0
+    this.#context.nextDueAtMs = 0
     this.#resumeAtMs = 0
-    for (const partition of partitions.values()) partition.pause(0)
+    this.#due.startDrain()
+    for (const { ready, parked } of partitions.values()) ready.pausedUntilMs = parked.pausedUntilMs = 0
     this.#pace.lookNow()
     bell.ring()
     return this.idle()
@@ -181,17 +189,17 @@ export class RelayLoop implements LocalRelay {
    * messages. Returns true if this relay holds all of them.
    */
   wake(ids: readonly number[] | undefined): boolean {
-    const { partitions, outbox, bell } = this.#context
-    if (ids === undefined) this.#context.nextLaterAtMs = 0
+    const { partitions, bell } = this.#context
+    if (ids === undefined) this.#context.nextDueAtMs = 0
     let held = 0
     for (const id of ids ?? partitions.keys()) {
       const partition = partitions.get(id)
       if (partition === undefined) continue
       partition.dirty = true
-      if (!partition.isLeaving) held++
+      if (partition.isOpen) held++
     }
     bell.ring()
-    return held === (ids?.length ?? outbox.partitions)
+    return held === (ids?.length ?? PARTITIONS)
   }
 
   #open(lease: HeldLease): Partition {
@@ -202,6 +210,7 @@ export class RelayLoop implements LocalRelay {
       if (partitions.get(partition.id) === partition) partitions.delete(partition.id)
       bell.ring()
     })
+    this.#context.nextDueAtMs = 0
     this.#gained.ring()
     bell.ring()
     return partition
@@ -218,18 +227,23 @@ export class RelayLoop implements LocalRelay {
   async #watchHolders(): Promise<void> {
     const { store, outbox, partitions, life } = this.#context
     const scope = sourceOf(outbox.name)
-    while (partitions.size < outbox.partitions && !life.stopping.aborted) {
+    while (partitions.size < PARTITIONS && !life.stopping.aborted) {
       await this.#gained.wait(HOLDERS_EVERY_MS, life.stopping)
-      if (partitions.size === outbox.partitions) return
-      const leases = await listLeases(store, { scope, limit: outbox.partitions })
-      if (leases.filter((lease) => lease.running).length === outbox.partitions) return
+      if (partitions.size === PARTITIONS) return
+      const leases = await listLeases(store, { scope, limit: PARTITIONS })
+      if (leases.filter((lease) => lease.running).length === PARTITIONS) return
     }
   }
 
   async #runSteps({ stopping }: Life): Promise<void> {
     // A manual relay takes no step before it holds all free partitions, so that each drain polls once.
     if (this.#context.options.manual) await this.#untilAllHeld()
-    while (!stopping.aborted) await this.#step(stopping)
+    const { clock } = this.#context.store
+    while (!stopping.aborted) {
+      const yieldAtMs = clock.monotonic() + YIELD_EVERY_MS
+      while (!stopping.aborted && clock.monotonic() < yieldAtMs) await this.#step(stopping)
+      if (this.#context.store.dialect.singleWriter) await setImmediate()
+    }
   }
 
   async #step(stopping: AbortSignal): Promise<void> {
@@ -240,11 +254,8 @@ export class RelayLoop implements LocalRelay {
     switch (step.kind) {
       case 'end':
         return
-      case 'unblock':
-        for (const partition of partitions.values()) partition.unblock(nowMs)
-        return
-      case 'move-due':
-        if (await this.#access(() => moveDue(this.#context))) this.#markAll()
+      case 'start-due':
+        this.#due.start()
         return
       case 'poll': {
         const isQuiet = state.readable === 0 && this.#pace.pauseMs >= GLANCE_FROM_MS
@@ -261,8 +272,10 @@ export class RelayLoop implements LocalRelay {
       case 'wait':
         // Readable partitions are either read after a short pause, or wait until the store is available again.
         if (
+          this.#idle !== undefined &&
           this.#context.inFlight === 0 &&
-          this.#publisher.isIdle &&
+          this.#due.isIdle &&
+          ![...partitions.values()].some(({ isBusy }) => isBusy) &&
           (state.readable === 0 || nowMs < state.resumeAtMs)
         )
           this.#endDrain(this.#context.lastError)
@@ -279,12 +292,13 @@ export class RelayLoop implements LocalRelay {
   }
 
   #state(isStopping: boolean, nowMs: number): RelayState {
-    const { partitions, options, inFlight, largeBytes, nextLaterAtMs } = this.#context
+    const { partitions, options, inFlight, largeBytes, nextDueAtMs } = this.#context
     let readable = 0
-    let nextUnblockAtMs = Number.POSITIVE_INFINITY
+    let nextResumeAtMs = Number.POSITIVE_INFINITY
     for (const partition of partitions.values()) {
       if (partition.isReadable(nowMs)) readable++
-      nextUnblockAtMs = Math.min(nextUnblockAtMs, partition.nextUnblockMs)
+      const { pausedUntilMs } = partition.ready
+      if (pausedUntilMs > nowMs) nextResumeAtMs = Math.min(nextResumeAtMs, pausedUntilMs)
     }
     const batchesMax = options.inFlight - 1
     return {
@@ -297,8 +311,8 @@ export class RelayLoop implements LocalRelay {
       resumeAtMs: this.#resumeAtMs,
       nextReadAtMs: this.#nextReadAtMs,
       nextPollAtMs: partitions.size === 0 ? Number.POSITIVE_INFINITY : this.#pace.nextAtMs,
-      nextLaterAtMs: partitions.size === 0 ? Number.POSITIVE_INFINITY : nextLaterAtMs,
-      nextUnblockAtMs,
+      nextDueAtMs: partitions.size === 0 || this.#due.running ? Number.POSITIVE_INFINITY : nextDueAtMs,
+      nextResumeAtMs,
     }
   }
 
@@ -338,17 +352,18 @@ export class RelayLoop implements LocalRelay {
     )
   }
 
-  /** Returns true if there is a message to read. The same statement finds the next delayed message. */
+  /** Returns true if there is a message to read. The same statement finds the next delayed or parked message. */
   async #glance(): Promise<boolean> {
     const context = this.#context
     const { store, outbox, counts, partitions } = context
-    // Set before the read, as in `moveDue`. The next glance is earlier, unless this one finds a message.
-    context.nextLaterAtMs = store.clock.monotonic() + 2 * this.#pace.pauseMs + LATER_POLL_MS
+    // Before the read, because a message that is parked meanwhile asks for an earlier time. The next glance comes first.
+    if (this.#due.isIdle) context.nextDueAtMs = store.clock.monotonic() + 2 * this.#pace.pauseMs + DUE_POLL_MS
     counts.reads++
     const [seen] = await store.read<Glance>(glance(store, outbox.name, [...partitions.keys()]))
-    if (seen?.later_ms != null) {
-      const dueAtMs = store.clock.monotonic() + Math.max(0, Number(seen.later_ms))
-      context.nextLaterAtMs = Math.min(context.nextLaterAtMs, dueAtMs)
+    for (const waitMs of [seen?.delayed_ms, seen?.parked_ms]) {
+      if (waitMs == null) continue
+      const dueAtMs = store.clock.monotonic() + Number(waitMs)
+      context.nextDueAtMs = Math.min(context.nextDueAtMs, dueAtMs)
     }
     const isReady = Number(seen?.ready) === 1
     if (!isReady) counts.emptyReads++
@@ -363,7 +378,7 @@ export class RelayLoop implements LocalRelay {
     const found = chunks.reduce((sum, { rows }) => sum + rows.length, 0)
     const isFew = found < Math.min(FEW, this.#context.options.batchSize)
     this.#nextReadAtMs = isFew ? startedMs + READ_EVERY_MS : 0
-    for (const chunk of chunks) this.#publisher.send(chunk)
+    for (const chunk of chunks) void this.#publisher.send(chunk)
     return chunks
   }
 }

@@ -1,19 +1,33 @@
 /** The statements of the relay, one per function. */
 import type { Message } from '../broker/broker.ts'
 import type { InsertColumn } from '../store/dialect.ts'
+import { replanned } from '../store/replanned.ts'
 import { type Sql, type SqlValue, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 
-/** A row of `outbox`. */
-export interface ReadyRow {
+/**
+ * Names one row. The number alone does not: if the store goes back in time, it assigns the number to another message. An
+ * id that the application derives from its own counters recurs too, so the time is part of the name.
+ */
+export interface RowName {
+  readonly partition_no: number
   /** As the driver returned it, because a number could lose digits. Only the database compares it. */
   readonly sequence: SqlValue
-  readonly partition_no: number
-  readonly attempts: number
-  /** Milliseconds until the next attempt on the store's clock; null before the first failure. */
-  readonly wait_ms: SqlValue
-  readonly published_at_ms: SqlValue
   readonly message_id: string
+  readonly published_at_ms: SqlValue
+}
+
+export function nameOfRow(row: RowName): string {
+  return `${row.sequence}/${row.published_at_ms}/${row.message_id}`
+}
+
+/** A row of `outbox` or `outbox_parked`. */
+export interface ReadyRow extends RowName {
+  /** Only for `outbox`: 1 if the key has parked messages, behind which this one must wait. */
+  readonly is_behind?: SqlValue
+  /** Only for `outbox_parked`. */
+  readonly lane?: string
+  readonly attempts?: number
   readonly topic: string
   readonly message_key: string | null
   /** Null if it is large, until it is read separately. */
@@ -29,10 +43,28 @@ export interface ReadRequest {
   readonly partitions: readonly number[]
   readonly limit: number
   /** Messages that the broker has stored and that are being deleted. */
-  readonly exceptSequences: readonly SqlValue[]
-  /** Keys whose first message waits for a retry. */
-  readonly exceptKeys: readonly string[]
+  readonly except: readonly RowName[]
 }
+
+/** The lane of a key has this prefix. See parking.ts. */
+export const KEY_LANE = 'key/'
+
+/**
+ * Payloads above this size in bytes are read separately, a few at a time, so that a batch of them does not fill the
+ * memory. The database knows the length without reading the payload.
+ */
+const LARGE_FROM = 16_384
+
+export const READ_COLUMNS = sql.raw(
+  `sequence, partition_no, published_at_ms, message_id, topic, message_key, headers,
+  case when octet_length(payload) <= ${LARGE_FROM} then payload end as payload,
+  case when octet_length(payload) > ${LARGE_FROM} then octet_length(payload) end as large_bytes`,
+)
+
+/** The columns that a message keeps when it moves to another table. */
+export const MOVED_COLUMNS = sql.raw(
+  'name, partition_no, published_at_ms, message_id, topic, message_key, payload, headers',
+)
 
 /**
  * Reads the first messages of each partition, up to `limit` in total, ordered by number within a partition.
@@ -45,59 +77,70 @@ export function readReady(store: Store, request: ReadRequest): Sql {
   const { dialect } = store
   const { name, partitions, limit } = request
   const from = sql`from ${store.table('outbox')}`
-  const except = exceptions(store, request)
-  const columns = sql`sequence, partition_no, attempts, case when retry_at_ms is null then null else retry_at_ms - ${dialect.nowMs} end as wait_ms, published_at_ms, message_id, topic, message_key, case when octet_length(payload) <= ${LARGE_FROM} then payload end as payload, case when octet_length(payload) > ${LARGE_FROM} then octet_length(payload) end as large_bytes, headers`
+  const except = exceptions(store, request.except)
+  const lane = sql`select 1 from ${store.table('outbox_lane')} as l where l.lane = ${KEY_LANE} || message_key and l.name = ${name}`
+  const columns = sql`${READ_COLUMNS}, (${lane}) as is_behind`
   if (!dialect.lateral) {
     const among = dialect.isOneOf(sql.ident('partition_no'), 'integer', partitions)
     return sql`select ${columns} ${from} where name = ${name} and ${among}${except} order by sequence limit ${limit}`
   }
   // One index search per partition, and none after the limit is reached. The outer statement has no ORDER BY, so the
   // rows are returned partition by partition.
-  const served = dialect.rowsAs(
-    'served',
-    [{ name: 'id', type: 'integer' }],
-    partitions.map((id) => [id]),
+  return replanned(
+    sql`select ready.* from ${served(store, partitions)} cross join lateral (select ${columns} ${from} where name = ${name} and partition_no = served.id${except} order by name, partition_no, sequence limit ${limit}) as ready limit ${limit}`,
   )
-  return sql`select ready.* from ${served} cross join lateral (select ${columns} ${from} where name = ${name} and partition_no = served.id${except} order by name, partition_no, sequence limit ${limit}) as ready limit ${limit}`
-}
-
-/** The result of the poll of an idle relay: one row. */
-export interface Glance {
-  /** 1 if these partitions have any message, including messages that wait for a retry. */
-  readonly ready: SqlValue
-  /** Milliseconds until the first delayed message is due, on the store's clock. Null if there is none. */
-  readonly later_ms: SqlValue
-}
-
-export function glance(store: Store, name: string, partitions: readonly number[]): Sql {
-  const any = readReady(store, { name, partitions, limit: 1, exceptSequences: [], exceptKeys: [] })
-  const among = store.dialect.isOneOf(sql.ident('partition_no'), 'integer', partitions)
-  const first = sql`select due_at_ms - ${store.dialect.nowMs} from ${store.table('outbox_later')} where name = ${name} and ${among} order by due_at_ms limit 1`
-  return sql`select case when exists (${any}) then 1 else 0 end as ready, (${first}) as later_ms`
-}
-
-/**
- * Payloads above this size in bytes are read separately, a few at a time, so that a batch of them does not fill the
- * memory. The database knows the length without reading the payload.
- */
-const LARGE_FROM = sql.raw('16384')
-
-/** Reads the payloads that `readReady` has omitted. */
-export function readPayloads(store: Store, name: string, places: readonly RowPlace[]): Sql {
-  return sql`select sequence, payload from ${store.table('outbox')} where ${isOneOfPlaces(store, name, places)}`
 }
 
 /** Returns no clause in the usual case, in which nothing is excluded. */
-function exceptions(store: Store, { exceptSequences, exceptKeys }: ReadRequest): Sql {
-  const { dialect } = store
-  const clauses: Sql[] = []
-  if (exceptSequences.length > 0)
-    clauses.push(sql` and not (${dialect.isOneOf(sql.ident('sequence'), 'bigint', exceptSequences)})`)
-  if (exceptKeys.length > 0)
-    clauses.push(
-      sql` and (message_key is null or not (${dialect.isOneOf(sql.ident('message_key'), 'text', exceptKeys)}))`,
-    )
-  return sql.join(clauses, '')
+function exceptions({ dialect }: Store, rows: readonly RowName[]): Sql {
+  if (rows.length === 0) return sql``
+  const matches = ROW_NAME.slice(1).map(({ name, type }) =>
+    dialect.isOneOf(sql.ident(name), type, [...new Set(rows.map((row) => row[name]))]),
+  )
+  return sql` and not (${sql.join(matches, ' and ')})`
+}
+
+function served(store: Store, partitions: readonly number[]): Sql {
+  const rows = partitions.map((id) => [id])
+  return store.dialect.rowsAs('served', [{ name: 'id', type: 'integer' }], rows)
+}
+
+/** Milliseconds until the first delayed message and the first lane of a partition are due; null if there is none. */
+export interface DueTimes {
+  readonly partition_no: number
+  readonly delayed_ms: SqlValue
+  readonly parked_ms: SqlValue
+}
+
+/** Returns one row of `DueTimes` per partition, with two index searches each. */
+export function readDueTimes(store: Store, name: string, partitions: readonly number[]): Sql {
+  const first = (table: string): Sql =>
+    sql`(select due_at_ms from ${store.table(table)} where partition_no = served.id and name = ${name} order by due_at_ms limit 1) - ${store.dialect.nowMs}`
+  return replanned(
+    sql`select served.id as partition_no, ${first('outbox_later')} as delayed_ms, ${first('outbox_lane')} as parked_ms from ${served(store, partitions)}`,
+  )
+}
+
+/** The result of the poll of an idle relay: one row with the earliest times of all its partitions. */
+export interface Glance extends Omit<DueTimes, 'partition_no'> {
+  /** 1 if there is a message to read. */
+  readonly ready: SqlValue
+}
+
+export function glance(store: Store, name: string, partitions: readonly number[]): Sql {
+  const any = readReady(store, { name, partitions, limit: 1, except: [] })
+  return replanned(
+    sql`select case when exists (${any}) then 1 else 0 end as ready, min(delayed_ms) as delayed_ms, min(parked_ms) as parked_ms
+      from (${readDueTimes(store, name, partitions)}) as due`,
+  )
+}
+
+/** Reads the payloads that were omitted because they are large. All rows are from one table. */
+export function readPayloads(store: Store, name: string, rows: readonly ReadyRow[]): Sql {
+  const table = store.table(rows[0]?.lane === undefined ? 'outbox' : 'outbox_parked')
+  return replanned(
+    sql`select sequence, message_id, published_at_ms, payload from ${table} where ${isAmong(store, name, rows)}`,
+  )
 }
 
 export function toMessage(row: ReadyRow): Message {
@@ -113,131 +156,30 @@ export function toMessage(row: ReadyRow): Message {
 
 const NO_HEADERS: Readonly<Record<string, string>> = Object.freeze({})
 
-/** Names one row by its primary key. */
-export interface RowPlace {
-  readonly partition_no: number
-  readonly sequence: SqlValue
-}
-
-const PLACE: readonly InsertColumn[] = [
+const ROW_NAME = [
   { name: 'partition_no', type: 'integer' },
   { name: 'sequence', type: 'bigint' },
-]
-
-function isOneOfPlaces(store: Store, name: string, places: readonly RowPlace[]): Sql {
-  const given = store.dialect.rowsAs(
-    'given',
-    PLACE,
-    places.map((p) => [p.partition_no, p.sequence]),
-  )
-  return sql`name = ${name} and (partition_no, sequence) in (select given.partition_no, given.sequence from ${given})`
-}
-
-export function deleteMessages(store: Store, name: string, places: readonly RowPlace[]): Sql {
-  return store.dialect.deleteRows(
-    store.table('outbox'),
-    sql`name = ${name}`,
-    PLACE,
-    places.map((p) => [p.partition_no, p.sequence]),
-  )
-}
-
-/** Locks and returns the rows that exist and that no other transaction has locked. */
-export function lockFree(store: Store, name: string, places: readonly RowPlace[]): Sql {
-  const { dialect } = store
-  return sql`select partition_no, sequence from ${store.table('outbox')} where ${isOneOfPlaces(store, name, places)}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
-}
-
-/** Returns the rows that exist, locked or not. */
-export function findStanding(store: Store, name: string, places: readonly RowPlace[]): Sql {
-  return sql`select partition_no, sequence from ${store.table('outbox')} where ${isOneOfPlaces(store, name, places)}`
-}
-
-/**
- * Locks the rows that exist, and returns their attempts. If another relay has taken over the partition and handled a row,
- * the row is deleted or has more attempts.
- */
-export function lockMessages(store: Store, name: string, places: readonly RowPlace[]): Sql {
-  return sql`select sequence, attempts from ${store.table('outbox')} where ${isOneOfPlaces(store, name, places)} order by sequence${store.dialect.forUpdate()}`
-}
-
-/** Counts an attempt and sets the time of the next one, on the store's clock. */
-export function postponeMessages(
-  store: Store,
-  name: string,
-  places: readonly (RowPlace & { readonly delayMs: number })[],
-): Sql {
-  const { dialect } = store
-  const delays = dialect.rowsAs(
-    'delays',
-    [
-      { name: 'sequence', type: 'bigint' },
-      { name: 'delay_ms', type: 'bigint' },
-    ],
-    places.map((p) => [p.sequence, p.delayMs]),
-  )
-  const outbox = store.table('outbox')
-  return sql`update ${outbox} set attempts = attempts + 1, retry_at_ms = ${dialect.nowMs} + (select delays.delay_ms from ${delays} where delays.sequence = ${outbox}.sequence) where ${isOneOfPlaces(store, name, places)}`
-}
-
-const LATER: readonly InsertColumn[] = [
-  { name: 'name', type: 'text' },
-  { name: 'partition_no', type: 'integer' },
-  { name: 'attempts', type: 'integer' },
   { name: 'published_at_ms', type: 'bigint' },
   { name: 'message_id', type: 'text' },
-  { name: 'topic', type: 'text' },
-  { name: 'message_key', type: 'text' },
-  { name: 'payload', type: 'text' },
-  { name: 'headers', type: 'text' },
-]
+] as const satisfies readonly InsertColumn[]
 
-/** Moves messages to `outbox_later`, so that later messages of their keys can overtake them. */
-export function insertPostponed(
-  store: Store,
-  name: string,
-  rows: readonly { readonly row: ReadyRow; readonly delayMs: number }[],
-): Sql {
-  const columns = sql.join(LATER.map((c) => sql.ident(c.name)))
-  const values = store.dialect.rowsAs(
-    'm',
-    [...LATER, { name: 'delay_ms', type: 'bigint' }],
-    rows.map(({ row, delayMs }) => [
-      name,
-      row.partition_no,
-      row.attempts + 1,
-      row.published_at_ms,
-      row.message_id,
-      row.topic,
-      row.message_key,
-      row.payload,
-      row.headers,
-      delayMs,
-    ]),
-  )
-  return sql`insert into ${store.table('outbox_later')} (${columns}, due_at_ms) select ${columns}, ${store.dialect.nowMs} + delay_ms from ${values}`
+/** Selects rows by their numbers. The caller compares `nameOfRow` to recognize numbers that have recurred. */
+export function isAmong({ dialect }: Store, name: string, rows: readonly RowName[]): Sql {
+  const partitions = [...new Set(rows.map((row) => row.partition_no))]
+  const sequences = rows.map((row) => row.sequence)
+  return sql`name = ${name} and ${dialect.isOneOf(sql`partition_no`, 'integer', partitions)} and ${dialect.isOneOf(sql`sequence`, 'bigint', sequences)}`
 }
 
-/** Returns the next delayed messages of these partitions, and the time until each is due. */
-export function readLater(store: Store, name: string, partitions: readonly number[], limit: number): Sql {
-  const among = store.dialect.isOneOf(sql.ident('partition_no'), 'integer', partitions)
-  return sql`select id, due_at_ms - ${store.dialect.nowMs} as wait_ms from ${store.table('outbox_later')} where name = ${name} and ${among} order by due_at_ms, id limit ${limit}`
+export function deleteMessages(store: Store, name: string, rows: readonly RowName[]): Sql {
+  const names = rows.map((row) => ROW_NAME.map((column) => row[column.name]))
+  return replanned(store.dialect.deleteRows(store.table('outbox'), sql`name = ${name}`, ROW_NAME, names))
 }
 
-/** Locks the rows that exist. Skips rows that another relay is moving. */
-export function lockLater(store: Store, ids: readonly SqlValue[]): Sql {
+/** Returns the rows with these numbers. With `lock`, it locks them and skips rows that another transaction has locked. */
+export function findRows(store: Store, name: string, rows: readonly RowName[], { lock = false } = {}): Sql {
   const { dialect } = store
-  const given = dialect.isOneOf(sql.ident('id'), 'bigint', ids)
-  return sql`select id from ${store.table('outbox_later')} where ${given}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
-}
-
-/** Makes delayed messages ready, in the order of their due times. The database assigns new numbers. */
-export function moveLater(store: Store, ids: readonly SqlValue[]): readonly [insert: Sql, remove: Sql] {
-  const given = store.dialect.isOneOf(sql.ident('id'), 'bigint', ids)
-  const columns = sql.join(LATER.map((c) => sql.ident(c.name)))
-  const later = store.table('outbox_later')
-  return [
-    sql`insert into ${store.table('outbox')} (${columns}) select ${columns} from ${later} where ${given} order by due_at_ms, id`,
-    sql`delete from ${later} where ${given}`,
-  ]
+  const locking = lock ? dialect.forUpdate({ skipLocked: dialect.skipLocked }) : sql``
+  return replanned(
+    sql`select sequence, message_id, published_at_ms from ${store.table('outbox')} where ${isAmong(store, name, rows)}${locking}`,
+  )
 }

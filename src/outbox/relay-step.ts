@@ -15,16 +15,15 @@ export interface RelayState {
   /** Shortly after the last read, unless more messages wait. */
   readonly nextReadAtMs: number
   readonly nextPollAtMs: number
-  /** When the next delayed message may be due. */
-  readonly nextLaterAtMs: number
-  /** When the next blocked key or paused partition may be tried again. */
-  readonly nextUnblockAtMs: number
+  /** When delayed or parked messages may be due. */
+  readonly nextDueAtMs: number
+  /** When the next paused partition may be read again. */
+  readonly nextResumeAtMs: number
 }
 
 export type RelayStep =
   | { readonly kind: 'end' }
-  | { readonly kind: 'unblock' }
-  | { readonly kind: 'move-due' }
+  | { readonly kind: 'start-due' }
   | { readonly kind: 'poll' }
   | { readonly kind: 'read' }
   | { readonly kind: 'wait'; readonly untilMs: number }
@@ -33,21 +32,19 @@ export type RelayStep =
  * Returns the relay's next step. Uses no clock and no I/O.
  *
  * `read` reads the partitions in which messages were announced. `poll` reads all partitions, for messages of other
- * processes. Delayed messages come first, because moving them is rare and limited, and a busy outbox would otherwise
- * delay them further.
+ * processes. `start-due` comes first because it takes no time: its work runs beside the reads.
  */
 export function nextRelayStep(state: RelayState, nowMs: number): RelayStep {
   if (state.isStopping) return { kind: 'end' }
-  if (nowMs >= state.nextUnblockAtMs) return { kind: 'unblock' }
   if (nowMs < state.resumeAtMs) return { kind: 'wait', untilMs: state.resumeAtMs }
-  if (nowMs >= state.nextLaterAtMs) return { kind: 'move-due' }
+  if (nowMs >= state.nextDueAtMs) return { kind: 'start-due' }
   const hasRoom = state.inFlight <= state.inFlightMax && state.largeBytes <= state.largeBytesMax
   if (hasRoom && nowMs >= state.nextPollAtMs) return { kind: 'poll' }
   if (hasRoom && state.readable > 0 && nowMs >= state.nextReadAtMs) return { kind: 'read' }
   // Without room, the end of a publish or a delete rings the bell.
   const untilMs = Math.min(
-    state.nextUnblockAtMs,
-    state.nextLaterAtMs,
+    state.nextResumeAtMs,
+    state.nextDueAtMs,
     hasRoom ? state.nextPollAtMs : Number.POSITIVE_INFINITY,
     hasRoom && state.readable > 0 ? state.nextReadAtMs : Number.POSITIVE_INFINITY,
   )

@@ -12,7 +12,6 @@ import type { Health } from '../worker/health.ts'
 import { notifyOf } from './announcements.ts'
 import { RelayCounts, type RelayFigures, type RelayRates } from './figures.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
-import { agreeOnPartitions } from './partition-count.ts'
 import { DRAIN_MS, RelayLoop, type RelayLoopOptions } from './relay-loop.ts'
 import { type RelayOptions, resolveRelayOptions } from './relay-options.ts'
 import { readReady } from './relay-statements.ts'
@@ -103,15 +102,13 @@ export class OutboxRelay implements Relay {
   figures(): RelayFigures {
     const { owner, counts } = this.#options
     const { relayed, relayedPerSecond, retries, deadLetters, reads, emptyReads } = counts
-    const partitions = [...(this.#loop?.partitions.values() ?? [])]
     return {
       owner,
-      partitions: partitions.length,
+      partitions: this.#loop?.partitions.size ?? 0,
       relayed,
       relayedPerSecond,
       retries,
       deadLetters,
-      blockedKeys: partitions.reduce((sum, partition) => sum + partition.blockedCount, 0),
       inFlight: this.#loop?.inFlight ?? 0,
       reads,
       emptyReads,
@@ -148,11 +145,10 @@ export class OutboxRelay implements Relay {
   }
 
   async #run(life: Life, onLoop?: (loop: RelayLoop) => void): Promise<void> {
-    const { store, outbox } = this.#options
+    const { store } = this.#options
     await store.transaction(async (tx) => {
       for (const set of TABLES) await requireRevision(tx, set)
     }, CHECK_TABLES)
-    await agreeOnPartitions(store, outbox)
     if (life.stopping.aborted) return
     this.#loop = new RelayLoop(life, this.#options)
     onLoop?.(this.#loop)

@@ -32,10 +32,6 @@ export class Silences {
   #batchMax = Number.POSITIVE_INFINITY
   readonly #suspects = new Map<string, Suspect>()
 
-  ofSuspect(id: string): number {
-    return this.#suspects.get(id)?.silences ?? 0
-  }
-
   /** Returns the first messages of `rows` that may be published together. */
   limit<T extends { readonly message_id: string }>(rows: readonly T[]): readonly T[] {
     if (this.#suspects.size === 0) return rows.length > this.#batchMax ? rows.slice(0, this.#batchMax) : rows

@@ -37,7 +37,13 @@ function toValues(name: string): (row: OutboxRow) => (string | number | null)[] 
 
 /** Returns backlog and age on the store's clock. Counts all rows, so it is too slow for polling. */
 export function readBacklog(store: Store, name: string): Sql {
-  return sql`select count(*) as backlog, coalesce(max(${store.dialect.nowMs} - published_at_ms), 0) as oldest_age_ms from ${store.table('outbox')} where name = ${name}`
+  return sql`select count(*) as backlog, count(attempts) as parked, coalesce(${store.dialect.nowMs} - min(published_at_ms), 0) as oldest_age_ms from ${backlogRows(store)} where name = ${name}`
+}
+
+/** The ready and the parked messages of all outboxes, for a FROM clause. `attempts` is null for ready messages. */
+export function backlogRows(store: Store): Sql {
+  return sql`(select name, partition_no, published_at_ms, attempts from ${store.table('outbox_parked')}
+    union all select name, partition_no, published_at_ms, null from ${store.table('outbox')}) as backlog_rows`
 }
 
 export function countLater(store: Store, name: string): Sql {

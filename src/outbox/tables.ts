@@ -1,6 +1,12 @@
 import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
+/**
+ * The number of partitions of every outbox, and so the number of relays that can share its work. It is a constant, so that
+ * processes cannot disagree about it. Never change it: messages are stored by partition.
+ */
+export const PARTITIONS = 16
+
 const PREFIX = 'outbox/'
 
 /** The scope of the leases on an outbox's partitions, and the source of its dead letters. */
@@ -15,12 +21,12 @@ export function outboxOf(source: string): string | undefined {
 
 /**
  * `outbox` has the messages that are ready; the relay deletes a row when the broker has stored the message.
- * `outbox_later` has delayed messages and those that wait for a retry outside the order of their key.
+ * `outbox_later` has delayed messages. `outbox_parked` and `outbox_lane` have messages that wait for a retry: see parking.ts.
  *
- * Each table has one index, because every publishing transaction pays for further ones. The primary key of `outbox`
+ * `outbox` has one index, because every publishing transaction pays for further ones. Its primary key
  * serves the insert (one leaf per partition, so that publishers do not wait for the same page), the ordered read, and the
  * delete. On SQLite, with one writer and usually one relay, the row id serves all three. AUTOINCREMENT never reuses a
- * number, because a relay that lost its lease may still delete by number.
+ * number, because parked messages keep theirs.
  */
 export const outboxTables: TableSet = {
   capability: 'outbox',
@@ -35,11 +41,29 @@ export const outboxTables: TableSet = {
   name text not null,
   partition_no integer not null,
   due_at_ms ${bigint} not null,
-  attempts integer not null default 0,
   published_at_ms ${bigint} not null default ${NOW[dialect]},
 ${MESSAGE}
 )${QUEUE_SETTINGS[dialect]}`,
-        `create index ${index('outbox_later_due')} on ${table('outbox_later')} (name, due_at_ms)`,
+        `create index ${index('outbox_later_due')} on ${table('outbox_later')} (partition_no, name, due_at_ms, id)`,
+        `create table ${table('outbox_parked')} (
+  name text not null,
+  partition_no integer not null,
+  sequence ${bigint} not null,
+  lane text not null,
+  attempts integer not null,
+  published_at_ms ${bigint} not null,
+${MESSAGE},
+  primary key (partition_no, sequence)
+)${QUEUE_SETTINGS[dialect]}`,
+        `create index ${index('outbox_parked_lane')} on ${table('outbox_parked')} (lane, name, sequence)`,
+        `create table ${table('outbox_lane')} (
+  lane text not null,
+  name text not null,
+  partition_no integer not null,
+  due_at_ms ${bigint} not null,
+  primary key (lane, name)
+)${QUEUE_SETTINGS[dialect]}`,
+        `create index ${index('outbox_lane_due')} on ${table('outbox_lane')} (partition_no, name, due_at_ms)`,
       ]),
     },
   ],
@@ -114,9 +138,7 @@ const OUTBOX = {
   name text not null,
   partition_no integer not null,
   sequence bigint generated always as identity,
-  attempts integer not null default 0,
   published_at_ms bigint not null default ${NOW.postgres},
-  retry_at_ms bigint,
 ${MESSAGE},
   primary key (name, partition_no, sequence)
 )${QUEUE_SETTINGS.postgres}`,
@@ -124,9 +146,7 @@ ${MESSAGE},
   sequence integer primary key autoincrement,
   name text not null,
   partition_no integer not null,
-  attempts integer not null default 0,
   published_at_ms integer not null default ${NOW.sqlite},
-  retry_at_ms integer,
 ${MESSAGE}
 )`,
 }

@@ -130,13 +130,12 @@ describe.each(['sqlite', 'postgres'] as const)('dead letters on %s', (kind) => {
     expect([code, out]).toEqual([0, 'brought back 2 dead letters\n'])
     expect(await left()).toEqual(['audit', 'cook'])
     const rows = await store.query(
-      sql`select name, partition_no, attempts, message_id, topic, message_key, payload, headers, published_at_ms from ${store.table('outbox')} order by sequence`,
+      sql`select name, partition_no, message_id, topic, message_key, payload, headers, published_at_ms from ${store.table('outbox')} order by sequence`,
     )
     expect(rows.map((r) => ({ ...r, published_at_ms: Number(r.published_at_ms) }))).toEqual(
       ['placed', 'paid'].map((name) => ({
         name: 'default',
         partition_no: 3,
-        attempts: 0,
         message_id: `m-${name}`,
         topic: `order.${name}`,
         message_key: 'o-1',

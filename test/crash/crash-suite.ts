@@ -116,9 +116,9 @@ async function audit(databases: Databases): Promise<Audit> {
     unpaid: orders.filter((id) => !paid.has(id)),
     unsettled: await ids('shop', 'select id from orders where id not in (select order_id from settled)'),
     left: {
-      shopOutbox: await count('shop', 'outbox'),
+      shopOutbox: (await count('shop', 'outbox')) + (await count('shop', 'outbox_parked')),
       shopLater: await count('shop', 'outbox_later'),
-      payOutbox: await count('pay', 'outbox'),
+      payOutbox: (await count('pay', 'outbox')) + (await count('pay', 'outbox_parked')),
       payLater: await count('pay', 'outbox_later'),
       deadLetters: (await count('shop', 'dead_letter')) + (await count('pay', 'dead_letter')),
       attempts: (await count('shop', 'inbox_attempt')) + (await count('pay', 'inbox_attempt')),

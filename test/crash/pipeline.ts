@@ -42,8 +42,8 @@ await queue.declare({ topic: 'order.placed', group: 'payments' })
 await queue.declare({ topic: 'payment.done', group: 'shop' })
 const broker = refusingOnce(queue)
 
-const shopOutbox = createOutbox(shop, { partitions: 2 })
-const payOutbox = createOutbox(pay, { partitions: 2 })
+const shopOutbox = createOutbox(shop)
+const payOutbox = createOutbox(pay)
 const relayOptions = { broker, ttlMs: LEASE_MS, pollMaxMs: 20, retry: { ...retry, attemptsMax: 20 } }
 const parts = [
   shopOutbox.relay(relayOptions),

@@ -11,7 +11,7 @@ import { OutboxRelay } from '../../src/outbox/relay.ts'
 import { readReady } from '../../src/outbox/relay-statements.ts'
 import type { StoreAt } from '../support/store-at.ts'
 import { until } from '../support/wait.ts'
-import { openStore } from './stores.ts'
+import { neighbor, openStore } from './stores.ts'
 
 let opened: StoreAt
 let store: Store
@@ -26,7 +26,7 @@ afterEach(async () => {
   await opened[Symbol.asyncDispose]()
 })
 
-const outbox = () => createOutbox(store, { partitions: 1 })
+const outbox = () => createOutbox(store)
 
 function relayWith(
   read: typeof readReady,
@@ -37,24 +37,18 @@ function relayWith(
 ): Relay {
   const broker = directBroker({ handle: ({ payload }) => handle(JSON.parse(payload)) })
   const rates = { relayed: new Rate(store.clock), retries: new Rate(store.clock) }
-  return new OutboxRelay(
-    store,
-    resolveOutboxOptions({ partitions: 1 }),
-    { broker, batchSize, manual: true },
-    rates,
-    read,
-  )
+  return new OutboxRelay(store, resolveOutboxOptions({}), { broker, batchSize, manual: true }, rates, read)
 }
 
 const publish = (key: string, payload: string) =>
-  store.transaction((tx) => outbox().publish(tx, { topic: 't', key, payload }))
+  store.transaction((tx) => outbox().publish(tx, { topic: 't', key: neighbor(key), payload }))
 
 /** Publishes now and commits when the caller says. */
 async function publishSlowly(key: string, payload: string): Promise<() => Promise<void>> {
   const client = new pg.Client({ connectionString: opened.at })
   await client.connect()
   await client.query('begin')
-  await store.join(client, (tx) => outbox().publish(tx, { topic: 't', key, payload }))
+  await store.join(client, (tx) => outbox().publish(tx, { topic: 't', key: neighbor(key), payload }))
   return async () => {
     await client.query('commit')
     await client.end()

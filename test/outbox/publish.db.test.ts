@@ -185,7 +185,7 @@ describe.each(storeKinds)('publish on %s', (kind) => {
           ? `alter table ${table} alter column sequence restart with ${from}`
           : `insert into sqlite_sequence (name, seq) values ('${table}', ${from - 1n})`,
       )
-      const outbox = createOutbox(fresh.store, { partitions: 2 })
+      const outbox = createOutbox(fresh.store)
       await fresh.store.transaction(async (tx) => {
         for (let n = 0; n < 10; n++) await outbox.publish(tx, { topic: 'a', key: 'k', payload: n })
       })

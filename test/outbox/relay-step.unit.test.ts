@@ -13,8 +13,8 @@ const idle: RelayState = {
   resumeAtMs: 0,
   nextReadAtMs: 0,
   nextPollAtMs: 500,
-  nextLaterAtMs: 900,
-  nextUnblockAtMs: never,
+  nextDueAtMs: 900,
+  nextResumeAtMs: never,
 }
 
 describe('nextRelayStep', () => {
@@ -31,14 +31,8 @@ describe('nextRelayStep', () => {
     ['a poll also serves what a commit announced', { readable: 1 }, 500, { kind: 'poll' }],
     ['a full hand reads nothing', { readable: 1, inFlight: 101 }, 100, { kind: 'wait', untilMs: 900 }],
     ['a full hand does not poll either', { inFlight: 101 }, 600, { kind: 'wait', untilMs: 900 }],
-    ['delayed messages come before reads', { readable: 1 }, 900, { kind: 'move-due' }],
-    [
-      'a blocked key whose time has come comes first',
-      { nextUnblockAtMs: 50, readable: 1 },
-      60,
-      { kind: 'unblock' },
-    ],
-    ['waits for the next blocked key', { nextUnblockAtMs: 200 }, 100, { kind: 'wait', untilMs: 200 }],
+    ['delayed messages come before reads', { readable: 1 }, 900, { kind: 'start-due' }],
+    ['waits for the next paused partition', { nextResumeAtMs: 200 }, 100, { kind: 'wait', untilMs: 200 }],
     [
       'waits out trouble, whatever there is to read',
       { readable: 3, resumeAtMs: 300 },
@@ -49,7 +43,7 @@ describe('nextRelayStep', () => {
     ['ends at once when it is stopped', { isStopping: true, readable: 3 }, 600, { kind: 'end' }],
     [
       'without partitions it waits to be rung',
-      { nextPollAtMs: never, nextLaterAtMs: never },
+      { nextPollAtMs: never, nextDueAtMs: never },
       100,
       { kind: 'wait', untilMs: never },
     ],

@@ -9,7 +9,7 @@ import { LINGER_MS } from '../../src/core/poll-pace.ts'
 import { openStoreAt } from '../support/store-at.ts'
 import { storeKinds } from '../support/stores.ts'
 import { until } from '../support/wait.ts'
-import { countRows, useStore } from './stores.ts'
+import { countRows, neighbor, useStore } from './stores.ts'
 
 describe.each(storeKinds)('relay on %s', (kind) => {
   let store: Store
@@ -168,10 +168,10 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     let run = 0
     await fc.assert(
       fc.asyncProperty(scenario, async ({ keys, failures, batchSize, asynchronous }) => {
-        const outbox = createOutbox(store, { name: `run ${run++}`, partitions: 3 })
+        const outbox = createOutbox(store, { name: `run ${run++}` })
         await publish(
           outbox,
-          keys.map((key, payload) => ({ key: `k${key}`, payload })),
+          keys.map((key, payload) => ({ key: neighbor(`k${key}`), payload })),
         )
         const seen: [key: string, n: number][] = []
         let tries = 0
@@ -188,7 +188,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
         while (seen.length < keys.length) await relay.drainOnce()
         for (const key of new Set(keys)) {
           const expected = keys.flatMap((k, n) => (k === key ? [n] : []))
-          expect(seen.filter(([k]) => k === `k${key}`).map(([, n]) => n)).toEqual(expected)
+          expect(seen.filter(([k]) => k === neighbor(`k${key}`)).map(([, n]) => n)).toEqual(expected)
         }
         expect((await outbox.figures()).backlog).toBe(0)
       }),
@@ -197,28 +197,29 @@ describe.each(storeKinds)('relay on %s', (kind) => {
   })
 
   it('a failing key with a backlog of 5,000 does not hold up the others', async () => {
-    const outbox = createOutbox(store, { partitions: 1 })
+    const outbox = createOutbox(store)
     await publish(
       outbox,
-      count(5_000, (payload) => ({ key: 'bad', payload })),
+      count(5_000, (payload) => ({ key: neighbor('bad'), payload })),
     )
     await publish(
       outbox,
-      count(2_000, (payload) => ({ key: `good ${payload % 7}`, payload })),
+      count(2_000, (payload) => ({ key: neighbor(`good ${payload % 7}`), payload })),
     )
     const seen: string[] = []
     await using relay = manual(
       outbox,
       ({ key }) => {
-        if (key === 'bad') throw new Error('no')
+        if (key === neighbor('bad')) throw new Error('no')
         seen.push(key as string)
       },
       { batchSize: 100, retry: { baseMs: 60_000, capMs: 60_000 } },
     )
     expect(await relay.drainOnce()).toBe(2_000)
     expect(relay.figures()).toMatchObject({ relayed: 2_000, retries: 1 })
-    // Few reads more than the good ones take: those of the bad key are not fetched again and again.
-    expect(relay.figures().reads).toBeLessThan(40)
+    // Each of the 70 batches is read once, and later reads do not meet the rows of the bad key.
+    expect(relay.figures().reads - relay.figures().emptyReads).toBeLessThan(80)
+    expect(await countRows(store, 'outbox')).toBe(0)
     expect((await outbox.figures()).backlog).toBe(5_000)
   })
 
@@ -440,8 +441,8 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     expect(() => outbox.relay(wrong)).toThrow(
       /unknown option "batchsize".*unknown option "retry.max".*broker must be.*pollMinMs must be/s,
     )
-    expect(() =>
-      createOutbox(store, { topics: { a: { onfailure: 'skip' } as never }, partitions: 0 }),
-    ).toThrow(/topics\.a\.onfailure is not an option.*partitions must be/s)
+    expect(() => createOutbox(store, { topics: { a: { onfailure: 'skip' } as never }, name: '' })).toThrow(
+      /topics\.a\.onfailure is not an option.*name must be/s,
+    )
   })
 })

@@ -1,7 +1,7 @@
 import type { PublishResult } from 'holdfast/broker'
 import { describe, expect, it } from 'vitest'
+import { settle } from '../../src/outbox/failures.ts'
 import type { ReadyRow } from '../../src/outbox/relay-statements.ts'
-import { settle } from '../../src/outbox/settle.ts'
 
 /** `'a+ a! a? -+'`: key and result (stored, refused, unknown, or none at all) of each message; `-` has no key. */
 function judge(text: string): string {

@@ -1,8 +1,10 @@
 import { type Store, sql } from 'holdfast'
+import { partitionOf } from 'holdfast/broker'
 import { leaseTables } from 'holdfast/lease'
 import { deadLetterTables, outboxTables } from 'holdfast/outbox'
 import { storeTables } from 'holdfast/store'
 import { afterAll, afterEach, beforeAll, beforeEach } from 'vitest'
+import { PARTITIONS } from '../../src/outbox/tables.ts'
 import type { StoreAt } from '../support/store-at.ts'
 import { freshStore, type StoreKind } from '../support/stores.ts'
 
@@ -31,4 +33,9 @@ export function useStore(
 export async function countRows(store: Store, table: string): Promise<number> {
   const [row] = await store.query<{ n: unknown }>(sql`select count(*) as n from ${store.table(table)}`)
   return Number(row?.n)
+}
+
+/** Returns a key that starts with `name` and belongs to partition 0. */
+export function neighbor(name: string): string {
+  for (let n = 0; ; n++) if (partitionOf(`${name}/${n}`, PARTITIONS) === 0) return `${name}/${n}`
 }

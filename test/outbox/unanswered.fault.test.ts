@@ -4,7 +4,7 @@ import { createOutbox, deadLetters, type Outbox } from 'holdfast/outbox'
 import { describe, expect, it } from 'vitest'
 import { storeKinds } from '../support/stores.ts'
 import { until } from '../support/wait.ts'
-import { countRows, useStore } from './stores.ts'
+import { neighbor, useStore } from './stores.ts'
 
 describe.each(storeKinds)('messages without an answer on %s', (kind) => {
   let store: Store
@@ -30,7 +30,7 @@ describe.each(storeKinds)('messages without an answer on %s', (kind) => {
   it.each(['k1', null])(
     'a message (key %s) that never gets an answer becomes a dead letter while others go through',
     async (key) => {
-      const outbox = createOutbox(store, { partitions: 1 })
+      const outbox = createOutbox(store)
       const publish = (n: number, of: string | null = `k${n % 3}`) =>
         publishTo(outbox, { key: of, payload: n })
       for (let n = 0; n < 20; n++) await publish(n, n === 10 ? key : undefined)
@@ -47,7 +47,7 @@ describe.each(storeKinds)('messages without an answer on %s', (kind) => {
         await publish(next++)
         return relay.figures().deadLetters === 1
       })
-      await until(async () => (await countRows(store, 'outbox')) === 0)
+      await until(async () => (await outbox.figures()).backlog === 0)
       expect(await deadLetters(store).list()).toMatchObject([{ payload: '10', attempts: 3 }])
       const expected = Array.from({ length: next }, (_, n) => n).filter((n) => n !== 10)
       expect([...seen].sort((a, b) => a - b)).toEqual(expected)
@@ -59,7 +59,7 @@ describe.each(storeKinds)('messages without an answer on %s', (kind) => {
   )
 
   it('an outage without answers makes no dead letter, though one attempt is all that is allowed', async () => {
-    const outbox = createOutbox(store, { partitions: 1 })
+    const outbox = createOutbox(store)
     for (let n = 0; n < 4; n++) await publishTo(outbox, { key: `k${n % 2}`, payload: n })
     const seen: number[] = []
     let publishes = 0
@@ -74,22 +74,30 @@ describe.each(storeKinds)('messages without an answer on %s', (kind) => {
     expect(relay.figures()).toMatchObject({ deadLetters: 0, retries: 0 })
   })
 
-  it('reports a broker whose `publish` does not end', async () => {
+  it('reports and aborts a `publish` that does not end, and publishes the message again', async () => {
     // Half a minute without a reply passes immediately.
     const sleep: Clock['sleep'] = (ms, signal) => systemClock.sleep(ms === 30_000 ? 1 : ms, signal)
     const hurried = createOutbox({ ...store, clock: { ...systemClock, sleep } })
     await publishTo(createOutbox(store), { key: 'k', payload: 1 })
     const lines: unknown[] = []
     const log = { ...silentLog, warn: (_message: string, fields?: object) => lines.push(fields) }
-    const broker: Broker = { ...directBroker({ handle: () => {} }), publish: () => new Promise(() => {}) }
+    const signals: AbortSignal[] = []
+    const broker: Broker = {
+      ...directBroker({ handle: () => {} }),
+      timeoutMs: 0,
+      publish: (_, { signal }) =>
+        new Promise((resolve) => signals.push(signal) > 1 && resolve([{ kind: 'stored' }])),
+    }
     await using relay = hurried.relay({ broker, log })
     await until(() => lines.length > 0)
     expect(lines[0]).toMatchObject({ messages: 1, err: { code: 'BROKER_UNAVAILABLE', outcome: 'unknown' } })
     expect(relay.health().lastError).toContain('no reply')
-    await relay.stop({ drainMs: 0 })
+    await until(() => relay.figures().relayed === 1)
+    expect(signals.map(({ aborted }) => aborted)).toEqual([true, false])
   })
 
   function publishTo(outbox: Outbox, message: { key: string | null; payload: unknown }) {
-    return store.transaction((tx) => outbox.publish(tx, { topic: 't', ...message }))
+    const [key, id] = [message.key && neighbor(message.key), neighbor(`m${message.payload}`)]
+    return store.transaction((tx) => outbox.publish(tx, { topic: 't', ...message, key, id }))
   }
 })

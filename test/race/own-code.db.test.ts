@@ -8,14 +8,14 @@ import { fence, fenceTables } from 'holdfast/fence'
 import { createInbox } from 'holdfast/inbox'
 import { acquireLease, leaseTables } from 'holdfast/lease'
 import { createLocks, lockTables, storeLocks } from 'holdfast/lock'
-import { createOutbox, outboxTables } from 'holdfast/outbox'
+import { outboxTables } from 'holdfast/outbox'
 import { postgres } from 'holdfast/postgres'
 import { testMessage } from 'holdfast/testing'
 import { readVersioned, updateVersioned } from 'holdfast/version'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { acquireAll } from '../../src/lease/acquire.ts'
-import { moveDue } from '../../src/outbox/delayed.ts'
-import { storeFailures } from '../../src/outbox/failures.ts'
+import { moveDue } from '../../src/outbox/due-work.ts'
+import { park, storeRetry } from '../../src/outbox/parking.ts'
 import type { ReadyRow } from '../../src/outbox/relay-statements.ts'
 import { type Anomaly, explore, type RaceDefinition, race, renderReport } from '../../src/race/index.ts'
 import { type Alteration, AlteredPool } from '../support/altered-pool.ts'
@@ -38,16 +38,28 @@ afterAll(() => db.drop())
 /** The lease and the lock were had before and are free again, so that there is a row to meet at. */
 const SETUP = `delete from account; delete from payment; delete from keyless; delete from resource; delete from holdfast_lease;
   delete from holdfast_effect; delete from holdfast_fence; delete from holdfast_lock; delete from holdfast_outbox;
-  delete from holdfast_outbox_later;
+  delete from holdfast_outbox_later; delete from holdfast_outbox_parked; delete from holdfast_outbox_lane;
   insert into account values ('a', 100, 1); insert into resource values (1, 0);
   insert into holdfast_lease (scope, name, owner, epoch, until_ms) values ('s', 'job', 'before', 1, 0), ('s', 'other', 'before', 1, 0);
   insert into holdfast_lock (name, token, entries, changed_ms, until_ms) values ('job', 1, '[]', 0, 0);
   insert into holdfast_lock (name, token, entries, changed_ms, until_ms, holder, mode, holders_max)
     values ('held', 1, '[]', 0, 9000000000000, 'cam', 'exclusive', 1);
   insert into holdfast_outbox overriding system value
-    values ('o', 0, 1, 0, 0, null, 'm1', 'paid', 'k', '{}', null);
+    values ('o', 0, 1, 0, 'm1', 'paid', 'k', '{}', null);
+  insert into holdfast_outbox_parked values ('o', 0, 0, 'key/k', 1, 0, 'm0', 'paid', 'k', '{}', null);
+  insert into holdfast_outbox_lane values ('key/k', 'o', 0, 0);
   insert into holdfast_outbox_later (name, partition_no, due_at_ms, message_id, topic, message_key, payload)
     values ('o', 0, 0, 'm2', 'paid', 'k', '{}')`
+
+const AT = { name: 'o', partition: 0 }
+const READY = {
+  sequence: 1,
+  partition_no: 0,
+  published_at_ms: 0,
+  message_id: 'm1',
+  message_key: 'k',
+} as ReadyRow
+const PARKED = { ...READY, sequence: 0, message_id: 'm0', lane: 'key/k', attempts: 1 }
 
 interface Promised {
   readonly tasks: (store: Store) => RaceDefinition['tasks']
@@ -61,7 +73,7 @@ interface Promised {
 const thereIs = (text: string) => async (on: { query(text: string): Promise<{ rows: unknown[] }> }) =>
   (await on.query(text)).rows.length === 1
 
-const FOR_UPDATE = { find: / for update( skip locked)?$/, put: '' }
+const FOR_UPDATE = { find: / for update( skip locked)?( \/\* replan \*\/)?$/, put: '' }
 
 const promises: Record<string, Promised> = {
   'a row lock holds a row until COMMIT': {
@@ -146,9 +158,7 @@ const promises: Record<string, Promised> = {
   },
   'a delayed message is made ready once': {
     tasks: (store) => {
-      const { name } = createOutbox(store, { name: 'o' })
-      const move = async () =>
-        void (await moveDue({ store, outbox: { name }, partitions: new Map([[0, {}]]) } as never))
+      const move = async () => void (await moveDue(store, AT))
       return { ann: move, ben: move }
     },
     without: FOR_UPDATE,
@@ -156,13 +166,28 @@ const promises: Record<string, Promised> = {
   },
   'a refusal by the broker is counted once': {
     tasks: (store) => {
-      const row = { sequence: 1, partition_no: 0, attempts: 0 } as ReadyRow
-      const failure = { row, error: new Error('refused'), fate: 'wait', delayMs: 10 } as const
-      const record = async () => (await storeFailures({ store, outbox: { name: 'o' } }, [failure])).length
+      const failure = {
+        row: PARKED,
+        error: new Error('refused'),
+        fate: 'wait',
+        attempts: 2,
+        delayMs: 10,
+      } as const
+      const record = async () =>
+        (await storeRetry(store, AT, { lanes: ['key/k'], stored: [], failures: [failure] })).length
       return { before: record, successor: record }
     },
     without: FOR_UPDATE,
     breaks: 'lost update',
+  },
+  'a message that is parked while its lane becomes empty has a lane': {
+    tasks: (store) => ({
+      park: () => park(store, AT, { failures: [], behind: [READY] }),
+      retry: () => storeRetry(store, AT, { lanes: ['key/k'], stored: [PARKED], failures: [] }),
+    }),
+    invariant: thereIs('select from holdfast_outbox_parked join holdfast_outbox_lane using (lane)'),
+    without: FOR_UPDATE,
+    breaks: 'write skew',
   },
   'of two that try a lock one gets it': {
     tasks: (store) => {

@@ -78,6 +78,7 @@ export function directBroker(options: DirectBrokerOptions): Broker {
   return {
     name: 'direct',
     partitions: 1,
+    timeoutMs,
     publish: async (batch, { signal }) => {
       signal.throwIfAborted()
       const send = (message: Message): Promise<PublishResult> => call(message, signal)

@@ -117,6 +117,7 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
   const broker: NatsBroker = {
     name: 'nats',
     partitions,
+    timeoutMs: publishTimeoutMs,
 
     async publish(batch, { signal }): Promise<readonly PublishResult[]> {
       life.assertOpen()

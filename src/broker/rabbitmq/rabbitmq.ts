@@ -109,6 +109,7 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
   const broker: RabbitMqBroker = {
     name: 'rabbitmq',
     partitions,
+    timeoutMs: publishTimeoutMs,
 
     async publish(batch, { signal }): Promise<readonly PublishResult[]> {
       life.assertOpen()

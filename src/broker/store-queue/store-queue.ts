@@ -127,6 +127,7 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
   const queue: StoreQueue = {
     name: 'store-queue',
     partitions,
+    timeoutMs: publishTimeoutMs,
 
     async publish(batch, { signal, publisher }): Promise<readonly PublishResult[]> {
       life.assertOpen()

@@ -1,3 +1,4 @@
+import { backlogRows } from '../../outbox/statements.ts'
 import { compileSql, type Sql, type Store, sql } from '../../store/index.ts'
 
 export interface Rates {
@@ -39,7 +40,7 @@ async function sample(store: Store): Promise<Sample | undefined> {
   return store.transaction(
     async (tx) => {
       const [row] = await tx.query<{ last: unknown; waiting: unknown }>(
-        sql`select (${lastNumber(store)}) as last, (select count(*) from ${store.table('outbox')}) as waiting`,
+        sql`select (${lastNumber(store)}) as last, (select count(*) from ${backlogRows(store)}) as waiting`,
       )
       if (row === undefined || row.last === null) return undefined
       return { last: Number(row.last), waiting: Number(row.waiting), atMs: store.clock.monotonic() }

@@ -1,6 +1,8 @@
 /** Reads the state of all outboxes, groups and sagas in the store. */
+
 import { type GroupFigures, readGroupFigures } from '../../broker/store-queue/figures.ts'
 import { type LeaseInfo, listLeases } from '../../lease/list.ts'
+import { backlogRows } from '../../outbox/statements.ts'
 import { readInFlight, type SagasInFlight } from '../../saga/in-flight.ts'
 import { type Sql, type Store, sql } from '../../store/index.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
@@ -81,7 +83,7 @@ export async function readStatus(store: Store): Promise<Status> {
 async function readOutboxes(store: Store): Promise<OutboxStatus[]> {
   const ready = await read<{ name: string; backlog: unknown; oldest: unknown; failing: unknown }>(
     store,
-    sql`select name, count(*) as backlog, max(${store.dialect.nowMs} - published_at_ms) as oldest, sum(case when attempts > 0 then 1 else 0 end) as failing from ${store.table('outbox')} group by name`,
+    sql`select name, count(*) as backlog, max(${store.dialect.nowMs} - published_at_ms) as oldest, sum(case when attempts > 0 then 1 else 0 end) as failing from ${backlogRows(store)} group by name`,
   )
   const later = await read<{ name: string; later: unknown }>(
     store,

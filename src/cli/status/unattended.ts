@@ -1,4 +1,5 @@
 import { isHoldfastError } from '../../core/errors.ts'
+import { backlogRows } from '../../outbox/statements.ts'
 import { type Sql, type Store, sql } from '../../store/index.ts'
 import { printAge } from '../age.ts'
 import { readPrepared, readTwoPhase } from './two-phase.ts'
@@ -33,7 +34,7 @@ async function unrelayed(store: Store): Promise<Unattended[]> {
   const rows = await read<Waiting & { name: string }>(
     store,
     sql`select m.name, sum(m.messages) as messages, ${nowMs} - min(m.since_ms) as oldest from (
-        select name, partition_no, count(*) as messages, min(published_at_ms) as since_ms from ${store.table('outbox')} group by name, partition_no
+        select name, partition_no, count(*) as messages, min(published_at_ms) as since_ms from ${backlogRows(store)} group by name, partition_no
         union all
         select name, partition_no, count(*), min(due_at_ms) from ${store.table('outbox_later')} where due_at_ms <= ${nowMs} group by name, partition_no
       ) as m where not ${isHeld(store, sql`'outbox/' || m.name`, sql`m.partition_no`)} group by m.name order by m.name`,

@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import { HoldfastError } from '../../core/errors.ts'
 import type { LockRequest, Statement, StatementResult, Statements } from '../engine.ts'
+import { REPLAN } from '../replanned.ts'
 import { compileSql, type Sql, type SqlValue, sql } from '../sql.ts'
 import type { Row } from '../transaction.ts'
 import type { PgResultLike } from './postgres-client.ts'
@@ -149,6 +150,7 @@ const names = new Map<string, string | undefined>()
 const NAMES_MAX = 1000
 
 function statementName(text: string): string | undefined {
+  if (text.endsWith(REPLAN)) return undefined
   const known = names.get(text)
   if (known !== undefined || names.size >= NAMES_MAX || names.has(text)) return known
   const name = /(?:\bselect|\breturning|[.,])\s*\*/i.test(text)

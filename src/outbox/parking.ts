@@ -1,0 +1,265 @@
+/**
+ * Moves messages that cannot be published now out of the way of all others.
+ *
+ * Each read starts at the first row of `outbox`, so a row that waits there slows down every later message. A message that
+ * the broker refuses is therefore parked: it moves to `outbox_parked`, into a lane. A lane is a row of `outbox_lane` with
+ * the time of the next attempt. It holds the messages of one key in order, or one message that needs no order.
+ *
+ * - A key without a lane is published from `outbox`. A refusal opens its lane.
+ * - While the lane exists, the relay parks each further message of the key when it reads it.
+ * - When the lane is due, the relay publishes its first messages. The transaction that empties the lane deletes it.
+ *
+ * Invariant: each parked message has a lane. Both transactions lock the lane before they change its messages. Without
+ * the lock, one could delete a lane that looks empty while the other adds a message, which would never be published.
+ *
+ * All of this is state in the store. A relay that takes over, or whose store went back in time, has nothing to rebuild.
+ */
+import { failpoint } from '../core/failpoint.ts'
+import { replanned } from '../store/replanned.ts'
+import { type Sql, type SqlValue, sql } from '../store/sql.ts'
+import type { Store } from '../store/store.ts'
+import type { Transaction } from '../store/transaction.ts'
+import { putDeadLetters } from './dead-letter.ts'
+import type { Failure } from './failures.ts'
+import {
+  deleteMessages,
+  isAmong,
+  KEY_LANE,
+  MOVED_COLUMNS,
+  nameOfRow,
+  READ_COLUMNS,
+  type ReadyRow,
+  type RowName,
+  toMessage,
+} from './relay-statements.ts'
+import { sourceOf } from './tables.ts'
+
+/** One partition of one outbox. */
+export interface PartitionName {
+  readonly name: string
+  readonly partition: number
+}
+
+/** Each statement must see the changes of the transaction that held the lane's lock before. */
+const OPTIONS = { isolation: 'read-committed', timeoutMs: 10_000 } as const
+
+/** The lane for a message, and the wait before the lane's next attempt. */
+type Placement = Pick<Failure, 'row' | 'attempts' | 'delayMs'> & { readonly lane: string }
+
+/**
+ * Removes failed messages from `outbox`, and the messages that must wait `behind` others of their key. Returns the
+ * failures that were stored: it skips rows that another relay has handled meanwhile.
+ */
+export function park(
+  store: Store,
+  at: PartitionName,
+  { failures, behind }: { readonly failures: readonly Failure[]; readonly behind: readonly ReadyRow[] },
+): Promise<readonly Failure[]> {
+  return store.transaction(async (tx) => {
+    const isCurrent = await lockRows(tx, at, [...failures.map(({ row }) => row), ...behind])
+    const failed = failures.filter(({ row }) => isCurrent(row))
+    const waiting = behind.filter(isCurrent)
+    const placements = [
+      ...waiting.map((row) => ({ row, lane: laneOfKey(row), attempts: 0, delayMs: 0 })),
+      ...failed.flatMap(toPlacement),
+    ]
+    if (placements.length > 0) {
+      await openLanes(tx, at, new Map(placements.map(({ lane, delayMs }) => [lane, delayMs])))
+      await tx.execute(copyToLanes(store, at, placements))
+    }
+    await tx.execute(deleteMessages(store, at.name, [...failed.map(({ row }) => row), ...waiting]))
+    await failpoint('outbox.relay.failures.removed')
+    await storeDeadLetters(tx, at, failed)
+    return failed
+  }, OPTIONS)
+}
+
+/** The result of an attempt at parked messages. */
+export interface RetryResult {
+  /** The lanes that were due. */
+  readonly lanes: readonly string[]
+  readonly stored: readonly ReadyRow[]
+  readonly failures: readonly Failure[]
+}
+
+/** Stores the result of a retry and deletes the lanes that are empty. Returns the failures that were stored. */
+export function storeRetry(
+  store: Store,
+  at: PartitionName,
+  { lanes, stored, failures }: RetryResult,
+): Promise<readonly Failure[]> {
+  return store.transaction(async (tx) => {
+    // A lane that has advanced is due again, behind the lanes that are due already.
+    const delays = new Map<string, number>()
+    for (const row of [...stored, ...failures.map(({ row }) => row)]) delays.set(row.lane as string, 0)
+    for (const { lane, delayMs } of failures.flatMap(toPlacement)) delays.set(lane, delayMs)
+    const all = new Map([...lanes.map((lane) => [lane, 0] as const), ...delays])
+    await openLanes(tx, at, all)
+    const isCurrent = await lockRows(tx, at, [...stored, ...failures.map(({ row }) => row)])
+    const failed = failures.filter(({ row }) => isCurrent(row))
+    const dead = failed.filter(({ fate }) => fate === 'dead-letter').map(({ row }) => row)
+    const finished = [...stored.filter(isCurrent), ...dead]
+    const placements = failed.flatMap(toPlacement)
+    if (finished.length > 0) await tx.execute(deleteParked(store, at, finished))
+    if (placements.length > 0) await tx.execute(updateParked(store, at, placements))
+    await storeDeadLetters(tx, at, failed)
+    await tx.execute(deleteEmptyLanes(store, at, [...all.keys()]))
+    await tx.execute(postponeLanes(store, at, delays))
+    return failed
+  }, OPTIONS)
+}
+
+/** Returns the lanes that have been due longest. */
+export function readDueLanes(store: Store, { name, partition }: PartitionName, limit: number): Sql {
+  return replanned(
+    sql`select lane from ${store.table('outbox_lane')} where partition_no = ${partition} and name = ${name}
+      and due_at_ms <= (select ${store.dialect.nowMs}) order by due_at_ms limit ${limit}`,
+  )
+}
+
+/** Returns the first `limit` messages of each lane, in order. Lanes of keys sort first, so they overtake skipped messages. */
+export function readLanes(store: Store, name: string, lanes: readonly string[], limit: number): Sql {
+  const parked = store.table('outbox_parked')
+  const due = store.dialect.rowsAs(
+    'due',
+    [{ name: 'id', type: 'text' }],
+    lanes.map((lane) => [lane]),
+  )
+  const first = sql`from ${parked} where lane = due.id and name = ${name} order by sequence limit ${limit}`
+  const columns = sql`${READ_COLUMNS}, attempts, lane`
+  return replanned(
+    store.dialect.lateral
+      ? sql`select found.* from ${due} cross join lateral (select ${columns} ${first}) as found order by lane, sequence`
+      : sql`select ${columns} from ${due} cross join ${parked} as m where m.rowid in (select rowid ${first}) order by lane, sequence`,
+  )
+}
+
+function laneOfKey(row: ReadyRow): string {
+  return KEY_LANE + row.message_key
+}
+
+function toPlacement({ row, fate, attempts, delayMs }: Failure): Placement[] {
+  if (fate === 'dead-letter') return []
+  const lane = fate === 'wait' ? (row.lane ?? laneOfKey(row)) : `message/${row.sequence}`
+  return [{ row, lane, attempts, delayMs }]
+}
+
+/** Locks rows of one table. Returns a test for the rows that have not changed since they were read. */
+async function lockRows(
+  tx: Transaction,
+  { name }: PartitionName,
+  rows: readonly ReadyRow[],
+): Promise<(row: ReadyRow) => boolean> {
+  if (rows.length === 0) return () => false
+  const { store } = tx
+  const isParked = rows[0]?.lane !== undefined
+  const found = await tx.query<RowName & Pick<ReadyRow, 'attempts'>>(
+    replanned(
+      sql`select sequence, message_id, published_at_ms${sql.raw(isParked ? ', attempts' : '')}
+        from ${store.table(isParked ? 'outbox_parked' : 'outbox')}
+        where ${isAmong(store, name, rows)} order by sequence${store.dialect.forUpdate()}`,
+    ),
+  )
+  const attempts = new Map(found.map((row) => [nameOfRow(row), row.attempts ?? 0]))
+  return (row) => attempts.get(nameOfRow(row)) === (row.attempts ?? 0)
+}
+
+type Delays = ReadonlyMap<string, number>
+
+/** Locks the lanes that exist, without changing their times, and creates the others. */
+async function openLanes(tx: Transaction, at: PartitionName, delays: Delays): Promise<void> {
+  const missing = new Map(delays)
+  for (const { lane } of await tx.query<{ lane: string }>(lockLanes(tx.store, at, [...delays.keys()])))
+    missing.delete(lane)
+  if (missing.size > 0) await tx.execute(insertLanes(tx.store, at, missing))
+}
+
+function lockLanes(store: Store, at: PartitionName, lanes: readonly string[]): Sql {
+  return replanned(
+    sql`select lane from ${store.table('outbox_lane')} where ${isLane(store, at, lanes)} order by lane${store.dialect.forUpdate()}`,
+  )
+}
+
+function insertLanes(store: Store, { name, partition }: PartitionName, delays: Delays): Sql {
+  return sql`insert into ${store.table('outbox_lane')} (lane, name, partition_no, due_at_ms)
+    select given.id, ${name}, ${partition}, ${store.dialect.nowMs} + given.delay_ms from ${delayRows(store, delays)}`
+}
+
+function postponeLanes(store: Store, at: PartitionName, delays: Delays): Sql {
+  return replanned(
+    sql`update ${store.table('outbox_lane')}
+      set due_at_ms = ${store.dialect.nowMs} + (select given.delay_ms from ${delayRows(store, delays)} where given.id = lane)
+      where ${isLane(store, at, [...delays.keys()])}`,
+  )
+}
+
+function deleteEmptyLanes(store: Store, at: PartitionName, lanes: readonly string[]): Sql {
+  return replanned(
+    sql`delete from ${store.table('outbox_lane')} as l where ${isLane(store, at, lanes)}
+      and (select min(sequence) from ${store.table('outbox_parked')} as m where m.lane = l.lane and m.name = l.name) is null`,
+  )
+}
+
+function isLane(store: Store, { name }: PartitionName, lanes: readonly string[]): Sql {
+  return sql`name = ${name} and ${store.dialect.isOneOf(sql`lane`, 'text', lanes)}`
+}
+
+function delayRows(store: Store, delays: Delays): Sql {
+  const columns = [
+    { name: 'id', type: 'text' },
+    { name: 'delay_ms', type: 'bigint' },
+  ] as const
+  return store.dialect.rowsAs('given', columns, [...delays])
+}
+
+/** Copies within the database, so that no payload travels. LIMIT keeps the lookup of each row from becoming a scan. */
+function copyToLanes(
+  store: Store,
+  { name, partition }: PartitionName,
+  placements: readonly Placement[],
+): Sql {
+  const outbox = store.table('outbox')
+  const isRow = sql`name = ${name} and partition_no = ${partition} and sequence = given.id`
+  const source = store.dialect.lateral
+    ? sql`lateral (select sequence, ${MOVED_COLUMNS} from ${outbox} where ${isRow} limit 1) as m`
+    : sql`${outbox} where ${isRow}`
+  return replanned(
+    sql`insert into ${store.table('outbox_parked')} (lane, attempts, sequence, ${MOVED_COLUMNS})
+      select given.lane, given.attempts, sequence, ${MOVED_COLUMNS} from ${placementRows(store, placements)} cross join ${source}`,
+  )
+}
+
+function updateParked(store: Store, { name }: PartitionName, placements: readonly Placement[]): Sql {
+  const rows = placements.map(({ row }) => row)
+  return replanned(
+    sql`update ${store.table('outbox_parked')}
+      set (lane, attempts) = (select given.lane, given.attempts from ${placementRows(store, placements)} where given.id = sequence)
+      where ${isAmong(store, name, rows)}`,
+  )
+}
+
+function deleteParked(store: Store, { name }: PartitionName, rows: readonly ReadyRow[]): Sql {
+  return replanned(sql`delete from ${store.table('outbox_parked')} where ${isAmong(store, name, rows)}`)
+}
+
+function placementRows(store: Store, placements: readonly Placement[]): Sql {
+  const columns = [
+    { name: 'id', type: 'bigint' },
+    { name: 'lane', type: 'text' },
+    { name: 'attempts', type: 'integer' },
+  ] as const
+  const rows = placements.map(({ row, lane, attempts }): SqlValue[] => [row.sequence, lane, attempts])
+  return store.dialect.rowsAs('given', columns, rows)
+}
+
+async function storeDeadLetters(
+  tx: Transaction,
+  { name, partition }: PartitionName,
+  failures: readonly Failure[],
+): Promise<void> {
+  const source = sourceOf(name)
+  const letters = failures
+    .filter(({ fate }) => fate === 'dead-letter')
+    .map(({ row, attempts, error }) => ({ source, message: toMessage(row), attempts, error, partition }))
+  await putDeadLetters(tx, letters)
+}

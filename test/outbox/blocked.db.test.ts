@@ -1,0 +1,119 @@
+/** Work that cannot proceed does not delay other work. All keys of a test share one partition. */
+import { type Store, silentLog, sql } from 'holdfast'
+import { directBroker, type Message } from 'holdfast/broker'
+import { createOutbox, type OutboundMessage, type RelayOptions } from 'holdfast/outbox'
+import { describe, expect, it } from 'vitest'
+import { deferred } from '../../src/core/deferred.ts'
+import { HoldfastError } from '../../src/core/errors.ts'
+import { storeKinds } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
+import { countRows, neighbor, useStore } from './stores.ts'
+
+describe.each(storeKinds)('blocked work on %s', (kind) => {
+  let store: Store
+  useStore(kind, (opened) => {
+    store = opened.store
+  })
+
+  const [bad, good] = [neighbor('bad'), neighbor('good')]
+  const range = (count: number): number[] => [...Array(count).keys()]
+  const publish = (count: number, of: (n: number) => Partial<OutboundMessage>) =>
+    store.transaction(async (tx) => {
+      const outbox = createOutbox(store)
+      for (const n of range(count)) await outbox.publish(tx, { topic: 't', payload: n, ...of(n) })
+    })
+  const start = (handle: (message: Message) => unknown, more: Partial<RelayOptions> = {}) =>
+    createOutbox(store).relay({
+      broker: directBroker({ handle, timeoutMs: 600_000 }),
+      retry: { baseMs: 5, capMs: 20, attemptsMax: 1_000_000 },
+      ttlMs: 60_000,
+      log: silentLog,
+      ...more,
+    })
+  const figures = () => createOutbox(store).figures()
+  const emptied = () =>
+    until(async () => (await figures()).backlog + (await countRows(store, 'outbox_lane')) === 0)
+
+  it('parks the backlog of a refused key, and sends it in order while more messages arrive', async () => {
+    let isRefused = true
+    const seen: number[] = []
+    await publish(3_000, () => ({ key: bad }))
+    await using _relay = start(({ payload }) => {
+      if (isRefused) throw new Error('refused')
+      seen.push(Number(payload))
+    })
+    await until(async () => (await countRows(store, 'outbox')) === 0)
+    expect(await figures()).toMatchObject({ backlog: 3_000, parked: 3_000 })
+    isRefused = false
+    for (const n of range(300)) await publish(1, () => ({ key: bad, payload: 3_000 + n }))
+    await emptied()
+    expect(seen).toEqual(range(3_300))
+  })
+
+  it('sends another topic while thousands of keys are refused', async () => {
+    await publish(3_000, (n) => ({ topic: 'new', key: neighbor(`k${n}`) }))
+    await publish(5, () => ({ key: good }))
+    const refuse = ({ topic }: Message) =>
+      topic === 'new' ? Promise.reject(new Error('no queue')) : undefined
+    await using relay = start(refuse, { manual: true, retry: { baseMs: 600_000, capMs: 600_000 } })
+    expect(await relay.drainOnce()).toBe(5)
+    expect(await figures()).toMatchObject({ backlog: 3_000, parked: 3_000 })
+  })
+
+  it('sends other keys while a retry does not end', async () => {
+    const end = deferred<void>()
+    let attempts = 0
+    await publish(1, () => ({ key: bad }))
+    await using relay = start(({ key }) => {
+      if (key === bad) return ++attempts === 1 ? Promise.reject(new Error('refused')) : end.promise
+      return undefined
+    })
+    await until(() => attempts === 2)
+    await publish(5, () => ({ key: good }))
+    await until(() => relay.figures().relayed === 5)
+    end.resolve()
+    await emptied()
+  })
+
+  it('does not wait until each message of a key has become a dead letter', async () => {
+    await publish(1_000, () => ({ key: bad }))
+    await publish(1, () => ({ key: good }))
+    const tried: unknown[] = []
+    const refuse = ({ key }: Message): void => {
+      tried.push(key)
+      if (key === bad) throw new HoldfastError('MESSAGE_INVALID', { reason: 'never' })
+    }
+    await using _relay = start(refuse, { batchSize: 100 })
+    await until(() => tried.includes(good))
+    // Also fails if the relay has blocked the event loop, and with it `until`.
+    expect(tried.length).toBeLessThan(500)
+  })
+
+  it('sends a new message ahead of a burst of delayed ones, however slow the broker is', async () => {
+    await publish(2_000, () => ({ key: bad, deliverAfterMs: 1 }))
+    const resume = deferred<void>()
+    const seen: unknown[] = []
+    await using relay = start(({ key }) => seen.push(key) && resume.promise, { pollMaxMs: 5 })
+    await until(() => seen.length === 1)
+    const { reads } = relay.figures()
+    await until(() => relay.figures().reads > reads + 100)
+    await publish(1, () => ({ key: good }))
+    resume.resolve()
+    await until(() => seen.length === 2_001)
+    expect(seen.indexOf(good)).toBeLessThanOrEqual(200)
+  })
+
+  it('retries large payloads whole, and continues if an operator deletes the first parked message', async () => {
+    const text = 'x'.repeat(900_000)
+    await publish(12, (n) => ({ key: bad, id: `m${n}`, payload: text }))
+    const seen: string[] = []
+    await using _relay = start(({ id, payload }) => {
+      if (id === 'm0') throw new Error('refused')
+      seen.push(`${id} ${payload.length}`)
+    })
+    await until(async () => (await figures()).parked === 12)
+    await store.execute(sql`delete from ${store.table('outbox_parked')} where message_id = 'm0'`)
+    await emptied()
+    expect(seen).toEqual(range(11).map((n) => `m${n + 1} 900002`))
+  })
+})

@@ -1,0 +1,63 @@
+/** The store goes back in time while a batch is at the broker. New messages then get the numbers, and the ids, of that batch. */
+import { silentLog } from 'holdfast'
+import { directBroker } from 'holdfast/broker'
+import { createOutbox } from 'holdfast/outbox'
+import { describe, expect, it } from 'vitest'
+import { deferred } from '../../src/core/deferred.ts'
+import { HoldfastError } from '../../src/core/errors.ts'
+import { keepState } from '../support/go-back.ts'
+import { storeKinds } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
+import { openStore } from './stores.ts'
+
+const RESULTS = {
+  stored: undefined,
+  refused: new Error('refused'),
+  'refused for good': new HoldfastError('MESSAGE_INVALID', { reason: 'never' }),
+}
+
+describe.each(storeKinds)('an outbox on %s that goes back in time', (kind) => {
+  describe.each([1, 2])('during attempt %i', (attempt) => {
+    it.each(Object.entries(RESULTS))(
+      'sends all new messages in order if the batch is %s',
+      async (_, error) => {
+        await using opened = await openStore(kind)
+        const { store, at } = opened
+        const outbox = createOutbox(store)
+        const publish = (age: string, count: number) =>
+          store.transaction(async (tx) => {
+            for (let n = 0; n < count; n++)
+              await outbox.publish(tx, { topic: age, key: 'k', id: `order ${n}`, payload: n })
+          })
+        const wentBack = deferred<void>()
+        const seen: number[] = []
+        let attempts = 0
+        let isNewRefused = attempt === 2
+        const broker = directBroker({
+          timeoutMs: 600_000,
+          async handle({ topic, payload }) {
+            if (topic === 'new' && isNewRefused) throw new Error('refused')
+            if (topic === 'new') return void seen.push(Number(payload))
+            if (++attempts < attempt) throw new Error('refused')
+            await wentBack.promise
+            if (error !== undefined) throw error
+          },
+        })
+        await using relay = outbox.relay({ broker, ttlMs: 120_000, log: silentLog })
+        await relay.drainOnce()
+        const goBack = await keepState(kind === 'sqlite' ? `sqlite:${at}` : at)
+        await publish('lost', 3)
+        await until(() => attempts === attempt)
+        await goBack()
+        await publish('new', 6)
+        // The new messages are parked too, in the places of the lost ones.
+        if (isNewRefused) await until(async () => (await outbox.figures()).parked === 6)
+        isNewRefused = false
+        wentBack.resolve()
+        await until(async () => (await outbox.figures()).backlog === 0)
+        expect(seen).toEqual([0, 1, 2, 3, 4, 5])
+        expect((await outbox.figures()).deadLetters).toBe(0)
+      },
+    )
+  })
+})
