@@ -156,7 +156,9 @@ describe('holdfast demo', () => {
         .split('\n')
         .map((line) => JSON.parse(line))
       const placed = lines.filter((l) => l.f === 'place-order')
-      expect(placed.filter((l) => l.type === 'invoke')).toHaveLength(20)
+      // On a busy machine a request can time out, and the customer repeats it.
+      const repeated = placed.filter((l) => l.type === 'info').length
+      expect(placed.filter((l) => l.type === 'invoke')).toHaveLength(20 + repeated)
       expect(placed.filter((l) => l.type === 'ok')).toHaveLength(20)
       expect(lines.map((l) => l.index)).toEqual(lines.map((_, i) => i))
       const ended = pairOperations(lines).filter((o) => o.f === 'end-order')

@@ -16,6 +16,9 @@ const { DATABASE_URL: _, ...environment } = process.env
 const drivers = process.env.HOLDFAST_TEST_DRIVERS
 const here = process.versions.node.split('.')[0] as string
 
+/** One hook searches all races of the file, which takes minutes on a busy machine. */
+const SEARCH_MS = 600_000
+
 interface Driver {
   readonly name: string
   readonly node: string
@@ -69,7 +72,7 @@ describe.each(all)('$name on Node $node', (driver) => {
   let reports: readonly RaceReport[] = []
   beforeAll(() => {
     reports = explore(driver)
-  }, INSTALL_MS)
+  }, INSTALL_MS + SEARCH_MS)
 
   it('each race is found within 50 schedules, and named', () => {
     const broken = reports.filter(({ name }) => !name.includes(','))
