@@ -1,5 +1,5 @@
 import { setMaxListeners } from 'node:events'
-import { brokerUnavailable } from './unavailable.ts'
+import { HoldfastError } from '../core/errors.ts'
 
 /** The open subscriptions and running publishes of a broker. Closing refuses new calls and waits for running ones. */
 export class BrokerLife<S extends { close(): Promise<unknown> }> {
@@ -23,7 +23,7 @@ export class BrokerLife<S extends { close(): Promise<unknown> }> {
     return this.#subscriptions.size > 0
   }
 
-  /** @throws BROKER_UNAVAILABLE after `close` */
+  /** @throws BROKER_CLOSED after `close` */
   assertOpen(): void {
     if (this.#stop.signal.aborted) throw this.#stop.signal.reason
   }
@@ -64,7 +64,7 @@ export class BrokerLife<S extends { close(): Promise<unknown> }> {
   }
 
   async #close(rest: () => Promise<unknown>): Promise<void> {
-    this.#stop.abort(brokerUnavailable(this.#name, 'the application has closed it'))
+    this.#stop.abort(new HoldfastError('BROKER_CLOSED', { broker: this.#name }))
     const closed = await Promise.allSettled([...this.#subscriptions].map((s) => s.close()))
     await Promise.allSettled(this.#publishing)
     await rest()

@@ -292,6 +292,13 @@ const messages = {
       'The relay was stopped while it published. This is the reason of the signal that the broker receives.',
     remedy: 'None. The messages are sent again.',
   },
+  BROKER_CLOSED: {
+    outcome: 'not-applied',
+    message: (d: { broker: string }) => `broker ${d.broker} is closed`,
+    cause: '`broker.close()` was called. Relays and consumers that still use it end.',
+    remedy: 'Stop relays and consumers before you close the broker.',
+    permanent: true,
+  },
   BROKER_UNAVAILABLE: {
     outcome: 'not-applied',
     message: (d: { readonly broker: string; readonly reason?: string | undefined }) =>

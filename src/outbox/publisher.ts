@@ -131,6 +131,8 @@ export class Publisher {
       await failpoint('outbox.relay.published')
     } catch (error) {
       if (partition.signal.aborted) return NO_ATTEMPT
+      if (isHoldfastError(error, 'BROKER_CLOSED') || isHoldfastError(error, 'STORE_CLOSED'))
+        context.closed = error
       this.#pause(route, error, { partition: partition.id })
       if (isHoldfastError(error, 'STALE_FENCE')) await this.#raiseEpoch(partition, error.details.current)
       return NO_ATTEMPT

@@ -27,6 +27,8 @@ export interface RelayContext {
   nextRefusalLogAtMs: number
   /** When delayed or parked messages may be due, on the monotonic clock. */
   nextDueAtMs: number
+  /** Ends the relay: its broker, or the broker's store, is closed. */
+  closed?: Error
   /** The last failure of store or broker since the last `drainOnce`, which rejects with it. */
   lastError: unknown
 }

@@ -5,6 +5,7 @@
  * messages run beside them. The loop reads after a commit of its own process, after an announcement, and by polling.
  */
 import { setImmediate } from 'node:timers/promises'
+import { aborted, orAbort } from '../core/abort.ts'
 import { Bell } from '../core/bell.ts'
 import { type Deferred, deferred } from '../core/deferred.ts'
 import { HoldfastError, isPermanent } from '../core/errors.ts'
@@ -152,8 +153,7 @@ export class RelayLoop implements LocalRelay {
     } finally {
       leave()
       await this.#listener?.stop()
-      await this.#due.running
-      await this.#deleter.settled()
+      await Promise.race([Promise.all([this.#due.running, this.#deleter.settled()]), aborted(life.aborting)])
       this.#endDrain(failure)
     }
   }
@@ -247,7 +247,8 @@ export class RelayLoop implements LocalRelay {
   }
 
   async #step(stopping: AbortSignal): Promise<void> {
-    const { life, partitions, options, bell } = this.#context
+    const { life, partitions, options, bell, closed } = this.#context
+    if (closed !== undefined) throw closed
     const nowMs = life.clock.monotonic()
     const state = this.#state(stopping.aborted, nowMs)
     const step = nextRelayStep(state, nowMs)
@@ -320,11 +321,11 @@ export class RelayLoop implements LocalRelay {
   async #access<T>(step: () => Promise<T>): Promise<T | undefined> {
     const { life, access } = this.#context
     try {
-      const result = await step()
+      const result = await orAbort(step(), life.aborting)
       access.succeeded()
       return result
     } catch (error) {
-      if (isPermanent(error)) throw error
+      if (isPermanent(error) || life.aborting.aborted) throw error
       this.#context.lastError = error
       this.#resumeAtMs = life.clock.monotonic() + access.failed(error)
       return undefined

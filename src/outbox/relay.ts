@@ -146,9 +146,12 @@ export class OutboxRelay implements Relay {
 
   async #run(life: Life, onLoop?: (loop: RelayLoop) => void): Promise<void> {
     const { store } = this.#options
-    await store.transaction(async (tx) => {
-      for (const set of TABLES) await requireRevision(tx, set)
-    }, CHECK_TABLES)
+    await store.transaction(
+      async (tx) => {
+        for (const set of TABLES) await requireRevision(tx, set)
+      },
+      { ...CHECK_TABLES, signal: life.stopping },
+    )
     if (life.stopping.aborted) return
     this.#loop = new RelayLoop(life, this.#options)
     onLoop?.(this.#loop)

@@ -51,7 +51,7 @@ export function memoryBroker(
 
     async publish(batch, { signal }) {
       if (signal.aborted) throw signal.reason
-      if (closed) throw new HoldfastError('BROKER_UNAVAILABLE', { broker: name })
+      if (closed) throw new HoldfastError('BROKER_CLOSED', { broker: name })
       const touched = new Set<string>()
       for (const message of batch) {
         const partition = partitionOf(message.key ?? message.id, partitions)
@@ -67,7 +67,7 @@ export function memoryBroker(
     },
 
     async subscribe(subscription, deliver) {
-      if (closed) throw new HoldfastError('BROKER_UNAVAILABLE', { broker: name })
+      if (closed) throw new HoldfastError('BROKER_CLOSED', { broker: name })
       return serve(subscription, deliver)
     },
 

@@ -435,6 +435,10 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     expect((await a.figures()).oldestAgeMs).toBeGreaterThanOrEqual(0)
   })
 
+  it('has no option through which publishers and relays could disagree about partitions', () => {
+    expect(() => createOutbox(store, { partitions: 32 } as never)).toThrow(/unknown option "partitions"/)
+  })
+
   it('refuses options that cannot work, all at once', () => {
     const outbox = createOutbox(store)
     const wrong = { broker: {}, pollMinMs: -1, batchsize: 5, retry: { max: 3 } } as never

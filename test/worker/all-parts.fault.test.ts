@@ -123,6 +123,18 @@ describe.each(Object.entries(PARTS))('the %s', (_name, create) => {
   })
 })
 
+it('ends a relay and a consumer whose broker is closed', async () => {
+  const { store } = await open(PARTS.relay as Create)
+  const [broker, outbox] = [storeQueue(store), createOutbox(store)]
+  await using relay = outbox.relay({ broker })
+  await using consumer = createInbox(store).consumer({ broker, topic: 't', group: 'g', handler: nothing })
+  await Promise.all([relay.ready, consumer.ready])
+  await broker.close()
+  await store.transaction((tx) => outbox.publish(tx, { topic: 't', payload: 1 }))
+  for (const { done } of [relay, consumer])
+    await expect(done).rejects.toMatchObject({ code: 'BROKER_CLOSED' })
+})
+
 /** The pool has no listener for errors, as in most applications. */
 async function open(create: Create, contents: Contents = 'all tables') {
   const database = await freshDatabase(contents)

@@ -78,7 +78,7 @@ export function describeSettling({ it, expect }: TestKit, scene: BrokerScene): v
     const error = await broker
       .publish(messages('t', 1, 1), { signal: new AbortController().signal })
       .catch((e: unknown) => e)
-    equal((error as { code?: string }).code, 'BROKER_UNAVAILABLE')
+    equal((error as { code?: string }).code, 'BROKER_CLOSED')
   })
 }
 
