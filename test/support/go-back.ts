@@ -14,6 +14,11 @@ export function keepState(url: string): Promise<GoBack> {
   return url.startsWith('sqlite:') ? keepFile(url.slice('sqlite:'.length)) : keepDatabase(new URL(url))
 }
 
+/** The same for a store of `freshStore`. */
+export function keepStore({ at }: { readonly at: string }): Promise<GoBack> {
+  return keepState(at.startsWith('postgres') ? at : `sqlite:${at}`)
+}
+
 async function keepFile(path: string): Promise<GoBack> {
   const kept = `${path}.kept-${Date.now()}`
   const source = openSqlite(path)
@@ -29,7 +34,10 @@ async function keepFile(path: string): Promise<GoBack> {
     target.exec('begin immediate')
     for (const { name } of tables) {
       target.exec(`delete from main."${name}"`)
-      target.exec(`insert into main."${name}" select * from kept."${name}"`)
+      // `table_info` omits generated columns, which cannot be inserted.
+      const columns = target.prepare(`pragma main.table_info("${name}")`).all() as { name: string }[]
+      const list = columns.map((column) => `"${column.name}"`).join(', ')
+      target.exec(`insert into main."${name}" (${list}) select ${list} from kept."${name}"`)
     }
     target.exec('commit')
     target.close()
