@@ -1,0 +1,78 @@
+/**
+ * The record of the soak, which is read without Holdfast. The journal has the publishes in the order of real time. The
+ * table `sent` has those that survived all failovers. The tables `handled` have one row per committed run of a handler.
+ */
+import { spawnSync } from 'node:child_process'
+import { readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import type { HistoryEvent } from 'holdfast/history'
+import { openSqlite } from '../../test/support/sqlite.ts'
+import { query } from './cluster.ts'
+import { GROUPS, type Group, type JournalLine, type Places } from './routes.ts'
+
+const CLI = fileURLToPath(new URL('../../dist/cli/main.js', import.meta.url))
+
+/** Writes one history per group into `folder`. Returns true if `holdfast check` finds all of them valid. */
+export async function checkHistories(places: Places, folder: string): Promise<boolean> {
+  const lines = readFileSync(places.journal, 'utf8').trimEnd().split('\n')
+  const journal = lines.map((line) => JSON.parse(line) as JournalLine)
+  const survivors = new Set(await readSent(places.cluster))
+  const lost = journal.filter(({ type, id }) => type === 'ok' && !survivors.has(id))
+  console.log(`${survivors.size} commits survived; failovers lost ${lost.length} acknowledged commits`)
+  let isValid = true
+  for (const group of GROUPS) {
+    const deliveries = (await readHandled(places, group)).map(
+      (value): HistoryEvent => ({ process: group.name, type: 'ok', f: 'deliver', value }),
+    )
+    const events = [...publishes(journal, survivors, group), ...deliveries]
+    const file = join(folder, `${group.name}.jsonl`)
+    writeFileSync(file, events.map((event) => `${JSON.stringify(event)}\n`).join(''))
+    console.log(`--- ${group.name}`)
+    const { status } = spawnSync(process.execPath, [CLI, 'check', file, '--model', 'delivery'], {
+      stdio: 'inherit',
+    })
+    isValid &&= status === 0
+  }
+  return isValid
+}
+
+export async function readSent(url: string): Promise<string[]> {
+  return (await query<{ id: string }>(url, 'select id from sent')).map(({ id }) => id)
+}
+
+export async function readHandled(places: Places, { name, store }: Group): Promise<string[]> {
+  const text = `select id from handled where group_name = '${name}' order by position`
+  if (store === 'cluster') return (await query<{ id: string }>(places.cluster, text)).map(({ id }) => id)
+  const file = openSqlite(places.file)
+  try {
+    file.exec('pragma busy_timeout = 10000')
+    return (file.prepare(text).all() as { id: string }[]).map(({ id }) => id)
+  } finally {
+    file.close()
+  }
+}
+
+/**
+ * A publish that survived must be handled once. If its publisher got no reply, it ends last and so precedes no other.
+ * Any other publish may have left the cluster before a failover, but must not have an effect inside the cluster.
+ */
+function* publishes(
+  journal: readonly JournalLine[],
+  survivors: ReadonlySet<string>,
+  group: Group,
+): Generator<HistoryEvent> {
+  const unanswered = new Map<string, HistoryEvent>()
+  for (const { type, id, key } of journal) {
+    const event = { process: id, type, f: 'publish', value: id, key }
+    if (survivors.has(id)) {
+      yield event
+      if (type === 'invoke') unanswered.set(id, { ...event, type: 'ok' })
+      else unanswered.delete(id)
+    } else if (type === 'invoke') {
+      yield event
+      yield { ...event, type: group.store === 'cluster' ? 'fail' : 'info' }
+    }
+  }
+  yield* unanswered.values()
+}

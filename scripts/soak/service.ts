@@ -1,0 +1,114 @@
+/** One process of the soak. Arguments: its role, and the places as JSON. It runs until it is killed. */
+import { randomInt, randomUUID } from 'node:crypto'
+import { appendFileSync } from 'node:fs'
+import { setTimeout as sleep } from 'node:timers/promises'
+import { jetstream } from '@nats-io/jetstream'
+import { connect, headers } from '@nats-io/transport-node'
+import { sql } from 'holdfast'
+import type { Broker, PublishResult } from 'holdfast/broker'
+import { createInbox } from 'holdfast/inbox'
+import { nats } from 'holdfast/nats'
+import { createOutbox } from 'holdfast/outbox'
+import { storeQueue } from 'holdfast/store-queue'
+import { openStoreAt } from '../../test/support/store-at.ts'
+import { BROKERS, type BrokerName, GROUPS, type JournalLine, type Places } from './routes.ts'
+
+const TOPIC = 'soak'
+const KEYS = 12
+const REFUSED_KEYS = ['key-0', 'key-1']
+const FAILING_KEYS = ['key-1', 'key-2']
+const PAUSE_MAX_MS = 400
+/** No message may become a dead letter. */
+const RETRY = { baseMs: 200, capMs: 1_000, attemptsMax: 1_000 }
+const POLL = { pollMinMs: 150, pollMaxMs: 500 }
+/** Longer than a fast failover, and shorter than a slow one. */
+const TTL_MS = 10_000
+
+const places = JSON.parse(process.argv[3] as string) as Places
+const stores = { cluster: openStoreAt(places.cluster).store, file: openStoreAt(places.file).store }
+const outboxes = BROKERS.map((name) => ({ name, outbox: createOutbox(stores.cluster, { name }) }))
+const roles = { publisher, relay, consumer }
+await roles[process.argv[2] as keyof typeof roles]()
+
+async function publisher(): Promise<void> {
+  const record = (line: JournalLine): void => appendFileSync(places.journal, `${JSON.stringify(line)}\n`)
+  for (;;) {
+    const [id, key] = [randomUUID(), `key-${randomInt(KEYS)}`]
+    record({ type: 'invoke', id, key })
+    try {
+      await stores.cluster.transaction(async (tx) => {
+        await tx.execute(sql`insert into sent (id) values (${id})`)
+        for (const { outbox } of outboxes) await outbox.publish(tx, { topic: TOPIC, key, payload: id })
+      })
+      record({ type: 'ok', id, key })
+    } catch (error) {
+      console.error(String(error)) // the table `sent` shows whether the transaction was committed
+    }
+    await sleep(randomInt(PAUSE_MAX_MS))
+  }
+}
+
+async function relay(): Promise<void> {
+  const brokers = await openBrokers()
+  const relays = outboxes.map(({ name, outbox }) =>
+    outbox.relay({ broker: unreliable(brokers[name]), retry: RETRY, ttlMs: TTL_MS, ...POLL }),
+  )
+  await Promise.all(relays.map(({ done }) => done))
+}
+
+async function consumer(): Promise<void> {
+  const brokers = await openBrokers()
+  const consumers = GROUPS.map(({ name, broker, store }) =>
+    createInbox(stores[store]).consumer({
+      broker: brokers[broker],
+      topic: TOPIC,
+      group: name,
+      retry: RETRY,
+      ttlMs: TTL_MS,
+      async handler(tx, { key, payload }) {
+        await tx.execute(sql`insert into handled (group_name, id) values (${name}, ${String(payload)})`)
+        if (!failingNow(FAILING_KEYS).includes(key)) return
+        console.log('"failed"')
+        throw new Error('the handler fails on purpose')
+      },
+    }),
+  )
+  await Promise.all(consumers.map(({ done }) => done))
+}
+
+async function openBrokers(): Promise<Record<BrokerName, Broker>> {
+  const connection = await connect({
+    servers: places.nats,
+    maxReconnectAttempts: -1,
+    waitOnFirstConnect: true,
+  })
+  const overNats = nats({ jetstream: jetstream(connection), headers })
+  return {
+    cluster: storeQueue(stores.cluster, POLL),
+    file: storeQueue(stores.file, { source: 'cluster', ...POLL }),
+    nats: overNats,
+  }
+}
+
+/** Refuses some keys at times. Delays some replies, so that a failover falls between a publish and its deletion. */
+function unreliable(broker: Broker): Broker {
+  const publish = broker.publish.bind(broker)
+  broker.publish = async (batch, options) => {
+    const refused = failingNow(REFUSED_KEYS)
+    const accepted = batch.filter(({ key }) => !refused.includes(key))
+    const results = accepted.length === 0 ? [] : [...(await publish(accepted, options))]
+    if (randomInt(10) === 0) await sleep(randomInt(6_000))
+    if (accepted.length < batch.length) console.log('"refused"')
+    return batch.map(({ key }) =>
+      refused.includes(key)
+        ? { kind: 'refused', error: new Error('the broker refuses on purpose') }
+        : (results.shift() as PublishResult),
+    )
+  }
+  return broker
+}
+
+/** Returns the keys for three of every eleven seconds. */
+function failingNow(keys: readonly string[]): readonly (string | null)[] {
+  return Date.now() % 11_000 < 3_000 ? keys : []
+}
