@@ -20,6 +20,8 @@ export interface LeaseEpoch {
   readonly scope: string
   readonly name: string
   readonly epoch: bigint
+  /** Compared too if it is given, because an epoch can recur for another owner after the store went back in time. */
+  readonly owner?: string
 }
 
 export interface StoredEffect {
@@ -155,7 +157,7 @@ async function insertEffects(
 /** The lock is in the subquery, where it is taken before any row of the list is looked at. */
 function heldLease({ store }: Transaction, lease: LeaseEpoch): Sql {
   return sql`(select epoch from ${store.table('lease')} where scope = ${lease.scope} and name = ${lease.name}
-    and epoch = ${lease.epoch}${store.dialect.forKeyShare}) as held`
+    and epoch = ${lease.epoch} and ${isOwner(lease)}${store.dialect.forKeyShare}) as held`
 }
 
 /** What is stored under these ids, once it is certain that the caller is not stale. */
@@ -198,8 +200,14 @@ async function assertEpoch(tx: Transaction, lease: LeaseEpoch): Promise<void> {
   refuseStale(lease, row?.epoch ?? null)
 }
 
-function currentEpoch(store: Store, { scope, name }: LeaseEpoch): Sql {
-  return sql`select epoch from ${store.table('lease')} where scope = ${scope} and name = ${name}`
+/** Selects no row if another owner has the same epoch: the store has then lost the caller's lease. */
+function currentEpoch(store: Store, lease: LeaseEpoch): Sql {
+  return sql`select epoch from ${store.table('lease')}
+    where scope = ${lease.scope} and name = ${lease.name} and (epoch <> ${lease.epoch} or ${isOwner(lease)})`
+}
+
+function isOwner({ owner }: LeaseEpoch): Sql {
+  return owner === undefined ? sql`1 = 1` : sql`owner = ${owner}`
 }
 
 function refuseStale({ scope, name, epoch }: LeaseEpoch, found: DatabaseInteger | null): void {

@@ -7,7 +7,7 @@
  *
  * Invariants: `onGained` is called only while the store confirms the lease. An epoch is announced at most once: if the
  * store still has a lease that was announced and ended here, work under that epoch may still run, so the lease is released
- * and acquired again under the next epoch.
+ * and acquired again under the next epoch. If the store went back in time, its epoch is first raised to the announced one.
  */
 import * as v from 'valibot'
 import { aborted } from '../core/abort.ts'
@@ -35,6 +35,7 @@ import { acquireAll, leaseTtlMs } from './acquire.ts'
 import { type HeldLease, KeptLease } from './held-lease.ts'
 import { type GrantedRow, type Lease, toLease } from './lease.ts'
 import { OWNER_LABEL_MAX, uniqueOwner } from './owner.ts'
+import { raiseEpoch } from './raise-epoch.ts'
 import { releaseLease, releaseOwned } from './release.ts'
 import { readLeases, renewOwned } from './renew.ts'
 import { nextShare, type ShareStep } from './share.ts'
@@ -255,7 +256,11 @@ export class KeptLeases {
     const gained = wanted.length > 0 ? await this.#acquire(scope, wanted) : []
     await failpoint('lease.keeper.acquired')
     const before = this.#leases.size
-    for (const lease of gained) this.#gain(lease)
+    for (const lease of gained) {
+      const announced = this.#announced.get(lease.name) ?? 0n
+      if (lease.epoch > announced) this.#gain(lease)
+      else await raiseEpoch(this.#store, lease, announced, this.#bounded())
+    }
     for (const name of step.giveUp) this.#giveUp(name)
     if (this.#leases.size !== before) this.#life.log.debug('leases gained', { held: this.#leases.size })
     return { waiting: step.waiting || gained.length < wanted.length }

@@ -13,6 +13,7 @@ export async function raiseEpoch(
   store: Store,
   { scope, name, owner, epoch }: LeaseRef & { readonly owner: string },
   seen: bigint,
+  bounds: { readonly timeoutMs?: number; readonly signal?: AbortSignal } = {},
 ): Promise<boolean> {
   const changed = await store.transaction(
     (tx) =>
@@ -21,7 +22,7 @@ export async function raiseEpoch(
           where scope = ${scope} and name = ${name} and owner = ${owner} and epoch = ${epoch} and epoch <= ${seen}
             and until_ms > ${store.dialect.nowMs}`,
       ),
-    { isolation: 'read-committed', urgent: true },
+    { isolation: 'read-committed', urgent: true, ...bounds },
   )
   return changed === 1
 }

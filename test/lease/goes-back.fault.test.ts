@@ -1,0 +1,66 @@
+import { type Store, silentLog } from 'holdfast'
+import { recordEffect } from 'holdfast/effects'
+import {
+  acquireLease,
+  type HeldLease,
+  keepLeases,
+  type Lease,
+  releaseLease,
+  renewLeases,
+} from 'holdfast/lease'
+import { describe, expect, it } from 'vitest'
+import { keepStore } from '../support/go-back.ts'
+import { freshStore, storeKinds } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
+
+const scope = 'jobs'
+const ttlMs = 600_000
+const acquire = async (store: Store, owner: string) =>
+  (await acquireLease(store, { scope, name: 'a', owner, ttlMs })) as Lease
+
+describe.each(storeKinds)('leases on %s that goes back in time', (kind) => {
+  it('refuses the former holder of an epoch that recurs', async () => {
+    await using opened = await freshStore(kind)
+    const { store } = opened
+    const goBack = await keepStore(opened)
+    const former = await acquire(store, 'former')
+    await goBack()
+    const next = await acquire(store, 'next')
+    expect(next.epoch).toBe(former.epoch)
+
+    const record = (lease: Lease) => store.transaction((tx) => recordEffect(tx, { scope, id: 'e', lease }))
+    await expect(record(former)).rejects.toMatchObject({ code: 'STALE_EPOCH' })
+    expect(await record(next)).toEqual({ kind: 'first' })
+    await expect(record(former)).rejects.toMatchObject({ code: 'STALE_EPOCH' })
+    expect(await renewLeases(store, { scope, owner: 'former', ttlMs })).toEqual([])
+    expect(await releaseLease(store, former)).toBe(false)
+  })
+
+  it.each(['is missing', 'has an earlier epoch'])(
+    'a keeper whose row %s continues with a higher epoch',
+    async (row) => {
+      await using opened = await freshStore(kind)
+      const { store } = opened
+      const gained: HeldLease[] = []
+      let goBack = row === 'is missing' ? await keepStore(opened) : undefined
+      await using _keeper = keepLeases(store, {
+        scope,
+        names: ['a'],
+        ttlMs,
+        lookEveryMs: 50,
+        log: silentLog,
+        onGained: (held) => void gained.push(held),
+      })
+      const first = await until(() => gained[0])
+      goBack ??= await keepStore(opened)
+      await releaseLease(store, first)
+      const second = await until(() => gained[1])
+      await goBack()
+
+      const third = await until(() => gained[2])
+      expect(second.signal.reason).toMatchObject({ code: 'LEASE_LOST' })
+      expect(third.epoch).toBeGreaterThan(second.epoch)
+      await store.transaction((tx) => recordEffect(tx, { scope, id: 'e', lease: third }))
+    },
+  )
+})
