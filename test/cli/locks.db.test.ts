@@ -15,25 +15,25 @@ describe.each(stores)('locks on $name', ({ name, open }) => {
     await using locks = createLocks(storeLocks(opened.store), { owner: 'host:1' })
     const lock = await locks.acquire('invoice:42')
     const next = locks.acquire('invoice:42')
-    await until(async () => (await locks.show('invoice:42'))?.waiters.length === 1)
+    const waiter = await until(async () => (await locks.show('invoice:42'))?.waiters[0])
     await using _reader = await locks.acquireShared('report')
 
     expect((await run('locks', 'list')).out).toMatch(
-      /^name +mode +holder +token +age +left +waiters\ninvoice:42 +exclusive +host:1:\S+\/1 +1 .* 1\nreport +shared +host:1:\S+\/\d +1 .* 0\n$/,
+      /^name +mode +holder +token +age +left +waiters\ninvoice:42 +exclusive +host:1:\S+\/1 +\d{16} .* 1\nreport +shared +host:1:\S+\/\d +\d{16} .* 0\n$/,
     )
     expect((await run('locks', 'list', '--json', '--limit', '1')).json().locks).toMatchObject([
       {
         name: 'invoice:42',
-        holders: [{ holder: expect.stringMatching(/^host:1:.*\/1$/), token: '1' }],
-        waiters: [{ holder: expect.stringMatching(/^host:1:.*\/2$/), token: '2' }],
+        holders: [{ holder: expect.stringMatching(/^host:1:.*\/1$/), token: `${lock.token}` }],
+        waiters: [{ holder: expect.stringMatching(/^host:1:.*\/2$/), token: `${waiter.token}` }],
       },
     ])
     expect((await run('locks', 'show', 'invoice:42')).out).toMatch(/holds +exclusive[\s\S]*waits +exclusive/)
     expect((await run('locks', 'release', 'invoice:42')).code).toBe(64)
     expect((await run('locks', 'release', 'invoice:42', '--force')).out).toMatch(
-      /^released invoice:42 of host:1:.*\/1, token 1\n$/,
+      new RegExp(`^released invoice:42 of host:1:.*/1, token ${lock.token}\n$`),
     )
-    expect((await next).token).toBe(2n)
+    expect((await next).token).toBe(waiter.token)
     expect(await lock.release()).toBe(false)
     await (await next).release()
   })

@@ -86,7 +86,7 @@ describe.each(stores)('on $name', ({ open }) => {
     })()
     await until(() => seen.length === 1)
     const next = await vote.handOver(a)
-    expect(next?.token).toBe(first.token + 1n)
+    expect(next?.token).toBeGreaterThan(first.token)
     await until(() => b.term ?? c.term)
     expect(first.signal.aborted).toBe(true)
     await store.transaction((tx) => fence(tx, (b.term ?? c.term) as Term))

@@ -1,6 +1,6 @@
 /**
  * Redis alone loses mutual exclusion on a failover to a replica that lacks the last grant. Both holders then believe that
- * they hold, under tokens that may be equal; the guard in the database lets only one of them write.
+ * they hold. The second has the higher token, so the guard refuses the first once the second has written.
  */
 import { fence } from 'holdfast/fence'
 import { createLocks } from 'holdfast/lock'
@@ -17,7 +17,7 @@ const server: Server =
 
 describeWith(server, 'Redis with a replica', () => {
   it.each(['the first', 'the second'])(
-    'has two holders after a failover, and the guard accepts only one of them when %s writes first',
+    'has two holders after a failover, and the guard then refuses the first when %s writes first',
     async (first) => {
       const [primaryServer, replicaServer] = await Promise.all([ownRedis(), ownRedis()])
       if (primaryServer === undefined || replicaServer === undefined)
@@ -42,14 +42,13 @@ describeWith(server, 'Redis with a replica', () => {
         const two = await after.acquire('account', { ttlMs: 60_000 })
 
         expect([one.isHeld(), two.isHeld()]).toEqual([true, true]) // mutual exclusion is lost
-        expect(two.token).toBe(one.token) // and the token repeats
-        const [early, late] = first === 'the first' ? [one, two] : [two, one]
-        await store.transaction((tx) => fence(tx, early))
-        await expect(store.transaction((tx) => fence(tx, late))).rejects.toMatchObject({
+        expect(two.token).toBeGreaterThan(one.token)
+        if (first === 'the first') await store.transaction((tx) => fence(tx, one))
+        await store.transaction((tx) => fence(tx, two))
+        await expect(store.transaction((tx) => fence(tx, one))).rejects.toMatchObject({
           code: 'STALE_FENCE',
-          details: { presented: late.token, current: early.token },
+          details: { presented: one.token, current: two.token },
         })
-        await store.transaction((tx) => fence(tx, early))
         await two.release()
       } finally {
         primary.disconnect()

@@ -11,7 +11,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import type { StoreAt } from '../support/store-at.ts'
 import { freshStore } from '../support/stores.ts'
 import { until } from '../support/wait.ts'
-import { passTime, request, type StoredLock, storedLock, TTL_MS } from './stored-lock.ts'
+import { AHEAD, lockAhead, passTime, request, type StoredLock, storedLock, TTL_MS } from './stored-lock.ts'
 
 let opened: StoreAt
 let other: pg.Pool
@@ -29,10 +29,10 @@ afterAll(async () => {
   await other.end()
   await opened[Symbol.asyncDispose]()
 })
-beforeEach(() => {
+beforeEach(async () => {
   a = storeLocks(store)
   b = storeLocks(postgres(other))
-  name = randomUUID()
+  name = await lockAhead(store)
 })
 
 type Call = () => Promise<unknown>
@@ -67,7 +67,7 @@ async function inOrder(first: Call, second: Call): Promise<[unknown, unknown]> {
 const join = { wait: true }
 const take = async (engine: LockEngine, asked: LockRequest): Promise<string> => {
   const answer = await engine.ask(asked, join)
-  return answer.kind === 'held' ? `held ${answer.token}` : answer.kind
+  return answer.kind === 'held' ? `held ${answer.token - AHEAD}` : answer.kind
 }
 
 interface Meeting {
@@ -152,8 +152,12 @@ describe.each(Object.entries(meetings))('a second request meets %s', (_, { befor
 })
 
 it('of two that take a new name at once, one has it and the other waits', async () => {
+  name = randomUUID()
   const [mine, theirs] = [request(name), request(name)]
   const answers = await Promise.all([take(a, mine), take(b, theirs)])
-  expect(answers.sort()).toEqual(['held 1', 'waiting'])
-  expect(await storedLock(store, name)).toMatchObject({ place: 'document', token: 2n })
+  const info = await a.show(name)
+  const [held, waiting] = [info?.holders[0]?.token as bigint, info?.waiters[0]?.token]
+  expect(answers.sort()).toEqual([`held ${held - AHEAD}`, 'waiting'])
+  expect(waiting).toBeGreaterThan(held)
+  expect(await storedLock(store, name)).toMatchObject({ place: 'document', token: waiting })
 })

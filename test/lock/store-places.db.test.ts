@@ -1,12 +1,11 @@
 /** Where the entries of a stored lock stand: one that is alone in the columns of its row, others in the document. */
-import { randomUUID } from 'node:crypto'
 import type { Store } from 'holdfast'
 import { type LockEngine, type LockRequest, storeLocks } from 'holdfast/lock'
 import { seededRandom } from 'holdfast/testing'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { freshStore, storeKinds } from '../support/stores.ts'
 import { type ModelEntry, ModelLock } from './model-lock.ts'
-import { passTime, request, storedLock, TTL_MS } from './stored-lock.ts'
+import { AHEAD, lockAhead, passTime, request, storedLock, TTL_MS } from './stored-lock.ts'
 
 describe.each(storeKinds)('a lock on %s', (kind) => {
   let opened: Awaited<ReturnType<typeof freshStore>>
@@ -20,10 +19,10 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
     store = opened.store
   })
   afterAll(() => opened[Symbol.asyncDispose]())
-  beforeEach(() => {
+  beforeEach(async () => {
     a = storeLocks(store)
     b = storeLocks(store)
-    name = randomUUID()
+    name = await lockAhead(store)
   })
   const stored = () => storedLock(store, name)
   const join = { wait: true }
@@ -34,7 +33,7 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
   }
 
   it('stands in the columns while it is held by one, as often as it is taken', async () => {
-    for (const token of [1n, 2n, 3n]) {
+    for (const token of [AHEAD + 1n, AHEAD + 2n, AHEAD + 3n]) {
       const mine = request(name)
       expect(await grant(a, mine)).toBe(token)
       expect(await stored()).toEqual({ place: 'columns', token, holders: [mine.holder] })
@@ -53,17 +52,21 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
     const [one, two, three] = [request(name), request(name), request(name)]
     await grant(a, one)
     expect((await b.ask(two, join)).kind).toBe('waiting')
-    expect(await stored()).toEqual({ place: 'document', token: 2n, holders: [one.holder, two.holder] })
+    expect(await stored()).toEqual({
+      place: 'document',
+      token: AHEAD + 2n,
+      holders: [one.holder, two.holder],
+    })
     const info = await a.show(name)
-    expect(info?.holders).toMatchObject([{ holder: one.holder, token: 1n, mode: 'exclusive' }])
-    expect(info?.waiters).toMatchObject([{ holder: two.holder, token: 2n, mode: 'exclusive' }])
+    expect(info?.holders).toMatchObject([{ holder: one.holder, token: AHEAD + 1n, mode: 'exclusive' }])
+    expect(info?.waiters).toMatchObject([{ holder: two.holder, token: AHEAD + 2n, mode: 'exclusive' }])
     expect(await a.release(one)).toBe(true)
-    expect(await stored()).toEqual({ place: 'document', token: 2n, holders: [two.holder] })
-    expect(await grant(b, two)).toBe(2n)
+    expect(await stored()).toEqual({ place: 'document', token: AHEAD + 2n, holders: [two.holder] })
+    expect(await grant(b, two)).toBe(AHEAD + 2n)
     expect(await b.release(two)).toBe(true)
-    expect(await stored()).toEqual({ place: 'columns', token: 2n, holders: [] })
-    expect(await grant(b, three)).toBe(3n)
-    expect(await stored()).toEqual({ place: 'columns', token: 3n, holders: [three.holder] })
+    expect(await stored()).toEqual({ place: 'columns', token: AHEAD + 2n, holders: [] })
+    expect(await grant(b, three)).toBe(AHEAD + 3n)
+    expect(await stored()).toEqual({ place: 'columns', token: AHEAD + 3n, holders: [three.holder] })
   })
 
   it('a waiter that gives up leaves the holder where it is', async () => {
@@ -71,8 +74,8 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
     await grant(a, one)
     await b.ask(two, join)
     expect(await b.release(two)).toBe(true)
-    expect(await stored()).toEqual({ place: 'document', token: 2n, holders: [one.holder] })
-    expect(await grant(a, one)).toBe(1n)
+    expect(await stored()).toEqual({ place: 'document', token: AHEAD + 2n, holders: [one.holder] })
+    expect(await grant(a, one)).toBe(AHEAD + 1n)
     expect(await a.renew(one)).toBeDefined()
     expect(await a.release(one)).toBe(true)
     expect(await stored()).toMatchObject({ place: 'columns', holders: [] })
@@ -84,14 +87,18 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
   ] as const)('a %s one lets its like in beside it, and no other', async (mode, limit) => {
     const like = (): LockRequest => request(name, { mode, limit })
     const [one, two] = [like(), like()]
-    expect(await grant(a, one)).toBe(1n)
-    expect(await stored()).toEqual({ place: 'columns', token: 1n, holders: [one.holder] })
-    expect((await a.show(name))?.holders).toMatchObject([{ holder: one.holder, mode, token: 1n }])
+    expect(await grant(a, one)).toBe(AHEAD + 1n)
+    expect(await stored()).toEqual({ place: 'columns', token: AHEAD + 1n, holders: [one.holder] })
+    expect((await a.show(name))?.holders).toMatchObject([{ holder: one.holder, mode, token: AHEAD + 1n }])
     expect((await b.ask(request(name), { wait: false })).kind).toBe('refused')
-    expect(await stored()).toEqual({ place: 'columns', token: 1n, holders: [one.holder] })
+    expect(await stored()).toEqual({ place: 'columns', token: AHEAD + 1n, holders: [one.holder] })
     const answer = await b.ask(two, { wait: false })
-    expect(answer).toMatchObject({ kind: 'held', token: 2n })
-    expect(await stored()).toEqual({ place: 'document', token: 2n, holders: [one.holder, two.holder] })
+    expect(answer).toMatchObject({ kind: 'held', token: AHEAD + 2n })
+    expect(await stored()).toEqual({
+      place: 'document',
+      token: AHEAD + 2n,
+      holders: [one.holder, two.holder],
+    })
     expect((await b.ask(like(), { wait: false })).kind).toBe(mode === 'shared' ? 'held' : 'refused')
     expect((await b.ask(request(name), join)).kind).toBe('waiting')
     expect(await a.release(one)).toBe(true)
@@ -105,8 +112,8 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
     expect(await a.show(name)).toBeUndefined()
     expect(await a.list({ limit: 1_000 })).not.toContainEqual(expect.objectContaining({ name }))
     expect(await a.renew(old)).toBeUndefined()
-    expect(await grant(b, next)).toBe(2n)
-    expect(await stored()).toEqual({ place: 'columns', token: 2n, holders: [next.holder] })
+    expect(await grant(b, next)).toBe(AHEAD + 2n)
+    expect(await stored()).toEqual({ place: 'columns', token: AHEAD + 2n, holders: [next.holder] })
     expect(await a.renew(old)).toBeUndefined()
     expect(await a.release(old)).toBe(false)
     expect((await a.ask(old, { wait: false })).kind).toBe('refused')
@@ -120,8 +127,8 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
     await a.ask(request(name), join)
     await passTime(store, TTL_MS + 1)
     expect(await stored()).toMatchObject({ place: 'document' })
-    expect(await grant(b, next)).toBe(3n)
-    expect(await stored()).toEqual({ place: 'columns', token: 3n, holders: [next.holder] })
+    expect(await grant(b, next)).toBe(AHEAD + 3n)
+    expect(await stored()).toEqual({ place: 'columns', token: AHEAD + 3n, holders: [next.holder] })
   })
 
   it('is renewed in the columns, and by the same call when it was moved meanwhile', async () => {
@@ -154,13 +161,13 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
     const mine = request(name)
     await grant(a, mine)
     await passTime(store, 30_000)
-    expect(await grant(a, mine)).toBe(1n)
+    expect(await grant(a, mine)).toBe(AHEAD + 1n)
     const [entry] = (await a.show(name))?.holders ?? []
     expect(entry?.leftMs).toBeGreaterThan(50_000)
     expect(entry?.ageMs).toBeGreaterThanOrEqual(30_000)
     expect((await b.ask(request(name), { wait: false })).kind).toBe('refused')
     expect((await a.show(name))?.holders[0]?.ageMs).toBeGreaterThanOrEqual(30_000)
-    expect(await stored()).toEqual({ place: 'columns', token: 1n, holders: [mine.holder] })
+    expect(await stored()).toEqual({ place: 'columns', token: AHEAD + 1n, holders: [mine.holder] })
   })
 
   it('asked for again by who has waited before, when it is free, stands in the columns', async () => {
@@ -169,20 +176,20 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
     await b.ask(two, join)
     await a.release(one)
     await a.release(two) // not by the engine that has seen it wait
-    expect(await grant(b, two)).toBe(3n)
-    expect(await stored()).toEqual({ place: 'columns', token: 3n, holders: [two.holder] })
+    expect(await grant(b, two)).toBe(AHEAD + 3n)
+    expect(await stored()).toEqual({ place: 'columns', token: AHEAD + 3n, holders: [two.holder] })
     expect(await b.release(two)).toBe(true)
   })
 
   it('is taken away by force from who holds it alone', async () => {
     const mine = request(name)
     await grant(a, mine)
-    expect((await b.expel(name))?.holders).toMatchObject([{ holder: mine.holder, token: 1n }])
+    expect((await b.expel(name))?.holders).toMatchObject([{ holder: mine.holder, token: AHEAD + 1n }])
     expect(await b.expel(name)).toBeUndefined()
     expect(await a.renew(mine)).toBeUndefined()
     expect(await a.release(mine)).toBe(false)
-    expect(await stored()).toEqual({ place: 'columns', token: 1n, holders: [] })
-    expect(await grant(b, request(name))).toBe(2n)
+    expect(await stored()).toEqual({ place: 'columns', token: AHEAD + 1n, holders: [] })
+    expect(await grant(b, request(name))).toBe(AHEAD + 2n)
   })
 
   const seeds = kind === 'sqlite' ? 60 : 25
@@ -193,8 +200,9 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
   async function sequence(seed: number): Promise<void> {
     const random = seededRandom(seed)
     const pick = <T>(from: readonly T[]): T => from[Math.floor(random() * from.length)] as T
-    const own = randomUUID()
+    const own = await lockAhead(store)
     const model = new ModelLock()
+    model.token = AHEAD
     const kinds = [
       { mode: 'exclusive', limit: 1 },
       { mode: 'shared', limit: 1_000_000_000 },
@@ -233,7 +241,7 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
       const brief = ({ holder, mode, token }: Pick<ModelEntry, 'holder' | 'mode' | 'token'>) =>
         `${holder} ${mode} ${token}`
       expect(shown.map(brief).sort(), said).toEqual(model.running().map(brief).sort())
-      if (model.token > 0n) expect((await storedLock(store, own)).token, said).toBe(model.token)
+      expect((await storedLock(store, own)).token, said).toBe(model.token)
     }
   }
 })

@@ -63,13 +63,15 @@ describe.each(storeKinds)('tables of locks at revision 1 on %s', (kind) => {
     expect(await storedLock(store, 'held')).toEqual({ place: 'document', token: 9n, holders: ['r', 'w'] })
     expect((await engine.expel('held'))?.holders).toMatchObject([{ holder: 'r' }])
     expect(await engine.release(request('held', { holder: 'w' }))).toBe(true)
-    for (const [name, token] of [
+    for (const [name, least] of [
       ['held', 10n],
       ['free', 5n],
       ['new', 1n],
     ] as const) {
       const mine = request(name)
-      expect(await engine.ask(mine, { wait: false })).toMatchObject({ kind: 'held', token })
+      const answer = await engine.ask(mine, { wait: false })
+      const token = answer.kind === 'held' ? answer.token : 0n
+      expect(token).toBeGreaterThanOrEqual(least)
       expect(await storedLock(store, name)).toEqual({ place: 'columns', token, holders: [mine.holder] })
       expect(await engine.release(mine)).toBe(true)
     }

@@ -54,6 +54,18 @@ export async function passTime(store: Store, ms: number): Promise<void> {
   })
 }
 
+/** A token far ahead of the clock. The tokens after it grow by one. */
+export const AHEAD = 2n ** 60n
+
+/** Stores a free lock whose last token is `AHEAD`, and returns its name. */
+export async function lockAhead(store: Store): Promise<string> {
+  const name = randomUUID()
+  await store.execute(
+    sql`insert into ${store.table('lock')} (name, token, entries, changed_ms, until_ms) values (${name}, ${AHEAD}, '[]', 0, 0)`,
+  )
+  return name
+}
+
 export const TTL_MS = 60_000
 
 /** An exclusive request for `name`, unless told otherwise. */

@@ -29,7 +29,7 @@ const READ_AT_ONCE = 100
  * Locks in one Redis instance: fast, and as durable as its memory. `acquire` is one script call and so is `release`.
  *
  * What it survives: a restart with `appendfsync always`. On failover to a replica the last grants may be missing, and two
- * holders can then both believe that they hold; tokens of the second may repeat those of the first. What refuses the
+ * holders can then both believe that they hold; the second has the higher token if the clocks agree. What refuses the
  * stale one is the guard, by token and holder. Leases are judged by Redis's wall clock: set forward, they end early.
  */
 export function redisLocks(client: RedisLike, options: RedisLocksOptions = {}): LockEngine {

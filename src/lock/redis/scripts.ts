@@ -88,16 +88,13 @@ end
  * lock that was free, or {kind, ahead, token, now, when to look: the end of who has to go first}.
  *
  * One counter serves all names, so nothing is left behind by a name that is used once; numbers that are drawn in vain do not
- * matter. One that is missing (new, or lost with its data) starts with the time of day in microseconds, so that tokens
- * after a loss of everything are higher still. All of a script is one step.
+ * matter. The counter is at least the time of day in microseconds, so that tokens still grow after Redis has lost its
+ * latest writes or all of them. All of a script is one step.
  */
 export const ASK = new Script(
-  `local token = redis.call('INCR', KEYS[2])
-if token == 1 then
-  local t = redis.call('TIME')
-  token = t[1] * 1000000 + t[2]
-  redis.call('SET', KEYS[2], string.format('%.0f', token))
-end
+  `local time = redis.call('TIME')
+local token = math.max((redis.call('GET', KEYS[2]) or 0) + 1, time[1] * 1000000 + time[2])
+redis.call('SET', KEYS[2], string.format('%.0f', token))
 if redis.call('SET', KEYS[1], string.format('%.0f', token) .. ARGV[1], 'NX', 'PX', ARGV[2]) then return token end
 local number = token
 token = string.format('%.0f', token)

@@ -13,7 +13,8 @@ type Entry = Pick<LockRequest, 'name' | 'holder'>
  */
 export function takeStatement(store: Store, { name, holder, mode, limit, ttlMs }: LockRequest): Sql {
   const { greatest, nowMs } = store.dialect
-  return sql`update ${store.table('lock')} set token = token + 1, changed_ms = ${greatest}(changed_ms, ${nowMs}),
+  return sql`update ${store.table('lock')} set token = ${greatest}(token + 1, ${nowMs} * 1000),
+      changed_ms = ${greatest}(changed_ms, ${nowMs}),
       until_ms = ${greatest}(changed_ms, ${nowMs}) + ${ttlMs}, holder = ${holder}, mode = ${mode}, holders_max = ${Math.min(limit, LIMIT_MAX)}
     where name = ${name} and until_ms <= ${greatest}(changed_ms, ${nowMs}) returning cast(token as text) as token`
 }
@@ -40,13 +41,15 @@ export function askStatement(store: Store, request: LockRequest, wait: boolean):
   const { name, holder, mode, ttlMs } = request
   const limit = Math.min(request.limit, LIMIT_MAX)
   const table = store.table('lock')
-  const { nowMs } = store.dialect
+  const { greatest, nowMs } = store.dialect
+  const next = sql`${greatest}(l.token + 1, excluded.token)`
   if (store.dialect.name === 'sqlite') {
     return sql`insert into ${table} as l (name, token, entries, changed_ms, until_ms, holder, mode, holders_max)
-      select ${name}, 1, '[]', now, now + ${ttlMs}, ${holder}, ${mode}, ${limit} from (select ${nowMs} as now) where true
+      select ${name}, now * 1000, '[]', now, now + ${ttlMs}, ${holder}, ${mode}, ${limit} from (select ${nowMs} as now) where true
       on conflict (name) do update set (token, entries, changed_ms, until_ms, holder, mode, holders_max) = (
-        select l.token + added, case when added and running > 0 then json_insert(kept, '$[#]', json_object('h', ${holder}, 'm', ${mode},
-            'l', ${limit}, 't', cast(l.token + 1 as text), 'u', now + ${ttlMs}, 'a', now)) when l.until_ms is null then kept else '[]' end,
+        select case when added then ${next} else l.token end,
+          case when added and running > 0 then json_insert(kept, '$[#]', json_object('h', ${holder}, 'm', ${mode},
+            'l', ${limit}, 't', cast(${next} as text), 'u', now + ${ttlMs}, 'a', now)) when l.until_ms is null then kept else '[]' end,
           ${columnsAfter(sql`now + ${ttlMs}`)}
         from (
           select now, count(value) as running, coalesce(max(value ->> 'h' = ${holder}), 0) as mine,
@@ -60,11 +63,12 @@ export function askStatement(store: Store, request: LockRequest, wait: boolean):
       returning ${QUEUE.sqlite} as queue, changed_ms`
   }
   return sql`insert into ${table} as l (name, token, entries, changed_ms, until_ms, holder, mode, holders_max)
-    select ${name}::text, 1, '[]'::jsonb, now, now + ${ttlMs}::bigint, ${holder}::text, ${mode}::text, ${limit}::integer
+    select ${name}::text, now * 1000, '[]'::jsonb, now, now + ${ttlMs}::bigint, ${holder}::text, ${mode}::text, ${limit}::integer
     from (select ${nowMs} as now) as clock
     on conflict (name) do update set (token, entries, changed_ms, until_ms, holder, mode, holders_max) = (
-      select l.token + added::int, case when added and running > 0 then kept || jsonb_build_array(jsonb_build_object('h', ${holder}::text, 'm', ${mode}::text,
-          'l', ${limit}::integer, 't', (l.token + 1)::text, 'u', now + ${ttlMs}::bigint, 'a', now)) when l.until_ms is null then kept else '[]' end,
+      select case when added then ${next} else l.token end,
+        case when added and running > 0 then kept || jsonb_build_array(jsonb_build_object('h', ${holder}::text, 'm', ${mode}::text,
+          'l', ${limit}::integer, 't', ${next}::text, 'u', now + ${ttlMs}::bigint, 'a', now)) when l.until_ms is null then kept else '[]' end,
         ${columnsAfter(sql`now + ${ttlMs}::bigint`)}
       from (
         select now, count(value) as running, coalesce(bool_or(value ->> 'h' = ${holder}), false) as mine,

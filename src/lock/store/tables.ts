@@ -14,7 +14,8 @@ import type { TableSet } from '../../store/migrations.ts'
  * Most locks are held alone, and then two short updates by key, without any JSON, take and release them.
  *
  * Times are on the store's clock, and `changed_ms` never goes back; tokens in JSON are text, so that it keeps all digits. `token`
- * is the last one that was given out: it must not go back, so the row stays.
+ * is the last one that was given out: it must not go back, so the row stays. A new token is also at least the store's
+ * time in microseconds, so that it exceeds the tokens of commits that a failover or a restore has lost.
  */
 export const lockTables: TableSet = {
   capability: 'lock',

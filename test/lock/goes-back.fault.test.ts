@@ -1,0 +1,73 @@
+import { type Store, silentLog } from 'holdfast'
+import { type FencedLock, fence } from 'holdfast/fence'
+import { createLocks, election, storeLocks, type Term } from 'holdfast/lock'
+import { describe, expect, it } from 'vitest'
+import { aborted } from '../../src/core/abort.ts'
+import { keepStore } from '../support/go-back.ts'
+import { freshStore, storeKinds } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
+import { request } from './stored-lock.ts'
+
+const present = (store: Store, lock: FencedLock) => store.transaction((tx) => fence(tx, lock))
+const LONG = { ttlMs: 600_000 }
+
+describe.each(storeKinds)('locks on %s that goes back in time', (kind) => {
+  it.each(['new', 'used'])(
+    'fences accept the next holder of a %s name and refuse the former',
+    async (name) => {
+      await using opened = await freshStore(kind)
+      await using elsewhere = await freshStore('sqlite')
+      await using locks = createLocks(opened.store)
+      await (await locks.acquire('used', LONG)).release()
+      const goBack = await keepStore(opened)
+      await (await locks.acquire(name, LONG)).release()
+      const former = await locks.acquire(name, LONG)
+      for (const { store } of [opened, elsewhere]) await present(store, former)
+      await goBack()
+
+      const next = await locks.acquire(name, LONG)
+      for (const { store } of [opened, elsewhere]) {
+        await present(store, next)
+        await expect(present(store, former)).rejects.toMatchObject({ code: 'STALE_FENCE' })
+      }
+      expect(await former.release()).toBe(false)
+      expect(await next.release()).toBe(true)
+    },
+  )
+
+  it('a waiter whose place was lost joins again with a higher token', async () => {
+    await using opened = await freshStore(kind)
+    const engine = storeLocks(opened.store)
+    const waiter = request('a', LONG)
+    const join = async (): Promise<bigint> => {
+      await engine.ask(waiter, { wait: true })
+      return (await engine.show('a'))?.waiters[0]?.token as bigint
+    }
+    await engine.ask(request('a', LONG), { wait: true })
+    const goBack = await keepStore(opened)
+    const lost = await join()
+    await goBack()
+    expect(await join()).toBeGreaterThan(lost)
+  })
+
+  it('a leader whose term was lost ends it and leads again', async () => {
+    await using opened = await freshStore(kind)
+    await using elsewhere = await freshStore('sqlite')
+    await using locks = createLocks(opened.store, { log: silentLog })
+    const goBack = await keepStore(opened)
+    const terms: Term[] = []
+    await using _candidate = election(locks, 'cron', { ttlMs: 3_000, log: silentLog }).run(
+      async (term) => {
+        terms.push(term)
+        await aborted(term.signal)
+      },
+      { pauseMs: 0 },
+    )
+    const former = await until(() => terms[0])
+    await present(elsewhere.store, former)
+    await goBack()
+
+    await present(elsewhere.store, await until(() => terms[1]))
+    expect(former.signal.aborted).toBe(true)
+  })
+})
