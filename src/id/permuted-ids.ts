@@ -1,4 +1,4 @@
-import { type Logger, toLog } from '../core/log.ts'
+import { type Log, type Logger, toLog } from '../core/log.ts'
 import { checkOptions, isCount, optionsOf } from '../core/options.ts'
 import { IdsStoppedError } from './errors.ts'
 import { composeRaw, type IdParts, isInstance, splitRaw } from './layout.ts'
@@ -18,7 +18,7 @@ export interface PermutedIdsOptions {
   readonly blockSize?: number
   /** True (the default) reserves the next block while the last quarter of one is used. */
   readonly prefetch?: boolean
-  /** Where the warning about public keys goes. Default: `process.emitWarning`. */
+  /** Receives warnings. Default: the console, and `process.emitWarning` for the warning about public keys. */
   readonly log?: Logger
 }
 
@@ -79,7 +79,7 @@ export function permutedIds(options: PermutedIdsOptions): PermutedIds {
     ],
   )
   if (permutation.warnPublicKeys) warnOfPublicKeys(permutation, log)
-  return new Generator({ instance, source, permutation, blockSize, prefetch })
+  return new Generator({ instance, source, permutation, blockSize, prefetch, log: toLog(log) })
 }
 
 const WINDOW = 256
@@ -92,6 +92,7 @@ interface Resolved {
   readonly permutation: Permutation
   readonly blockSize: number
   readonly prefetch: boolean
+  readonly log: Log
 }
 
 interface Opened {
@@ -118,6 +119,8 @@ class Generator implements PermutedIds {
   #opening: Promise<Opened> | undefined
   #block: Block = { first: 0, left: 0 }
   #nextBlock: Block | undefined
+  /** The first sequence number after all blocks of this generator. */
+  #reservedEnd = 0
   #reserving: Promise<void> | undefined
   #closing: Promise<void> | undefined
 
@@ -246,9 +249,27 @@ class Generator implements PermutedIds {
       this.#opening = undefined // a file that another has may be free later
       throw error
     }
-    const first = await opened.source.reserve(count)
+    const first = await this.#reserveUnused(opened, count)
     this.#checkHeld()
     this.#nextBlock = { first, left: count }
+  }
+
+  /** A counter that went back in time returns numbers again. Moves it past the blocks of this generator. */
+  async #reserveUnused({ source, instance }: Opened, count: number): Promise<number> {
+    let first = await source.reserve(count)
+    if (first < this.#reservedEnd) {
+      this.#options.log.warn(
+        'the id counter went back in time; other generators of this instance may repeat ids unless they have notBelow',
+        { instance, found: first, reserved: this.#reservedEnd },
+      )
+    }
+    while (first < this.#reservedEnd) {
+      const gap = this.#reservedEnd - first - count
+      if (gap > 0) await source.reserve(Math.min(gap, RESERVE_MAX))
+      first = await source.reserve(count)
+    }
+    this.#reservedEnd = first + count
+    return first
   }
 
   async #open(): Promise<Opened> {

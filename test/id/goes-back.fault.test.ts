@@ -1,0 +1,38 @@
+import { silentLog } from 'holdfast'
+import { multiplicative, permutedIds, storeCounter } from 'holdfast/id'
+import { describe, expect, it, vi } from 'vitest'
+import { keepStore } from '../support/go-back.ts'
+import { freshStore, storeKinds } from '../support/stores.ts'
+
+const options = { instance: 1, permutation: multiplicative('public'), blockSize: 2, prefetch: false }
+
+describe.each(storeKinds)('an id counter on %s that goes back in time', (kind) => {
+  it('is moved forward by a running generator, which repeats no id', async () => {
+    await using opened = await freshStore(kind)
+    const warn = vi.fn()
+    const source = storeCounter(opened.store)
+    await using ids = permutedIds({ ...options, source, log: { ...silentLog, warn } })
+    const made = [await ids.next()]
+    const goBack = await keepStore(opened)
+    for (let i = 0; i < 9; i++) made.push(await ids.next())
+    await goBack()
+    for (let i = 0; i < 5; i++) made.push(await ids.next())
+    await using later = permutedIds({ ...options, source })
+    for (let i = 0; i < 5; i++) made.push(await later.next())
+    expect(new Set(made).size).toBe(20)
+    expect(warn).toHaveBeenCalledOnce()
+  })
+
+  it('repeats ids in a new generator unless it has notBelow', async () => {
+    await using opened = await freshStore(kind)
+    const firstId = async (notBelow: bigint): Promise<bigint> => {
+      await using ids = permutedIds({ ...options, source: storeCounter(opened.store, { notBelow }) })
+      return ids.decode(await ids.next()).sequence
+    }
+    const goBack = await keepStore(opened)
+    const lost = await firstId(0n)
+    await goBack()
+    expect(await firstId(0n)).toBe(lost)
+    expect(await firstId(100n)).toBe(100n)
+  })
+})
