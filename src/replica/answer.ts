@@ -63,16 +63,23 @@ async function readVectors(
     after === undefined
       ? sql``
       : sql` and (collection > ${after[0]} or (collection = ${after[0]} and record_key > ${after[1]}))`
-  const rows = await store.read<{ collection: string; record_key: string; vector: string; dead: unknown }>(
-    sql`select collection, record_key, vector, dead from ${store.table('replica_record')}
+  const rows = await store.read<{
+    collection: string
+    record_key: string
+    vector: string
+    dead: unknown
+    digest: unknown
+  }>(
+    sql`select collection, record_key, vector, dead, digest from ${store.table('replica_record')}
       where bucket = ${bucket}${from} order by collection, record_key limit ${PAGE}`,
   )
   return {
-    records: rows.map(({ collection, record_key, vector, dead }) => [
+    records: rows.map(({ collection, record_key, vector, dead, digest }) => [
       collection,
       record_key,
       encodeVector(decodeContextColumn(vector)),
       Number(dead),
+      Number(digest),
     ]),
     more: rows.length === PAGE,
   }

@@ -6,6 +6,9 @@ import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
 import { NotConfirmedError } from './errors.ts'
 import { readPeers, readStoreNow } from './members.ts'
+import { isHere } from './read.ts'
+import { recordState } from './record.ts'
+import { loadRecord } from './records.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 import type { Change } from './write.ts'
 
@@ -59,7 +62,9 @@ export async function waitForMembers(
   const committedBeforeMs = await readStoreNow(store)
   for (let pauseMs = POLL_MIN_MS; ; pauseMs = Math.min(pauseMs * 1.5, POLL_MAX_MS)) {
     const known = await membersWith(store, change, committedBeforeMs)
-    const having = members.filter((member) => member === id || known.has(member))
+    const having = (await isKept(store, change))
+      ? members.filter((member) => member === id || known.has(member))
+      : []
     if (having.length >= writtenBy) return having
     const leftMs = endMs - clock.monotonic()
     if (leftMs <= 0) throw new NotConfirmedError(having, writtenBy, timeoutMs)
@@ -73,6 +78,11 @@ export async function waitForMembers(
 
 const POLL_MIN_MS = 4
 const POLL_MAX_MS = 100
+
+/** A pull proves nothing about a change that this store has lost by going back in time. */
+async function isKept(store: Store, change: Change): Promise<boolean> {
+  return isHere(store, change, (await loadRecord(store, change)) ?? recordState.empty, change.context)
+}
 
 async function membersWith(store: Store, change: Change, sinceMs: number): Promise<ReadonlySet<ReplicaId>> {
   const acks = await store.read<{ replica: string }>(

@@ -121,3 +121,16 @@ export async function readStoreNow(store: Store): Promise<number> {
   const [row] = await store.read<{ now_ms: unknown }>(sql`select ${store.dialect.nowMs} as now_ms`)
   return Number(row?.now_ms)
 }
+
+/**
+ * Returns a bound for the counts of this replica that its records no longer show. Those of pruned records are stored.
+ * Those of commits that a failover or a restore has lost are below the store's time in microseconds.
+ */
+export async function readCountFloor(tx: Transaction, replica: ReplicaId): Promise<number> {
+  const { store } = tx
+  const [row] = await tx.query<{ now_ms: unknown; pruned: unknown }>(
+    sql`select ${store.dialect.nowMs} as now_ms, coalesce(max(count_floor), 0) as pruned
+      from ${store.table('replica_member')} where replica = ${replica}`,
+  )
+  return Math.max(Number(row?.now_ms) * 1_000, Number(row?.pruned))
+}

@@ -4,7 +4,7 @@ import type { Transaction } from '../store/transaction.ts'
 import type { Collection } from './collection.ts'
 import { readFloors } from './members.ts'
 import { decodeValue } from './policy.ts'
-import { isDead, type RecordId, type RecordState, recordState } from './record.ts'
+import { isDead, mergeRecords, type RecordId, type RecordState, recordState } from './record.ts'
 import { changeRecord } from './records.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 import { noteConflict } from './write.ts'
@@ -56,7 +56,7 @@ export async function mergeIncoming(
       return undefined
     }
     await checkMemory(settings, tx, record, { ours, theirs })
-    const merged = recordState.merge(ours ?? recordState.empty, theirs)
+    const merged = mergeRecords(ours ?? recordState.empty, theirs)
     if (merged === ours) return undefined
     kind = 'merged'
     after = merged
@@ -90,7 +90,7 @@ async function checkVersions(
   }
 }
 
-/** A store that was restored from a backup has forgotten writes that others have, and may give their dots again. */
+/** A store that was restored from a backup has forgotten writes that others have. */
 async function checkMemory(
   { options, onForgotten }: MergeSettings,
   tx: Transaction,

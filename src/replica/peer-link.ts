@@ -51,7 +51,11 @@ export interface SumsAnswer {
 }
 
 export interface VectorsAnswer {
-  readonly records: readonly (RecordId & { readonly context: VersionVector; readonly dead: boolean })[]
+  readonly records: readonly (RecordId & {
+    readonly context: VersionVector
+    readonly dead: boolean
+    readonly digest: number
+  })[]
   readonly more: boolean
 }
 
@@ -113,10 +117,10 @@ export function decodeVectors(json: unknown): VectorsAnswer {
   if (!Array.isArray(records)) throw malformed('$.records', 'must be a list')
   return {
     records: records.map((entry, i) => {
-      const [collection, key, vector, dead] = Array.isArray(entry) ? entry : []
+      const [collection, key, vector, dead, digest] = Array.isArray(entry) ? entry : []
       if (!isPair([collection, key]))
         throw malformed(`$.records[${i}]`, 'must begin with a collection and a key')
-      return { collection, key, context: decodeVector(vector), dead: dead === 1 }
+      return { collection, key, context: decodeVector(vector), dead: dead === 1, digest: Number(digest) }
     }),
     more: more === true,
   }

@@ -1,4 +1,4 @@
-import { compareVectors, type ReplicaId, type VersionVector } from '../causality/index.ts'
+import { compareVectors, type ReplicaId } from '../causality/index.ts'
 import { orAbort } from '../core/abort.ts'
 import { isHoldfastError } from '../core/errors.ts'
 import type { Log } from '../core/log.ts'
@@ -111,23 +111,21 @@ async function missing(store: Store, page: VectorsAnswer['records']): Promise<Re
     { name: 'collection', type: 'text' },
     { name: 'record_key', type: 'text' },
   ] as const
-  const rows = await store.read<{ collection: string; record_key: string; vector: string }>(
-    sql`select r.collection, r.record_key, r.vector from ${store.table('replica_record')} r
+  const rows = await store.read<{ collection: string; record_key: string; vector: string; digest: unknown }>(
+    sql`select r.collection, r.record_key, r.vector, r.digest from ${store.table('replica_record')} r
       join ${store.dialect.rowsAs(
         'wanted',
         columns,
         page.map(({ collection, key }) => [collection, key]),
       )} on r.collection = wanted.collection and r.record_key = wanted.record_key`,
   )
-  const here = new Map(rows.map((row) => [JSON.stringify([row.collection, row.record_key]), row.vector]))
-  return page.filter(({ collection, key, context, dead }) => {
-    const vector = here.get(JSON.stringify([collection, key]))
-    return vector === undefined ? !dead : hasMore(context, decodeContextColumn(vector))
+  const here = new Map(rows.map((row) => [JSON.stringify([row.collection, row.record_key]), row]))
+  return page.filter(({ collection, key, context, dead, digest }) => {
+    const ours = here.get(JSON.stringify([collection, key]))
+    if (ours === undefined) return !dead
+    const order = compareVectors(context, decodeContextColumn(ours.vector))
+    return order === 'equal' ? digest !== Number(ours.digest) : order !== 'before'
   })
-}
-
-function hasMore(theirs: VersionVector, ours: VersionVector): boolean {
-  return ['after', 'concurrent'].includes(compareVectors(theirs, ours))
 }
 
 /** One transaction for all; where one of them cannot be taken, each by itself, so that the others are. */

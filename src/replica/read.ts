@@ -53,7 +53,8 @@ export async function readHere(
   }
 }
 
-async function isHere(
+/** Returns whether this store has all that the context `atLeast` has seen of the record. */
+export async function isHere(
   on: Store | Transaction,
   record: RecordId,
   state: RecordState,

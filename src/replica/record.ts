@@ -1,16 +1,19 @@
 import { createHash } from 'node:crypto'
 import {
   compareStamps,
+  compareVectors,
   decodeStamp,
   encodeStamp,
   encodeVector,
   type MultiValue,
+  mergeVectors,
   multiValue,
   nextStamp,
   type ReplicaId,
   type Stamp,
   type VersionVector,
 } from '../causality/index.ts'
+import { mergeDots } from '../causality/live-dots.ts'
 
 /** What a write left: a value in its JSON form, or the mark that it deletes. `at` is an encoded stamp. */
 export type StoredVersion =
@@ -19,7 +22,7 @@ export type StoredVersion =
 
 /**
  * The state of a record, whatever its policy: what has been seen of it, and the versions that no other write has
- * replaced. Equal contexts are equal states.
+ * replaced.
  */
 export type RecordState = MultiValue<StoredVersion>
 
@@ -37,7 +40,7 @@ export interface Write {
   readonly past?: VersionVector | undefined
   /** Undefined deletes. */
   readonly value: { readonly json: unknown } | undefined
-  /** The highest count of `replica` in a record that was pruned: no dot may come twice. */
+  /** At least the highest count of `replica` in a pruned record or a lost commit: no dot may come twice. */
   readonly countFloor: number
 }
 
@@ -52,7 +55,7 @@ export function writeRecord(state: RecordState, write: Write): RecordState {
   return recordState.write(aboveFloor(state, replica, countFloor), replica, version, past)
 }
 
-/** A context that has seen the counts that went with pruned records, so that the next dot is above them. */
+/** A context that has seen all counts up to `floor`, so that the next dot is above them. */
 function aboveFloor(state: RecordState, replica: ReplicaId, floor: number): RecordState {
   if ((state.context.get(replica) ?? 0) >= floor) return state
   return { ...state, context: new Map(state.context).set(replica, floor) }
@@ -68,6 +71,19 @@ function lastStamp(state: RecordState, replica: ReplicaId): Stamp {
     })
 }
 
+/**
+ * Merges two states, and returns `ours` itself if nothing changes.
+ *
+ * Always compares the versions. After a store went back in time, its next write covers the counts of its lost writes, but
+ * only some members know which versions those writes replaced. Equal contexts can then have different versions.
+ */
+export function mergeRecords(ours: RecordState, theirs: RecordState): RecordState {
+  const context = mergeVectors(ours.context, theirs.context)
+  const alive = mergeDots(ours.alive, ours.context, theirs.alive, theirs.context)
+  const isSame = compareVectors(context, ours.context) === 'equal' && alive.length === ours.alive.length
+  return isSame ? ours : { context, alive }
+}
+
 /** True when nothing but deletions is left of it. */
 export function isDead(state: RecordState): boolean {
   return state.alive.every(({ value }) => 'deleted' in value)
@@ -75,17 +91,17 @@ export function isDead(state: RecordState): boolean {
 
 export const BUCKETS = 256
 
-/** Where the record stands in a comparison of stores, and what its vector adds to the sum there. */
+/** Where the record stands in a comparison of stores, and what its vector and dots add to the sum there. */
 export function digestOf(
   { collection, key }: RecordId,
-  context: VersionVector,
+  { context, alive }: RecordState,
 ): { bucket: number; digest: number } {
   const name = createHash('sha256')
     .update(JSON.stringify([collection, key]))
     .digest()
   const whole = createHash('sha256')
     .update(name)
-    .update(JSON.stringify(encodeVector(context)))
+    .update(JSON.stringify([encodeVector(context), alive.map(({ replica, count }) => [replica, count])]))
     .digest()
   // 40 bits: eight million of them in one bucket stay below 2^63, where SQLite's sum ends
   return { bucket: name[0] as number, digest: whole.readUIntBE(0, 5) }

@@ -90,7 +90,7 @@ function encodeRow(record: RecordId, state: RecordState) {
     vector: JSON.stringify(encodeVector(state.context)),
     siblings: JSON.stringify(alive),
     dead: isDead(state) ? 1 : 0,
-    ...digestOf(record, state.context),
+    ...digestOf(record, state),
   }
 }
 

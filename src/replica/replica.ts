@@ -325,7 +325,7 @@ class StoreReplica implements Replica {
 
   readonly #onForgotten = ({ collection }: RecordId): void => {
     this.#log.error(
-      'a member has writes of this replica that its store does not have: was it restored from a backup? Give it a new id',
+      'a member has writes of this replica that its store has lost, because it failed over or was restored from a backup; merging them again',
       { replica: this.id, collection },
     )
   }

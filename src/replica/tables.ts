@@ -3,7 +3,7 @@ import type { TableSet } from '../store/migrations.ts'
 
 /**
  * `replica_record`: one row per record, those of deleted ones (`dead` 1) until they are pruned. `vector` is the context,
- * `siblings` what is alive in it; `bucket` and `digest` are hashes of record and vector, which pulls compare;
+ * `siblings` what is alive in it; `bucket` and `digest` are hashes of record, vector and dots, which pulls compare;
  * `changed_at_ms` is on the store's clock.
  * `replica_member`: `count_floor` is the highest count of that member in a record that was pruned here; `heard_at_ms` the
  * last contact; `pulled_at_ms` when our last finished pull from it began; `has_ours_at_ms` when its last finished pull

@@ -7,7 +7,7 @@ import type { Collection } from './collection.ts'
 import { describeConflict, logConflict } from './conflicts.ts'
 import { decodeContext, encodeContext, standing } from './context.ts'
 import { ReplicaBehindError, SiblingsError, StaleContextError } from './errors.ts'
-import { readFloors } from './members.ts'
+import { readCountFloor, readFloors } from './members.ts'
 import { encodeMessage, topicOf } from './message.ts'
 import { decodeValue, encodeValue, isMergeable } from './policy.ts'
 import { hashOf, isDead, type RecordId, type RecordState, recordState, writeRecord } from './record.ts'
@@ -67,7 +67,7 @@ export async function write(
       decided.value === undefined
         ? undefined
         : { json: await storable(options, collection, withHere(collection, here, decided.value)) }
-    const countFloor = here.context.has(replica) ? 0 : ((await readFloors(tx)).get(replica) ?? 0)
+    const countFloor = await readCountFloor(tx, replica)
     // What is merged with all that is here has seen it, whatever the caller had seen.
     seen = isMergeable(collection.merge) && value !== undefined ? here.context : past
     after = writeRecord(here, { replica, nowMs: tx.store.clock.now(), past: seen, value, countFloor })

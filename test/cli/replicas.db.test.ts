@@ -48,7 +48,7 @@ describe.each(stores)('replicas on $name', ({ name, open }) => {
     ])
     const shown = await run('conflicts', 'show', conflicts[0].id)
     expect(shown.out).toMatch(
-      /"soup" of "dish"[\s\S]*berlin 1 \(.*\) {2}\{"price":5\}[\s\S]*decision {2}\{"price":\d\}\n$/,
+      /"soup" of "dish"[\s\S]*berlin \d{16} \(.*\) {2}\{"price":5\}[\s\S]*decision {2}\{"price":\d\}\n$/,
     )
     expect((await run('conflicts', 'show', 'other')).code).toBe(1)
     expect((await run('conflicts', 'list', '--limit', '0')).code).toBe(64)

@@ -207,7 +207,7 @@ describe.each(KINDS)('records of replicas on %s', (kind) => {
     )
     const { value, versions } = await replica.get(store, 'stock', 's')
     expect(upDownCounter.total(value ?? upDownCounter.empty)).toBe(12n)
-    expect(versions).toMatchObject([{ replica: 'berlin', count: 12 }])
+    expect(versions).toMatchObject([{ replica: 'berlin' }])
   })
 
   it('a store keeps its id', async () => {

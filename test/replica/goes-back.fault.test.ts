@@ -1,0 +1,91 @@
+import { silentLog } from 'holdfast'
+import { memoryBroker } from 'holdfast/testing'
+import { describe, expect, it } from 'vitest'
+import { keepStore } from '../support/go-back.ts'
+import { freshStore, storeKinds } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
+import { openSite, type Site, siteOf } from './world.ts'
+
+const put = ({ store, replica }: Site, key: string, value: string) =>
+  store.transaction((tx) => replica.put(tx, 'cart', key, [value]))
+const read = async ({ store, replica }: Site, key: string) =>
+  (await replica.get(store, 'cart', key)).values.join(' and ')
+
+async function pull(to: Site, from: Site): Promise<void> {
+  await using running = to.replica.start({ peers: { [from.id]: from.link }, log: silentLog })
+  await running.pull(from.id)
+}
+
+describe.each(storeKinds)('a replica on %s that goes back in time', (kind) => {
+  it.each([1, 3])('keeps a new write after %i lost writes of the record', async (lost) => {
+    const opened = await freshStore(kind)
+    await using berlin = siteOf('berlin', opened)
+    await using paris = await openSite('paris')
+    await put(berlin, 'k', 'kept')
+    const goBack = await keepStore(opened)
+    for (let i = 0; i < lost; i++) await put(berlin, 'k', 'lost')
+    await pull(paris, berlin)
+    await goBack()
+    await put(berlin, 'k', 'new')
+    await pull(berlin, paris)
+    await pull(paris, berlin)
+    expect([await read(berlin, 'k'), await read(paris, 'k')]).toEqual(['new', 'new'])
+  })
+
+  it('converges if only one member knows what a lost write has replaced', async () => {
+    const opened = await freshStore(kind)
+    await using berlin = siteOf('berlin', opened)
+    await using oslo = await openSite('oslo')
+    await using paris = await openSite('paris')
+    const goBack = await keepStore(opened)
+    await put(oslo, 'k', 'replaced')
+    await pull(berlin, oslo)
+    await put(berlin, 'k', 'lost')
+    await pull(paris, berlin)
+    await goBack()
+    await put(berlin, 'k', 'new')
+    await pull(paris, berlin)
+    await pull(berlin, oslo)
+    expect(await read(berlin, 'k')).toBe('new and replaced')
+    await pull(berlin, paris)
+    await pull(oslo, berlin)
+    for (const site of [berlin, oslo, paris]) expect(await read(site, 'k')).toBe('new')
+  })
+
+  it('does not confirm a lost write because of a later pull', async () => {
+    const opened = await freshStore(kind)
+    await using berlin = siteOf('berlin', opened)
+    await using paris = await openSite('paris')
+    const goBack = await keepStore(opened)
+    const change = await put(berlin, 'k', 'lost')
+    await goBack()
+    await using _pulling = paris.replica.start({ peers: { berlin: berlin.link }, pullEveryMs: 50 })
+    await expect(berlin.replica.confirmed(change, { writtenBy: 2, timeoutMs: 1_500 })).rejects.toMatchObject({
+      code: 'REPLICA_NOT_CONFIRMED',
+    })
+  })
+
+  it('continues to send while it runs, and pulls what it has lost', async () => {
+    const opened = await freshStore(kind)
+    await using berlin = siteOf('berlin', opened)
+    await using paris = await openSite('paris')
+    await using broker = memoryBroker()
+    await using _berlin = berlin.replica.start({
+      broker,
+      peers: { paris: paris.link },
+      pullEveryMs: 200,
+      log: silentLog,
+    })
+    await using _paris = paris.replica.start({ broker })
+    const everywhere = (key: string, value: string) =>
+      until(async () => (await read(berlin, key)) === value && (await read(paris, key)) === value)
+    const goBack = await keepStore(opened)
+    for (const site of [berlin, paris]) await put(site, site.id, 'before')
+    await put(berlin, 'k', 'before')
+    for (const key of ['berlin', 'paris', 'k']) await everywhere(key, 'before')
+    await goBack()
+    await put(berlin, 'k', 'after')
+    await everywhere('k', 'after')
+    for (const key of ['berlin', 'paris']) await everywhere(key, 'before')
+  })
+})
