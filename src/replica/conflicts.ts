@@ -54,7 +54,7 @@ export function describeConflict(
   }))
   const id = createHash('sha256')
     .update(canonicalJson([record.collection, record.key, dots]))
-    .digest('base64url')
+    .digest('hex') // the command line would read a leading hyphen as an option
     .slice(0, 16)
   return { ...record, id, policy: nameOfPolicy(merge), sides, decision: decide(state, merge) }
 }

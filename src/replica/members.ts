@@ -123,8 +123,8 @@ export async function readStoreNow(store: Store): Promise<number> {
 }
 
 /**
- * Returns a bound for the counts of this replica that its records no longer show. Those of pruned records are stored.
- * Those of commits that a failover or a restore has lost are below the store's time in microseconds.
+ * Returns a bound for the counts of this replica that its records no longer show. Counts of pruned records are stored.
+ * Counts of commits that a failover or a restore has lost are below the store's time in microseconds.
  */
 export async function readCountFloor(tx: Transaction, replica: ReplicaId): Promise<number> {
   const { store } = tx

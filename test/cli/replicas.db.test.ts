@@ -41,6 +41,7 @@ describe.each(stores)('replicas on $name', ({ name, open }) => {
     const { conflicts } = (await run('conflicts', 'list', '--json', '--key', 'soup')).json()
     expect(conflicts).toMatchObject([
       {
+        id: expect.stringMatching(/^[0-9a-f]{16}$/),
         policy: 'last-writer-wins',
         sides: [{ replica: 'berlin', value: { price: 5 } }, { replica: 'paris' }],
         decision: { kind: 'value' },
