@@ -97,9 +97,9 @@ describe.each(stores)('on $name', ({ open }) => {
     await until(() => (leading === b ? c : b).term)
     abort.abort()
     await observing
-    expect(terms.filter((line) => !line.includes('ends')).map((line) => Number(line.split(' ')[1]))).toEqual([
-      1, 2, 3,
-    ])
+    const tokens = terms.filter((line) => !line.includes('ends')).map((line) => Number(line.split(' ')[1]))
+    expect(new Set(tokens).size).toBe(3)
+    expect(tokens).toEqual([Number(first.token), Number(next?.token), Math.max(...tokens)])
     // Nobody began before the one before had ended.
     expect(terms.map((line) => line.includes('ends'))).toEqual([false, true, false, true, false])
   })

@@ -18,6 +18,7 @@ import { moveDue } from '../../src/outbox/due-work.ts'
 import { park, storeRetry } from '../../src/outbox/parking.ts'
 import type { ReadyRow } from '../../src/outbox/relay-statements.ts'
 import { type Anomaly, explore, type RaceDefinition, race, renderReport } from '../../src/race/index.ts'
+import { AHEAD } from '../lock/stored-lock.ts'
 import { type Alteration, AlteredPool } from '../support/altered-pool.ts'
 import { type FreshPool, freshPool } from '../support/postgres.ts'
 
@@ -41,7 +42,7 @@ const SETUP = `delete from account; delete from payment; delete from keyless; de
   delete from holdfast_outbox_later; delete from holdfast_outbox_parked; delete from holdfast_outbox_lane;
   insert into account values ('a', 100, 1); insert into resource values (1, 0);
   insert into holdfast_lease (scope, name, owner, epoch, until_ms) values ('s', 'job', 'before', 1, 0), ('s', 'other', 'before', 1, 0);
-  insert into holdfast_lock (name, token, entries, changed_ms, until_ms) values ('job', 1, '[]', 0, 0);
+  insert into holdfast_lock (name, token, entries, changed_ms, until_ms) values ('job', ${AHEAD}, '[]', 0, 0);
   insert into holdfast_lock (name, token, entries, changed_ms, until_ms, holder, mode, holders_max)
     values ('held', 1, '[]', 0, 9000000000000, 'cam', 'exclusive', 1);
   insert into holdfast_outbox overriding system value
@@ -196,7 +197,7 @@ const promises: Record<string, Promised> = {
         (await createLocks(store, { owner }).tryAcquire('job', { ttlMs: 60_000 })) !== undefined
       return { ann: ask('ann'), ben: ask('ben') }
     },
-    invariant: thereIs('select from holdfast_lock where token = 2'),
+    invariant: thereIs(`select from holdfast_lock where token = ${AHEAD + 1n}`),
     without: { find: /(update "holdfast_lock" [\s\S]*) and until_ms <= [\s\S]*( returning)/, put: '$1$2' },
     breaks: 'invariant violated',
   },
