@@ -300,6 +300,7 @@ it('sees by itself that values are pairs of key and value', async () => {
       event(0, 'ok', 'read', ['y', null]),
   )
   expect((await check(path, '--model', 'register')).code).toBe(0)
+  expect((await check(path, '--model', 'register', '--no-independent')).code).toBe(1)
 })
 
 it('takes sets of transactions for what they are, without a level', async () => {

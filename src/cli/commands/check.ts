@@ -42,6 +42,7 @@ export const check: Command = {
       summary:
         'values are pairs [key, value], as jepsen.independent writes them; seen without it where reads tell so',
     },
+    'no-independent': { type: 'boolean', summary: 'values are not pairs [key, value], even if they look so' },
     'allow-duplicates': {
       type: 'boolean',
       summary: 'delivery: a message may come more than once',
@@ -104,6 +105,7 @@ async function runCheck(given: Given): Promise<Report> {
     ...(initial === undefined ? {} : { initial }),
     ...(flag(given, 'negative-balances') ? { negativeBalances: true } : {}),
     ...(flag(given, 'independent') ? { independent: true } : {}),
+    ...(flag(given, 'no-independent') ? { independent: false } : {}),
     allowDuplicates: flag(given, 'allow-duplicates'),
   }
   const started = performance.now()
