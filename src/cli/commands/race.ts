@@ -187,7 +187,8 @@ async function searchFiles(
       const races = chosen.map(({ race }) => race)
       await database.ready(races)
       // With workers each search has clones, and the database itself is not changed.
-      const guarded = options.workers === undefined ? await guardDatabases(races, given) : []
+      const guarded =
+        options.workers === undefined ? await guardDatabases(races, given, database.temporaryUrl) : []
       const searched: Searched[] = [...failures]
       await untilSignal(options.workers !== undefined, async (signal) => {
         for (const { file, race } of chosen) {

@@ -29,7 +29,7 @@ const TABLES = `
   select format('%I.%I', n.nspname, c.relname) as name
   from pg_class c join pg_namespace n on n.oid = c.relnamespace
   where c.relkind in ('r', 'p') and not c.relispartition and n.nspname !~ '^(pg_|information_schema)'
-    and c.relname !~* '(migration|schema_history|^holdfast_|^typeorm_metadata|databasechangelog)'
+    and c.relname !~* '((^|_)migration|^sequelizemeta$|^pgmigrations$|schema_history|^holdfast_|^typeorm_metadata|databasechangelog)'
     and not exists (select from pg_depend d where d.classid = 'pg_class'::regclass and d.objid = c.oid and d.deptype = 'e')
   order by 1`
 
@@ -40,13 +40,17 @@ const TABLES = `
  *
  * @throws CliError before anything was changed
  */
-export async function guardDatabases(races: readonly Race[], given: Given): Promise<GuardedDatabase[]> {
+export async function guardDatabases(
+  races: readonly Race[],
+  given: Given,
+  temporaryUrl: string | undefined,
+): Promise<GuardedDatabase[]> {
   const pools = new Map<string, RacePool>()
   for (const race of races) {
     const pool = sqliteOf(race) === undefined ? poolUnder(race) : undefined
     if (pool !== undefined) pools.set(addressOf(new pool.Client(pool.options)), pool)
   }
-  const confirmed = confirmedAddress([...pools.values()][0], given)
+  const confirmed = confirmedAddress([...pools.values()][0], given, temporaryUrl)
   const guarded: GuardedDatabase[] = []
   for (const [address, pool] of pools) guarded.push(await guard(address, pool, address === confirmed))
   const files = new Set<string>()
@@ -130,8 +134,14 @@ function addressOf(client: unknown): string {
   return `"${database}" on ${host}:${port}`
 }
 
-/** The address in --store, as the driver of the race reads it. */
-function confirmedAddress(pool: RacePool | undefined, given: Given): string | undefined {
+/** The address of the temporary server or in --store, as the driver of the race reads it. */
+function confirmedAddress(
+  pool: RacePool | undefined,
+  given: Given,
+  temporaryUrl: string | undefined,
+): string | undefined {
+  if (pool !== undefined && temporaryUrl !== undefined)
+    return addressOf(new pool.Client({ connectionString: temporaryUrl }))
   if (pool === undefined || !/^postgres(ql)?:/.test(textValue(given, 'store') ?? '')) return undefined
   const address = storeAddress(given)
   if (address.kind !== 'postgres') return undefined
