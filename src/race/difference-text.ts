@@ -57,7 +57,10 @@ export function changeText(change: Change): string {
       // Large tables are compared by what changed in them.
       if (change.table.endsWith(UNCHANGED) && count !== undefined)
         return `${change.table.slice(0, -UNCHANGED.length)}: ${count.is} rows are unchanged instead of ${count.instead}`
-      const [columns, rest] = [change.columns.slice(0, 3), change.columns.length - 3]
+      // An instant of the last change differs with almost every lost write, and says the least.
+      const isInstant = ({ is }: { readonly is: unknown }): number => Number(String(is).startsWith('<now'))
+      const sorted = [...change.columns].sort((a, b) => isInstant(a) - isInstant(b))
+      const [columns, rest] = [sorted.slice(0, 3), change.columns.length - 3]
       const texts = columns.map(({ column, is, instead }) => `${column} is ${contrast(shown, is, instead)}`)
       const row = change.row === '' ? '' : ` ${cut(change.row, VALUE_MAX)}`
       return oneLine(
@@ -88,6 +91,8 @@ function resultText(change: Extract<Change, { kind: 'result' }>): string {
 /** `25 instead of 20`. Of two long texts that begin alike, the part around the difference. */
 function contrast<Value>(show: (value: Value) => string, is: Value, instead: Value): string {
   const texts = [show(is), show(instead)]
+  const [one, other] = [is, instead].map((value) => withoutNames(JSON.stringify(value) ?? ''))
+  if (one === other) return `${texts[0]}, but not the same one as in a serial order`
   const isCut = typeof is === 'string' && typeof instead === 'string' && is.length > VALUE_MAX
   if (texts[0] !== texts[1] || !isCut) return texts.join(' instead of ')
   let at = 0

@@ -26,6 +26,8 @@ export type ExecutionOptions = Pick<ResolvedOptions, 'seed' | 'stallMs' | 'spinM
 export interface RunOptions {
   readonly only?: readonly number[]
   readonly draw?: number
+  /** Time that passes before each step, on all clocks. */
+  readonly pauseMs?: number | undefined
 }
 
 /** Far from the seeds that people choose. */
@@ -55,7 +57,7 @@ export class Execution {
   }
 
   /** `only`: the tasks that run; the others return at once. `draw` chooses other random numbers. */
-  async run(choose: Choose, { only, draw = 0 }: RunOptions = {}): Promise<Executed> {
+  async run(choose: Choose, options: RunOptions = {}): Promise<Executed> {
     const rest = stayAwake(beat)
     const unwatch = watchSpinning({
       race: this.#race.name,
@@ -63,14 +65,14 @@ export class Execution {
       limitMs: this.#options.spinMs,
     })
     try {
-      return await this.#run(choose, draw, only)
+      return await this.#run(choose, options)
     } finally {
       unwatch()
       rest()
     }
   }
 
-  async #run(choose: Choose, draw: number, only?: readonly number[]): Promise<Executed> {
+  async #run(choose: Choose, { only, draw = 0, pauseMs = 0 }: RunOptions): Promise<Executed> {
     const { tasks, invariant } = this.#race.definition
     const { stallMs } = this.#options
     const seed = this.#options.seed + draw * OTHER_DRAW
@@ -92,10 +94,11 @@ export class Execution {
       ),
       random: (index) => seeded(seed * 31 + index),
       nowMs: () => ground.nowMs() + this.aheadMs,
+      statementMs: 1 + Math.ceil(pauseMs),
       waits: ground.waits(this.blockedAfterMs),
       stallMs,
     })
-    const run = await scheduler.run(choose)
+    const run = await scheduler.run(slowly(choose, pauseMs))
     await ground.settle()
     const toMs = Math.max(ground.nowMs(), run.endMs - this.aheadMs)
     const marked = await ground.read(this.#tables)
@@ -139,6 +142,16 @@ export class Execution {
   /** Which steps of a run are independent; undefined where that is not known. */
   footprints({ transitions }: Run): readonly Footprint[] | undefined {
     return this.#relations === undefined ? undefined : footprintsOf(transitions, this.#relations)
+  }
+}
+
+/** Blocks the thread before each step, so that nothing happens except that time passes. */
+function slowly(choose: Choose, pauseMs: number): Choose {
+  if (pauseMs === 0) return choose
+  const never = new Int32Array(new SharedArrayBuffer(4))
+  return (...given) => {
+    Atomics.wait(never, 0, 0, pauseMs)
+    return choose(...given)
   }
 }
 

@@ -1,5 +1,6 @@
 /** The search: serial orders first, then by number of preemptions with random schedules in between. */
 import { differenceOf } from './difference.ts'
+import { learnDurations } from './durations.ts'
 import { Findings, kindOf } from './findings.ts'
 import { inOrder } from './in-order.ts'
 import { interruptionsOf, type Statement } from './interruptions.ts'
@@ -11,7 +12,7 @@ import type { ResolvedOptions } from './race.ts'
 import { seedOf } from './random.ts'
 import type { Exploration } from './remedy/try-remedies.ts'
 import type { JudgedFinding, RaceFinding, RaceReport } from './report.ts'
-import { decodeSchedule } from './schedule.ts'
+import { decodeSchedule, isSerialOrder } from './schedule.ts'
 import { interleavings, PreemptionSearch, type Prefix } from './search.ts'
 import { learnSerialRuns } from './serial-runs.ts'
 import type { Ran, Refused, Runner, SerialOutcome, TaskActivity, Unit } from './unit.ts'
@@ -19,6 +20,8 @@ import { realNow } from './virtual.ts'
 
 /** How many schedules a finding with many preemptions is worth. */
 const SHRINK_TRIES = 300
+/** Serial orders in which durations are looked for. Each may take a second. */
+const SLOWED_ORDERS = 2
 
 interface Planned {
   readonly unit: Unit
@@ -46,10 +49,11 @@ export class Explorer {
   readonly #suggestions = new Map<string, Promise<Ran>>()
   readonly #blockedAfterMs: number[] = []
   readonly #refused = new Map<string, Refused>()
-  /** What each task did in the first serial order. */
-  #activity: readonly TaskActivity[] = []
+  /** The activity of the tasks in each serial order. */
+  readonly #activity = new Map<string, readonly TaskActivity[]>()
   /** Why "no race found" would say more than was tested. */
   readonly #untested = new Set<string>()
+  #interleaved = false
   #unrepeated = 0
   #schedules = 0
   #space = 0
@@ -96,8 +100,7 @@ export class Explorer {
         if (one.runs.length > 0 || one !== all[0]) this.#schedules += 1
         this.#space = Math.max(this.#space, interleavings(ran.choices))
         this.#steps = Math.max(this.#steps, ran.choices.length)
-        if (one === all[0]) this.#activity = ran.activity
-        this.#noteActivity(ran.activity)
+        this.#activity.set(one.order.join(), ran.activity)
         this.#statements.set(one.order, ran.statements ?? [])
         one.runs.push(ran.snapshot as Snapshot)
         if (ran.finding === undefined) return false
@@ -108,7 +111,14 @@ export class Explorer {
       },
     })
     if (isWrong) return true
-    const { noise, serial, firstRun } = learnSerialRuns(this.#name, this.#names, all)
+    const durations = new Noise()
+    for (const { order, runs } of all.slice(0, SLOWED_ORDERS)) {
+      await learnDurations(durations, runs, this.#steps, async (pauseMs) => {
+        const { snapshot } = await this.#run({ kind: 'serial', order, draw: 0, pauseMs })
+        return snapshot as Snapshot
+      })
+    }
+    const { noise, serial, firstRun } = learnSerialRuns(this.#name, this.#names, all, durations)
     this.#serialRuns = serial
     for (const { order, snapshot } of serial)
       this.#serial.set(order.join(), outcomeOf(snapshot, new Noise(noise)))
@@ -136,7 +146,8 @@ export class Explorer {
     return this.#runner.run(unit)
   }
 
-  #note({ blockedAfterMs, refused, unrepeated }: Ran): void {
+  #note({ blockedAfterMs, refused, unrepeated, activity }: Ran): void {
+    this.#noteActivity(activity)
     this.#blockedAfterMs.push(...blockedAfterMs)
     for (const one of refused) this.#refused.set(JSON.stringify(one), one)
     this.#unrepeated += unrepeated ? 1 : 0
@@ -256,6 +267,7 @@ export class Explorer {
       if (this.#suggestions.has(prefix.choices.join())) return undefined
     }
     this.#schedules += 1
+    this.#interleaved ||= !isSerialOrder(ran.choices)
     this.#outcomes.add(JSON.stringify(ran.outcome))
     this.#note(ran)
     if (unit.kind === 'priorities') this.#priorities?.ran(unit.depth)
@@ -280,8 +292,18 @@ export class Explorer {
   #report(finding: RaceFinding | undefined, others: readonly RaceFinding[]): RaceReport {
     const sorted = this.#blockedAfterMs.sort((a, b) => a - b)
     const failing = this.#failing()
-    for (const { task, steps } of this.#activity)
-      if (steps === 0 && !failing.some((one) => one.task === task))
+    const activities = [...this.#activity.values()]
+    if (
+      finding === undefined &&
+      !this.#interleaved &&
+      this.#search.extent === 'bounded' &&
+      this.#options.replay === undefined
+    )
+      this.#untested.add(
+        'the search ended after only serial orders had run: allow it more seconds or schedules',
+      )
+    for (const [index, task] of this.#names.entries())
+      if (activities.every((all) => all[index]?.steps === 0) && !failing.some((one) => one.task === task))
         this.#untested.add(
           `${task} reached neither the database nor a yield point, so nothing came in between`,
         )
@@ -295,7 +317,7 @@ export class Explorer {
       failing,
       untested,
       refused: [...this.#refused.values()],
-      activity: this.#activity,
+      activity: activities[0] ?? [],
       coverage: {
         schedules: this.#schedules,
         outcomes: this.#outcomes.size,
@@ -314,9 +336,11 @@ export class Explorer {
   }
 
   #failing(): RaceReport['failing'] {
-    const outcomes = [...this.#serial.values()]
+    const outcomes = [...this.#serial]
     return this.#names.flatMap((task, index) => {
-      const errors = outcomes.flatMap(({ errors }) => errors[index] ?? [])
+      const errors = outcomes.flatMap(
+        ([order, { errors }]) => errors[index] ?? this.#activity.get(order)?.[index]?.caught ?? [],
+      )
       const [error] = errors
       return error !== undefined && errors.length === outcomes.length ? [{ task, error }] : []
     })

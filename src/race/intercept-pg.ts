@@ -1,10 +1,12 @@
 /** Interception at `pg`: the queries and checkouts of a task become steps; everybody else's pass untouched. */
 import { setTimeout as delay } from 'node:timers/promises'
 import { COMPANIONS, type Companions } from '../core/index.ts'
+import { hasSqlState } from './refusal.ts'
 import { nested, strays, wholeClient } from './remedy/one-transaction.ts'
 import type { Statement, Treatment } from './remedy/treatment.ts'
-import { commitsItself } from './statement.ts'
+import { commitsItself, withoutComments } from './statement.ts'
 import { asNobody, currentTask, type DriverClient, type Step, type Task } from './task.ts'
+import { transactionStatus, watchTransactionStatus } from './transaction-status.ts'
 import { type Ordering, sortUnordered } from './unordered-rows.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: a driver's methods take many shapes, passed on as they came
@@ -27,6 +29,8 @@ export interface RawClient extends DriverClient {
 
 export interface Interception extends Ordering {
   readonly taskCount: number
+  /** Called for each statement of a task. */
+  used(client: DriverClient): void
   /** The user's own functions that may write, in lower case. */
   readonly volatileFunctions: ReadonlySet<string>
   readonly treatment: Treatment | undefined
@@ -61,6 +65,7 @@ export function interceptPg(pool: PoolLike, interception: Interception): () => P
     return undefined
   }
   client.query = function patchedQuery(this: Any, ...args: Any[]) {
+    watchTransactionStatus(this)
     const task = currentTask.getStore()
     return task === undefined
       ? query.apply(this, args)
@@ -102,6 +107,9 @@ export function interceptPg(pool: PoolLike, interception: Interception): () => P
 
 const RESET_MS = 1_000
 
+/** A procedure that commits by itself fails with this inside a transaction, so it runs as a single step. */
+const ENDS_TRANSACTION = '2D000'
+
 /** Which task got a connection last, from a pool or by opening it. */
 const takenBy = new WeakMap<object, Task>()
 
@@ -109,7 +117,7 @@ const takenBy = new WeakMap<object, Task>()
 function watchRelease(client: Any): void {
   const { release } = client
   client.release = (error?: unknown) => {
-    const status = client.getTransactionStatus?.()
+    const status = transactionStatus(client)
     const task = takenBy.get(client)
     if (task !== undefined && !error && (status === 'T' || status === 'E')) task.leftOpen ??= status
     return release(error)
@@ -154,7 +162,7 @@ class Autocommit {
 
   async #send(step: Step, perform: () => Promise<unknown>): Promise<unknown> {
     const { client, query, volatileFunctions } = this.#call
-    const isAlone = client.getTransactionStatus?.() === 'I'
+    const isAlone = transactionStatus(client) === 'I'
     if (!isAlone || !commitsItself(this.#text, volatileFunctions)) return perform()
     await query.call(client, 'begin')
     step.autocommit = true
@@ -164,7 +172,9 @@ class Autocommit {
       return result
     } catch (error) {
       await query.call(client, 'rollback').catch(() => {}) // the first error counts
-      throw error
+      if (!hasSqlState(error, [ENDS_TRANSACTION])) throw error
+      step.autocommit = false
+      return perform()
     }
   }
 
@@ -199,13 +209,14 @@ class Autocommit {
 function askQuery(call: Call, args: Any[]): unknown {
   const { task, client, query, treatment } = call
   const [config] = args
+  call.used(client)
   if (treatment !== undefined && strays(task, client)) treatment.strayed = true
   if (typeof config?.submit === 'function') return askSubmittable(call, args)
   const last = args.at(-1)
   const callback = typeof last === 'function' ? last : config?.callback
   const passed = typeof last === 'function' ? args.slice(0, -1) : args
   const given = {
-    text: (typeof config === 'string' ? config : (config?.text ?? '')).trim(),
+    text: withoutComments(typeof config === 'string' ? config : (config?.text ?? '')).trim(),
     values: (Array.isArray(passed[1]) ? passed[1] : config?.values) ?? [],
   }
   const text = nested(task, treatment?.rewrite(task, given) ?? given.text)
@@ -247,7 +258,7 @@ function askSubmittable(call: Call, args: Any[]): unknown {
   if (holds) treatSubmittable(call, submittable)
   const { [COMPANIONS]: companions } = submittable as { [COMPANIONS]?: Companions }
   const sent = {
-    text: submittable.text ?? submittable.cursor?.text ?? 'cursor',
+    text: withoutComments(submittable.text ?? submittable.cursor?.text ?? 'cursor'),
     values: submittable.values ?? [],
   }
   // Holdfast's own transactions send their BEGIN and COMMIT along, and a cursor reads on.
@@ -281,7 +292,7 @@ function askSubmittable(call: Call, args: Any[]): unknown {
 
 function treatSubmittable({ task, treatment }: Call, query: Any): void {
   if (treatment === undefined) return
-  const { text, values = [] } = query
+  const [text, values] = [withoutComments(query.text ?? ''), query.values ?? []]
   const treated = treatment.rewrite(task, { text, values })
   if (treated !== text) Object.assign(query, { text: treated, name: undefined })
   const { before, after } = (query[COMPANIONS] as Companions | undefined) ?? {}

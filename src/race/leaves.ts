@@ -18,9 +18,14 @@ export function mapLeaves(
   return Object.fromEntries(
     Object.entries(value).map(([name, item]) => [
       String(change(name, `${path} keys`)),
-      mapLeaves(item, `${path}.${name}`, change),
+      mapLeaves(item, fieldPath(path, name), change),
     ]),
   )
+}
+
+/** Fields whose names are ids share one path, as the items of a list do. */
+export function fieldPath(path: string, name: string): string {
+  return `${path}.${/\d{10}|[\da-f]{12}/i.test(name) ? '*' : name}`
 }
 
 /** The object or list that a text contains as JSON, as some libraries store it in a column of type text. */
@@ -36,7 +41,7 @@ export function jsonWithin(text: string): object | undefined {
 
 /** JSON.parse that returns a number with more than 15 digits as a text, so that its last digits count. */
 export function parseExactly(json: string): unknown {
-  if (!/\d{16}|\d\.\d{15}/.test(json)) return JSON.parse(json)
+  if (!/[\d.]{16}/.test(json)) return JSON.parse(json)
   return JSON.parse(
     json.replace(/"(?:[^"\\]|\\.)*"|-?\d[\d.eE+-]*/g, (part) =>
       part.startsWith('"') || part.replace(/\D/g, '').length < 16 ? part : `"${part}"`,

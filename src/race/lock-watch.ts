@@ -1,5 +1,6 @@
 import type { RawClient } from './intercept-pg.ts'
 import { asNobody, type DriverClient, type Op } from './task.ts'
+import { transactionStatus } from './transaction-status.ts'
 
 /** How long answers take here, so that the server is asked who waits only when an answer is late. */
 export class Pace {
@@ -71,7 +72,7 @@ export class LockWatch {
   /** Where the driver does not say whether a transaction is open, it is taken to be. */
   answered({ client, text }: Op): void {
     if (client === undefined) return
-    const status = client.getTransactionStatus?.()
+    const status = transactionStatus(client)
     if (status === 'I' && !this.#keeps.has(client)) this.#holding.delete(client)
     if (status !== 'T' || !KEEPS_LOCKS.test(text)) this.#releases += 1
   }
@@ -99,9 +100,7 @@ export class LockWatch {
   async rollBackLeft(): Promise<void> {
     const left = [...this.#taskOf.keys()].filter(
       (client) =>
-        client._ending !== true &&
-        client._ended !== true &&
-        /^[TE]$/.test(client.getTransactionStatus?.() ?? ''),
+        client._ending !== true && client._ended !== true && /^[TE]$/.test(transactionStatus(client) ?? ''),
     )
     await Promise.all(left.map((client) => asNobody(() => (client as RawClient).query('rollback'))))
   }

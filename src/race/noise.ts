@@ -15,7 +15,7 @@
  */
 
 import { distanceText, isSameDistance, type Period } from './instants.ts'
-import { jsonWithin, type Leaf, mapLeaves } from './leaves.ts'
+import { fieldPath, jsonWithin, type Leaf, mapLeaves } from './leaves.ts'
 import { isMarked, mark, nameMarks } from './marks.ts'
 import type { Outcome, Row } from './outcome.ts'
 
@@ -69,9 +69,9 @@ export class Noise implements NoiseData {
   }
 }
 
-/** Instants, times of day, and words with their digits, hyphens and fractions. */
+/** Instants, times of day, the prefix in `INV-1767225600000`, and words with their digits, hyphens and fractions. */
 const WORD =
-  /\uE000[^\uE001]*\uE001|\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:\s?(?:Z|[+-]\d\d(?::?\d\d)?)(?!\d))?)?(?![\w-])|\d\d:\d\d:\d\d(?:\.\d+)?|[\p{L}\p{N}_-]+(?:\.\d+)?/gu
+  /\uE000[^\uE001]*\uE001|\d{4}-\d\d-\d\d(?:[T ]\d\d:\d\d(?::\d\d(?:\.\d+)?)?(?:\s?(?:Z|[+-]\d\d(?::?\d\d)?)(?!\d))?)?(?![\w-])|\d\d:\d\d:\d\d(?:\.\d+)?|\p{L}+[_-](?=\d{13}\b)|[\p{L}\p{N}_-]+(?:\.\d+)?/gu
 /** The key of a text that is noisy as a whole. */
 const WHOLE = 'all'
 /** A shorter random value may occur elsewhere by accident. */
@@ -123,10 +123,10 @@ function quieted(leaf: Leaf, path: string, noise: Noise, period: Period, drawn: 
   const text = String(leaf)
   const replace = (word: string, place: string): string => {
     const kind = noise.kinds.get(`${path}\n${place}`)
+    if (kind === 'measured' && /^-?\d/.test(word)) return '<measured>'
     if (kind === undefined || isMarked(word) || noise.constants.has(`${path}\n${place}\n${word}`)) return word
     const distance = kind === 'time' ? distanceText(word, period) : undefined
     if (distance !== undefined) return `<${distance}>`
-    if (kind === 'measured') return '<measured>'
     if (word.length >= TELLING) drawn.add(word)
     return mark(word)
   }
@@ -170,9 +170,12 @@ export function learnNoise(noise: Noise, one: Snapshot, other: Snapshot, names: 
     if (compared === undefined) return { differences: [...found.values()], unexplained: undefined }
     if (typeof compared === 'string') return { differences: [...found.values()], unexplained: compared }
     let learned = false
-    const known = new Set(noise.kinds.keys())
-    for (const difference of compared) {
+    const known = new Map(noise.kinds)
+    // A known instant is listed whenever its row differs, so it is to blame only if no other word is new.
+    const fresh = compared.filter(({ path, word }) => !known.has(`${path}\n${word}`))
+    for (const difference of fresh.length > 0 ? fresh : compared) {
       const { path, word } = difference
+      if (known.get(`${path}\n${word}`) === 'measured') continue
       // Two runs within one second have the same seconds since 1970.
       if (
         [difference.one, difference.other].some((text) => noise.constants.delete(`${path}\n${word}\n${text}`))
@@ -207,6 +210,20 @@ function noteConstants(noise: Noise, one: Snapshot, other: Snapshot): void {
     return words
   })
   for (const key of before ?? []) if (after?.has(key)) noise.constants.add(key)
+}
+
+/** Returns each word of a run with the key of its place. */
+export function wordsIn({ rows, returned, errors }: Snapshot): [key: string, word: string][] {
+  const words: [string, string][] = []
+  const note = (leaf: Leaf, path: string): Leaf => {
+    const found = String(leaf).match(WORD) ?? []
+    for (const [at, word] of found.entries()) words.push([`${path}\n${found.length}.${at}`, word])
+    return leaf
+  }
+  for (const { t, r } of rows) mapLeaves(r, t, note)
+  for (const [task, one] of returned.entries()) mapLeaves(one?.value, returnedBy(task), note)
+  for (const [task, error] of errors.entries()) note(error, errorOf(task))
+  return words
 }
 
 /** The first of these that time does not explain, for a person. */
@@ -315,7 +332,7 @@ function differ(
   for (const [at, name] of names.entries()) {
     const twin = others[at] as string
     if (name !== twin && !(isMarked(name) && isMarked(twin))) tell(`${path} keys`, name, twin)
-    const place = Array.isArray(a) ? `${path}[]` : `${path}.${name}`
+    const place = Array.isArray(a) ? `${path}[]` : fieldPath(path, name)
     const shape = differ((a as Row['r'])[name], (b as Row['r'])[twin], place, tell)
     if (shape !== undefined) return shape
   }
@@ -357,7 +374,9 @@ export function traceOf(
     if (isNumber && word !== '1.0') continue
     const isTrace = isNumber ? b - a === c - b : new Set(samples).size < samples.length
     if (isTrace) return `${placeText(path, names)} is ${samples.join(', then ')}`
-    if (isNumber && Math.abs(a) < 1e6) noise.learn(path, word, 'measured')
+    // Longer whole numbers are rarely equal by accident, so they get names: a code that was sent has to be the stored one.
+    const isCode = samples.some((text) => /^\d{4,}$/.test(text))
+    if (isNumber && !isCode && Math.abs(a) < 1e6) noise.learn(path, word, 'measured')
   }
   return undefined
 }

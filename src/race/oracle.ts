@@ -70,7 +70,8 @@ export class SerialOracle {
   async judge(run: Pick<Run, 'results' | 'refusals'>, outcome: Outcome): Promise<Verdict> {
     for (const order of this.orders()) if (sameOutcome(await this.serial(order), outcome)) return SERIAL
     const all = this.#parts.names.map((_, index) => index)
-    const refused = all.filter((index) => this.#isRefused(run, index))
+    const refused: number[] = []
+    for (const index of all) if (await this.#isRefused(run, outcome, index)) refused.push(index)
     const failed = all.filter((index) => outcome.errors[index] !== undefined && !refused.includes(index))
     for (const index of failed) {
       if (await this.#failsSerially(index, outcome.errors[index] as string)) continue
@@ -83,6 +84,7 @@ export class SerialOracle {
     for (const order of permutations(done)) {
       const serial = await this.serial(order)
       if (serial.rows !== outcome.rows || done.some((i) => serial.values[i] !== outcome.values[i])) continue
+      if (refused.length === 0) return this.#failTogether(failed) ? SERIAL : { serial: true, refused: failed }
       const needless = await Promise.all(refused.map((index) => this.#isRefusedSerially(index, outcome)))
       return { serial: true, refused: refused.filter((_, at) => !needless[at]) }
     }
@@ -91,20 +93,34 @@ export class SerialOracle {
   }
 
   /** The database refused it, whatever became of the error on its way; or it returned a refusal. */
-  #isRefused({ results, refusals }: Pick<Run, 'results' | 'refusals'>, index: number): boolean {
+  async #isRefused(
+    { results, refusals }: Pick<Run, 'results' | 'refusals'>,
+    outcome: Outcome,
+    index: number,
+  ): Promise<boolean> {
     const result = results[index] as Run['results'][number]
     const given = 'error' in result ? result.error : result.value
-    return (
-      refusals[index] !== undefined ||
-      ('error' in result ? isRefusal(given) : isRefusingResponse(given)) ||
-      this.#parts.refused?.(given) === true
-    )
+    const alone = async (): Promise<string> => (await this.serial([index])).values[index] ?? ''
+    if ('error' in result ? isRefusal(given) : isRefusingResponse(given)) {
+      // A bare 409 may be an amount, unless the task otherwise returns a status too.
+      if (typeof given !== 'number' || !isAmount(await alone())) return true
+    }
+    if (this.#parts.refused?.(given) === true) return true
+    if (refusals[index] === undefined) return false
+    if ('error' in result || given === undefined) return true
+    // If the task returns the same as after a success, its caller relies on a write that is lost.
+    return outcome.values[index] !== (await alone())
   }
 
   /** An error of the code itself, such as "not enough money", also occurs in some serial order. */
   async #failsSerially(index: number, error: string): Promise<boolean> {
     for (const order of this.orders()) if ((await this.serial(order)).errors[index] === error) return true
     return false
+  }
+
+  /** True if all of these tasks fail in one serial order. Otherwise they gave up because of each other. */
+  #failTogether(tasks: readonly number[]): boolean {
+    return this.seen().some(({ outcome }) => tasks.every((index) => outcome.errors[index] !== undefined))
   }
 
   async #isRefusedSerially(index: number, outcome: Outcome): Promise<boolean> {
@@ -118,6 +134,11 @@ export class SerialOracle {
   #names(order: readonly number[]): string[] {
     return order.map((index) => this.#parts.names[index] as string)
   }
+}
+
+/** True for a number that is not the status of a successful HTTP request. */
+function isAmount(json: string): boolean {
+  return /^-?\d/.test(json) && !/^(20[0-6]|30[1-8])$/.test(json)
 }
 
 export function permutations(items: readonly number[]): number[][] {

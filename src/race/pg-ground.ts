@@ -1,3 +1,4 @@
+import { HoldfastError } from '../core/index.ts'
 import type { Ground } from './ground.ts'
 import { interceptHttp } from './intercept-http.ts'
 import { interceptPg, type RawClient } from './intercept-pg.ts'
@@ -11,6 +12,8 @@ import { openControl, poolOf, type Race, type ResolvedOptions } from './race.ts'
 import { readRelations } from './relations.ts'
 import type { Treatment } from './remedy/treatment.ts'
 import { dropIndex } from './remedy/unique-index.ts'
+import { withBody } from './returned.ts'
+import type { DriverClient } from './task.ts'
 import { claimDatabase } from './turns.ts'
 import { virtualise, wallClock } from './virtual.ts'
 
@@ -31,9 +34,11 @@ export async function openPgGround(
   const tasks = Object.keys(race.definition.tasks).length
   const sequences = new PgSequences(control)
   const [volatileFunctions, sortedViews] = [new Set<string>(), new Set<string>()]
+  const databases = new Set<string>()
   const undo = [
     interceptPg(pool, {
       taskCount: tasks,
+      used: (client) => databases.add(databaseOf(client)),
       volatileFunctions,
       sortedViews,
       isGeneratedId: (value) => sequences.isId(value),
@@ -82,6 +87,7 @@ export async function openPgGround(
     },
     readRelations: () => readRelations(control),
     async read(tables) {
+      checkDatabase(race, databaseOf(control), databases)
       const rows = await readRows(control, tables, mark)
       return {
         rows: rows.map(({ t, r }) => ({ t, r: sequences.marked(r) as typeof r })),
@@ -92,10 +98,26 @@ export async function openPgGround(
       waits = new PgWaits({ control, stallMs, blockedAfterMs, pace })
       return waits
     },
-    body: (_, task) => task,
+    body: (_, task) => () => withBody(task),
     settle: async () => waits?.rollBackLeft(),
     end,
   }
+}
+
+/** The host is left out, because one machine has many names. */
+function databaseOf({ database, port }: DriverClient): string {
+  return `"${database}" on port ${port}`
+}
+
+/** @throws CONFIG_INVALID if the tasks work only in other databases than the compared one, where no race would ever show */
+function checkDatabase({ name }: Race, compared: string, used: ReadonlySet<string>): void {
+  if (used.size === 0 || used.has(compared)) return
+  throw new HoldfastError('CONFIG_INVALID', {
+    subject: `race "${name}"`,
+    problems: [
+      `store is the database ${compared}, but the tasks use ${[...used].join(' and ')}: give both the same address`,
+    ],
+  })
 }
 
 /** By how much the clock of the database is ahead of this machine's. */

@@ -28,22 +28,36 @@ export async function findTables(control: RawClient): Promise<Tables> {
     where c.relkind in ('r', 'p') and not c.relispartition and n.nspname !~ '^(pg_|information_schema)' order by 1`)
   const tables = rows as Found[]
   const sizes = await sizesOf(control, tables)
+  for (const [at, table] of tables.entries())
+    if (sizes.has(table.name) && table.key !== null) await rememberRows(control, table, at)
   return {
-    statement: tables.map((table) => reading(table, sizes.get(table.name))).join(' union all '),
+    statement: tables.map((table, at) => reading(table, at, sizes.get(table.name))).join(' union all '),
     ids: [],
     large: sizes.size > 0,
   }
 }
 
-function reading(table: Found, size: string | undefined): string {
+const ROW_HASH = 'pg_catalog.hashtextextended(row(x.*)::text, 0)'
+
+/** Stores a hash of each row, so that a row that was written back with its old values counts as unchanged. */
+async function rememberRows(control: RawClient, table: Found, at: number): Promise<void> {
+  // The planner expects a look-up for many rows, and would compile the reading statement in each run.
+  await control.query(`set jit = off;
+    create temporary table holdfast_seen_${at} as select ${ROW_HASH} as hash from ${fromOf(table)} x;
+    create index on holdfast_seen_${at} (hash); analyze holdfast_seen_${at}`)
+}
+
+function reading(table: Found, at: number, size: string | undefined): string {
   const from = fromOf(table)
   const text = (value: string): string => `'${value.replaceAll("'", "''")}'`
-  const all = `select ${text(table.name)} as t, to_jsonb(x)::text as r from ${from} x`
+  const all = `select ${text(table.name)} as t, to_jsonb(x.*)::text as r from ${from} x`
   if (size === undefined) return all
-  const key = table.key === null ? 'x' : `row(${table.key.join(', ')})`
-  const kept = `from ${from} x where not ${IS_NEW}`
+  const key = table.key === null ? 'row(x.*)' : `row(${table.key.join(', ')})`
+  const seen = `select true from pg_temp.holdfast_seen_${at} seen where seen.hash = ${ROW_HASH} limit 1`
+  const isChanged = table.key === null ? IS_NEW : `(${IS_NEW} and (${seen}) is null)`
+  const kept = `from ${from} x where not ${isChanged}`
   // Which rows are gone is of interest only if some are.
-  return `${all} where ${IS_NEW} union all
+  return `${all} where ${isChanged} union all
     select ${text(`${table.name} (unchanged)`)}, json_build_object('rows', n, 'keys',
       case when n <> ${size} then (select sum(pg_catalog.hashtext(${key}::text)) ${kept}) end)::text
     from (select count(*) as n ${kept}) kept`

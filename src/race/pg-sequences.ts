@@ -14,6 +14,8 @@ import { wallClock } from './virtual.ts'
 /** Below 2^31, since most ids are stored as `int`. */
 const FIRST = 1_100_000_000
 const SPACE = 1_000_000
+/** So many numbers from the start of a sequence count as its ids. */
+const IDS_MAX = 20_000
 /** Of a sequence that ends earlier, such as one of `smallserial`. */
 const SMALL_SPACE = 100
 
@@ -23,6 +25,7 @@ interface Sequence {
   readonly start: number
   /** The last value before the search; null if there was none. */
   readonly before: string | null
+  /** The next value of an unused sequence: the start, or the number at which the sequence was restarted. */
   readonly first: string
   /** The last value that the set-up left. */
   left: string | null
@@ -32,11 +35,9 @@ interface Sequence {
 export class PgSequences {
   readonly #control: RawClient
   #sequences: Sequence[] | undefined
-  #before: ReadonlyMap<string, string | null> = new Map()
-  #all = true
-  /** Ids lie below this. Rows that an earlier search left have some too, of sequences that this one does not use. */
-  #end = FIRST
-  #small: readonly Sequence[] = []
+  #before: ReadonlyMap<string, Sequence> = new Map()
+  /** The sequences that are set for each run; undefined as long as all are. */
+  #used: readonly Sequence[] | undefined
 
   constructor(control: RawClient) {
     this.#control = control
@@ -45,7 +46,7 @@ export class PgSequences {
   /** Before the set-up. The first time it only notes where the sequences are. */
   async restore(): Promise<void> {
     if (this.#sequences === undefined) {
-      this.#before = new Map((await this.#find()).map(({ name, before }) => [name, before]))
+      this.#before = new Map((await this.#find()).map((found) => [found.name, found]))
       return
     }
     const used = await this.#set((sequence) => [sequence.before ?? sequence.first, sequence.before !== null])
@@ -58,10 +59,9 @@ export class PgSequences {
     if (this.#sequences === undefined) {
       this.#sequences = (await this.#find()).map((found) => ({
         ...found,
-        before: this.#before.get(found.name) ?? null,
+        before: this.#before.get(found.name)?.before ?? null,
+        first: this.#before.get(found.name)?.first ?? found.first,
       }))
-      this.#small = this.#sequences.filter(({ start }) => start < FIRST)
-      this.#end = FIRST + this.#sequences.length * SPACE
     }
     for (const [sequence, last] of await this.#set(({ start }) => [String(start), false])) {
       sequence.used ||= last !== sequence.before
@@ -71,23 +71,24 @@ export class PgSequences {
 
   /** The serial orders have run: a sequence that they did not use is left alone from now on. */
   rest(): void {
-    if (this.#all) this.#sequences = this.#sequences?.filter(({ used }) => used)
-    this.#all = false
+    this.#used ??= this.#sequences?.filter(({ used }) => used)
   }
 
   /** Leaves the sequences as the last set-up did. */
   async end(): Promise<void> {
+    this.#used = undefined
     await this.#set((sequence) => [sequence.left ?? sequence.first, sequence.left !== null])
   }
 
   isId(number: number): boolean {
-    if (number >= FIRST) return number < this.#end
-    return this.#small.some(({ start }) => number >= start && number < start + SMALL_SPACE)
+    return (this.#sequences ?? []).some(
+      ({ start }) => number >= start && number < start + (start < FIRST ? SMALL_SPACE : IDS_MAX),
+    )
   }
 
   /** Marks the ids in a value, also within texts. */
   marked(value: unknown): unknown {
-    if (this.#end === FIRST && this.#small.length === 0) return value
+    if (!this.#sequences?.length) return value
     const isId = (number: number): boolean => this.isId(number)
     return mapLeaves(value, '', (leaf) => {
       if (typeof leaf === 'number') return isId(leaf) ? mark(String(leaf)) : leaf
@@ -99,11 +100,13 @@ export class PgSequences {
   async #find(): Promise<Sequence[]> {
     const { rows } = await this.#control.query(`
       select format('%I.%I', n.nspname, c.relname) as name, s.seqstart::text as first, s.seqmax::text as max,
-        pg_catalog.pg_sequence_last_value(s.seqrelid)::text as before
+        pg_catalog.pg_sequence_last_value(s.seqrelid)::text as before,
+        pg_catalog.has_sequence_privilege(s.seqrelid, 'SELECT') as readable
       from pg_catalog.pg_sequence s join pg_catalog.pg_class c on c.oid = s.seqrelid
         join pg_catalog.pg_namespace n on n.oid = c.relnamespace
       where s.seqincrement > 0 and not s.seqcycle and pg_catalog.has_sequence_privilege(s.seqrelid, 'UPDATE')
         and not pg_catalog.pg_is_other_temp_schema(n.oid) order by 1`)
+    for (const row of rows) if (row.before === null && row.readable) row.first = await this.#nextOf(row.name)
     // Rows that an earlier search left do not have the ids of this one.
     const unlikely = (Math.floor(wallClock() / 1_000) % 900) * 1_000
     return rows.map(({ name, first, max, before }, at) => {
@@ -113,11 +116,16 @@ export class PgSequences {
     })
   }
 
+  /** The catalogue does not show at which number an unused sequence was restarted. */
+  async #nextOf(name: string): Promise<string> {
+    return (await this.#control.query(`select last_value::text from ${name}`)).rows[0].last_value
+  }
+
   /** Sets each sequence. Returns its last value until then, without those that do not exist at the moment. */
   async #set(
     to: (sequence: Sequence) => readonly [value: string, called: boolean],
   ): Promise<[Sequence, string | null][]> {
-    const sequences = this.#sequences ?? []
+    const sequences = this.#used ?? this.#sequences ?? []
     if (sequences.length === 0) return []
     const values = sequences.map(to)
     const { rows } = await this.#control.query({

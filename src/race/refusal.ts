@@ -48,10 +48,14 @@ const TRY_AGAIN = new Set([409, 412, 423, 425, 429, 503])
 
 /** True for a returned HTTP response, or its status, that asks for another attempt. */
 export function isRefusingResponse(value: unknown): boolean {
-  if (typeof value === 'number') return TRY_AGAIN.has(value)
-  if (typeof value !== 'object' || value === null) return false
+  return TRY_AGAIN.has(typeof value === 'number' ? value : (statusOf(value) ?? 0))
+}
+
+/** Returns the status of a returned HTTP response, or undefined for other values. */
+export function statusOf(value: unknown): number | undefined {
+  if (typeof value !== 'object' || value === null) return undefined
   const { status, statusCode } = value as Record<string, unknown>
-  return [status, statusCode].some((one) => typeof one === 'number' && TRY_AGAIN.has(one))
+  return [status, statusCode].find((one): one is number => typeof one === 'number' && one >= 100 && one < 600)
 }
 
 /** True if the database failed with one of these. Looks into the errors of libraries. */

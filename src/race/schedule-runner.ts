@@ -1,15 +1,18 @@
+import { setTimeout as delay } from 'node:timers/promises'
 import { HoldfastError, isHoldfastError } from '../core/index.ts'
 import { type Anomaly, diagnose } from './anomaly.ts'
+import { learnDurations } from './durations.ts'
 import { type Executed, Execution, type ExecutionOptions } from './execution.ts'
 import type { Ground } from './ground.ts'
 import type { Statement } from './interruptions.ts'
-import { learnNoise, Noise, outcomeOf } from './noise.ts'
+import { learnNoise, Noise, outcomeOf, placeText, type Snapshot } from './noise.ts'
 import { SerialOracle } from './oracle.ts'
 import { type Outcome, sameOutcome } from './outcome.ts'
 import type { Race } from './race.ts'
+import { statusOf } from './refusal.ts'
 import type { JudgedFinding } from './report.ts'
 import { plain } from './returned.ts'
-import { encodeSchedule, preemptions } from './schedule.ts'
+import { encodeSchedule, isSerialOrder, preemptions } from './schedule.ts'
 import type { Run } from './scheduler.ts'
 import { follow, serially } from './search.ts'
 import { writesOrCommits } from './statement.ts'
@@ -30,6 +33,10 @@ const CHECKED_ORDERS = 6
 const CACHE_MS = 10 * 60_000
 /** How often a finding is repeated before it counts as one that does not repeat. */
 const REPEATS = 2
+/** A serial order that is run again takes this much longer, as a schedule with waits does. This reveals durations. */
+const SLOWER_MS = 20
+/** A count, a word or a sentence. Unlike a signed token, it does not change merely because a second has passed. */
+const MEANINGFUL = /^(-?\d{1,6}(\.\d+)?|\p{L}{1,16})$|\s/u
 
 /**
  * Runs units in this process, one at a time, and judges their outcomes.
@@ -49,7 +56,7 @@ export class ScheduleRunner implements Runner {
   serial: readonly SerialOutcome[] = []
   /** The very first run of this process. */
   #first: Executed | undefined
-  /** The serial orders were run after this, by the clock of the database. */
+  /** The serial orders were last run again after this, by the clock of the database. */
   #checkedMs = 0
   /** Outcomes that were found again: another schedule with the same one needs no confirmation. */
   readonly #confirmed = new Set<string>()
@@ -71,7 +78,6 @@ export class ScheduleRunner implements Runner {
   know({ noise, serial }: Known): void {
     this.#noise = new Noise(noise)
     this.serial = serial
-    this.#checkedMs = Math.min(...serial.map(({ snapshot }) => snapshot.period.fromMs))
     this.#execution.readsClock = this.#noise.hasTime
     this.#ground.serialOrdersRan?.()
     this.#compareAnew()
@@ -91,6 +97,7 @@ export class ScheduleRunner implements Runner {
     const isSerial = unit.kind === 'serial'
     const executed = await this.#execution.run(chooseOf(unit, this.#names), {
       draw: isSerial ? unit.draw : 0,
+      pauseMs: isSerial ? unit.pauseMs : 0,
     })
     this.#first ??= executed
     const { run, snapshot } = executed
@@ -153,16 +160,22 @@ export class ScheduleRunner implements Runner {
    *
    * @throws ScheduleDivergedError if they end otherwise for another reason
    */
-  async #serialOrdersChanged({ snapshot: { period } }: Executed): Promise<boolean> {
+  async #serialOrdersChanged({ run: { choices }, snapshot: { period } }: Executed): Promise<boolean> {
     // Seconds change on the second, and those that are rounded half a second later. No other unit is finer.
     if (Math.floor(this.#checkedMs / 500) === Math.floor(period.toMs / 500)) return false
+    // Skipped pauses may have moved the clock of a task into a second that no serial order has seen.
+    const nextSecondMs = Math.ceil((this.serial.at(-1)?.snapshot.period.toMs ?? 0) / 1_000) * 1_000
+    while (period.toMs >= nextSecondMs && this.#ground.nowMs() < nextSecondMs) await delay(10)
     const beganMs = this.#ground.nowMs()
     let changed = false
     for (const { order, snapshot } of this.serial.slice(0, CHECKED_ORDERS)) {
-      const now = (await this.#execution.run(serially(order))).snapshot
+      const run = async (pauseMs: number): Promise<Snapshot> =>
+        (await this.#execution.run(serially(order), { pauseMs })).snapshot
+      const now = await run(SLOWER_MS / choices.length)
       if (sameOutcome(outcomeOf(snapshot, this.#noise), outcomeOf(now, this.#noise))) continue
       changed = true
-      const { unexplained } = learnNoise(this.#noise, snapshot, now, this.#names)
+      await learnDurations(this.#noise, [snapshot, now], choices.length, run)
+      const unexplained = this.#learnChange(snapshot, now)
       if (unexplained === undefined) continue
       throw new HoldfastError('RACE_SCHEDULE_DIVERGED', {
         step: 0,
@@ -175,6 +188,19 @@ export class ScheduleRunner implements Runner {
       this.#compareAnew()
     }
     return changed
+  }
+
+  /** Learns the noise between an early and a late run of one order. Returns a difference that is not noise. */
+  #learnChange(early: Snapshot, late: Snapshot): string | undefined {
+    const known = new Noise(this.#noise)
+    const { unexplained, differences } = learnNoise(this.#noise, early, late, this.#names)
+    const change = differences.find(
+      ({ kind, path, other }) => kind !== 'time' && !known.at(path) && MEANINGFUL.test(other),
+    )
+    return (
+      unexplained ??
+      (change && `${placeText(change.path, this.#names)} is ${change.one}, then ${change.other}`)
+    )
   }
 
   async #compare(executed: Executed): Promise<Judged> {
@@ -279,13 +305,7 @@ function textOf({ anomaly, violated, outcome }: JudgedFinding): string {
   return JSON.stringify([anomaly, violated, outcome])
 }
 
-/** True if each task ended before the next one began. */
-function isSerialOrder(choices: readonly number[]): boolean {
-  const turns = choices.filter((task, at) => task !== choices[at - 1])
-  return new Set(turns).size === turns.length
-}
-
-function activityOf(names: readonly string[], { steps, results, outside }: Run): TaskActivity[] {
+function activityOf(names: readonly string[], { steps, results, outside, refusals }: Run): TaskActivity[] {
   return results.map((result, index) => {
     const task = names[index] as string
     const own = steps.filter((step) => step.task === task)
@@ -296,9 +316,18 @@ function activityOf(names: readonly string[], { steps, results, outside }: Run):
       rowsWritten: written.reduce((sum, { result: answer }) => sum + (answer?.rowCount ?? 0), 0),
       returned: 'value' in result ? (JSON.stringify(plain(result.value)) ?? 'nothing') : undefined,
       error: 'error' in result ? errorText(result.error) : undefined,
+      caught: 'value' in result ? caughtBy(own, result.value, refusals[index]) : undefined,
       outside: outside[index] ?? [],
     }
   })
+}
+
+/** Returns the failure behind a returned value. A refusal by the database may be expected, as by an idempotent insert. */
+function caughtBy(steps: readonly Step[], value: unknown, refusal: unknown): string | undefined {
+  const last = steps.findLast(({ kind, text }) => kind === 'statement' && !/^\s*rollback\b/i.test(text))
+  if (last?.error !== undefined && refusal === undefined) return last.error
+  const status = statusOf(plain(value)) ?? 0
+  return status >= 400 ? `it returned status ${status}` : undefined
 }
 
 function errorText(error: unknown): string | undefined {

@@ -40,3 +40,9 @@ export function preemptions(choices: readonly number[], ready: readonly (readonl
   }
   return count
 }
+
+/** True if each task ended before the next one began. */
+export function isSerialOrder(choices: readonly number[]): boolean {
+  const turns = choices.filter((task, at) => task !== choices[at - 1])
+  return new Set(turns).size === turns.length
+}

@@ -64,6 +64,8 @@ export interface Plan {
   readonly waits: Waits
   /** How long a task may be without a step before it is given up. Milliseconds of real time. */
   readonly stallMs: number
+  /** How long a statement takes by `performance.now()` of its task. Default 1. */
+  readonly statementMs?: number
 }
 
 /** A timer beyond this fires only when nothing else can happen: a limit for a wait, not a pause between two tries. */
@@ -265,7 +267,7 @@ export class Scheduler {
     this.#runs(task)
     this.#waits.answered(op)
     task.sent.splice(task.sent.indexOf(op), 1)
-    task.virtualMs += op.kind === 'statement' ? 1 : 0
+    task.virtualMs += op.kind === 'statement' ? (this.#plan.statementMs ?? 1) : 0
     task.clockMs = Math.max(task.clockMs, this.#plan.nowMs() + task.pausedMs)
     if ('error' in answer) {
       step.error = errorText(answer.error)

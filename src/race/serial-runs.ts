@@ -18,8 +18,13 @@ export interface Learned extends Known {
 /**
  * Pure. @throws ScheduleDivergedError if two runs of one order differ by more than chance and time
  */
-export function learnSerialRuns(race: string, names: readonly string[], all: readonly SerialRuns[]): Learned {
-  const noise = new Noise()
+export function learnSerialRuns(
+  race: string,
+  names: readonly string[],
+  all: readonly SerialRuns[],
+  durations = new Noise(),
+): Learned {
+  const noise = new Noise(durations)
   let firstRun: string | undefined
   for (const { order, runs } of all) {
     const [again, other] = runs.slice(-2) as [Snapshot, Snapshot]
@@ -34,7 +39,7 @@ export function learnSerialRuns(race: string, names: readonly string[], all: rea
     if (learned.unexplained !== undefined) fail(learned.unexplained)
     if (runs.length < 3) continue
     const first = runs[0] as Snapshot
-    const early = learnNoise(new Noise(), first, again, names)
+    const early = learnNoise(new Noise(durations), first, again, names)
     const trace = traceOf(noise, early.differences, learned.differences, names)
     if (trace !== undefined) fail(trace)
     if (sameOutcome(outcomeOf(first, noise), outcomeOf(again, noise))) continue

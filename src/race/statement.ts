@@ -5,20 +5,38 @@ const WRITES = /\b(insert|update|delete|merge)\b/i
 
 /** True for a statement after which the task has done something that lasts. */
 export function writesOrCommits(text: string): boolean {
-  if (/^\s*(commit|end)\b/i.test(text)) return true
-  return /^\s*(insert|update|delete|merge|with)\b/i.test(text) && WRITES.test(covered(text))
+  const bare = covered(text)
+  if (/^\s*(commit|end)\b/i.test(bare)) return true
+  return /^\s*(insert|update|delete|merge|with)\b/i.test(bare) && WRITES.test(bare)
 }
 
 /**
- * True if the statement may change rows, so that its own COMMIT is a step that others can wait for. Several statements in one
- * text, and commands that refuse to run in a transaction, are left alone.
+ * True if the text may change rows, so that its own COMMIT is a step that others can wait for. A text with other commands is left
+ * alone, because they may end a transaction or refuse to run in one.
  */
 export function commitsItself(text: string, volatileFunctions: ReadonlySet<string>): boolean {
-  if (!/^\s*(insert|update|delete|merge|with|select)\b/i.test(text)) return false
-  const bare = covered(text)
-  if (/;\s*\S/.test(bare)) return false
-  if (!/^\s*select\b/i.test(bare)) return WRITES.test(bare)
-  for (const [, name = ''] of bare.matchAll(/(\w+)"?\s*\(/g))
-    if (volatileFunctions.has(name.toLowerCase())) return true
-  return false
+  const statements = covered(text.replace(/(\$(?:[a-z_]\w*)?\$)[\s\S]*?\1/gi, "''"))
+    .split(';')
+    .filter((statement) => statement.trim() !== '')
+  return (
+    statements.every((statement) =>
+      /^\s*(insert|update|delete|merge|with|select|call|do)\b/i.test(statement),
+    ) && statements.some((statement) => mayWrite(statement, volatileFunctions))
+  )
+}
+
+function mayWrite(bare: string, volatileFunctions: ReadonlySet<string>): boolean {
+  if (/^\s*(call|do)\b/i.test(bare) || (!/^\s*select\b/i.test(bare) && WRITES.test(bare))) return true
+  return [...bare.matchAll(/(\w+)"?\s*\(/g)].some(([, name = '']) =>
+    volatileFunctions.has(name.toLowerCase()),
+  )
+}
+
+const QUOTED_OR_COMMENT =
+  /\be'(?:[^'\\]|\\[\s\S]|'')*'|'[^']*'|"[^"]*"|(\$(?:[a-z_]\w*)?\$)[\s\S]*?\1|(--[^\n]*|\/\*[\s\S]*?\*\/)/gi
+
+/** Removes the comments with which tracers and code generators label statements. Returns a text with nested comments unchanged. */
+export function withoutComments(text: string): string {
+  if (!/--|\/\*/.test(text) || /\/\*((?!\*\/)[\s\S])*\/\*/.test(text)) return text
+  return text.replace(QUOTED_OR_COMMENT, (part, _tag, comment) => (comment === undefined ? part : ' ')).trim()
 }

@@ -13,11 +13,16 @@ export function asNobody<T>(use: () => T): T {
 
 /** The part of pg's Client that the explorer uses beyond queries. */
 export interface DriverClient {
+  readonly database?: string
+  readonly port?: number
   readonly processID?: number | null
   /** False while the server works. What the driver keeps under its own names may be missing. */
   readonly readyForQuery?: boolean
   readonly _ending?: boolean
   readonly _ended?: boolean
+  readonly connection?: {
+    prependListener(event: 'readyForQuery', listener: (message: { status: string }) => void): unknown
+  }
   /** 'I' outside of a transaction. Older drivers do not say. */
   getTransactionStatus?(): string | null
 }

@@ -10,8 +10,13 @@ import type { Choose } from './scheduler.ts'
 import { follow, goOn, randomWalk, serially } from './search.ts'
 
 export type Unit =
-  /** `draw`: which random numbers the tasks get. */
-  | { readonly kind: 'serial'; readonly order: readonly number[]; readonly draw: number }
+  /** `draw`: which random numbers the tasks get. `pauseMs`: real time that passes before each step. */
+  | {
+      readonly kind: 'serial'
+      readonly order: readonly number[]
+      readonly draw: number
+      readonly pauseMs?: number
+    }
   | { readonly kind: 'prefix' | 'replay'; readonly choices: readonly number[] }
   /** A prefix that may not be possible: the schedule then goes on without it. */
   | { readonly kind: 'guess'; readonly choices: readonly number[] }
@@ -51,6 +56,8 @@ export interface TaskActivity {
   /** As JSON; undefined if it failed. */
   readonly returned: string | undefined
   readonly error: string | undefined
+  /** The task returned, but only to report this failure: a wrong statement, or an HTTP status from 400. */
+  readonly caught: string | undefined
   /** Servers with which it exchanged data out of the explorer's control. */
   readonly outside: readonly string[]
 }

@@ -15,33 +15,62 @@ export interface Ordering {
 /** Longer answers are left as they are. */
 const ROWS_MAX = 10_000
 const DAY_MS = 86_400_000
-const SET_FUNCTION =
-  /\bfrom\s+(only\s+)?[\w".]+\s*\(|\bfrom\s*\(|\bwith\s+ordinality\b|^\s*select\s+\w+\s*\([^)]*\)\s*$/i
+const SET_FUNCTION = /\bfrom\s+(only\s+)?[\w".]+\s*\(|\bwith\s+ordinality\b|^\s*select\s+\w+\s*\([^)]*\)\s*$/i
+/** Rows that follow the text of the query or a stored list. Code relies on that order. */
+const LISTED = /\b(values|unnest|generate_series|jsonb?_array_elements\w*)\s*\(|\b(union\s+all|recursive)\b/i
+/** The end of a subquery that sorts only to choose one row. */
+const FIRST_ROW = /\border\s+by\b[^()]*\blimit\s+1\s*\)/gi
 
 /** Whether the order of the rows says nothing. */
 export function isUnordered(text: string, { sortedViews }: Ordering): boolean {
   const bare = covered(text)
-  if (/\border\s+by\b/i.test(bare)) return false
+  if (/\border\s+by\b/i.test(bare.replace(FIRST_ROW, ')'))) return false
   if (/^\s*(update|delete)\b[\s\S]*\breturning\b/i.test(bare)) return true
-  if (!/^\s*select\b[\s\S]*\bfrom\b/i.test(bare) || SET_FUNCTION.test(bare)) return false
+  if (!/^\s*(select|with)\b[\s\S]*\bfrom\b/i.test(bare) || SET_FUNCTION.test(bare) || LISTED.test(bare))
+    return false
   if (sortedViews.size === 0) return true
   return !(bare.match(/\w+/g) ?? []).some((word) => sortedViews.has(word.toLowerCase()))
 }
 
 /** Sorts the rows of an answer in place if the query does not, and the lists that it aggregates. */
 export function sortUnordered(text: string, answer: unknown, ordering: Ordering): void {
-  const { rows } = (answer ?? {}) as { readonly rows?: unknown[] }
+  const { rows, fields = [] } = (answer ?? {}) as {
+    readonly rows?: Record<string, unknown>[]
+    readonly fields?: readonly { name: string }[]
+  }
   if (!Array.isArray(rows) || rows.length === 0 || rows.length > ROWS_MAX) return
   const aggregates = /\b(array|json|jsonb)_agg\s*\(/i.test(text)
   if ((rows.length < 2 && !aggregates) || !isUnordered(text, ordering)) return
-  if (aggregates) for (const row of rows) sortLists(row, ordering)
+  for (const at of aggregates ? aggregatedColumns(covered(text), fields.length) : []) {
+    for (const row of rows) {
+      const list = row[Array.isArray(row) ? at : (fields[at]?.name ?? '')]
+      if (Array.isArray(list)) sort(list, ordering)
+    }
+  }
   sort(rows, ordering)
 }
 
-function sortLists(value: unknown, ordering: Ordering): void {
-  if (typeof value !== 'object' || value === null) return
-  for (const item of Object.values(value)) sortLists(item, ordering)
-  if (Array.isArray(value)) sort(value, ordering)
+const AGGREGATED = /^\s*(coalesce\s*\(\s*|\(\s*select\s+)*(array|json|jsonb)_agg\s*\(/i
+
+/** Returns the positions of the columns that are aggregated lists. Other lists are stored values, whose order has a meaning. */
+function aggregatedColumns(bare: string, count: number): number[] {
+  const items: string[] = []
+  let depth = 0
+  for (const [token] of bare.matchAll(/"[^"]*"|\w+|\W/g)) {
+    if (token === '(' || token === '[') depth += 1
+    if (token === ')' || token === ']') depth -= 1
+    const word = depth === 0 ? token.toLowerCase() : ''
+    if (word === 'from') break
+    if (word === (items.length === 0 ? 'select' : ',')) items.push('')
+    else if (items.length > 0) items[items.length - 1] += token
+  }
+  // A star is an unknown number of columns, so positions count from an end of the list without one.
+  const hasStar = (some: string[]): boolean => some.some((item) => /\*\s*$/.test(item))
+  return items.flatMap((item, at) => {
+    if (!AGGREGATED.test(item)) return []
+    if (!hasStar(items.slice(0, at))) return at
+    return hasStar(items.slice(at)) ? [] : count - items.length + at
+  })
 }
 
 function sort(items: unknown[], { isGeneratedId }: Ordering): void {

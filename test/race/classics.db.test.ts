@@ -39,9 +39,10 @@ describe.each(examples)('%s with %s', (anomaly, _, load) => {
     await Promise.all([store.end(), example.knex?.destroy(), example.source?.destroy()])
   })
 
-  it('is found within 50 schedules, and named', async () => {
+  it('is found within 8 runs, and named', async () => {
     const { finding, coverage } = await explore(example.default[0], { remedies: false })
     expect(coverage.schedules).toBeLessThanOrEqual(50)
+    expect(finding?.run).toBeLessThanOrEqual(8)
     expect(finding?.anomaly).toBe(anomaly)
   })
 

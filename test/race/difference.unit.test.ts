@@ -73,7 +73,9 @@ it('compares rows whose ids are made anew by their other columns', () => {
   const one = against(member('#1dqeuj9ws7cf3', 1), member('#00qeuj9ws7xyz', 3))
   expect(texts(one?.changes)).toEqual(['member: points is 1 instead of 3'])
   const moved = against(member('#1dqeuj9ws7cf3', 1), member('#00qeuj9ws7xyz', 1))
-  expect(texts(moved?.changes)).toEqual(['member: id is (a new id) instead of (a new id)'])
+  expect(texts(moved?.changes)).toEqual([
+    'member: id is (a new id), but not the same one as in a serial order',
+  ])
 })
 
 it('leaves out rows that differ only because another row is there too often', () => {

@@ -267,7 +267,7 @@ describe('the clones', () => {
     expect(running).toHaveLength(1)
     expect(left).not.toContain(running[0])
     await closeIdle()
-    expect(run('long.race.mjs', ['--workers', '1', '--schedules', '5'])).toMatchObject({
+    expect(run('long.race.mjs', ['--workers', '1', '--schedules', '8'])).toMatchObject({
       status: 0,
       stderr: '',
     })

@@ -67,6 +67,31 @@ export function comparedColumns(where: string): string[] | undefined {
   return columns.length === parts.length ? columns : undefined
 }
 
+const COLUMN = String.raw`(?:(?:"[^"]+"|\w+)\.)?("[^"]+"|[a-z_]\w*)`
+const FOLDED_EQUALS = new RegExp(
+  String.raw`^[\s(]*(lower|upper)\s*\(\s*${COLUMN}\s*\)\s*=\s*(?:\1\s*\(\s*)?${VALUE}[\s)]*$`,
+  'i',
+)
+const IS_NULL = new RegExp(String.raw`^[\s(]*${COLUMN}\s+is\s+null[\s)]*$`, 'i')
+
+/**
+ * Returns the unique index that enforces a check such as `lower(email) = $1 and deleted_at is null`, or undefined if the condition
+ * has another form.
+ */
+export function checkedKey(condition: string): { columns: string[]; where?: string } | undefined {
+  const columns: string[] = []
+  const nulls = new Set<string>()
+  for (const part of covered(condition).split(/\band\b/i)) {
+    const [equal, folded, isNull] = [COLUMN_EQUALS, FOLDED_EQUALS, IS_NULL].map((form) => form.exec(part))
+    if (equal) columns.push(equal[1] as string)
+    else if (folded) columns.push(`${folded[1]}(${folded[2]})`)
+    else if (isNull) nulls.add(`${isNull[1]} is null`)
+    else return undefined
+  }
+  if (columns.length === 0) return undefined
+  return nulls.size === 0 ? { columns } : { columns, where: [...nulls].join(' and ') }
+}
+
 /**
  * The columns that a condition compares with one value each, with these values as texts. `text` is the whole statement. Undefined
  * if the condition does anything else.

@@ -3,7 +3,7 @@ import type { RaceFinding } from '../report.ts'
 import type { Step } from '../task.ts'
 import {
   bareColumn,
-  comparedColumns,
+  checkedKey,
   comparedValues,
   conditionOf,
   insertTarget,
@@ -14,7 +14,7 @@ import {
 import type { RemedyName } from './remedy.ts'
 import { factsOf, type TaskFacts, writes } from './task-facts.ts'
 import { CheckedVersions, LockedReads, SerializableTransactions, type Treatment } from './treatment.ts'
-import type { UniqueKey } from './unique-index.ts'
+import { keyText, type UniqueKey } from './unique-index.ts'
 
 /** A way to put a remedy in. */
 export interface Trial {
@@ -27,6 +27,8 @@ export interface Trial {
   readonly again: readonly string[]
   readonly againOn: readonly string[]
   readonly index?: UniqueKey
+  /** Why the trial applies only a part of the remedy. It can then confirm the remedy, but not refute it. */
+  readonly incomplete?: string
 }
 
 /** The ways to try a remedy, best first; or why there is none. */
@@ -65,10 +67,12 @@ function rowLock(finding: Finding, facts: readonly TaskFacts[]): Proposal {
       finding.responsible.includes(read.number) ||
       (writing.includes(read) && tables.has(accessOf(read)?.table ?? '')),
   )
+  const joined = near.find((step) => /\bjoin\b/i.test(step.text) && whyNotPlain(step.text) !== undefined)
+  const partly = joined && { incomplete: `FOR UPDATE cannot be added to the join at step ${joined.number}` }
   // First the rows that the decision was read from; else every row that a writing task reads, such as the parent's.
   const trials = [near, writing].flatMap((steps) => {
     const plain = steps.filter((step) => whyNotPlain(step.text) === undefined)
-    return plain.length === 0 ? [] : [lockTrial(plain, facts)]
+    return plain.length === 0 ? [] : [{ ...lockTrial(plain, facts), ...partly }]
   })
   if (trials.length > 0)
     return { remedy, trials: trials.filter(({ how }, at) => at === 0 || how !== trials[0]?.how) }
@@ -156,22 +160,26 @@ export function uniqueConstraint(finding: Finding): Proposal {
     return { remedy, reason: 'no task inserts a row after it looked for one like it' }
   const target = insertTarget(insert.text)
   const numbered = numberedColumn(finding.steps.find((step) => step.number === read.step) as Step, insert)
-  if (numbered !== undefined && target !== undefined)
-    return { remedy, trials: [uniqueTrial(target.table, [numbered])] }
-  if (read.counts) return { remedy, reason: 'a unique key cannot say how many rows are allowed' }
   const condition = conditionOf(finding.steps.find((step) => step.number === read.step)?.text ?? '')
-  const columns = comparedColumns(condition)
-  if (target === undefined || columns === undefined)
+  const key = checkedKey(condition)
+  if (numbered !== undefined && target !== undefined)
+    return {
+      remedy,
+      trials: [uniqueTrial({ ...key, table: target.table, columns: [...(key?.columns ?? []), numbered] })],
+    }
+  if (read.counts) return { remedy, reason: 'a unique key cannot say how many rows are allowed' }
+  if (target === undefined || key === undefined)
     return { remedy, reason: `"${condition}" at step ${read.step} does not compare columns with values` }
-  const missing = columns.filter(
-    (column) => target.columns?.includes(column.replaceAll('"', '').toLowerCase()) === false,
+  const missing = key.columns.filter(
+    (column) =>
+      !column.endsWith(')') && target.columns?.includes(column.replaceAll('"', '').toLowerCase()) === false,
   )
   if (missing.length > 0) return { remedy, reason: `the insert does not give ${missing.join(', ')}` }
-  return { remedy, trials: [uniqueTrial(target.table, columns)] }
+  return { remedy, trials: [uniqueTrial({ ...key, table: target.table })] }
 }
 
-function uniqueTrial(table: string, columns: readonly string[]): Trial {
-  return { ...NOTHING, how: `UNIQUE (${columns.join(', ')}) on ${table}`, index: { table, columns } }
+function uniqueTrial(index: UniqueKey): Trial {
+  return { ...NOTHING, how: `UNIQUE ${keyText(index)} on ${index.table}`, index }
 }
 
 /** No statement can be moved before another one from outside: what can be said is the order. */

@@ -115,6 +115,7 @@ async function tryOne(
     const isHarmless =
       report.finding?.difference?.costly === false && before.finding.difference?.costly !== false
     if (report.finding !== undefined && !isHarmless) {
+      if (trial.incomplete !== undefined) return [{ result: 'not tried', reason: trial.incomplete }, used]
       const { anomaly, explanation } = report.finding
       return [{ result: 'does not remove', how, schedules, anomaly, explanation }, used]
     }

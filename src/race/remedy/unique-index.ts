@@ -5,11 +5,18 @@ export const INDEX = 'holdfast_race_unique'
 
 export interface UniqueKey {
   readonly table: string
+  /** Columns, or expressions such as `lower(email)`. */
   readonly columns: readonly string[]
+  /** The condition of a partial index. */
+  readonly where?: string
 }
 
-export async function createIndex(db: RaceDatabase, { table, columns }: UniqueKey): Promise<void> {
-  await db.query(`create unique index if not exists ${INDEX} on ${table} (${columns.join(', ')})`)
+export async function createIndex(db: RaceDatabase, key: UniqueKey): Promise<void> {
+  await db.query(`create unique index if not exists ${INDEX} on ${key.table} ${keyText(key)}`)
+}
+
+export function keyText({ columns, where }: UniqueKey): string {
+  return `(${columns.join(', ')})${where === undefined ? '' : ` where ${where}`}`
 }
 
 export async function dropIndex(db: RaceDatabase): Promise<void> {

@@ -6,7 +6,7 @@ import { reportError } from '../error-report.ts'
 import { loadRace } from '../load-race.ts'
 import { seeded } from '../random.ts'
 import { runAgain } from '../remedy/one-transaction.ts'
-import { plain } from '../returned.ts'
+import { isResponse, plain, withBody } from '../returned.ts'
 import { Task } from '../task.ts'
 import { turn, virtualise } from '../virtual.ts'
 import { checkLed, redirectSqlite } from '../workers/redirect-sqlite.ts'
@@ -77,7 +77,7 @@ async function serve(): Promise<void> {
     if (message.kind === 'run') {
       gate.open()
       task = new Task(start.task, start.index, seeded(message.seed * 31 + start.index), start.times[1] ?? 0)
-      task.run(treated)
+      task.run(() => withBody(treated))
     } else {
       readTimes()
       const [timer] = task.pending.splice(message.at, 1)
@@ -142,7 +142,7 @@ async function report(): Promise<void> {
 /** What cannot cross as it is crosses in the form in which it is compared. */
 function endedWith(value: unknown): FromWorker {
   try {
-    return { kind: 'ended', value: structuredClone(value) }
+    return { kind: 'ended', value: isResponse(value) ? plain(value) : structuredClone(value) }
   } catch {
     return { kind: 'ended', value: plain(value) }
   }
