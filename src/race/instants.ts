@@ -67,7 +67,8 @@ function distances(
   const [least, most] = [atMs - rounded - toMs - SLACK_MS, atMs + unitMs - fromMs + SLACK_MS]
   if (!ofDay) return [least, most]
   // Half a day either way; the time zone of the text is part of the distance.
-  const turns = Math.round((least + most) / 2 / DAY) * DAY
+  // The border lies at an odd minute, because a 12-hour clock is exactly half a day away.
+  const turns = Math.round(((least + most) / 2 - 7 * MINUTE) / DAY) * DAY
   return [least - turns, most - turns]
 }
 
