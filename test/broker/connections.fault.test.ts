@@ -9,6 +9,7 @@ import {
   partitionOf,
   type Subscription,
 } from '../../src/broker/index.ts'
+import { deferred } from '../../src/core/deferred.ts'
 import type { Log } from '../../src/core/index.ts'
 import { createInbox } from '../../src/inbox/index.ts'
 import { type TcpProxy, tcpProxy } from '../../src/testing/index.ts'
@@ -16,6 +17,7 @@ import { applied, apply, stores } from '../inbox/stores.ts'
 import { describeWith, natsServer, rabbitmqServer } from '../support/servers.ts'
 import { until } from '../support/wait.ts'
 import { openBroker } from './open-broker.ts'
+import { publishAll } from './publish-all.ts'
 
 const servers = [
   { name: 'RabbitMQ', server: await rabbitmqServer() },
@@ -113,6 +115,65 @@ for (const { name, server } of servers) {
         const expected = batch.filter(({ key }) => key === `k${k}`).map(({ id }) => `k${k} ${id}`)
         expect(notes.filter((note) => note.startsWith(`k${k} `))).toEqual(expected)
       }
+    })
+
+    it('do not add messages to a consumer with slow handlers when they break', async () => {
+      const { log } = listen()
+      const { broker, proxy } = await openThroughProxy(log)
+      const topic = randomUUID()
+      await using opened = await (stores[1] as (typeof stores)[number]).open()
+      let slow = deferred<void>()
+      await using consumer = createInbox(opened.store).consumer({
+        broker,
+        topic,
+        group: 'g',
+        prefetch: 20,
+        handler: () => slow.promise,
+      })
+      await consumer.ready
+      await publishAll(
+        broker,
+        Array.from({ length: 60 }, (_, i) => message(topic, `m${i}`)),
+      )
+      for (let round = 0; round < 3; round++) {
+        await until(() => consumer.figures().inFlight >= 20)
+        expect(consumer.figures().inFlight).toBe(20)
+        proxy.cut()
+        await until(() => consumer.figures().inFlight === 0)
+        slow.resolve()
+        slow = deferred()
+      }
+      slow.resolve()
+      await until(() => consumer.figures().handled === 60)
+    })
+
+    it('limit unsettled messages in bytes, keep their order, and return to the full prefetch', async () => {
+      const broker = await open({ partitions: 1 })
+      const topic = randomUUID()
+      const held: Delivery[] = []
+      await broker.subscribe({ topic, group: 'g', partition: 0, prefetch: 50 }, (d) => held.push(d))
+      const payload = JSON.stringify('x'.repeat(900 * 1024))
+      const large = Array.from({ length: 30 }, (_, i) => ({ ...message(topic, `m${i}`), payload }))
+      for (const one of large) await publishAll(broker, [one])
+      const ids = new Set<string>()
+      const settleUpTo = async (count: number, heldMax: number): Promise<void> => {
+        while (ids.size < count) {
+          await until(() => held.length > 0, { everyMs: 1 })
+          expect(held.length).toBeLessThanOrEqual(heldMax)
+          const delivery = held.shift() as Delivery
+          ids.add(delivery.message.id)
+          delivery.ack()
+        }
+      }
+      await settleUpTo(30, 10)
+      expect([...ids]).toEqual(large.map(({ id }) => id))
+      await publishAll(
+        broker,
+        Array.from({ length: 700 }, (_, i) => message(topic, `s${i}`, `k${i}`)),
+      )
+      await settleUpTo(600, 50)
+      await until(() => held.length === 50)
+      await settleUpTo(730, 50)
     })
 
     it('are reported with address and reason when the server is gone', async () => {

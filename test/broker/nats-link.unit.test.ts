@@ -4,6 +4,8 @@ import { NatsLink } from '../../src/broker/nats/link.ts'
 import { natsNames } from '../../src/broker/nats/names.ts'
 import type { NatsConsumerInfo, NatsMessageLike } from '../../src/broker/nats/nats-client.ts'
 
+const STREAM = { config: {}, state: { last_seq: 100 } }
+
 describe('a NATS link', () => {
   it('is lost if a delivery is missing, and its successor starts after the acknowledged messages', async () => {
     const server = play()
@@ -51,6 +53,23 @@ describe('a NATS link', () => {
     expect(got.map((d) => d.redelivered)).toEqual([true, false])
   })
 
+  it('does not acknowledge a new message that has the sequence of an earlier one', async () => {
+    const server = play()
+    const { got, lost } = await open(server)
+    server.send({ seq: 1, dseq: 1 })
+    got[0]?.acknowledge()
+    server.send({ seq: 1, dseq: 2, storedAt: 50 })
+    expect(server.acked).toEqual(['1/1'])
+    expect(lost.length).toBe(1)
+  })
+
+  it('reads the whole stream if its predecessor is ahead of the stream', async () => {
+    const server = play()
+    server.consumers.push({ name: 'g_0_aa', created: '2026-01-01T00:00:00Z', ...at(120, 130) })
+    await open(server)
+    expect(server.made[0]).toMatchObject({ opt_start_seq: 1 })
+  })
+
   it('is lost if its consumer is deleted', async () => {
     const server = play()
     const { lost } = await open(server)
@@ -74,10 +93,10 @@ function play() {
     /** `stream sequence/delivery` of each acknowledged copy. */
     acked: [] as string[],
     end: () => end(),
-    send({ seq, dseq }: { seq: number; dseq: number }) {
+    send({ seq, dseq, storedAt = seq }: { seq: number; dseq: number; storedAt?: number }) {
       callback({
         redelivered: false,
-        info: { streamSequence: seq, deliverySequence: dseq },
+        info: { streamSequence: seq, deliverySequence: dseq, timestampNanos: storedAt },
         headers: {
           set: () => {},
           get: () => JSON.stringify({ id: String(seq), key: null, headers: {}, publishedAtMs: 0 }),
@@ -87,7 +106,7 @@ function play() {
       })
     },
     manager: {
-      streams: { info: async () => ({ config: {} }), add: async () => ({ config: {} }) },
+      streams: { info: async () => STREAM, add: async () => STREAM },
       consumers: {
         add: async (_stream: string, config: { durable_name: string }) => {
           server.made.push(config)
@@ -141,6 +160,7 @@ async function open(server: ReturnType<typeof play>) {
   )
   await link.open({
     signal: ended.signal,
+    isPaused: () => false,
     deliver: ({ id }, redelivered, acknowledge) => got.push({ id, redelivered, acknowledge }),
     lose: (reason) => {
       lost.push(reason)

@@ -3,6 +3,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import type { Delivery, Message } from '../../src/broker/index.ts'
 import { type StoreQueueOptions, storeQueue } from '../../src/broker/store-queue/index.ts'
 import { silentLog } from '../../src/core/index.ts'
+import type { Store } from '../../src/store/index.ts'
 import { tempFolder } from '../support/files.ts'
 import { keepState } from '../support/go-back.ts'
 import { freshDatabase } from '../support/postgres.ts'
@@ -36,9 +37,9 @@ describe.each(Object.entries(kinds))('store queue on %s that goes back in time',
     for (const end of ends.splice(0)) await end()
   })
 
-  function open(options: StoreQueueOptions = {}) {
+  function open(options: StoreQueueOptions = {}, wrap = (store: Store) => store) {
     const { store, close } = openStore(url)
-    const queue = storeQueue(store, { partitions: 1, log: silentLog, ...options })
+    const queue = storeQueue(wrap(store), { partitions: 1, log: silentLog, ...options })
     ends.unshift(() => queue.close().then(close, close))
     return queue
   }
@@ -116,6 +117,73 @@ describe.each(Object.entries(kinds))('store queue on %s that goes back in time',
     await goBack()
     const fresh = await publish(publisher, 'fresh', 5)
     await until(() => fresh.every((id) => seen.has(id)), { what: 'the new messages' })
+  })
+
+  it('does not continue in a log that was refilled past its position', async () => {
+    const [publisher, consumer] = [open(), open({ ackEveryMs: 600_000 })]
+    await publisher.declare({ topic: 't', group: 'g' })
+    const goBack = await keepState(url)
+    await publish(publisher, 'lost', 100) // fills the prefetch, so that the consumer stops reading
+    const held: Delivery[] = []
+    consume(consumer, (delivery) => held.push(delivery))
+    await until(() => held.length === 100)
+    await goBack()
+    await publish(publisher, 'fresh', 101)
+    for (const { ack } of held) ack()
+    expect((await until(() => held[100])).message.id).toBe('fresh0')
+  })
+
+  it('does not move the cursor of a group that was registered afterwards', async () => {
+    const [publisher, consumer] = [open(), open({ ackEveryMs: 600_000 })]
+    await publish(publisher, 'first', 1)
+    const goBack = await keepState(url)
+    const held: Delivery[] = []
+    const subscription = await until(() =>
+      consumer.subscribe({ topic: 't', group: 'g', partition: 0, prefetch: 1 }, (d) => held.push(d)),
+    )
+    const delivery = await until(() => held[0])
+    await goBack()
+    await until(() => publisher.declare({ topic: 't', group: 'other' }).then(() => true))
+    delivery.ack()
+    await subscription.close()
+    expect((await publisher.figures()).groups).toMatchObject([{ group: 'other', backlog: 1 }])
+  })
+
+  it('does not delete new messages at the offsets of old ones', async () => {
+    const publisher = open()
+    await publisher.declare({ topic: 't', group: 'g' })
+    const goBack = await keepState(url)
+    await publish(publisher, 'lost', 5)
+    const subscription = await publisher.subscribe(
+      { topic: 't', group: 'g', partition: 0, prefetch: 5 },
+      (d) => d.ack(),
+    )
+    await until(async () => (await publisher.figures()).groups[0]?.backlog === 0)
+    await subscription.close()
+    let fresh: string[] = []
+    const sweeper = open({ retentionMs: 0 }, (store) => {
+      const transaction = store.transaction.bind(store)
+      store.transaction = async (work, options) => {
+        if (!options?.readOnly) {
+          await goBack()
+          fresh = await publish(publisher, 'fresh', 5)
+        }
+        return transaction(work, options)
+      }
+      return store
+    })
+    expect(await sweeper.sweep()).toEqual({ removed: 0 })
+    expect(fresh.length).toBe(5)
+  })
+
+  it('accepts one of two processes that create a topic with different partitions', async () => {
+    const queues = [open({ partitions: 2 }), open({ partitions: 8 })]
+    for (let i = 0; i < 20; i++) {
+      const results = await Promise.allSettled(
+        queues.map((queue) => queue.declare({ topic: `t${i}`, group: 'g' })),
+      )
+      expect(results.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected'])
+    }
   })
 
   it('does not put messages into the partitions of another topic', async () => {

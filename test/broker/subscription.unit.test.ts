@@ -89,6 +89,7 @@ function play(open: () => Promise<void> = async () => {}) {
   const clock = manualClock()
   const scene = {
     clock,
+    prefetches: new Map<string, number>(),
     life: new BrokerLife<LinkSubscription>('test'),
     connection: new Connection({ broker: 'test', address: () => '127.0.0.1:1', clock, log: silentLog }),
     events: undefined as unknown as LinkEvents,
@@ -106,7 +107,8 @@ function play(open: () => Promise<void> = async () => {}) {
         },
         close: async () => void scene.closed++,
       }
-      const subscription = await subscribeOver(link, scene, (delivery) => {
+      const options = { topic: 't', group: 'g', partition: 0, prefetch: 10 }
+      const subscription = await subscribeOver({ options, createLink: () => link }, scene, (delivery) => {
         got.push(delivery)
         deliver(delivery)
       })

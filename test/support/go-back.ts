@@ -1,5 +1,6 @@
 import pg from 'pg'
 import { openSqlite } from './sqlite.ts'
+import { until } from './wait.ts'
 
 /** Puts the kept state back. Everything that was committed since then is gone. */
 export type GoBack = () => Promise<void>
@@ -26,10 +27,18 @@ async function keepFile(path: string): Promise<GoBack> {
     const tables = target.prepare("select name from main.sqlite_master where type = 'table'").all() as {
       name: string
     }[]
-    target.exec('begin immediate')
+    // A blocking wait would also block a writer in this process.
+    target.exec('pragma busy_timeout = 0')
+    await until(() => {
+      target.exec('begin immediate')
+      return true
+    })
     for (const { name } of tables) {
       target.exec(`delete from main."${name}"`)
-      target.exec(`insert into main."${name}" select * from kept."${name}"`)
+      // This list omits generated columns, which cannot be inserted.
+      const columns = target.prepare(`pragma main.table_info("${name}")`).all() as { name: string }[]
+      const list = columns.map((column) => `"${column.name}"`).join(', ')
+      target.exec(`insert into main."${name}" (${list}) select ${list} from kept."${name}"`)
     }
     target.exec('commit')
     target.close()

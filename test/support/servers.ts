@@ -78,6 +78,8 @@ export async function zookeeperServer(): Promise<Server> {
 /** A server of the caller's own, which may be killed and started again on the same port and data. */
 export interface OwnServer {
   readonly url: string
+  /** Contains the server's files. */
+  readonly folder: string
   /** SIGKILL, to all of its processes. */
   kill(): Promise<void>
   start(): Promise<void>
@@ -255,7 +257,7 @@ async function own(
     await until(async () => !(await running.ready()), { what: `${name} to be gone` })
   }
   await start()
-  return { url: running.url, kill, start: restart }
+  return { url: running.url, folder, kill, start: restart }
 }
 
 /** Kills every process group that `shared` started. */

@@ -8,6 +8,10 @@
  * between does not lose the position: the newest consumer counts.
  *
  * The consumer numbers its deliveries. After a gap the next message would be out of order, so a gap ends the link.
+ *
+ * A stream that goes back in time reuses its sequence numbers. A delivery is therefore a repeat only if it was also stored
+ * no later than the messages before. A consumer that is ahead of its stream has no usable position: its successor reads
+ * the whole stream again.
  */
 import { randomBytes } from 'node:crypto'
 import { failpoint } from '../../core/failpoint.ts'
@@ -47,6 +51,8 @@ export class NatsLink implements Link {
   #nextDelivery = 1
   /** Stream sequence up to which everything was delivered to the subscriber. */
   #delivered = 0
+  /** When the stream stored the newest of these messages. */
+  #storedAtNanos = 0
   /** Stream sequence up to which everything was delivered to a predecessor. */
   #deliveredBefore = 0
 
@@ -93,8 +99,10 @@ export class NatsLink implements Link {
     const { names, partitions, ackWaitMs } = this.#parts
     const { topic, group, partition, prefetch, from } = this.#options
     const newest = olds.at(-1)
-    this.#deliveredBefore = newest?.delivered.stream_seq ?? 0
-    this.#delivered = newest?.ack_floor.stream_seq ?? 0
+    const end = newest?.delivered.stream_seq ?? 0
+    const isAhead = end > 0 && end > (await manager.streams.info(this.#stream)).state.last_seq
+    this.#deliveredBefore = isAhead ? 0 : end
+    this.#delivered = isAhead ? 0 : (newest?.ack_floor.stream_seq ?? 0)
     const name = names.consumer(group, partition, randomBytes(8).toString('hex'))
     await manager.consumers.add(this.#stream, {
       durable_name: name,
@@ -112,20 +120,26 @@ export class NatsLink implements Link {
     return name
   }
 
-  #accept(message: NatsMessageLike, { signal, deliver, lose }: LinkEvents): void {
+  #accept(message: NatsMessageLike, { signal, isPaused, deliver, lose }: LinkEvents): void {
     if (signal.aborted) return
-    const { streamSequence, deliverySequence } = message.info
+    const { streamSequence, deliverySequence, timestampNanos } = message.info
     if (deliverySequence !== this.#nextDelivery) {
       lose(new Error(`delivery ${this.#nextDelivery} is missing, delivery ${deliverySequence} arrived`))
       return
     }
     this.#nextDelivery++
     if (streamSequence <= this.#delivered) {
+      if (timestampNanos > this.#storedAtNanos) {
+        lose(new Error(`the stream went back in time: sequence ${streamSequence} belongs to a new message`))
+        return
+      }
       // The server repeats the message: the subscriber still has it, or the acknowledgment was lost.
       if (this.#unacknowledged.has(streamSequence)) this.#unacknowledged.set(streamSequence, message)
       else this.#acknowledge(message)
       return
     }
+    if (isPaused()) return
+    this.#storedAtNanos = Math.max(this.#storedAtNanos, timestampNanos)
     this.#delivered = streamSequence
     this.#unacknowledged.set(streamSequence, message)
     const redelivered = message.redelivered || streamSequence <= this.#deliveredBefore

@@ -38,6 +38,7 @@ export interface JetStreamManagerLike {
 
 export interface NatsStreamInfo {
   readonly config: { readonly subjects?: string[] }
+  readonly state: { readonly last_seq: number }
 }
 
 export interface NatsConsumerInfo {
@@ -65,7 +66,11 @@ export interface NatsMessagesLike {
 
 export interface NatsMessageLike {
   readonly redelivered: boolean
-  readonly info: { readonly streamSequence: number; readonly deliverySequence: number }
+  readonly info: {
+    readonly streamSequence: number
+    readonly deliverySequence: number
+    readonly timestampNanos: number
+  }
   readonly headers: NatsHeadersLike | undefined
   string(): string
   ackAck(options: { timeout: number }): Promise<boolean>

@@ -13,7 +13,7 @@ import {
   resolveOptions,
 } from '../../core/option-schemas.ts'
 import { checkArguments } from '../../core/options.ts'
-import type { Broker, Message, PublishResult } from '../broker.ts'
+import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
 import { checkMessage, checkSubscription, declaredTopic, otherPartitions, prefixOf } from '../check.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'
 import { BrokerLife } from '../life.ts'
@@ -110,6 +110,7 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
   const names = natsNames(prefix)
   const life = new BrokerLife<LinkSubscription>('nats')
   const { connection, close } = observeConnection(jetstream, { clock, log })
+  const prefetches = new Map<string, number>()
   const managers = new OncePerKey<JetStreamManagerLike>()
   /** The number of partitions of each topic, as its stream stores it. */
   const topics = new OncePerKey<number>()
@@ -134,8 +135,13 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
         if (actual !== partitions) throw otherPartitions('nats', topic, partitions, { actual })
         return manager()
       }
-      const link = new NatsLink(subscription, { jetstream, prepare, names, partitions, ackWaitMs })
-      return subscribeOver(link, { life, connection, clock }, deliver)
+      const createLink = (options: SubscribeOptions) =>
+        new NatsLink(options, { jetstream, prepare, names, partitions, ackWaitMs })
+      return subscribeOver(
+        { options: subscription, createLink },
+        { life, connection, clock, prefetches },
+        deliver,
+      )
     },
 
     async declare(options) {

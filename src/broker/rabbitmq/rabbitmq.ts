@@ -12,7 +12,7 @@ import {
 } from '../../core/option-schemas.ts'
 import { checkArguments } from '../../core/options.ts'
 import { within } from '../../core/timer.ts'
-import type { Broker, Message, PublishResult } from '../broker.ts'
+import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
 import { checkMessage, checkSubscription, declaredGroup, prefixOf } from '../check.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'
 import { BrokerLife } from '../life.ts'
@@ -103,6 +103,11 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
   const { connection } = channels
   const topics = new OncePerKey<void>()
   const groups = new OncePerKey<void>()
+  /** The groups of each topic that this object has declared. */
+  const declared = new Map<string, Set<string>>()
+  /** Fires if the connection is lost over which `groups` were declared. */
+  let declaredUntil = connection.lost
+  const prefetches = new Map<string, number>()
   let publisher: PublisherChannel | undefined
   let opening: Promise<PublisherChannel> | undefined
 
@@ -120,13 +125,18 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
       life.assertOpen()
       checkSubscription(subscription, partitions)
       const { topic, group, partition } = subscription
-      const link = new RabbitLink(subscription, {
-        channels,
-        queue: names.queue(topic, group, partition),
-        declare: () => declare(topic, group),
-        forget: () => groups.forget(groupKey(topic, group)),
-      })
-      return subscribeOver(link, { life, connection, clock }, deliver)
+      const createLink = (options: SubscribeOptions) =>
+        new RabbitLink(options, {
+          channels,
+          queue: names.queue(topic, group, partition),
+          declare: () => declare(topic, group),
+          forget: () => groups.forget(groupKey(topic, group)),
+        })
+      return subscribeOver(
+        { options: subscription, createLink },
+        { life, connection, clock, prefetches },
+        deliver,
+      )
     },
 
     async declare(options) {
@@ -140,6 +150,7 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
       const { topic, group } = declaredGroup('rabbitmq.removeGroup', options)
       await withChannel(async (channel) => {
         groups.forget(groupKey(topic, group))
+        declared.get(topic)?.delete(group)
         for (let partition = 0; partition < partitions; partition++)
           await channel.queueDelete({ queue: names.queue(topic, group, partition) })
       })
@@ -210,13 +221,18 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
 
   /** Uses a separate channel, because RabbitMQ closes the channel if the topic has another number of partitions. */
   function declareExchange(topic: string): Promise<void> {
-    return topics.run(topic, () =>
-      withChannel((channel) => declareTopic(channel, names, { topic, partitions })),
-    )
+    return topics.run(topic, async () => {
+      await withChannel((channel) => declareTopic(channel, names, { topic, partitions }))
+      // A restored server may lack a group, and would confirm messages that only the other groups receive.
+      for (const group of declared.get(topic) ?? []) await declare(topic, group)
+    })
   }
 
-  /** Declares the queues once for all partitions that this process subscribes to. */
+  /** Declares the queues once per connection, for all partitions that this process subscribes to. */
   function declare(topic: string, group: string): Promise<void> {
+    if (declaredUntil.aborted) groups.clear()
+    declaredUntil = connection.lost
+    declared.set(topic, (declared.get(topic) ?? new Set<string>()).add(group))
     return groups.run(groupKey(topic, group), async () => {
       for (let attempt = 1; ; attempt++) {
         try {

@@ -1,3 +1,4 @@
+import { randomInt } from 'node:crypto'
 import { type Sql, sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { Transaction } from '../../store/transaction.ts'
@@ -9,6 +10,8 @@ export interface Place {
   readonly next: bigint
   /** Every message below this offset was delivered at least once. */
   readonly delivered: bigint
+  /** Grows with each write. Acknowledgments behind an unsettled message change no offset, so only this shows their loss. */
+  readonly version: bigint
 }
 
 /** A place as the store has it. */
@@ -39,14 +42,16 @@ export async function registerGroup(
   from: 'earliest' | 'latest',
 ): Promise<void> {
   const start = sql.raw(from === 'latest' ? 'p.next_offset' : 'p.first_offset')
+  // A counter would reuse ids after the store went back in time, and a subscription would move another group's cursor.
+  const firstId = BigInt(randomInt(2 ** 47))
   const cursor = store.table('queue_cursor')
   await store.transaction(
     (tx) =>
       tx.execute(
         store.dialect.insertSelect(
           cursor,
-          ['partition_id', 'group_name', 'next_offset', 'delivered_offset'],
-          sql`select p.id, ${group}, ${start}, ${start} from ${store.table('queue_partition')} p
+          ['id', 'partition_id', 'group_name', 'next_offset', 'delivered_offset'],
+          sql`select cast(${firstId} as bigint) + p.partition_no, p.id, ${group}, ${start}, ${start} from ${store.table('queue_partition')} p
             where p.topic = ${topic}
               and not exists (select 1 from ${cursor} c where c.partition_id = p.id and c.group_name = ${group})
             order by p.id`,
@@ -68,8 +73,9 @@ export async function readCursor(
     partition_id: string
     next_offset: string
     delivered_offset: string
+    version: string
   }>(
-    sql`select c.id, c.partition_id, c.next_offset, c.delivered_offset
+    sql`select c.id, c.partition_id, c.next_offset, c.delivered_offset, c.version
       from ${store.table('queue_partition')} p join ${store.table('queue_cursor')} c on c.partition_id = p.id
       where p.topic = ${topic} and p.partition_no = ${partition} and c.group_name = ${group}`,
   )
@@ -79,6 +85,7 @@ export async function readCursor(
       partitionId: BigInt(row.partition_id),
       next: BigInt(row.next_offset),
       delivered: BigInt(row.delivered_offset),
+      version: BigInt(row.version),
     }
   )
 }
@@ -111,7 +118,8 @@ export async function writeCursors(tx: Transaction, all: readonly Progress[]): P
     const ids = part.map(({ id }) => id)
     const rows = await tx.query<{ id: string }>(
       sql`update ${tx.store.table('queue_cursor')}
-        set ${forward(part, 'next_offset', ({ next }) => next)}, ${forward(part, 'delivered_offset', ({ delivered }) => delivered)}
+        set ${forward(part, 'next_offset', ({ next }) => next)}, ${forward(part, 'delivered_offset', ({ delivered }) => delivered)},
+          version = version + 1
         where ${tx.store.dialect.isOneOf(sql`id`, 'bigint', ids)} and (${sql.join(
           part.map((progress) => isConfirmed(tx.store, progress)),
           ' or ',
@@ -125,7 +133,7 @@ export async function writeCursors(tx: Transaction, all: readonly Progress[]): P
 
 function isConfirmed(store: Store, { id, partitionId, stored, lastRead }: Progress): Sql {
   const { offset, messageId, appendedAtMs } = lastRead
-  return sql`(id = ${id} and next_offset >= ${stored.next} and delivered_offset >= ${stored.delivered}
+  return sql`(id = ${id} and next_offset >= ${stored.next} and delivered_offset >= ${stored.delivered} and version >= ${stored.version}
     and exists (select 1 from ${store.table('queue_message')} where partition_id = ${partitionId}
       and log_offset = ${offset} and message_id = ${messageId} and appended_at_ms = ${appendedAtMs}))`
 }

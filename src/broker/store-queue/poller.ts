@@ -8,14 +8,14 @@
  *
  * - a read or the write of a cursor fails, because the server may be another one afterwards;
  * - the log is shorter, or the stored cursor lower, than this process has seen (checked at each read);
- * - another message has the offset of the last one that was read (checked when the cursor is written).
+ * - another message has the offset of the last one that was read (checked at the next read and when the cursor is written).
  */
 import { Bell } from '../../core/bell.ts'
 import { PollPace } from '../../core/poll-pace.ts'
 import type { Store } from '../../store/store.ts'
 import type { Life } from '../../worker/background.ts'
 import type { Cursor, Place } from './cursors.ts'
-import { type LogEntry, readPlaces, readRanges, type StoredPlace } from './read.ts'
+import { type LogEntry, type LogPosition, readPlaces, readRanges, type StoredPlace } from './read.ts'
 import { wentBack } from './went-back.ts'
 
 /** A subscription, as the poller sees it. */
@@ -25,6 +25,7 @@ export interface Feed {
   readonly prefetch: number
   /** The offset to read next. */
   readonly next: bigint
+  readonly lastRead: LogPosition | undefined
   /** The number of messages that may be delivered now. */
   readonly room: number
   /** Has no effect after the subscription has ended. */
@@ -127,6 +128,7 @@ export class Poller {
           const ranges = ready.map(({ feed, stored: { partitionId }, limit }) => ({
             partitionId,
             from: feed.next,
+            lastRead: feed.lastRead,
             limit,
           }))
           return { places, ready, entries: await readRanges(tx, ranges) }
@@ -147,20 +149,26 @@ export class Poller {
         if ((this.#ends.get(partitionId) ?? 0n) === end) this.#ends.set(partitionId, place.end)
       }
       ready.forEach(({ feed, stored }, i) => {
-        const own = entries[i] as LogEntry[]
-        if (own.length > 0) feed.accept(own)
+        const own = entries[i]
+        if (own === undefined) feed.lose(wentBack())
+        else if (own.length > 0) feed.accept(own)
         else feed.skipTo((places.get(stored.id) as StoredPlace).end) // retention has deleted the messages
       })
       return hasFound
     } catch (error) {
-      if (!signal.aborted) for (const { feed } of wanted) feed.lose(error)
+      if (!signal.aborted) for (const feed of [...this.#feeds]) feed.lose(error)
       return false
     }
   }
 }
 
 function isBefore(place: StoredPlace, stored: Place, next: bigint): boolean {
-  return place.end < next || place.next < stored.next || place.delivered < stored.delivered
+  return (
+    place.end < next ||
+    place.next < stored.next ||
+    place.delivered < stored.delivered ||
+    place.version < stored.version
+  )
 }
 
 function raise(known: Map<bigint, bigint>, ends: ReadonlyMap<bigint, bigint>): void {

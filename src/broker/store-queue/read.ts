@@ -18,9 +18,10 @@ export async function readPlaces(
     id: string
     next_offset: string
     delivered_offset: string
+    version: string
     end_offset: string
   }>(
-    sql`select c.id, c.next_offset, c.delivered_offset, p.next_offset as end_offset
+    sql`select c.id, c.next_offset, c.delivered_offset, c.version, p.next_offset as end_offset
       from ${store.table('queue_cursor')} c join ${store.table('queue_partition')} p on p.id = c.partition_id
       where ${store.dialect.isOneOf(sql`c.id`, 'bigint', cursorIds)}`,
   )
@@ -30,6 +31,7 @@ export async function readPlaces(
       {
         next: BigInt(row.next_offset),
         delivered: BigInt(row.delivered_offset),
+        version: BigInt(row.version),
         end: BigInt(row.end_offset),
       },
     ]),
@@ -40,11 +42,15 @@ export interface Range {
   readonly partitionId: bigint
   readonly from: bigint
   readonly limit: number
+  /** The message before `from`, which shows whether the log is still the one that was read. */
+  readonly lastRead: LogPosition | undefined
 }
 
 export interface LogEntry {
   readonly offset: bigint
   readonly message: Omit<Message, 'topic'>
+  /** Size of payload and headers. */
+  readonly bytes: number
   /** On the store's clock. */
   readonly appendedAtMs: bigint
 }
@@ -56,7 +62,7 @@ export interface LogPosition {
   readonly appendedAtMs: bigint
 }
 
-/** The payloads of one range have at most this many bytes together, unless the first one alone has more. */
+/** The messages of one range have at most this many bytes together, unless the first one alone has more. */
 export const RANGE_BYTES_MAX = 4 * 1024 * 1024
 
 /** Larger payloads are read separately, after their sizes are known. */
@@ -65,22 +71,34 @@ const LARGE_FROM_BYTES = 8 * 1024
 /** Limits the number of different statement texts. */
 const RANGES_MAX = 8
 
-/** Returns the first messages of each range, in order of their offsets. The transaction must have one snapshot. */
-export async function readRanges(tx: Transaction, ranges: readonly Range[]): Promise<LogEntry[][]> {
-  const found: LogEntry[][] = []
+/**
+ * Returns the first messages of each range, in order of their offsets, or undefined if another message has the offset of
+ * `lastRead`. The transaction must have one snapshot.
+ */
+export async function readRanges(
+  tx: Transaction,
+  ranges: readonly Range[],
+): Promise<(LogEntry[] | undefined)[]> {
+  const found: (LogEntry[] | undefined)[] = []
   for (let i = 0; i < ranges.length; i += RANGES_MAX) {
     const part = ranges.slice(i, i + RANGES_MAX)
     const rows = await readRows(tx, part)
-    for (const [arm, range] of part.entries())
-      found.push(
-        await readLarge(
-          tx,
-          range,
-          rows.filter((row) => Number(row.arm) === arm),
-        ),
-      )
+    for (const [arm, range] of part.entries()) {
+      const own = rows.filter((row) => Number(row.arm) === arm)
+      found.push(isReplaced(range, own) ? undefined : await readLarge(tx, range, own))
+    }
   }
   return found
+}
+
+/** A missing row proves nothing, because retention deletes rows. */
+function isReplaced({ lastRead }: Range, rows: readonly Row[]): boolean {
+  if (lastRead === undefined) return false
+  const row = rows.find(({ log_offset }) => BigInt(log_offset) === lastRead.offset)
+  return (
+    row !== undefined &&
+    (row.message_id !== lastRead.messageId || BigInt(row.appended_at_ms) !== lastRead.appendedAtMs)
+  )
 }
 
 interface Row {
@@ -89,30 +107,40 @@ interface Row {
   readonly message_id: string
   readonly message_key: string | null
   readonly bytes: number
-  /** Null if it is large. */
+  /** Payload and headers are null if the message is large. */
   readonly payload: string | null
-  readonly headers: string
+  readonly headers: string | null
   readonly published_at_ms: string
   readonly appended_at_ms: string
 }
 
+const BYTES = sql`octet_length(payload) + octet_length(headers)`
+
+/** Reads each range together with the row before it. */
 function readRows(tx: Transaction, ranges: readonly Range[]): Promise<Row[]> {
   const table = tx.store.table('queue_message')
   const arms = ranges.map(
     ({ partitionId, from, limit }, i): Sql =>
-      sql`select * from (select ${sql.raw(String(i))} as arm, log_offset, message_id, message_key, octet_length(payload) as bytes,
-        case when octet_length(payload) <= ${LARGE_FROM_BYTES} then payload end as payload, headers, published_at_ms, appended_at_ms
-        from ${table} where partition_id = ${partitionId} and log_offset >= ${from} order by log_offset limit ${limit}) as part`,
+      sql`select * from (select ${sql.raw(String(i))} as arm, log_offset, message_id, message_key, ${BYTES} as bytes,
+        case when ${BYTES} <= ${LARGE_FROM_BYTES} then payload end as payload,
+        case when ${BYTES} <= ${LARGE_FROM_BYTES} then headers end as headers, published_at_ms, appended_at_ms
+        from ${table} where partition_id = ${partitionId} and log_offset >= ${from - 1n} order by log_offset limit ${limit + 1}) as part`,
   )
   return tx.query<Row>(sql.join(arms, ' union all '))
 }
 
 /** Leaves out the messages that do not fit into `RANGE_BYTES_MAX`, and reads the large payloads of the others. */
-async function readLarge(tx: Transaction, { partitionId }: Range, rows: readonly Row[]): Promise<LogEntry[]> {
+async function readLarge(
+  tx: Transaction,
+  { partitionId, from, limit }: Range,
+  rows: readonly Row[],
+): Promise<LogEntry[]> {
   // UNION ALL does not keep the order of its arms.
   const sorted = rows
     .map((row) => ({ ...row, offset: BigInt(row.log_offset) }))
     .sort((a, b) => (a.offset < b.offset ? -1 : 1))
+    .filter(({ offset }) => offset >= from)
+    .slice(0, limit)
   let bytes = 0
   const end = sorted.findIndex((row, i) => {
     bytes += Number(row.bytes)
@@ -126,10 +154,14 @@ async function readLarge(tx: Transaction, { partitionId }: Range, rows: readonly
     message: {
       id: row.message_id,
       key: row.message_key,
-      payload: row.payload ?? (payloads?.get(row.offset) as string),
-      headers: JSON.parse(row.headers) as Record<string, string>,
+      payload: row.payload ?? (payloads?.get(row.offset)?.payload as string),
+      headers: JSON.parse(row.headers ?? (payloads?.get(row.offset)?.headers as string)) as Record<
+        string,
+        string
+      >,
       publishedAtMs: Number(row.published_at_ms),
     },
+    bytes: Number(row.bytes),
     appendedAtMs: BigInt(row.appended_at_ms),
   }))
 }
@@ -138,10 +170,10 @@ async function readPayloads(
   tx: Transaction,
   partitionId: bigint,
   offsets: readonly bigint[],
-): Promise<ReadonlyMap<bigint, string>> {
-  const rows = await tx.query<{ log_offset: string; payload: string }>(
-    sql`select log_offset, payload from ${tx.store.table('queue_message')}
+): Promise<ReadonlyMap<bigint, { payload: string; headers: string }>> {
+  const rows = await tx.query<{ log_offset: string; payload: string; headers: string }>(
+    sql`select log_offset, payload, headers from ${tx.store.table('queue_message')}
       where partition_id = ${partitionId} and ${tx.store.dialect.isOneOf(sql`log_offset`, 'bigint', offsets)}`,
   )
-  return new Map(rows.map((row) => [BigInt(row.log_offset), row.payload]))
+  return new Map(rows.map((row) => [BigInt(row.log_offset), row]))
 }

@@ -1,6 +1,7 @@
 import { failpoint } from '../../core/failpoint.ts'
 import { sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
+import type { Transaction } from '../../store/transaction.ts'
 
 export interface RetentionOptions {
   /** How long messages are kept after every known group has acknowledged them. */
@@ -26,8 +27,15 @@ export async function sweep(
 ): Promise<{ removed: number; more: boolean }> {
   let removed = 0
   let more = false
-  for (const candidate of await findCandidates(store, signal)) {
-    const count = await removeOld(store, candidate, options, signal)
+  const reading = { readOnly: true, signal }
+  for (const candidate of await store.transaction((tx) => findCandidates(tx), reading)) {
+    // Only saves a write transaction if nothing is old.
+    const boundary = await store.transaction((tx) => findBoundary(tx, candidate, options), reading)
+    if (boundary <= candidate.first) continue
+    const count = await store.transaction((tx) => removeOld(tx, candidate.id, options), {
+      isolation: 'read-committed',
+      signal,
+    })
     removed += count
     more ||= count >= BATCH
   }
@@ -42,13 +50,16 @@ interface Candidate {
   readonly consumed: bigint
 }
 
-async function findCandidates(store: Store, signal: AbortSignal): Promise<Candidate[]> {
-  const rows = await store.transaction(
-    (tx) =>
-      tx.query<{ id: string; first_offset: string; next_offset: string; consumed: string | null }>(
-        sql`select p.id, p.first_offset, p.next_offset, (select min(c.next_offset) from ${store.table('queue_cursor')} c where c.partition_id = p.id) as consumed from ${store.table('queue_partition')} p where p.first_offset < p.next_offset`,
-      ),
-    { readOnly: true, signal },
+async function findCandidates(tx: Transaction, id?: bigint): Promise<Candidate[]> {
+  const { store } = tx
+  const only = id === undefined ? sql`` : sql` and p.id = ${id}`
+  const rows = await tx.query<{
+    id: string
+    first_offset: string
+    next_offset: string
+    consumed: string | null
+  }>(
+    sql`select p.id, p.first_offset, p.next_offset, (select min(c.next_offset) from ${store.table('queue_cursor')} c where c.partition_id = p.id) as consumed from ${store.table('queue_partition')} p where p.first_offset < p.next_offset${only}`,
   )
   return rows.map((row) => ({
     id: BigInt(row.id),
@@ -58,15 +69,15 @@ async function findCandidates(store: Store, signal: AbortSignal): Promise<Candid
   }))
 }
 
-async function removeOld(
-  store: Store,
+/** Returns the offset at which the next batch ends. */
+async function findBoundary(
+  tx: Transaction,
   { id, first, end, consumed }: Candidate,
   { retentionMs, retentionMaxMs }: RetentionOptions,
-  signal: AbortSignal,
-): Promise<number> {
+): Promise<bigint> {
+  const { store } = tx
   const limit = min(end, first + BigInt(BATCH))
   const message = store.table('queue_message')
-  const partition = store.table('queue_partition')
   // The batch ends before the first message that must stay.
   const mustStay = [
     sql`(log_offset < ${consumed} and appended_at_ms > ${store.dialect.nowMs} - ${Math.ceil(retentionMs)})`,
@@ -74,29 +85,26 @@ async function removeOld(
       ? sql`log_offset >= ${consumed}`
       : sql`(log_offset >= ${consumed} and appended_at_ms > ${store.dialect.nowMs} - ${Math.ceil(retentionMaxMs)})`,
   ]
-  const [row] = await store.transaction(
-    (tx) =>
-      tx.query<{ stay: string | null }>(
-        sql`select min(log_offset) as stay from ${message} where partition_id = ${id} and log_offset >= ${first} and log_offset < ${limit} and (${sql.join(mustStay, ' or ')})`,
-      ),
-    { readOnly: true, signal },
+  const [row] = await tx.query<{ stay: string | null }>(
+    sql`select min(log_offset) as stay from ${message} where partition_id = ${id} and log_offset >= ${first} and log_offset < ${limit} and (${sql.join(mustStay, ' or ')})`,
   )
-  const boundary = row?.stay == null ? limit : BigInt(row.stay)
-  if (boundary <= first) return 0
-  return store.transaction(
-    async (tx) => {
-      const count = await tx.execute(
-        sql`delete from ${message} where partition_id = ${id} and log_offset >= ${first} and log_offset < ${boundary}`,
-      )
-      await failpoint('store-queue.sweep.deleted')
-      // Last, because publishers of the partition wait for this row until COMMIT.
-      await tx.execute(
-        sql`update ${partition} set first_offset = ${boundary} where id = ${id} and first_offset < ${boundary}`,
-      )
-      return count
-    },
-    { isolation: 'read-committed', signal },
+  return row?.stay == null ? limit : BigInt(row.stay)
+}
+
+/** Decides and deletes in one transaction. Between two transactions the store can go back in time and reuse the offsets. */
+async function removeOld(tx: Transaction, id: bigint, options: RetentionOptions): Promise<number> {
+  const [candidate] = await findCandidates(tx, id)
+  if (candidate === undefined) return 0
+  const boundary = await findBoundary(tx, candidate, options)
+  const count = await tx.execute(
+    sql`delete from ${tx.store.table('queue_message')} where partition_id = ${id} and log_offset >= ${candidate.first} and log_offset < ${boundary}`,
   )
+  await failpoint('store-queue.sweep.deleted')
+  // Last, because publishers of the partition wait for this row until COMMIT.
+  await tx.execute(
+    sql`update ${tx.store.table('queue_partition')} set first_offset = ${boundary} where id = ${id} and first_offset < ${boundary}`,
+  )
+  return count
 }
 
 function min(a: bigint, b: bigint): bigint {

@@ -153,6 +153,7 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
     async declare(options) {
       life.assertOpen()
       const { from, ...name } = resolveOptions('storeQueue.declare', DeclareOptions, options)
+      topics.forget(name.topic)
       await topics.ids(name.topic)
       await registerGroup(store, name, from)
     },
@@ -175,13 +176,11 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
     { topic, group, partition, prefetch, from = 'earliest' }: SubscribeOptions,
     deliver: (delivery: Delivery) => void,
   ): Promise<QueueSubscription> {
+    topics.forget(topic) // a store that went back in time may have lost the topic, or have it with other partitions
     await topics.ids(topic)
     await registerGroup(store, { topic, group }, from)
     const cursor = await readCursor(store, { topic, group }, partition)
-    if (cursor === undefined) {
-      topics.forget(topic)
-      throw wentBack()
-    }
+    if (cursor === undefined) throw wentBack()
     return new QueueSubscription({ topic, prefetch, aheadMax, cursor }, deliver, {
       onProgress: (subscription) => cursors.mark(subscription),
       onRoom: (subscription) => service?.poller.hasRoom(subscription),

@@ -51,6 +51,10 @@ export class QueueSubscription implements Subscription, Feed, Progressing {
     return this.#cursor
   }
 
+  get lastRead(): LogPosition | undefined {
+    return this.#lastRead
+  }
+
   get prefetch(): number {
     return this.#options.prefetch
   }
@@ -75,6 +79,7 @@ export class QueueSubscription implements Subscription, Feed, Progressing {
       ...this.#cursor,
       next: this.#window.cursor,
       delivered: this.#window.next,
+      version: this.#cursor.version + 1n,
       stored: this.#cursor,
       lastRead: this.#lastRead as LogPosition,
     }
@@ -84,9 +89,9 @@ export class QueueSubscription implements Subscription, Feed, Progressing {
     const { topic, cursor } = this.#options
     const last = entries.at(-1) as LogEntry
     this.#lastRead = { offset: last.offset, messageId: last.message.id, appendedAtMs: last.appendedAtMs }
-    for (const { offset, message } of entries) {
+    for (const { offset, message, bytes } of entries) {
       if (this.#closed !== undefined) return
-      const entry = this.#window.add(offset, message.payload.length)
+      const entry = this.#window.add(offset, bytes)
       this.#deliver({
         message: { ...message, topic },
         redelivered: offset < cursor.delivered,
@@ -101,8 +106,8 @@ export class QueueSubscription implements Subscription, Feed, Progressing {
     this.#window.skipTo(offset)
   }
 
-  stored({ next, delivered }: Place): void {
-    this.#cursor = { ...this.#cursor, next, delivered }
+  stored({ next, delivered, version }: Place): void {
+    this.#cursor = { ...this.#cursor, next, delivered, version }
   }
 
   lose(error: unknown): void {

@@ -47,29 +47,37 @@ export class Topics {
     return ids
   }
 
-  /** If two processes create a topic concurrently, the second inserts nothing and reads the rows of the first. */
+  /**
+   * Concurrent creators compete for partition 0, and only the winner inserts the others. Otherwise a loser with a higher
+   * number would add partitions to a topic that is in use.
+   */
   #create(topic: string): Promise<readonly bigint[]> {
+    const others = Array.from({ length: this.#partitions - 1 }, (_, i) => i + 1)
     return this.#store.transaction(
       async (tx) => {
-        const rows = Array.from({ length: this.#partitions }, (_, partition) => [topic, partition, 0, 0])
-        await tx.execute(
-          this.#store.dialect.insertRows(
-            this.#store.table('queue_partition'),
-            [
-              { name: 'topic', type: 'text' },
-              { name: 'partition_no', type: 'integer' },
-              { name: 'next_offset', type: 'bigint' },
-              { name: 'first_offset', type: 'bigint' },
-            ],
-            rows,
-            { onConflict: 'ignore' },
-          ),
-        )
+        const isFirst = (await insertPartitions(tx, topic, [0])) === 1
+        if (isFirst && others.length > 0) await insertPartitions(tx, topic, others)
         return readPartitions(tx, topic)
       },
       { isolation: 'read-committed', timeoutMs: this.#timeoutMs },
     )
   }
+}
+
+function insertPartitions(tx: Transaction, topic: string, partitions: readonly number[]): Promise<number> {
+  return tx.execute(
+    tx.store.dialect.insertRows(
+      tx.store.table('queue_partition'),
+      [
+        { name: 'topic', type: 'text' },
+        { name: 'partition_no', type: 'integer' },
+        { name: 'next_offset', type: 'bigint' },
+        { name: 'first_offset', type: 'bigint' },
+      ],
+      partitions.map((partition) => [topic, partition, 0, 0]),
+      { onConflict: 'ignore' },
+    ),
+  )
 }
 
 async function readPartitions(tx: Transaction, topic: string): Promise<readonly bigint[]> {

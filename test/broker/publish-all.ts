@@ -1,0 +1,12 @@
+import type { Broker, Message } from '../../src/broker/index.ts'
+import { until } from '../support/wait.ts'
+
+/** Publishes as a relay does: until the broker has confirmed each message. */
+export async function publishAll(broker: Broker, messages: readonly Message[]): Promise<void> {
+  let left = messages
+  await until(async () => {
+    const results = await broker.publish(left, { signal: new AbortController().signal })
+    left = left.filter((_, i) => results[i]?.kind !== 'stored')
+    return left.length === 0
+  })
+}
