@@ -51,7 +51,7 @@ export interface ConsumerBase {
   readonly broker: Broker
   /** Processes of one group share the messages. Each message takes effect once per group. */
   readonly group: string
-  /** Handlers that run concurrently in this process, over all partitions. Default 16. */
+  /** Handlers that run concurrently in this process, over all partitions. Default 16. The size of the pool limits them too. */
   readonly concurrency?: number | undefined
   /** Messages of one partition in this process, waiting or running. Default 256. */
   readonly prefetch?: number | undefined

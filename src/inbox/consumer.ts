@@ -7,6 +7,7 @@ import { effectTables, pruneEffects } from '../effects/index.ts'
 import { leaseTables, listLeases } from '../lease/index.ts'
 import { deadLetterTables } from '../outbox/index.ts'
 import { requireRevision, type Store } from '../store/index.ts'
+import { Turnstile } from '../store/turnstile.ts'
 import { type Background, background, type Life } from '../worker/background.ts'
 import { every } from '../worker/every.ts'
 import { runPartitions } from '../worker/run-partitions.ts'
@@ -15,6 +16,7 @@ import type { ResolvedConsumer } from './consumer-options.ts'
 import { pruneAttempts } from './crash-records.ts'
 import { retryDeadLetters } from './dead-letter-retries.ts'
 import type { InboxRules } from './handle.ts'
+import { handlerConnectionsMax } from './handler-turns.ts'
 import { Partition } from './partition.ts'
 import { Runner, type Totals } from './runner.ts'
 import { Scheduler } from './scheduler.ts'
@@ -28,6 +30,8 @@ export interface ConsumerFigures extends Readonly<Totals> {
   readonly partitionsTotal: number
   /** Messages that were delivered and are not finished, including those that run. */
   readonly inFlight: number
+  /** Keys whose messages wait in the store after a failure. A failed message without an order counts as one key. */
+  readonly parkedKeys: number
   /** Handlers that run now. */
   readonly running: number
 }
@@ -42,7 +46,7 @@ export interface DrainUntilIdleOptions {
 
 export interface Consumer extends Background {
   /**
-   * Waits until this process reads its partitions, has no message in flight, and no message has arrived for `idleMs`. For
+   * Waits until this process reads its partitions, has no message in flight or parked, and no message has arrived for `idleMs`. For
    * tests: the consumer continues, and the messages of other processes are not considered.
    * @throws DRAIN_TIMEOUT after `deadlineMs`; the error that has ended the consumer
    */
@@ -79,6 +83,7 @@ export function startConsumer(
     partitions: run?.feeds().length ?? 0,
     partitionsTotal: topics.length * broker.partitions,
     inFlight: run?.scheduler.size ?? 0,
+    parkedKeys: run?.parkedKeys ?? 0,
     running: run?.scheduler.running ?? 0,
     ...totals,
   })
@@ -98,7 +103,11 @@ export function startConsumer(
       if (reading === undefined && (await run?.isReading(signal)))
         reading = { sinceMs: clock.monotonic(), feeds: run?.feeds() ?? [] }
       const nowMs = clock.monotonic()
-      if (run !== undefined && reading !== undefined && run.scheduler.size + run.scheduler.running === 0) {
+      if (
+        run !== undefined &&
+        reading !== undefined &&
+        run.scheduler.size + run.scheduler.running + run.parkedKeys === 0
+      ) {
         if (nowMs - Math.max(reading.sinceMs, run.scheduler.lastActivityMs) >= idleMs) return
       }
       if (nowMs >= endMs) {
@@ -152,6 +161,7 @@ class ConsumerRun {
   readonly #partitions = new Set<Partition>()
   /** Topics of which the leases were not read yet. */
   readonly #unknownTopics: Set<string>
+  readonly #parkingTurns: Turnstile
   readonly #failed = deferred<never>()
 
   constructor(life: Life, store: Store, options: ResolvedConsumer, runner: Runner) {
@@ -160,6 +170,14 @@ class ConsumerRun {
     this.#options = options
     this.#unknownTopics = new Set(options.topics)
     this.scheduler = new Scheduler(life, runner, options)
+    const handlers = store.dialect.singleWriter
+      ? 1
+      : Math.min(options.concurrency, handlerConnectionsMax(store))
+    this.#parkingTurns = new Turnstile(Math.max(1, Math.floor(handlers / 2)))
+  }
+
+  get parkedKeys(): number {
+    return this.feeds().reduce((sum, { parking }) => sum + parking.size, 0)
   }
 
   /** Works until the consumer stops. @throws errors that waiting cannot fix */
@@ -207,6 +225,7 @@ class ConsumerRun {
       store: this.#store,
       options: this.#options,
       scheduler: this.scheduler,
+      parkingTurns: this.#parkingTurns,
       onRead: () => this.#reportReady(),
       onFailed: this.#failed.reject,
     }
@@ -251,6 +270,13 @@ function isSame<T>(before: readonly T[], now: readonly T[]): boolean {
   return before.length === now.length && before.every((each, i) => each === now[i])
 }
 
-function describe({ partitions, partitionsTotal, inFlight, running, handled }: ConsumerFigures): string {
-  return `it reads ${partitions} of ${partitionsTotal} partitions, with ${inFlight} messages in flight, ${running} running handlers and ${handled} handled messages`
+function describe({
+  partitions,
+  partitionsTotal,
+  inFlight,
+  parkedKeys,
+  running,
+  handled,
+}: ConsumerFigures): string {
+  return `it reads ${partitions} of ${partitionsTotal} partitions, with ${inFlight} messages in flight, ${parkedKeys} parked keys, ${running} running handlers and ${handled} handled messages`
 }

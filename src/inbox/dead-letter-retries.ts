@@ -6,6 +6,7 @@ import {
   findRequested,
   homeOf,
   keepLetter,
+  moveLetter,
   type RequestedLetter,
   removeLetter,
   restoreRequest,
@@ -13,9 +14,6 @@ import {
 } from './dead-letter.ts'
 import type { Scheduler } from './scheduler.ts'
 import type { Feed } from './work.ts'
-
-/** Letters in one read, which limits the number in flight. */
-const READ_MAX = 100
 
 /**
  * Passes dead letters that an operator wants to retry to the handler, until the part stops. Each request leads to one
@@ -28,17 +26,14 @@ export async function retryDeadLetters(
   scheduler: Scheduler,
   feeds: () => readonly Feed[],
 ): Promise<void> {
-  const { group, broker, topics, deadLetterPollMs: everyMs } = options
+  const { group, broker, deadLetterPollMs: everyMs } = options
   if (everyMs === 0) return
   /** By feed, because the end of a feed drops its letters. */
   const inFlight = new WeakMap<Feed, Set<string>>()
 
-  /** Returns a promise for the end of the attempt, or undefined if this process is not to retry the letter now. */
-  function accept(letter: RequestedLetter, open: readonly Feed[]): Promise<void> | undefined {
+  /** Returns a promise for the end of the attempt, or undefined if the letter is in flight already. */
+  function accept(letter: RequestedLetter, feed: Feed): Promise<void> | undefined {
     const { id, message, attempts } = letter
-    const home = homeOf(message, broker.partitions)
-    const feed = open.find(({ topic, partition }) => topic === message.topic && partition === home)
-    if (feed === undefined) return undefined
     const ids = inFlight.get(feed) ?? new Set()
     inFlight.set(feed, ids)
     if (ids.has(id)) return undefined
@@ -61,12 +56,25 @@ export async function retryDeadLetters(
   await every(life, { name: 'read retry requests', everyMs, isDelayed: true }, async (signal) => {
     const open = feeds()
     if (open.length === 0) return
-    const letters = await store.transaction((tx) => findRequested(tx, { group, topics, limit: READ_MAX }), {
-      readOnly: true,
-      signal,
-    })
-    const accepted = letters.flatMap((letter) => accept(letter, open) ?? [])
-    if (letters.length < READ_MAX || accepted.length === 0) return
+    const { partitions } = broker
+    const { letters, isAll } = await store.transaction(
+      (tx) => findRequested(tx, { group, partitions, held: open }),
+      {
+        readOnly: true,
+        signal,
+      },
+    )
+    const accepted: Promise<void>[] = []
+    let hasMoved = false
+    for (const letter of letters) {
+      const home = homeOf(letter.message, partitions)
+      const feed = open.find(({ topic, partition }) => topic === letter.message.topic && partition === home)
+      if (feed === undefined) await moveLetter(store, letter.id, home)
+      hasMoved ||= feed === undefined
+      const attempt = feed && accept(letter, feed)
+      if (attempt !== undefined) accepted.push(attempt)
+    }
+    if (isAll || (accepted.length === 0 && !hasMoved)) return
     // There may be more. A letter that is blocked by others of its key delays them by one interval at most.
     const ended = new AbortController()
     void Promise.all(accepted).then(() => ended.abort())

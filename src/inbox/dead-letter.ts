@@ -4,6 +4,7 @@ import type { LeaseRef } from '../lease/index.ts'
 import { describeError, putDeadLetter } from '../outbox/index.ts'
 import { type Store, sql, type Transaction } from '../store/index.ts'
 import { effectOf } from './handle.ts'
+import { fittingIds, MESSAGE_BYTES, type MessageRow, PAGE_MAX, toMessage } from './page.ts'
 
 /** The source of this group's dead letters. */
 function sourceOf(group: string): string {
@@ -56,42 +57,48 @@ export interface RequestedLetter {
   readonly attempts: number
 }
 
-/** Returns up to `limit` dead letters of these topics that an operator wants to retry, oldest first. */
+export interface FindOptions {
+  readonly group: string
+  readonly partitions: number
+  /** The partitions that this process reads. Must not be empty. */
+  readonly held: readonly { readonly topic: string; readonly partition: number }[]
+}
+
+/**
+ * Returns one page of the dead letters of these partitions that an operator wants to retry, oldest first. A letter that was
+ * stored without a partition, or for a broker with another number of them, is found by exactly one holder: see `moveLetter`.
+ */
 export async function findRequested(
   tx: Transaction,
-  {
-    group,
-    topics,
-    limit,
-  }: { readonly group: string; readonly topics: readonly string[]; readonly limit: number },
-): Promise<RequestedLetter[]> {
-  const rows = await tx.query<{
-    id: string
-    attempts: number
-    message_id: string
-    topic: string
-    message_key: string | null
-    payload: string
-    headers: string | null
-    published_at_ms: string | number | null
-  }>(
-    sql`select id, attempts, message_id, topic, message_key, payload, headers, published_at_ms from ${tx.store.table('dead_letter')}
-      where source = ${sourceOf(group)} and retry_requested = 1
-        and ${tx.store.dialect.isOneOf(sql.ident('topic'), 'text', topics)}
-      order by failed_at_ms limit ${limit}`,
+  { group, partitions, held }: FindOptions,
+): Promise<{ letters: RequestedLetter[]; isAll: boolean }> {
+  const place = sql`(cast(coalesce(partition_no, 0) % cast(${partitions} as integer) as text) || ' ' || topic)`
+  const places = held.map(({ topic, partition }) => `${partition} ${topic}`)
+  const sizes = await tx.query<{ id: string; bytes: number }>(
+    sql`select id, ${MESSAGE_BYTES} as bytes from ${tx.store.table('dead_letter')}
+      where source = ${sourceOf(group)} and retry_requested = 1 and ${tx.store.dialect.isOneOf(place, 'text', places)}
+      order by failed_at_ms limit ${PAGE_MAX}`,
   )
-  return rows.map((row) => ({
-    id: row.id,
-    attempts: Number(row.attempts),
-    message: {
-      id: row.message_id,
-      topic: row.topic,
-      key: row.message_key,
-      payload: row.payload,
-      headers: row.headers === null ? {} : (JSON.parse(row.headers) as Record<string, string>),
-      publishedAtMs: Number(row.published_at_ms ?? 0),
-    },
-  }))
+  const ids = fittingIds(sizes)
+  const letters = ids.length === 0 ? [] : await readLetters(tx, ids)
+  return { letters, isAll: sizes.length < PAGE_MAX && ids.length === sizes.length }
+}
+
+async function readLetters(tx: Transaction, ids: readonly string[]): Promise<RequestedLetter[]> {
+  const rows = await tx.query<MessageRow & { id: string; attempts: number }>(
+    sql`select id, attempts, message_id, topic, message_key, payload, headers, published_at_ms
+      from ${tx.store.table('dead_letter')} where ${tx.store.dialect.isOneOf(sql`id`, 'text', ids)}`,
+  )
+  return rows
+    .sort((a, b) => ids.indexOf(a.id) - ids.indexOf(b.id))
+    .map((row) => ({ id: row.id, attempts: Number(row.attempts), message: toMessage(row) }))
+}
+
+/** Passes the letter to the holder of `partition`. */
+export async function moveLetter(store: Store, id: string, partition: number): Promise<void> {
+  await store.execute(
+    sql`update ${store.table('dead_letter')} set partition_no = ${partition} where id = ${id}`,
+  )
 }
 
 /**

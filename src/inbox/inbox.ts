@@ -99,7 +99,7 @@ export interface Inbox<Topics extends InboxTopics = InboxTopics> {
   /**
    * Handles messages until none has arrived for `idleMs`, then stops. For serverless functions and cron jobs. Messages
    * that arrive later wait for the next call.
-   * @throws DRAIN_TIMEOUT after `deadlineMs`; the broker keeps the unfinished messages
+   * @throws DRAIN_TIMEOUT after `deadlineMs`; unfinished messages wait for the next call
    */
   drainOnce<Name extends (keyof Topics & string) | (string & {})>(
     options: ConsumerOptions<Topics, Name>,

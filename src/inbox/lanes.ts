@@ -3,7 +3,7 @@
  *
  * - idle: has no work, and is removed. The next work creates a new lane.
  * - ready: queues for a free handler, until `take`.
- * - busy: its first work runs, or its first few in a batch, until `finish`, `requeue`, `park` or `setAside`.
+ * - busy: its first work runs, or its first few in a batch, until `finish`, `remove`, `requeue`, `park` or `setAside`.
  * - waiting: its first work has failed and is retried after `wake`. The rest of the lane waits.
  */
 export interface Lane<Work, Owner> {
@@ -99,6 +99,16 @@ export class Lanes<Work, Owner> {
     }
     lane.state = 'idle'
     if (lane.key !== null) this.#byOwner.get(lane.owner)?.delete(lane.key)
+  }
+
+  /** Removes the matching work from a busy lane and returns it. The rest of the lane continues. */
+  remove(lane: Lane<Work, Owner>, matches: (work: Work, index: number) => boolean): Work[] {
+    const removed: Work[] = []
+    for (const [i, work] of lane.queue.splice(0).entries())
+      (matches(work, i) ? removed : lane.queue).push(work)
+    if (this.isOpen(lane.owner)) this.#resize(lane.owner, -removed.length)
+    this.finish(lane, 0)
+    return removed
   }
 
   /** Runs the first work of the lane again as soon as a handler is free. */

@@ -1,14 +1,18 @@
 import { setMaxListeners } from 'node:events'
 import type { Subscription } from '../broker/index.ts'
-import { aborted, orAbort } from '../core/abort.ts'
+import { orAbort } from '../core/abort.ts'
 import { deferred } from '../core/deferred.ts'
 import { isHoldfastError, isPermanent } from '../core/errors.ts'
 import type { HeldLease } from '../lease/index.ts'
 import type { Store } from '../store/index.ts'
+import type { Turnstile } from '../store/turnstile.ts'
 import type { Activity, Life } from '../worker/background.ts'
 import type { LeasedPart } from '../worker/run-partitions.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { closeSession, openSession, type Session } from './crash-records.ts'
+import { holdLease } from './hold-lease.ts'
+import { readLanes } from './parked-rows.ts'
+import { Parking } from './parking.ts'
 import type { Scheduler } from './scheduler.ts'
 import type { Feed } from './work.ts'
 
@@ -18,11 +22,15 @@ const CLOSE_MS = 2_000
 /** After a failure, a subscription counts as working if it has lasted this long. */
 const STEADY_MS = 1_000
 
+/** Pause after the store has refused the lease. */
+const STALE_MS = 1_000
+
 export interface PartitionContext {
   readonly life: Life
   readonly store: Store
   readonly options: ResolvedConsumer
   readonly scheduler: Scheduler
+  readonly parkingTurns: Turnstile
   /** Called when the partition is read for the first time. */
   readonly onRead: () => void
   /** Called if the partition ends with an error that waiting cannot fix. */
@@ -41,6 +49,7 @@ export class Partition implements LeasedPart {
   readonly #lease: HeldLease
   readonly #draining = new AbortController()
   #feed: Feed | undefined
+  #hasParked = false
 
   constructor(context: PartitionContext, topic: string, lease: HeldLease) {
     this.#context = context
@@ -81,8 +90,8 @@ export class Partition implements LeasedPart {
           onFailed(error)
           break
         }
-        // Another process holds the partition now. The keeper of the lease ends it here within moments.
-        if (isHoldfastError(error, 'STALE_EPOCH')) await aborted(stop)
+        // The keeper ends the lease within moments, unless the store goes back to a time when it was valid.
+        if (isHoldfastError(error, 'STALE_EPOCH')) await life.clock.sleep(STALE_MS, stop).catch(() => {})
         else {
           const pauseMs = reading.failed(error, { topic: this.#topic, partition: this.#lease.name })
           await life.clock.sleep(pauseMs, stop).catch(() => {})
@@ -98,15 +107,31 @@ export class Partition implements LeasedPart {
     const { group, prefetch, from, owner, broker } = options
     const [topic, lease, partition] = [this.#topic, this.#lease, Number(this.#lease.name)]
     const session: Session = { scope: lease.scope, partition, owner }
-    const hasCrashed = await store.transaction((tx) => openSession(tx, session), { signal: stop })
+    const place = { scope: `inbox/${group}`, topic, partition }
+    const { hasCrashed, lanes } = await store.transaction(
+      async (tx) => {
+        await holdLease(tx, lease)
+        return { hasCrashed: await openSession(tx, session), lanes: await readLanes(tx, place) }
+      },
+      { isolation: 'read-committed', signal: stop },
+    )
     const lost = deferred<never>()
     const closed = new AbortController()
     const signal = AbortSignal.any([lease.signal, life.aborting])
     setMaxListeners(0, signal) // one listener for each message that waits for a retry
     const handling = life.activity('handle messages')
     const suspects = hasCrashed ? prefetch : 0
-    const feed: Feed = { topic, partition, lease, suspects, signal, handling, lose: lost.reject }
+    const parking = new Parking({
+      store,
+      place,
+      lease,
+      turns: this.#context.parkingTurns,
+      resume: (key, work) => scheduler.push(feed, key, work),
+      lose: lost.reject,
+    })
+    const feed: Feed = { topic, partition, lease, suspects, signal, handling, parking, lose: lost.reject }
     scheduler.open(feed)
+    parking.start(lanes, { hasCrashed, wasUsed: this.#hasParked })
     let subscription: Subscription | undefined
     try {
       subscription = await broker.subscribe({ topic, group, partition, prefetch, from }, (delivery) =>
@@ -127,7 +152,8 @@ export class Partition implements LeasedPart {
       closed.abort()
       this.#feed = undefined
       // Running handlers may still commit. Their acknowledgments count while the subscription is open.
-      await scheduler.drop(feed)
+      await Promise.all([scheduler.drop(feed), parking.close()])
+      this.#hasParked = parking.wasUsed
       handling.ended()
       await subscription?.close().catch((error: unknown) => {
         life.log.warn('could not close a subscription', { topic, partition, error })

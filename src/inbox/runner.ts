@@ -1,12 +1,15 @@
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import type { OwnTransaction, Store } from '../store/index.ts'
+import type { Turnstile } from '../store/turnstile.ts'
 import type { Life } from '../worker/background.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { countAttempt, deleteAttempts } from './crash-records.ts'
 import { storeDeadLetter } from './dead-letter.ts'
 import { effectOf, type Handled, handleBatch, handleMessage, type InboxRules } from './handle.ts'
+import { handlerTurns, waitForTurn } from './handler-turns.ts'
 import { isStoreFailure, type NextStep, nextStep } from './next-step.ts'
+import { deleteParked } from './parked-rows.ts'
 import type { Ending, Feed, Retried, Work } from './work.ts'
 
 export interface Totals {
@@ -25,6 +28,7 @@ export class Runner {
   readonly #rules: InboxRules
   readonly #options: ResolvedConsumer
   readonly #totals: Totals
+  readonly #turns: Turnstile
 
   constructor(life: Life, store: Store, rules: InboxRules, options: ResolvedConsumer, totals: Totals) {
     this.#life = life
@@ -32,6 +36,7 @@ export class Runner {
     this.#rules = rules
     this.#options = options
     this.#totals = totals
+    this.#turns = handlerTurns(store)
   }
 
   async run(feed: Feed, work: Work): Promise<Ending> {
@@ -47,6 +52,7 @@ export class Runner {
       const handled = await this.#transaction(feed, async (tx) => {
         const result = await this.#handle(tx, feed, work)
         if (work.hasRow) await deleteAttempts(tx, effectOf(this.#options.group, work.message))
+        if (work.isParked) await deleteParked(tx, feed.parking.place, [work.message.id])
         return result
       })
       this.#add(handled)
@@ -63,8 +69,8 @@ export class Runner {
   async runBatch(feed: Feed, works: readonly Work[]): Promise<Ending> {
     const { group, batchHandler } = this.#options
     try {
-      const handled = await this.#transaction(feed, (tx) =>
-        handleBatch(
+      const handled = await this.#transaction(feed, async (tx) => {
+        const count = await handleBatch(
           tx,
           works.map((work) => work.message),
           async (messages) => {
@@ -76,8 +82,11 @@ export class Runner {
           },
           this.#rules,
           { group, lease: feed.lease },
-        ),
-      )
+        )
+        const parked = works.filter((work) => work.isParked).map((work) => work.message.id)
+        if (parked.length > 0) await deleteParked(tx, feed.parking.place, parked)
+        return count
+      })
       this.#totals.handled += handled
       this.#totals.duplicates += works.length - handled
       await failpoint('inbox.consume.committed')
@@ -125,6 +134,7 @@ export class Runner {
   async #transaction<T>(feed: Feed, run: (tx: OwnTransaction) => Promise<T>): Promise<T> {
     const { handlerTimeoutMs, isolation } = this.#options
     let committed: { readonly result: T } | undefined
+    const leave = this.#turns.tryEnter() ?? (await waitForTurn(this.#turns, feed.signal))
     try {
       const result = await this.#store.transaction(
         async (tx) => {
@@ -146,6 +156,8 @@ export class Runner {
       if (committed === undefined) throw error
       this.#life.log.warn('an afterCommit hook failed; the message is handled', { topic: feed.topic, error })
       return committed.result
+    } finally {
+      leave()
     }
   }
 
@@ -208,6 +220,7 @@ export class Runner {
     try {
       const isStored = await this.#transaction(feed, async (tx) => {
         if (work.hasRow) await deleteAttempts(tx, effectOf(group, work.message))
+        if (work.isParked) await deleteParked(tx, feed.parking.place, [work.message.id])
         return storeDeadLetter(tx, work.message, {
           group,
           lease: feed.lease,

@@ -6,6 +6,9 @@ import { storable } from './received-message.ts'
 import type { Runner } from './runner.ts'
 import { type Ending, type Feed, mayBatch, newWork, type Retried, type Work } from './work.ts'
 
+/** A short failure of the store is retried in memory. A longer one may concern only this key, if its handler uses another store. */
+const PARK_FROM_STORE_FAILURES = 3
+
 /**
  * Decides which message runs next: in order within a key, with at most `concurrency` handlers. The prefetch of the
  * subscriptions limits the number of messages that wait here.
@@ -54,17 +57,18 @@ export class Scheduler {
   accept(feed: Feed, delivery: Delivery): void {
     const redelivered = delivery.redelivered || feed.suspects > 0
     if (feed.suspects > 0) feed.suspects -= 1
-    this.#push(feed, newWork({ ...storable(delivery.message), delivery, redelivered, retried: undefined }))
+    const work = newWork({ ...storable(delivery.message), delivery, redelivered, retried: undefined })
+    if (!feed.parking.append(work)) this.push(feed, work.message.key, work)
   }
 
   acceptRetried(feed: Feed, message: Message, retried: Retried): void {
     const delivery = { ack: () => {} }
-    this.#push(feed, newWork({ message, fault: undefined, delivery, redelivered: true, retried }))
+    this.push(feed, message.key, newWork({ message, fault: undefined, delivery, redelivered: true, retried }))
   }
 
-  #push(feed: Feed, work: Work): void {
+  push(feed: Feed, key: string | null, work: Work): void {
     this.lastActivityMs = this.#life.clock.monotonic()
-    this.#lanes.push(feed, work.message.key, work)
+    this.#lanes.push(feed, key, work)
     this.#pump()
   }
 
@@ -146,13 +150,24 @@ export class Scheduler {
         this.#lanes.requeue(lane)
         return
       case 'wait':
-        this.#wakeLater(lane, ending.waitMs)
-        return
       case 'aside':
-        this.#wakeLater(this.#lanes.setAside(lane), ending.waitMs)
+        this.#retryLater(lane, ending.waitMs, ending.kind === 'wait')
         return
       case 'dropped':
     }
+  }
+
+  #retryLater(lane: Lane<Work, Feed>, waitMs: number, blocksKey: boolean): void {
+    if (!this.#lanes.isOpen(lane.owner)) return
+    const { parking } = lane.owner
+    const { isParked, storeFailures } = lane.queue[0] as Work
+    const isShortOutage = storeFailures > 0 && storeFailures < PARK_FROM_STORE_FAILURES
+    if (!isParked && (isShortOutage || parking.isFull)) {
+      this.#wakeLater(blocksKey ? lane : this.#lanes.setAside(lane), waitMs)
+      return
+    }
+    const works = this.#lanes.remove(lane, (work, i) => i === 0 || (blocksKey && work.retried === undefined))
+    parking.park(works, { waitMs, isOrdered: blocksKey && lane.key !== null })
   }
 
   #wakeLater(lane: Lane<Work, Feed>, waitMs: number): void {

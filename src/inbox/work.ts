@@ -2,6 +2,7 @@ import type { Delivery, Message } from '../broker/index.ts'
 import type { LeaseRef } from '../lease/index.ts'
 import type { OwnTransaction } from '../store/index.ts'
 import type { Activity } from '../worker/background.ts'
+import type { Parking } from './parking.ts'
 
 /** The source of messages: one subscription to one partition, under one epoch of its lease. */
 export interface Feed {
@@ -14,6 +15,7 @@ export interface Feed {
   readonly signal: AbortSignal
   /** Reports failures of the store while a message was handled. */
   readonly handling: Activity
+  readonly parking: Parking
   /** Reports that another process has the partition, before the keeper of the lease has noticed it. */
   lose(error: unknown): void
 }
@@ -27,6 +29,8 @@ export interface Work {
   /** Why the message cannot be stored as it is. Undefined if it can. */
   readonly fault: string | undefined
   readonly retried: Retried | undefined
+  /** The message was read from `inbox_parked`. Its `ack` only reports that it has left memory. */
+  readonly isParked: boolean
   /** The number of the attempt that runs or comes next. */
   attempt: number
   /** Consecutive failures of the store. */
@@ -60,6 +64,7 @@ export function newWork(
 ): Work {
   return {
     ...given,
+    isParked: false,
     attempt: 1 + (given.retried?.attempts ?? 0),
     storeFailures: 0,
     counted: false,

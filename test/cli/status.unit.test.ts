@@ -9,6 +9,7 @@ const quiet: Status = {
   outboxes: [],
   queueGroups: [],
   retried: [],
+  parked: [],
   leases: [],
   deadLetters: [],
   twoPhase: [],
@@ -20,6 +21,7 @@ const busy: Status = {
   outboxes: [{ name: 'default', backlog: 12, oldestAgeMs: 61_000, failing: 1, later: 2 }],
   queueGroups: [{ topic: 'order.placed', group: 'kitchen', backlog: 3, oldestAgeMs: 5_000 }],
   retried: [{ scope: 'inbox/kitchen', messages: 1, attemptsMax: 4 }],
+  parked: [],
   leases: [1n, 2n, 3n, 4n].map((epoch) => ({
     scope: 'outbox/default',
     name: `${epoch}`,

@@ -90,6 +90,7 @@ export function passedBounds(found: Status, { lagMaxMs, deadMax, stuckMax }: Bou
   const lags = new Map<string, number>()
   for (const [subject, ageMs] of [
     ...found.outboxes.map((o) => [`outbox "${o.name}"`, o.oldestAgeMs] as const),
+    ...found.parked.map((p) => [`"${p.scope}" in topic "${p.topic}"`, p.oldestAgeMs] as const),
     ...found.queueGroups.map((g) => [`group "${g.group}" of topic "${g.topic}"`, g.oldestAgeMs] as const),
     ...found.unattended.map((u) => [u.subject, u.oldestAgeMs ?? 0] as const),
     ['the oldest due saga', found.sagas?.oldestDueMs ?? 0] as const,

@@ -30,6 +30,11 @@ export function printStatus(status: Status, rates: Rates | undefined): string[] 
       ['retried by', 'messages', 'attempts at most'],
       retried.map((r) => [r.scope, `${r.messages}`, `${r.attemptsMax}`]),
     ),
+    section(
+      '',
+      ['parked by', 'topic', 'keys', 'messages', 'oldest'],
+      status.parked.map((p) => [p.scope, p.topic, `${p.keys}`, `${p.messages}`, printAge(p.oldestAgeMs)]),
+    ),
     section('leases: none', ['lease scope', 'holder', 'names', 'epoch', 'left'], leaseRows(leases)),
     section(
       'dead letters: none',

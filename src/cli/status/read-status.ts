@@ -34,10 +34,21 @@ export interface RetriedGroup {
   readonly attemptsMax: number
 }
 
+/** Messages of failing keys that wait in the inbox's store. */
+export interface ParkedMessages {
+  /** `inbox/<group>`. */
+  readonly scope: string
+  readonly topic: string
+  readonly keys: number
+  readonly messages: number
+  readonly oldestAgeMs: number
+}
+
 export interface Status {
   readonly outboxes: readonly OutboxStatus[]
   readonly queueGroups: readonly GroupFigures[]
   readonly retried: readonly RetriedGroup[]
+  readonly parked: readonly ParkedMessages[]
   readonly leases: readonly LeaseInfo[]
   readonly deadLetters: readonly DeadLetterCount[]
   readonly twoPhase: readonly TwoPhaseStatus[]
@@ -67,6 +78,7 @@ export async function readStatus(store: Store): Promise<Status> {
     outboxes: await part(() => readOutboxes(store)),
     queueGroups: await part(() => readGroupFigures(store)),
     retried: await part(() => readRetried(store)),
+    parked: await part(() => readParked(store)),
     leases: await part(() => listLeases(store)),
     deadLetters: await part(() => readDeadLetters(store)),
     twoPhase: await part(() => readTwoPhase(store)),
@@ -109,6 +121,26 @@ async function readRetried(store: Store): Promise<RetriedGroup[]> {
     scope: row.scope,
     messages: Number(row.messages),
     attemptsMax: Number(row.attempts_max),
+  }))
+}
+
+async function readParked(store: Store): Promise<ParkedMessages[]> {
+  const rows = await read<{
+    scope: string
+    topic: string
+    lanes: unknown
+    messages: unknown
+    oldest: unknown
+  }>(
+    store,
+    sql`select scope, topic, count(distinct lane) as lanes, count(*) as messages, ${store.dialect.nowMs} - min(parked_at_ms) as oldest from ${store.table('inbox_parked')} group by scope, topic order by scope, topic`,
+  )
+  return rows.map((row) => ({
+    scope: row.scope,
+    topic: row.topic,
+    keys: Number(row.lanes),
+    messages: Number(row.messages),
+    oldestAgeMs: Math.max(0, Number(row.oldest)),
   }))
 }
 

@@ -6,7 +6,7 @@ import { readPrepared, readTwoPhase } from './two-phase.ts'
 /** Work that waits although no process handles it, or a group that waits for messages that nobody publishes. */
 export interface Unattended {
   /** Stable, for scripts. */
-  readonly kind: 'outbox' | 'group' | 'topic' | 'empty-topic' | 'retry' | 'two-phase'
+  readonly kind: 'outbox' | 'group' | 'parked' | 'topic' | 'empty-topic' | 'retry' | 'two-phase'
   /** `note`: it can be intended. */
   readonly level: 'note' | 'warning'
   /** As in the lines about lag: `outbox "default"`. */
@@ -23,7 +23,7 @@ export interface Unattended {
  */
 export async function readUnattended(store: Store): Promise<Unattended[]> {
   const found: Unattended[] = []
-  for (const read of [unrelayed, unconsumed, inTopics, unretried, unsettled])
+  for (const read of [unrelayed, unconsumed, unresumed, inTopics, unretried, unsettled])
     found.push(...(await read(store)))
   return found
 }
@@ -63,6 +63,22 @@ async function unconsumed(store: Store): Promise<Unattended[]> {
     found: `${waiting(row)} in the topic "${row.topic}" for the group "${row.group_name}", and no consumer of this group holds their partitions`,
     advice:
       'start a process with this consumer, or see why it does not work; remove a retired group with `removeGroup`',
+    oldestAgeMs: ageOf(row),
+  }))
+}
+
+async function unresumed(store: Store): Promise<Unattended[]> {
+  const rows = await read<Waiting & { scope: string; topic: string }>(
+    store,
+    sql`select p.scope, p.topic, count(*) as messages, ${store.dialect.nowMs} - min(p.parked_at_ms) as oldest from ${store.table('inbox_parked')} as p
+      where not ${isHeld(store, sql`p.scope || '/' || p.topic`, sql`p.partition_no`)} group by p.scope, p.topic order by p.scope, p.topic`,
+  )
+  return rows.map((row) => ({
+    kind: 'parked',
+    level: 'warning',
+    subject: `"${row.scope}" in topic "${row.topic}"`,
+    found: `${waiting(row)} for a retry by "${row.scope}" in the topic "${row.topic}", and no consumer of this group holds their partitions`,
+    advice: 'start a process with this consumer; the broker does not deliver parked messages again',
     oldestAgeMs: ageOf(row),
   }))
 }

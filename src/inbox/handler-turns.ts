@@ -1,0 +1,34 @@
+import { orAbort } from '../core/abort.ts'
+import type { Store } from '../store/index.ts'
+import { poolOfStore } from '../store/pool-of.ts'
+import { Turnstile } from '../store/turnstile.ts'
+
+const turnsOfPool = new WeakMap<object, Turnstile>()
+
+/**
+ * Returns how many connections the handlers of all consumers may hold together. One connection stays free, besides the one
+ * that a pool of four or more reserves for leases. Otherwise handlers that use the store would all wait for each other.
+ */
+export function handlerConnectionsMax(store: Store): number {
+  const max = (poolOfStore.get(store) as { options?: { max?: number } } | undefined)?.options?.max
+  return max === undefined ? Number.POSITIVE_INFINITY : Math.max(1, max - (max >= 4 ? 2 : 1))
+}
+
+/** Returns the turnstile that all consumers on the store's pool share. */
+export function handlerTurns(store: Store): Turnstile {
+  const pool = (poolOfStore.get(store) ?? store) as object
+  const turns = turnsOfPool.get(pool) ?? new Turnstile(handlerConnectionsMax(store))
+  turnsOfPool.set(pool, turns)
+  return turns
+}
+
+/** Returns the function that ends the turn. @throws the signal's reason */
+export async function waitForTurn(turns: Turnstile, signal: AbortSignal): Promise<() => void> {
+  const entering = turns.enter()
+  try {
+    return await orAbort(entering, signal)
+  } catch (error) {
+    void entering.then((leave) => leave())
+    throw error
+  }
+}

@@ -1,0 +1,144 @@
+/** The statements on `inbox_parked`. Only the holder of a partition writes its rows. See parking.ts. */
+import type { Message } from '../broker/index.ts'
+import { type Sql, sql, type Transaction } from '../store/index.ts'
+import { fittingIds, MESSAGE_BYTES, type MessageRow, toMessage } from './page.ts'
+import type { Work } from './work.ts'
+
+export interface ParkingPlace {
+  /** `inbox/<group>`. */
+  readonly scope: string
+  readonly topic: string
+  readonly partition: number
+}
+
+export interface ParkedWrite {
+  readonly lane: string
+  readonly sequence: bigint
+  readonly work: Work
+}
+
+const COLUMNS = [
+  { name: 'scope', type: 'text' },
+  { name: 'topic', type: 'text' },
+  { name: 'partition_no', type: 'integer' },
+  { name: 'lane', type: 'text' },
+  { name: 'sequence', type: 'bigint' },
+  { name: 'attempt', type: 'integer' },
+  { name: 'fault', type: 'text' },
+  { name: 'parked_at_ms', type: 'bigint' },
+  { name: 'published_at_ms', type: 'text' },
+  { name: 'message_id', type: 'text' },
+  { name: 'message_key', type: 'text' },
+  { name: 'headers', type: 'text' },
+  { name: 'payload', type: 'text' },
+] as const
+
+/** A message that is parked already keeps its place. */
+export async function insertParked(
+  tx: Transaction,
+  { scope, topic, partition }: ParkingPlace,
+  writes: readonly ParkedWrite[],
+): Promise<void> {
+  if (writes.length === 0) return
+  const { store } = tx
+  const nowMs = Math.trunc(store.clock.now())
+  const rows = writes.map(({ lane, sequence, work: { message, attempt, fault } }) => [
+    ...[scope, topic, partition, lane, sequence, attempt, fault ?? null, nowMs],
+    String(message.publishedAtMs), // other producers may send a number that no integer column accepts
+    ...[message.id, message.key, JSON.stringify(message.headers ?? {}), message.payload],
+  ])
+  await tx.execute(
+    store.dialect.insertRows(store.table('inbox_parked'), COLUMNS, rows, { onConflict: 'ignore' }),
+  )
+}
+
+/** Records that a parked message has failed again. */
+export async function updateParked(
+  tx: Transaction,
+  place: ParkingPlace,
+  { lane, work }: ParkedWrite,
+): Promise<void> {
+  await tx.execute(
+    sql`update ${tx.store.table('inbox_parked')} set lane = ${lane}, attempt = ${work.attempt}
+      where ${are(tx, place, [work.message.id])}`,
+  )
+}
+
+/** Runs in the transaction that handles the messages or makes them dead letters. */
+export async function deleteParked(
+  tx: Transaction,
+  place: ParkingPlace,
+  ids: readonly string[],
+): Promise<void> {
+  await tx.execute(sql`delete from ${tx.store.table('inbox_parked')} where ${are(tx, place, ids)}`)
+}
+
+export interface StoredLane {
+  readonly lane: string
+  readonly last: string | number | bigint
+}
+
+/** Returns all lanes of the partition. `LANES_MAX` of the writer limits their number. */
+export function readLanes(tx: Transaction, place: ParkingPlace): Promise<StoredLane[]> {
+  return tx.query<StoredLane>(
+    sql`select lane, max(sequence) as last from ${tx.store.table('inbox_parked')} where ${isIn(place)} group by lane`,
+  )
+}
+
+export async function countLanes(tx: Transaction, place: ParkingPlace): Promise<number> {
+  const [row] = await tx.query<{ lanes: string }>(
+    sql`select count(distinct lane) as lanes from ${tx.store.table('inbox_parked')} where ${isIn(place)}`,
+  )
+  return Number(row?.lanes)
+}
+
+export interface ParkedMessage {
+  readonly message: Message
+  readonly fault: string | undefined
+  /** The attempt that was next when the row was written. */
+  readonly attempt: number
+  /** The last attempt that `inbox_attempt` has counted, or 0. */
+  readonly begun: number
+}
+
+/** Returns the first messages of a lane, in order. `isAll` is true if the lane has no others. */
+export async function readParked(
+  tx: Transaction,
+  place: ParkingPlace,
+  { lane, limit }: { readonly lane: string; readonly limit: number },
+): Promise<{ messages: ParkedMessage[]; isAll: boolean }> {
+  const sizes = await tx.query<{ id: string; bytes: number }>(
+    sql`select message_id as id, ${MESSAGE_BYTES} as bytes from ${tx.store.table('inbox_parked')}
+      where ${isIn(place)} and lane = ${lane} order by sequence limit ${limit}`,
+  )
+  const ids = fittingIds(sizes)
+  const messages = ids.length === 0 ? [] : await readMessages(tx, place, ids)
+  return { messages, isAll: sizes.length < limit && ids.length === sizes.length }
+}
+
+async function readMessages(
+  tx: Transaction,
+  place: ParkingPlace,
+  ids: readonly string[],
+): Promise<ParkedMessage[]> {
+  const rows = await tx.query<MessageRow & { fault: string | null; attempt: number; begun: number | null }>(
+    sql`select message_id, topic, message_key, payload, headers, published_at_ms, fault, attempt,
+        (select a.attempts from ${tx.store.table('inbox_attempt')} a where a.scope = p.scope and a.id = p.message_id and a.phase = p.topic) as begun
+      from ${tx.store.table('inbox_parked')} p where ${are(tx, place, ids)} order by sequence`,
+  )
+  return rows.map((row) => ({
+    message: toMessage(row),
+    fault: row.fault ?? undefined,
+    attempt: Number(row.attempt),
+    begun: Number(row.begun ?? 0),
+  }))
+}
+
+function isIn({ scope, topic, partition }: ParkingPlace): Sql {
+  return sql`partition_no = ${partition} and scope = ${scope} and topic = ${topic}`
+}
+
+/** Omits the partition, so that only the primary key fits, whatever the statistics of the table say. */
+function are(tx: Transaction, { scope, topic }: ParkingPlace, ids: readonly string[]): Sql {
+  return sql`${tx.store.dialect.isOneOf(sql`message_id`, 'text', ids)} and scope = ${scope} and topic = ${topic}`
+}
