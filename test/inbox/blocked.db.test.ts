@@ -29,13 +29,13 @@ describe.each(stores)('a consumer on $name', ({ name, open }) => {
     ['one failing key', () => 'bad'],
     ['many failing keys', (i: number) => `bad${i % 100}`],
     ['failing messages without a key', () => null],
-  ])('handles other keys beside %s, and its successor keeps the order', async (_title, key) => {
+  ])('handles other keys despite %s, and its successor keeps the order', async (_title, key) => {
     await using opened = await open()
     await using broker = storeQueue(opened.store, { partitions: 1 })
     await parkAndTakeOver(opened.store, broker, key)
   })
 
-  it('handles other keys beside a key whose handler cannot reach another store', async () => {
+  it('handles other keys despite a key whose handler cannot reach another store', async () => {
     await using opened = await open()
     await using broker = memoryBroker({ partitions: 1 })
     await publishAll(broker, [...messages('bad', 50), ...messages('good', 1)])
@@ -162,7 +162,7 @@ for (const [name, server] of [
   ['NATS', await natsServer()],
 ] as const) {
   describeWith(server, `a consumer of ${name}`, (url) => {
-    it('handles other keys beside failing keys, and its successor keeps the order', async () => {
+    it('handles other keys despite failing keys, and its successor keeps the order', async () => {
       await using opened = await (stores[0] as (typeof stores)[number]).open()
       const { broker, close } = await openBroker(url, { partitions: 1 })
       onTestFinished(() => broker.close().then(close))
