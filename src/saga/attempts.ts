@@ -83,7 +83,11 @@ export async function attempts<T>(
  */
 async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
   if (!isHoldfastError(error, 'STALE_EPOCH') || error.details.current === undefined) return false
-  await run.env.raiseEpoch(error.details.current)
+  // The work of a step may use other leases.
+  if (error.details.presented !== run.env.guard.epoch) return false
+  await run.persist('raise the epoch of a partition', () =>
+    run.env.raiseEpoch(error.details.current as bigint),
+  )
   run.lose(error)
   return true
 }

@@ -86,6 +86,7 @@ async function replay(
       nowMs: () => Number.MAX_SAFE_INTEGER,
       raiseEpoch: async () => {},
       onOver: () => {},
+      onDropped: () => {},
       onIdle: () => {},
       besideLeaving: () => undefined,
     },

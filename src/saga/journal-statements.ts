@@ -11,12 +11,19 @@ export interface Guard {
   readonly epoch: bigint
 }
 
+/**
+ * An earlier write of a run, on which its next write depends: a version of a call, or `held` for the start or the claim. If the
+ * store does not have it, the store has gone back in time, and the run's memory is ahead of the journal.
+ */
+export type Premise = Pick<CallRow, 'position' | 'stage' | 'attempts'> | 'held'
+
 /** What one run writes. */
 export interface Written {
   readonly guard: Guard
   readonly id: string
   readonly name: string
   readonly incarnation: number
+  readonly premises: readonly Premise[]
   readonly start: NewSaga | undefined
   readonly calls: readonly CallRow[]
   readonly change: SagaChange | undefined
@@ -25,8 +32,10 @@ export interface Written {
 export interface BatchResult {
   /** True if the partition still has this epoch. Otherwise nothing was written under it. */
   holds(guard: Guard): boolean
-  /** The ids of the batch's starts that exist now with the incarnation of the batch. */
-  readonly started: ReadonlySet<string>
+  /** The incarnations of the batch's starts that exist now. */
+  readonly started: ReadonlySet<number>
+  /** The incarnations that miss a premise. Nothing was written for them. */
+  readonly ahead: ReadonlySet<number>
 }
 
 const TYPES: Readonly<Record<string, InsertColumn['type']>> = Object.fromEntries([
@@ -54,6 +63,7 @@ const CALL = columns(
 )
 /** The id of the saga if its start is in the same batch. */
 const STARTS = columns('starts')
+const PREMISE = columns('id incarnation position stage attempts')
 
 function startValues(saga: NewSaga): SqlValue[] {
   return [
@@ -121,7 +131,7 @@ function selectStarts({ dialect: { nowMs } }: Store, from: Sql): Sql {
 
 /** Returns the row also if the batch is sent a second time, but not if another saga has the id. */
 const UNLESS_TAKEN = sql.raw(`on conflict (id) do update set incarnation = current.incarnation
-  where current.incarnation = excluded.incarnation returning id, started_at_ms`)
+  where current.incarnation = excluded.incarnation returning id, incarnation, started_at_ms`)
 
 export function startStatement(store: Store, sagas: readonly NewSaga[]): Sql {
   const rows = store.dialect.rowsAs('g', START, sagas.map(startValues))
@@ -157,18 +167,48 @@ function batchStatement(store: Store, batch: readonly Written[]): Sql {
   const parts: Sql[] = [sql`held as (${selectHeld(store, batch)}${store.dialect.forKeyShare})`]
   const starts = batch.filter(({ start }) => start !== undefined)
   const changes = batch.filter(({ change }) => change !== undefined)
+  const ahead = selectAhead(store, batch)
+  if (ahead !== undefined) parts.push(sql`ahead as (${ahead})`)
+  const isValid = ahead === undefined ? HELD : HELD_AND_NOT_AHEAD
   if (starts.length > 0) parts.push(sql`started as (${insertStarts(store, starts, HELD)})`)
   if (batch.some(({ calls }) => calls.length > 0)) {
     const isStarted =
-      starts.length > 0 ? sql` and (g.starts is null or g.starts in (select id from started))` : sql``
-    parts.push(sql`called as (${upsertCalls(store, batch, sql`${HELD} where 1 = 1${isStarted}`)})`)
+      starts.length > 0
+        ? sql` and (g.starts is null or g.incarnation in (select incarnation from started))`
+        : sql``
+    parts.push(sql`called as (${upsertCalls(store, batch, sql`${isValid} where 1 = 1${isStarted}`)})`)
   }
-  if (changes.length > 0) parts.push(sql`changed as (${upsertChanges(store, changes, HELD)})`)
-  const ids = starts.length > 0 ? sql` union all select id, null from started` : sql``
-  return sql`with ${sql.join(parts)} select name, epoch from held${ids}`
+  if (changes.length > 0) parts.push(sql`changed as (${upsertChanges(store, changes, isValid)})`)
+  const started =
+    starts.length > 0 ? sql` union all select 'started', null, incarnation from started` : NOTHING
+  const refused = ahead === undefined ? NOTHING : sql` union all select 'ahead', null, incarnation from ahead`
+  return sql`with ${sql.join(parts)} select name, epoch, cast(null as bigint) as incarnation from held${started}${refused}`
+}
+
+/** Selects the incarnations that miss a premise, with one lookup by primary key for each premise. Undefined without premises. */
+function selectAhead(
+  { dialect, table }: Store,
+  batch: readonly Pick<Written, 'id' | 'incarnation' | 'premises'>[],
+): Sql | undefined {
+  const rows = batch.flatMap(({ id, incarnation, premises }) =>
+    premises.map((p) =>
+      p === 'held' ? [id, incarnation, null, 0, 0] : [null, incarnation, p.position, p.stage, p.attempts],
+    ),
+  )
+  if (rows.length === 0) return undefined
+  return sql`select p.incarnation from ${dialect.rowsAs('p', PREMISE, rows)} where case when p.position is null
+    then (select s.incarnation = p.incarnation and s.held_epoch is not null from ${table('saga')} as s where s.id = p.id)
+    else (select (c.stage, c.attempts) >= (p.stage, p.attempts) from ${table('saga_call')} as c
+      where c.incarnation = p.incarnation and c.position = p.position) end is not true`
+}
+
+async function readIncarnations(tx: Transaction, statement: Sql | undefined): Promise<Set<number>> {
+  const rows = statement === undefined ? [] : await tx.query<{ incarnation: unknown }>(statement)
+  return new Set(rows.map((row) => Number(row.incarnation)))
 }
 
 const HELD = sql.raw(' join held on held.name = g.guard and held.epoch = g.guard_epoch')
+const HELD_AND_NOT_AHEAD = sql`${HELD} and g.incarnation <> all (array(select incarnation from ahead))`
 const NOTHING = sql.raw('')
 
 function selectHeld({ dialect, table }: Store, batch: readonly { readonly guard: Guard }[]): Sql {
@@ -195,7 +235,7 @@ function upsertCalls(store: Store, batch: readonly Written[], joinAndWhere: Sql)
 const FORWARD =
   sql.raw(`on conflict (incarnation, position) do update set stage = excluded.stage, outcome = excluded.outcome,
   result = excluded.result, error = excluded.error, attempts = excluded.attempts, failures = excluded.failures, due_at_ms = excluded.due_at_ms,
-  settled_at_ms = excluded.settled_at_ms, finished_at_ms = excluded.finished_at_ms
+  input_hash = excluded.input_hash, settled_at_ms = excluded.settled_at_ms, finished_at_ms = excluded.finished_at_ms
   where (current.stage, current.attempts) < (excluded.stage, excluded.attempts)`)
 
 /** Only the holder changes a saga that is in memory. After the change that releases it, the same change has no effect. */
@@ -223,19 +263,21 @@ function guarded(
 const columnsOf = (list: readonly InsertColumn[]): Sql =>
   sql.join(list.map((c) => sql`g.${sql.ident(c.name)}`))
 
+/** A lease, or without an epoch: an incarnation that is `started` or `ahead`. */
 interface HeldRow {
+  readonly incarnation?: unknown
   readonly name: string
   readonly epoch: string | number | bigint | null
 }
 
 function toResult(rows: readonly HeldRow[]): BatchResult {
   const held = new Set<string>()
-  const started = new Set<string>()
-  for (const { name, epoch } of rows) {
-    if (epoch === null) started.add(name)
+  const [started, ahead] = [new Set<number>(), new Set<number>()]
+  for (const { name, epoch, incarnation } of rows) {
+    if (epoch === null) (name === 'started' ? started : ahead).add(Number(incarnation))
     else held.add(`${name}@${epoch}`)
   }
-  return { holds: ({ partition, epoch }) => held.has(`${partition}@${epoch}`), started }
+  return { holds: ({ partition, epoch }) => held.has(`${partition}@${epoch}`), started, ahead }
 }
 
 /** Writes the batch in a transaction of its own. */
@@ -250,37 +292,42 @@ export async function writeBatch(tx: Transaction, batch: readonly Written[]): Pr
   const { store } = tx
   if (store.dialect.writableCte) return toResult(await tx.query<HeldRow>(batchStatement(store, batch)))
   const { holds } = toResult(await tx.query<HeldRow>(selectHeld(store, batch)))
-  const valid = batch.filter(({ guard }) => holds(guard))
+  const ahead = await readIncarnations(tx, selectAhead(store, batch))
+  const valid = batch.filter(({ guard, incarnation }) => holds(guard) && !ahead.has(incarnation))
   const starts = valid.filter(({ start }) => start !== undefined)
-  const started = new Set<string>()
-  if (starts.length > 0)
-    for (const { id } of await tx.query<{ id: string }>(insertStarts(store, starts, NOTHING))) started.add(id)
-  const existing = valid.filter(({ start }) => start === undefined || started.has(start.id))
+  const started = await readIncarnations(
+    tx,
+    starts.length > 0 ? insertStarts(store, starts, NOTHING) : undefined,
+  )
+  const existing = valid.filter(({ start }) => start === undefined || started.has(start.incarnation))
   if (existing.some(({ calls }) => calls.length > 0))
     await tx.execute(upsertCalls(store, existing, sql.raw(' where 1 = 1')))
   const changes = existing.filter(({ change }) => change !== undefined)
   if (changes.length > 0) await tx.execute(upsertChanges(store, changes, NOTHING))
-  return { holds, started }
+  return { holds, started, ahead }
 }
 
 // --- one call --------------------------------------------------------------------------------------------------------
 
 /**
  * Writes the row of one call, for which several transactions may compete. `conflict`: another transaction has already moved the
- * row to this stage.
+ * row to this stage. `stale`: the partition has another epoch, or a premise is missing.
  */
 export async function writeCall(
   tx: Transaction,
-  { guard, incarnation }: Pick<Written, 'guard' | 'incarnation'>,
+  author: Pick<Written, 'guard' | 'id' | 'incarnation' | 'premises'>,
   row: CallRow,
 ): Promise<'written' | 'conflict' | 'stale'> {
   const { store } = tx
   const { dialect } = store
+  const { guard, incarnation } = author
   const rows = dialect.rowsAs('g', CALL, [callValues(incarnation, row)])
   const insert = (join: Sql): Sql =>
     sql`insert into ${store.table('saga_call')} as current (${sql.names(CALL)})
       select ${columnsOf(CALL)} from ${rows}${join} where 1 = 1 ${FORWARD} returning position`
-  const held = sql`${selectHeld(store, [{ guard }])} and epoch = ${guard.epoch}`
+  const ahead = selectAhead(store, [author])
+  const isCurrent = ahead === undefined ? NOTHING : sql` and not exists (${ahead})`
+  const held = sql`${selectHeld(store, [{ guard }])} and epoch = ${guard.epoch}${isCurrent}`
   if (!dialect.writableCte) {
     if ((await tx.query(held)).length === 0) return 'stale'
     return (await tx.query(insert(NOTHING))).length > 0 ? 'written' : 'conflict'

@@ -15,8 +15,8 @@ export interface LocalRunner {
   /** The same if the runner has room for one more saga. */
   room(name: string): Guard | undefined
   /**
-   * Starts the saga with the next commit of the journal, and runs it if there is room. `exists`: a saga has the id. `rejected`: nothing was written, because the
-   * lease had expired. `unknown`: no reply arrived before the lease expired.
+   * Starts the saga with the next commit of the journal, and runs it if there is room. `exists`: a saga has the id. `rejected`: nothing was written, so the
+   * caller uses a transaction. `unknown`: no reply arrived before the lease expired.
    */
   startSaga(saga: NewSaga, guard: Guard): Promise<'started' | 'exists' | 'rejected' | 'unknown'>
   /** Runs a saga that another transaction has committed. */

@@ -1,4 +1,5 @@
 /** Reads sagas for operators. */
+
 import { checkOptions, isAge, isCount, isText, optionsOf } from '../core/options.ts'
 import { listLeases } from '../lease/index.ts'
 import { type Sql, sql } from '../store/sql.ts'
@@ -6,6 +7,7 @@ import type { Store } from '../store/store.ts'
 import { type ErrorRecord, SagaNotFoundError } from './errors.ts'
 import { readCalls } from './journal-statements.ts'
 import { type CallRow, type SagaState, STAGE, scopeOfPartition } from './rows.ts'
+import { signalKey } from './signals.ts'
 import { readStepMs, type StepMs } from './step-ms.ts'
 
 export interface SagaInfo {
@@ -95,8 +97,8 @@ export async function showSaga(store: Store, id: string): Promise<SagaDetails> {
       const received = new Set(
         entries.filter(({ kind }) => kind === 'receive').map(({ inputHash }) => inputHash),
       )
-      const signals = await tx.query<{ number: unknown; name: string; sent_at_ms: unknown }>(
-        sql`select number, name, sent_at_ms from ${store.table('saga_signal')} where saga_id = ${id} order by number`,
+      const signals = await tx.query<{ id: string; name: string; sent_at_ms: unknown }>(
+        sql`select id, name, sent_at_ms from ${store.table('saga_signal')} where saga_id = ${id} order by number`,
       )
       const info = toInfo(row)
       const nowMs = Number(row.now_ms)
@@ -108,7 +110,7 @@ export async function showSaga(store: Store, id: string): Promise<SagaDetails> {
         signals: signals.map((s) => ({
           name: s.name,
           sentAtMs: Number(s.sent_at_ms),
-          received: received.has(String(s.number)),
+          received: received.has(signalKey(s.name, s.id)),
         })),
         why: await whyOf(store, info, entries, nowMs),
         nowMs,

@@ -3,42 +3,42 @@ import type { Signal } from './signals.ts'
 
 /** The signals of a saga that its code has not received yet, by name and in their order. */
 export class Mailbox {
-  readonly #signals = new Map<number, Signal>()
-  readonly #received = new Set<number>()
+  readonly #signals = new Map<string, Signal>()
+  /** The positions of the calls that have received each signal, without those that are known to have lost a race. */
+  readonly #receivers = new Map<string, Set<string>>()
 
   constructor(signals: readonly Signal[], calls: readonly CallRow[]) {
     this.put(signals)
-    for (const { kind, inputHash } of calls)
-      if (kind === 'receive' && inputHash !== null) this.#received.add(Number(inputHash))
+    for (const { kind, inputHash, position } of calls)
+      if (kind === 'receive' && inputHash !== null) this.#receive(inputHash, position)
   }
 
   /** A signal that is put twice counts once. */
   put(signals: readonly Signal[]): void {
-    for (const signal of signals) this.#signals.set(signal.number, signal)
+    for (const signal of signals) this.#signals.set(signal.key, signal)
   }
 
-  take(name: string): Signal | undefined {
+  take(name: string, position: string): Signal | undefined {
     let first: Signal | undefined
     for (const signal of this.#signals.values())
       if (
         signal.name === name &&
-        !this.#received.has(signal.number) &&
+        !this.#receivers.get(signal.key)?.size &&
         signal.number < (first?.number ?? Infinity)
       )
         first = signal
-    if (first !== undefined) this.#received.add(first.number)
+    if (first !== undefined) this.#receive(first.key, position)
     return first
   }
 
-  /** Returns the signals that the losers of a race received, unless a later call has received them. */
-  giveBack(lost: readonly CallRow[], calls: Iterable<CallRow>): void {
-    const numbers = new Set(
-      lost.flatMap((row) => (row.kind === 'receive' ? [Number(row.inputHash ?? 0)] : [])),
-    )
-    if (numbers.size === 0) return
-    const others = new Set(lost)
-    for (const row of calls)
-      if (row.kind === 'receive' && !others.has(row)) numbers.delete(Number(row.inputHash ?? 0))
-    for (const number of numbers) this.#received.delete(number)
+  /** Returns the signals that the losers of a race received. True if they received any. */
+  giveBack(lost: readonly CallRow[]): boolean {
+    const received = lost.filter(({ kind, inputHash }) => kind === 'receive' && inputHash !== null)
+    for (const { inputHash, position } of received) this.#receivers.get(inputHash as string)?.delete(position)
+    return received.length > 0
+  }
+
+  #receive(key: string, position: string): void {
+    this.#receivers.set(key, (this.#receivers.get(key) ?? new Set<string>()).add(position))
   }
 }

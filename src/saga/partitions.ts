@@ -1,13 +1,13 @@
 import { failpoint } from '../core/failpoint.ts'
 import type { HeldLease } from '../lease/index.ts'
 import { uniqueOwner } from '../lease/owner.ts'
-import { sql } from '../store/sql.ts'
+import { raiseEpoch } from '../lease/raise-epoch.ts'
 import type { Store } from '../store/store.ts'
 import type { Life } from '../worker/background.ts'
 import { type LeasedPart, runPartitions } from '../worker/run-partitions.ts'
 import { release } from './claim.ts'
 import type { Guard } from './journal-statements.ts'
-import { partitionsOf, scopeOf, scopeOfPartition } from './rows.ts'
+import { partitionsOf, scopeOf } from './rows.ts'
 import type { ResolvedRunner } from './runner-options.ts'
 
 export interface PartitionEvents {
@@ -125,10 +125,8 @@ export class Partitions {
    * If another runner holds the partition, nothing changes.
    */
   async raiseEpoch({ partition, epoch }: Guard, above: bigint): Promise<void> {
-    await this.#store.execute(
-      sql`update ${this.#store.table('lease')} set epoch = ${above + 1n} where scope = ${scopeOfPartition(partition)}
-        and name = ${partition} and epoch = ${epoch} and epoch <= ${above}`,
-    )
+    const lease = this.#leases.get(partition)
+    if (lease?.epoch === epoch) await raiseEpoch(this.#store, lease, above)
   }
 
   #isOpen(lease: HeldLease): boolean {

@@ -69,7 +69,7 @@ export interface CallRow {
   readonly kind: CallKind
   /** The name with those of its branches: `book/flight/reserve`. */
   readonly step: string
-  /** The hash of the declared input. For a received signal: its number. */
+  /** The hash of the declared input. For a received signal: its key. */
   readonly inputHash: string | null
   /** How many ids and random numbers the branch had drawn before the call. */
   readonly idsDrawn: number

@@ -27,6 +27,8 @@ export interface RunEnvironment {
   raiseEpoch(above: bigint): Promise<void>
   /** Called when the run has left memory. The saga itself may continue. */
   onOver(run: SagaRun, ended: Ended | undefined): void
+  /** Called when the run leaves memory although its row does not say so. */
+  onDropped(): void
   /** Called when the run only waits, and when it continues. */
   onIdle(run: SagaRun, idle: boolean): void
   /** Statements for the transaction in which the saga leaves memory. */

@@ -2,11 +2,12 @@
  * One saga in the memory of a runner: its rows, its time limits, and how it leaves memory. A run is over when the saga has ended,
  * is parked or stuck, or when the lease is lost. The rest of the saga's code then waits forever and is garbage-collected.
  */
+import { backoffMs } from '../core/backoff.ts'
 import { Activity, never } from './activity.ts'
 import type { Phase } from './attempt.ts'
 import type { Reversal } from './compensate.ts'
 import { describeThrown, type ErrorRecord, SagaCancelledError, type SagaChangedError } from './errors.ts'
-import { AlreadyStarted, type Share, Unanswered, type Writer } from './journal.ts'
+import { AheadOfStore, AlreadyStarted, type Share, Unanswered, type Writer } from './journal.ts'
 import { keepAttempt } from './late-attempts.ts'
 import type { Ended } from './local.ts'
 import { Mailbox } from './mailbox.ts'
@@ -43,7 +44,7 @@ export class SagaRun {
   /** Positions at which the code has not called anything yet. */
   readonly #unasked: Set<string>
   readonly #attempts = new Map<string, Promise<unknown>>()
-  readonly #writer: Writer
+  readonly writer: Writer
   readonly #activity: Activity
   readonly #root = new AbortController()
   #lastOrder = 0
@@ -68,7 +69,7 @@ export class SagaRun {
     this.row = row
     this.env = env
     this.identity = identityOf(row.id, row.incarnation)
-    this.#writer = env.journal.writer({
+    this.writer = env.journal.writer({
       guard: env.guard,
       id: row.id,
       name: row.name,
@@ -151,15 +152,23 @@ export class SagaRun {
   /** Writes the row with the next commit. */
   put(row: CallRow): CallRow {
     this.#calls.set(row.position, row)
-    const share = this.#writer.share()
+    const share = this.writer.share()
     share.calls.set(row.position, row)
-    if (row.stage !== STAGE.begun) this.#noteProgress(share)
+    if (row.stage === STAGE.begun) return row
+    this.#noteProgress(share)
+    if (this.#attempts.has(row.position))
+      share.durable.then(
+        () => this.#attempts.delete(row.position),
+        () => {},
+      )
     return row
   }
 
   /** Takes over a row that a transaction of its own has written. */
   adopt(row: CallRow): CallRow {
     this.#calls.set(row.position, row)
+    this.writer.wrote(row, [])
+    this.#attempts.delete(row.position)
     this.#noteProgress()
     return row
   }
@@ -168,17 +177,17 @@ export class SagaRun {
     if (this.env.alwaysReplay) this.#yielding = true
     if (this.#hasProgress) return
     this.#hasProgress = true
-    const { change } = share ?? this.#writer.share()
-    if (change === undefined) (share ?? this.#writer.share()).change = this.#change({}) // resets the number of crashes
+    const { change } = share ?? this.writer.share()
+    if (change === undefined) (share ?? this.writer.share()).change = this.#change({}) // resets the number of crashes
   }
 
   /** Statements that commit together with the rows that were put last. */
   beside(work: Share['beside'][number]): void {
-    this.#writer.share().beside.push(work)
+    this.writer.share().beside.push(work)
   }
 
   startWith(start: NonNullable<Share['start']>): Promise<void> {
-    const share = this.#writer.share()
+    const share = this.writer.share()
     share.start = start
     return share.durable
   }
@@ -186,15 +195,30 @@ export class SagaRun {
   /** Resolves when everything that was put is durable. Everything that led to an effect must be, before the effect begins. */
   async durable(): Promise<void> {
     try {
-      await this.#writer.durable()
+      await this.writer.durable()
     } catch (error) {
       this.#onRejected(error)
     }
     if (this.#over) await never()
   }
 
+  /** Retries a statement of the runner until the run is over. Its errors must not reach the saga's code, which would act on them. */
+  async persist<T>(what: string, work: () => Promise<T>): Promise<T> {
+    const { log, store } = this.env
+    for (let failures = 1; !this.#over; failures++) {
+      try {
+        const value = await work()
+        if (!this.#over) return value
+      } catch (error) {
+        log.warn(`could not ${what}; retrying`, { saga: this.id, error })
+        await store.clock.sleep(backoffMs(failures, { baseMs: 20, capMs: 1_000 }, store.clock))
+      }
+    }
+    return never()
+  }
+
   get author() {
-    return this.#writer.author
+    return this.writer.author
   }
 
   #change(change: Partial<SagaChange>): SagaChange {
@@ -311,7 +335,7 @@ export class SagaRun {
     this.#stop()
     try {
       // The row that starts the saga and the one that ends it cannot be written by one statement.
-      for (let share = this.#writer.share(); ; share = this.#writer.share()) {
+      for (let share = this.writer.share(); ; share = this.writer.share()) {
         if (share.start === undefined) {
           share.change = change
           const beside = this.env.besideLeaving(this, change.state)
@@ -407,7 +431,16 @@ export class SagaRun {
 
   #forget(reason: unknown): void {
     this.#keepAttempts()
-    this.env.log.info('the runner has dropped a saga from memory', { saga: this.id, reason })
+    // If the store has lost the saga, this line is the only record of its calls.
+    const calls = [...this.calls].slice(-LOGGED_CALLS_MAX).map(({ step }) => step)
+    const level = reason instanceof AlreadyStarted ? 'info' : 'warn'
+    this.env.log[level]('the runner has dropped a saga from memory', {
+      saga: this.id,
+      caller: this.identity,
+      calls,
+      reason,
+    })
+    this.env.onDropped()
     this.env.onOver(this, undefined)
   }
 
@@ -476,7 +509,7 @@ export class SagaRun {
   compensate(cause: Cause): void {
     if (this.#calls.has(COMPENSATE)) return
     this.put(this.#decision(COMPENSATE, 'compensate', JSON.stringify(cause)))
-    const share = this.#writer.share()
+    const share = this.writer.share()
     if (share.start === undefined) share.change = this.#change({ reason: cause.error.message })
   }
 
@@ -516,6 +549,7 @@ export class SagaRun {
   }
 }
 
+const LOGGED_CALLS_MAX = 20
 const COMPENSATE = '#compensate'
 
 function isOfCode({ kind }: CallRow): boolean {
@@ -527,6 +561,7 @@ function isLost(error: unknown): boolean {
   return (
     code === 'STALE_EPOCH' ||
     code === 'LEASE_LOST' ||
+    error instanceof AheadOfStore ||
     error instanceof AlreadyStarted ||
     error instanceof Unanswered
   )

@@ -1,10 +1,12 @@
 /** What is sent to sagas. One statement per function. */
-import { randomUUID } from 'node:crypto'
+import { createHash, randomUUID } from 'node:crypto'
 import { sql } from '../store/sql.ts'
 import type { Transaction } from '../store/transaction.ts'
 
 export interface Signal {
+  /** Orders the signals. A store that goes back in time uses numbers again, so only `key` names a signal. */
   readonly number: number
+  readonly key: string
   readonly name: string
   readonly payload: string | null
 }
@@ -62,6 +64,7 @@ export async function requestCancel(tx: Transaction, sagaId: string): Promise<bo
 interface SignalRow {
   readonly number: number | string | bigint
   readonly saga_id: string
+  readonly id: string
   readonly name: string
   readonly payload: string | null
 }
@@ -73,14 +76,18 @@ export async function readSignals(
 ): Promise<Map<string, Signal[]>> {
   const { store } = tx
   const rows = await tx.query<SignalRow>(
-    sql`select number, saga_id, name, payload from ${store.table('saga_signal')}
+    sql`select number, saga_id, name, id, payload from ${store.table('saga_signal')}
       where ${store.dialect.isOneOf(sql.ident('saga_id'), 'text', sagaIds)} order by number`,
   )
   const bySaga = new Map<string, Signal[]>()
-  for (const { number, saga_id, name, payload } of rows) {
+  for (const { number, saga_id, name, id, payload } of rows) {
     const list = bySaga.get(saga_id) ?? []
     bySaga.set(saga_id, list)
-    list.push({ number: Number(number), name, payload })
+    list.push({ number: Number(number), key: signalKey(name, id), name, payload })
   }
   return bySaga
+}
+
+export function signalKey(name: string, id: string): string {
+  return createHash('sha1').update(`${name}\0${id}`).digest('base64url')
 }

@@ -6,9 +6,8 @@ import { checkOptions, isAge, isCount, isName } from '../core/options.ts'
 import { checkSchema } from '../core/standard-schema.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import type { SyncTransaction, Transaction, TransactionBase } from '../store/transaction.ts'
+import type { SyncTransaction, Transaction } from '../store/transaction.ts'
 import { SagaIdTakenError } from './errors.ts'
-import { stale } from './journal.ts'
 import { type Guard, insertSagaSync, insertSagas } from './journal-statements.ts'
 import { runnersOf } from './local.ts'
 import { ID_MAX, isReady, type NewSaga, newIncarnation, PARTITIONS, scopeOfPartition } from './rows.ts'
@@ -16,7 +15,7 @@ import type { Saga } from './saga.ts'
 import { encodeValue, hashOf } from './value.ts'
 
 export interface StartOptions {
-  /** Names the saga and makes its start idempotent. At most 400 characters. Default: a random id. */
+  /** Names the saga and makes its start idempotent. At most 380 characters. Default: a random id. */
   readonly id?: string
   /** Sagas with a higher priority begin first if several wait. From 0 (the default) to 1,000. */
   readonly priority?: number
@@ -129,10 +128,7 @@ export async function startAlone(store: Store, row: NewSaga): Promise<void> {
     if (guard === undefined) continue
     const outcome = await runner.startSaga(row, guard)
     if (outcome === 'started' || (outcome === 'unknown' && (await findStarted(store, row, guard)))) return
-    if (outcome === 'rejected') break
-    await assertSame(store, row)
-    runner.poke(row.id)
-    return
+    break
   }
   await store.transaction((tx) => startIn(tx, row))
 }
@@ -142,7 +138,7 @@ const SEARCH_MS = 10_000
 
 /**
  * Finds out whether a start without a reply was committed. It can still be committed until another epoch of its partition exists.
- * @throws STALE_EPOCH, outcome `not-applied`, if the saga does not exist and cannot appear any more; COMMIT_UNKNOWN
+ * @throws COMMIT_UNKNOWN
  */
 async function findStarted(store: Store, saga: NewSaga, guard: Guard): Promise<boolean> {
   const { clock } = store
@@ -152,13 +148,12 @@ async function findStarted(store: Store, saga: NewSaga, guard: Guard): Promise<b
     try {
       const { incarnation, epoch } = await readStart(store, saga.id, guard.partition)
       if (incarnation !== undefined) return incarnation === saga.incarnation
-      if (epoch !== guard.epoch) break
+      if (epoch !== guard.epoch) return false
     } catch (error) {
       cause = error
     }
     await clock.sleep(backoffMs(looks, { baseMs: 20, capMs: 500 }, clock))
   }
-  if (clock.monotonic() < untilMs) throw stale({ id: saga.id, guard })
   const details = { transactionId: randomUUID(), witnessed: false, atMs: clock.now() }
   throw new HoldfastError('COMMIT_UNKNOWN', details, { cause })
 }
@@ -181,12 +176,8 @@ function existing(store: Store, id: string) {
   return sql`select name, input_hash from ${store.table('saga')} where id = ${id}`
 }
 
-async function assertSame(
-  tx: Pick<TransactionBase, 'query'> & ({ store: Store } | Store),
-  row: NewSaga,
-): Promise<void> {
-  const store = 'store' in tx ? tx.store : tx
-  const [found] = await tx.query<Existing>(existing(store, row.id))
+async function assertSame(tx: Transaction, row: NewSaga): Promise<void> {
+  const [found] = await tx.query<Existing>(existing(tx.store, row.id))
   judgeSame(row, found)
 }
 

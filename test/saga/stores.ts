@@ -1,5 +1,7 @@
 import { type Store, sql } from 'holdfast'
 import { type AnySaga, type SagaRunner, type SagaRunnerOptions, sagaRunner } from 'holdfast/saga'
+import { deferred } from '../../src/core/deferred.ts'
+import { type GoBack, keepState } from '../support/go-back.ts'
 import type { StoreAt } from '../support/store-at.ts'
 import { freshStore, type StoreKind, storeKinds } from '../support/stores.ts'
 
@@ -69,3 +71,17 @@ export async function journalOf(store: Store, id: string): Promise<string[]> {
     Number(stage) === 0 ? `${step || kind} begun` : `${step || kind} ${outcome}${STAGES[Number(stage)]}`,
   )
 }
+
+/** Keeps a step in flight: `pass` is its work, which ends after `open`. */
+export function gate(): { readonly reached: Promise<void>; pass(): Promise<void>; open(): void } {
+  const [reached, opened] = [deferred<void>(), deferred<void>()]
+  const pass = (): Promise<void> => {
+    reached.resolve()
+    return opened.promise
+  }
+  return { reached: reached.promise, pass, open: () => opened.resolve() }
+}
+
+/** `at` is a file or a URL. */
+export const keepStateAt = (at: string): Promise<GoBack> =>
+  keepState(at.startsWith('postgres') ? at : `sqlite:${at}`)

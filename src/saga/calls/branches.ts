@@ -94,7 +94,7 @@ async function runBranches(
     run,
     closed.map(({ path }) => path),
   )
-  if (kind === 'race') run.mail.giveBack(lost, run.calls)
+  if (kind === 'race' && run.mail.giveBack(lost)) run.poke()
   if (!place.signal.aborted && !(await compensate(run, lost, { isReversed: kind === 'race' }))) return never()
   return { outcomes, decider }
 }

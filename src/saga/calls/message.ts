@@ -53,7 +53,7 @@ export function callMessage(place: Place, name: string, message: MessageCall<unk
       const signalName = `reply:${call.step}`
       const untilMs = timeoutMs === undefined ? null : row.beganAtMs + timeoutMs
       try {
-        const signal = await nextSignal(place, signalName, untilMs)
+        const signal = await nextSignal(place, call.position, signalName, untilMs)
         const late = new WaitTimeoutError(`"${signalName}"`, timeoutMs ?? 0)
         row = run.put(
           signal === undefined

@@ -1,8 +1,6 @@
-import { backoffMs } from '../../core/backoff.ts'
 import type { Participant } from '../../participant/index.ts'
 import type { Store } from '../../store/store.ts'
 import type { OwnTransaction } from '../../store/transaction.ts'
-import { never } from '../activity.ts'
 import type { AttemptContext } from '../attempt.ts'
 import type { TransactionStepOptions } from '../context.ts'
 import { stale } from '../journal.ts'
@@ -111,11 +109,13 @@ async function withRow(
     const earlier = await readCall(run, position)
     if (earlier !== undefined && earlier.stage >= stage) return new Recorded(earlier)
   }
+  // Read before the transaction begins, because its snapshot may not show later writes.
+  const { premises } = run.writer
   try {
     await store.transaction(
       async (tx) => {
         written = rowOf(await work(tx, context))
-        const outcome = await writeCall(tx, run.author, written)
+        const outcome = await writeCall(tx, { ...run.author, premises }, written)
         if (outcome === 'conflict') throw new Conflict()
         if (outcome === 'stale') {
           run.lose(stale(run.author))
@@ -124,6 +124,7 @@ async function withRow(
       },
       { signal: context.signal },
     )
+    run.writer.wrote(written as CallRow, premises)
     return new Recorded(written as CallRow)
   } catch (error) {
     if (!(error instanceof Conflict)) throw error
@@ -144,24 +145,15 @@ async function readCall({ env: { store }, row }: SagaRun, position: string): Pro
  * Writes that the call has no effect. After that, no attempt can commit any more. If an attempt did commit, its row remains and is
  * returned.
  */
-async function close(run: SagaRun, refused: CallRow): Promise<CallRow> {
-  const { store, log } = run.env
-  for (let failures = 0; !run.over; ) {
-    try {
-      const outcome = await store.transaction((tx) => writeCall(tx, run.author, refused), { urgent: true })
-      if (outcome === 'written') return refused
-      if (outcome === 'stale') run.lose(stale(run.author))
-      const stored = await readCall(run, refused.position)
-      if (stored !== undefined && stored.stage >= STAGE.settled) return stored
-    } catch (error) {
-      failures += 1
-      log.warn('could not find out how a transaction ended; retrying', {
-        saga: run.id,
-        step: refused.step,
-        error,
-      })
-      await store.clock.sleep(backoffMs(failures, { baseMs: 20, capMs: 1_000 }, store.clock))
-    }
-  }
-  return never()
+function close(run: SagaRun, refused: CallRow): Promise<CallRow> {
+  return run.persist('find out how a transaction ended', async () => {
+    const author = { ...run.author, premises: run.writer.premises }
+    const outcome = await run.env.store.transaction((tx) => writeCall(tx, author, refused), { urgent: true })
+    if (outcome === 'stale') run.lose(stale(run.author))
+    if (outcome !== 'conflict') return refused
+    const stored = await readCall(run, refused.position)
+    if (stored === undefined || stored.stage < STAGE.settled)
+      throw new Error('the conflicting row has disappeared')
+    return stored
+  })
 }

@@ -50,13 +50,13 @@ export function callReceive(
       await mayBegin(place)
       const dueAtMs = timeoutMs === undefined ? null : Math.ceil(run.env.nowMs() + timeoutMs)
       row ??= timeoutMs === undefined ? place.newRow(call, {}) : run.put(place.newRow(call, { dueAtMs }))
-      const signal = await nextSignal(place, name, row.dueAtMs)
+      const signal = await nextSignal(place, call.position, name, row.dueAtMs)
       row =
         signal === undefined
           ? run.put(settledAs(place, row, 'refused', new WaitTimeoutError(`"${name}"`, timeoutMs ?? 0)))
           : run.put({
               ...settledAs(place, row, 'done'),
-              inputHash: `${signal.number}`,
+              inputHash: signal.key,
               result: signal.payload,
             })
     }
@@ -67,12 +67,13 @@ export function callReceive(
 /** Waits for the next signal of this name. Undefined after the time. */
 export async function nextSignal(
   { run, signal: closed }: Place,
+  position: string,
   name: string,
   untilMs: number | null,
 ): Promise<Signal | undefined> {
   for (;;) {
     await run.mayBegin()
-    const signal = run.mail.take(name)
+    const signal = run.mail.take(name, position)
     if (signal !== undefined) return signal
     if (untilMs !== null && untilMs <= run.env.nowMs()) return undefined
     await run.wait(untilMs ?? undefined, `signal "${name}"`, closed)

@@ -1,0 +1,108 @@
+/** The journal's store loses its latest commits while a runner has sagas in memory and keeps its leases. */
+import { type Store, sql } from 'holdfast'
+import { type SagaContext, saga, sagaOperations } from 'holdfast/saga'
+import { describe, expect, it } from 'vitest'
+import { deferred } from '../../src/core/deferred.ts'
+import { until } from '../support/wait.ts'
+import { note } from './program.ts'
+import { effectsOf, gate, keepStateAt, startRunner, stores } from './stores.ts'
+
+const LONG_LEASE = { ttlMs: 120_000 }
+const write = (s: SagaContext, store: Store, what: string) =>
+  s.transaction(what, store, (tx) => note(tx, s.sagaId, what))
+
+describe.each(stores)('a store that goes back in time, on $name', ({ open }) => {
+  it.each(['in memory', 'parked'])('repeats lost transactions of a saga that was %s', async (where) => {
+    await using opened = await open()
+    const { store, at } = opened
+    const { store: bank } = await opened.second()
+    const [before, after] = [gate(), gate()]
+    const order = saga('order', async (s) => {
+      await (where === 'parked' ? s.receive('go') : s.step('before', before.pass))
+      await write(s, store, 'reserve')
+      await write(s, bank, 'charge')
+      await s.step('after', after.pass)
+      await write(s, store, 'ship')
+    })
+    await using runner = await startRunner(store, [order], LONG_LEASE)
+    const handle = await order.start(store, undefined, { id: 'a' })
+    await (where === 'parked' ? until(() => runner.figures().inMemory === 0) : before.reached)
+    const goBack = await keepStateAt(at)
+    before.open()
+    await until(() => handle.signal('go', 1, { id: 'go' }))
+    await after.reached
+    await goBack()
+    await until(() => handle.signal('go', 1, { id: 'go' }))
+    after.open()
+    await handle.result()
+    expect(await handle.state()).toBe('completed')
+    expect(await effectsOf(store, 'a')).toEqual(['reserve', 'ship'])
+    expect(await effectsOf(bank, 'a')).toEqual(['charge'])
+  })
+
+  it('runs every saga that starts afterwards, and invents no row for a lost one', async () => {
+    await using opened = await open()
+    const { store, at } = opened
+    const slow = gate()
+    const order = saga('order', async (s, when: string) => {
+      await s.step('slow', slow.pass)
+      await write(s, store, when)
+    })
+    await using runner = await startRunner(store, [order], LONG_LEASE)
+    const goBack = await keepStateAt(at)
+    for (const id of ['lost', 'again']) await order.start(store, 'before', { id })
+    await goBack()
+    await until(() => store.read('select 1'))
+    for (const id of ['again', 'new']) await order.start(store, 'after', { id })
+    await store.transaction((tx) => order.start(tx, 'after', { id: 'joined' }))
+    slow.open()
+    for (const id of ['again', 'new', 'joined']) {
+      await order.get(store, id).result()
+      expect(await effectsOf(store, id)).toEqual(['after'])
+    }
+    await until(() => runner.figures().inMemory === 0)
+    expect(await sagaOperations(store).list({ ids: ['lost'] })).toEqual([])
+    expect(await effectsOf(store, 'lost')).toEqual([])
+  })
+
+  it('delivers a signal that gets the number of a lost one', async () => {
+    await using opened = await open()
+    const { store, at } = opened
+    const slow = gate()
+    const hasFirst = deferred<void>()
+    const order = saga('order', async (s) => {
+      await s.step('slow', slow.pass)
+      await s.receive('item')
+      hasFirst.resolve()
+      return s.receive('item')
+    })
+    await using _runner = await startRunner(store, [order], LONG_LEASE)
+    const handle = await order.start(store, undefined)
+    const goBack = await keepStateAt(at)
+    await until(() => handle.signal('item', 'lost', { id: 'lost' }))
+    await until(async () => (await store.read(sql`select 1 from holdfast_saga where events = 0`)).length)
+    await goBack()
+    slow.open()
+    await hasFirst.promise
+    for (const id of ['second', 'third'])
+      await until(() => handle.signal('item', id, { id }).then(() => true))
+    expect(await handle.result()).toBe('second')
+  })
+
+  it('continues although a participant has seen epochs that the store has lost', async () => {
+    await using opened = await open()
+    const { store, at } = opened
+    const { store: bank } = await opened.second()
+    const order = saga('order', (s) => write(s, bank, 'charge'))
+    const handle = await order.start(store, undefined, { id: 'a' })
+    const goBack = await keepStateAt(at)
+    for (let i = 0; i < 3; i++)
+      await (await startRunner(store, [saga('order', (s) => s.receive('x'))])).stop()
+    await handle.signal('wake up')
+    await using _runner = await startRunner(store, [order])
+    await handle.result()
+    await goBack()
+    await until(async () => (await handle.state()) === 'completed')
+    expect(await effectsOf(bank, 'a')).toEqual(['charge'])
+  })
+})
