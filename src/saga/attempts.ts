@@ -66,12 +66,15 @@ export async function attempts<T>(
     const failures = row.failures + (isUnavailable(error) ? 0 : 1)
     if (signal.aborted || failures >= policy.attemptsMax || isFinal(error, policy))
       return { kind: 'failed', error, unknown }
+    if (!isForward)
+      env.log.warn('could not compensate or confirm a step; retrying', { saga: run.id, step, phase, error })
     row = run.put({
       ...row,
       attempts: attempt,
       failures,
       dueAtMs: Math.ceil(env.nowMs() + waitMs(attempt, error, policy, env.store.clock)),
-      error: JSON.stringify(describeThrown(error)),
+      // The code gets the error of a failed call on every replay, so its compensation must not replace it.
+      error: !isForward && row.outcome === 'failed' ? row.error : JSON.stringify(describeThrown(error)),
       outcome: isForward ? (unknown ? 'failed' : null) : row.outcome,
     })
   }

@@ -7,7 +7,6 @@ import { Barriers } from './barriers.ts'
 import { contextOf } from './calls/context-of.ts'
 import { Place } from './calls/place.ts'
 import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from './claim.ts'
-import { SagaChangedError } from './errors.ts'
 import { execute } from './execute.ts'
 import { Journal } from './journal.ts'
 import { readCalls } from './journal-statements.ts'
@@ -96,9 +95,6 @@ async function replay(
   void execute(run, root, async () => definition.code(contextOf(root), decodeValue(row.input)))
   // Recorded results are returned within microtasks, and what follows a turn of the event loop within a few turns.
   for (let turn = 0; turn < 5; turn++) await new Promise((resolve) => setImmediate(resolve))
-  if (run.changed !== undefined) return run.changed.message
-  const left = run.unasked
-  if (left === undefined) return undefined
-  return new SagaChangedError(run.id, 'the end of the code', `${left.kind} "${left.step}"`, 'no such call')
-    .message
+  run.checkAsked('')
+  return run.changed?.message
 }

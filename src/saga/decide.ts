@@ -92,6 +92,14 @@ export function fork(store: Store, id: string, options: { from: string; newId: s
     if (continuedAs !== undefined)
       throw new SagaStateError(`saga "${id}" was already continued as "${continuedAs}"`)
     const calls = (await readCalls(tx, [saga.incarnation])).get(saga.incarnation) ?? []
+    const hasCompensated = calls.some(({ kind }) => kind === 'compensate')
+    const stuckIn = (JSON.parse(saga.reason ?? '{}') as Partial<StuckReason>).phase
+    if (!saga.hasEnded && (hasCompensated || stuckIn === 'undo' || stuckIn === 'cancel'))
+      throw new SagaStateError(
+        `saga "${id}" has not finished a compensation; retry it or skip the step first`,
+      )
+    if (saga.parentId !== null && (await isUnfinished(tx, saga.parentId)))
+      throw new SagaStateError(`saga "${id}" cannot be forked before its parent "${saga.parentId}" has ended`)
     const first = calls.find(({ step }) => step === from)
     if (first === undefined) throw noStep(id, from, calls)
     const incarnation = newIncarnation()
@@ -110,9 +118,12 @@ export function fork(store: Store, id: string, options: { from: string; newId: s
       },
     ])
     if (inserted.size === 0) throw new SagaStateError(`a saga "${newId}" already exists`)
+    // If the saga itself did not compensate, compensated calls are caught failures and losers of races. The code has passed them.
     const kept = calls.filter(
       ({ beginOrder, stage, kind }) =>
-        beginOrder < first.beginOrder && stage !== STAGE.compensated && kind !== 'compensate',
+        beginOrder < first.beginOrder &&
+        !(hasCompensated && stage === STAGE.compensated) &&
+        kind !== 'compensate',
     )
     await insertCalls(
       tx,
@@ -145,6 +156,13 @@ async function lock(tx: OwnTransaction, id: string): Promise<Found> {
     inputHash: row.input_hash,
     hasEnded: row.ended_at_ms !== null,
   }
+}
+
+async function isUnfinished(tx: OwnTransaction, id: string): Promise<boolean> {
+  const rows = await tx.query(
+    sql`select 1 from ${tx.store.table('saga')} where id = ${id} and ended_at_ms is null`,
+  )
+  return rows.length > 0
 }
 
 async function lockStuck(tx: OwnTransaction, id: string): Promise<Found> {

@@ -1,7 +1,7 @@
 import { failpoint } from '../core/failpoint.ts'
 import type { Place } from './calls/place.ts'
 import { compensate, compensated, confirmAll } from './compensate.ts'
-import { describeThrown, SagaCancelledError, SagaChangedError } from './errors.ts'
+import { describeThrown, SagaCancelledError } from './errors.ts'
 import { type CallRow, STAGE } from './rows.ts'
 import type { Cause, SagaRun } from './run.ts'
 import { encodeValue } from './value.ts'
@@ -81,12 +81,7 @@ async function finish(run: SagaRun, ended: Settled): Promise<void> {
   await run.quiet()
   if (run.over) return
   run.settle()
-  const left = run.unasked
-  if (left !== undefined) {
-    const recorded = `${left.kind} "${left.step}"`
-    run.codeChanged(new SagaChangedError(run.id, 'the end of the code', recorded, 'no such call'))
-  }
-  if (run.over || run.env.dry) return
+  if (!run.checkAsked('') || run.env.dry) return
   const cause = run.compensation
   if (cause !== undefined) return compensateAll(run, cause)
   const output = ended.kind === 'returned' ? encodeOutput(run.id, ended.output) : ended

@@ -6,7 +6,7 @@ import { backoffMs } from '../core/backoff.ts'
 import { Activity, never } from './activity.ts'
 import type { Phase } from './attempt.ts'
 import type { Reversal } from './compensate.ts'
-import { describeThrown, type ErrorRecord, SagaCancelledError, type SagaChangedError } from './errors.ts'
+import { describeThrown, type ErrorRecord, SagaCancelledError, SagaChangedError } from './errors.ts'
 import { AheadOfStore, AlreadyStarted, type Share, Unanswered, type Writer } from './journal.ts'
 import { keepAttempt } from './late-attempts.ts'
 import type { Ended } from './local.ts'
@@ -135,13 +135,17 @@ export class SagaRun {
     return this.#calls.get(position)
   }
 
-  /** Once the code has ended: a recorded call that the code did not make. */
-  get unasked(): CallRow | undefined {
+  /** The code of this branch has ended. Returns false, and the saga is stuck, if the code did not make a recorded call. */
+  checkAsked(path: string): boolean {
     for (const position of this.#unasked) {
-      const row = this.#calls.get(position)
-      if (row !== undefined && row.stage < STAGE.compensated) return row
+      if (!position.startsWith(path)) continue
+      const { kind, step, stage } = this.#calls.get(position) as CallRow
+      if (stage >= STAGE.compensated) continue
+      const place = path === '' ? 'the end of the code' : `the end of branch "${path.slice(0, -1)}"`
+      this.codeChanged(new SagaChangedError(this.id, place, `${kind} "${step}"`, 'no such call'))
+      return false
     }
-    return undefined
+    return true
   }
 
   nextOrder(): number {

@@ -1,9 +1,11 @@
 /** Branches that run concurrently, each with names and positions of its own. */
+
 import { anySignal } from '../../core/abort.ts'
 import { HoldfastError } from '../../core/errors.ts'
 import { never } from '../activity.ts'
 import { callsUnder, compensate } from '../compensate.ts'
 import { STAGE } from '../rows.ts'
+import { hashOf } from '../value.ts'
 import { contextOf } from './context-of.ts'
 import { mayBegin, settledAs } from './perform.ts'
 import { assertName, type Call, Place } from './place.ts'
@@ -52,8 +54,11 @@ async function runBranches(
   kind: 'all' | 'race',
 ): Promise<{ outcomes: Map<string, Outcome>; decider: string | undefined }> {
   const { run } = place
+  // The calls of a renamed branch would not find their rows, and would run again.
+  const inputHash = hashOf(JSON.stringify(Object.keys(branches).sort()))
+  if (!place.isSameInput(call, inputHash)) return never()
   if (call.row === undefined) await mayBegin(place)
-  const row = call.row ?? run.put(place.newRow(call, {}))
+  const row = call.row ?? run.put(place.newRow(call, { inputHash }))
   let decider = row.result === null ? undefined : (JSON.parse(row.result) as string)
   const parts = Object.entries(branches).map(([key, code]) => {
     assertName('branch', key)
@@ -76,6 +81,7 @@ async function runBranches(
       (value): Outcome => ({ ok: true, value }),
       (error: unknown): Outcome => ({ ok: false, error }),
     )
+    if (call.row !== undefined && !run.checkAsked(at.path)) return never()
     if (decider === undefined && !place.signal.aborted && (kind === 'race' || !outcome.ok)) {
       decider = key
       settle(JSON.stringify(key))
