@@ -40,7 +40,7 @@ export async function attempts<T>(
   const isForward = row.stage === STAGE.begun
   let unknown = isForward && row.outcome === 'failed'
   for (;;) {
-    if (row.dueAtMs !== null && row.dueAtMs > env.nowMs())
+    while (!signal.aborted && row.dueAtMs !== null && row.dueAtMs > env.nowMs())
       await run.wait(row.dueAtMs, `retry of ${phase} "${step}"`, signal).catch(() => {})
     await run.durable()
     if (!isForward && run.mustPark()) return never()
@@ -57,7 +57,7 @@ export async function attempts<T>(
       return { kind: 'done', value }
     } catch (thrown) {
       const isAborted = thrown instanceof AbortedError
-      if (isAborted && thrown.running !== undefined) run.abandon(position, thrown.running)
+      if (isForward && isAborted && thrown.running !== undefined) run.abandon(position, thrown.running)
       error = isAborted ? thrown.cause : thrown
       unknown ||= isAborted || !isNotApplied(error)
     }

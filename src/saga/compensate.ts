@@ -1,8 +1,10 @@
 /** Compensates or confirms calls. Neither can be stopped. */
+import { setMaxListeners } from 'node:events'
 import { failpoint } from '../core/failpoint.ts'
 import { never } from './activity.ts'
 import { type AttemptContext, attemptOnce, nameOf } from './attempt.ts'
 import { attempts } from './attempts.ts'
+import { abandonedAttempts } from './late-attempts.ts'
 import type { ResolvedPolicy } from './policy.ts'
 import { type CallRow, STAGE } from './rows.ts'
 import type { SagaRun } from './run.ts'
@@ -31,6 +33,7 @@ export interface Reversal {
 
 /** The signal of work that cannot be stopped. */
 export const CALM: AbortSignal = new AbortController().signal
+setMaxListeners(0, CALM) // all compensations of the process listen to it
 
 /** Whether the call has to be compensated. `isReversed`: also if it has succeeded. */
 function isOwed(run: SagaRun, row: CallRow, isReversed: boolean): boolean {
@@ -50,12 +53,12 @@ export function callsUnder(run: SagaRun, paths: readonly string[]): CallRow[] {
 export async function compensate(
   run: SagaRun,
   rows: readonly CallRow[],
-  { isReversed, wait = true }: { readonly isReversed: boolean; readonly wait?: boolean },
+  { isReversed }: { readonly isReversed: boolean },
 ): Promise<boolean> {
   if (run.env.dry) return true
   const owed = rows.filter((row) => isOwed(run, row, isReversed)).sort((a, b) => b.beginOrder - a.beginOrder)
-  for (const { position } of owed) {
-    const isLater = !wait || run.reversals.get(position)?.undoLater === true
+  for (const { position, outcome } of owed) {
+    const isLater = outcome === 'failed' && run.reversals.get(position)?.undoLater === true
     const reversing = run.reversing.get(position) ?? begin(run, position)
     if (!isLater && !(await run.pause(reversing))) return false
   }
@@ -86,6 +89,7 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
   if (run.mustPark()) return never()
   await run.durable()
   let row = run.call(position) as CallRow
+  const abandoned = reversal.isPlain ? abandonedAttempts(run.row.incarnation, position) : []
   const found = (await prepare?.(row)) ?? {
     result: row.outcome === 'done' ? decodeValue(row.result) : undefined,
   }
@@ -112,35 +116,38 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
     dueAtMs: null,
     finishedAtMs: run.env.nowMs(),
   })
-  compensateAgain(run, row, reversal)
+  for (const running of abandoned) void compensateAgain(run, row, reversal, running)
   await failpoint('saga.undone')
   return true
 }
 
 /** An attempt that ignored its signal may take effect after its compensation. If it ends in this process, compensate again. */
-function compensateAgain(
-  run: SagaRun,
-  { position, step }: CallRow,
-  { isPlain, phase, undo, timeoutMs }: Reversal,
-): void {
-  const running = run.abandoned.get(position)
-  if (running === undefined || !isPlain) return
-  const { env, id, identity: caller } = run
-  const about = {
-    saga: id,
-    step,
-    caller,
-    phase,
-    key: `${caller}/${nameOf(step, phase)}`,
-    epoch: env.guard.epoch,
-  }
-  running
-    .then(async (result) => {
-      env.log.warn('a step took effect after its compensation; compensating again', { saga: id, step })
-      const bounds = { timeoutMs, abandonMs: env.abandonMs, signal: CALM }
-      await attemptOnce({ ...about, attempt: 1 }, bounds, (context) => undo?.(context, result, {} as CallRow))
-    })
-    .catch((error: unknown) => env.log.warn('a step ended after its compensation', { saga: id, step, error }))
+async function compensateAgain(
+  { env, id, identity }: SagaRun,
+  row: CallRow,
+  { phase, undo, timeoutMs }: Reversal,
+  running: Promise<unknown>,
+): Promise<void> {
+  // An attempt that fails may have had its effect too.
+  const result = await running.then(
+    (text) => decodeValue(text as string | null),
+    () => undefined,
+  )
+  const { step } = row
+  const caller = row.caller ?? identity
+  const key = `${caller}/${nameOf(step, phase)}`
+  env.log.warn('a step ended after its compensation; compensating again', { saga: id, step })
+  await attemptOnce(
+    { saga: id, step, caller, phase, key, epoch: env.guard.epoch, attempt: 1 },
+    { timeoutMs, abandonMs: env.abandonMs, signal: CALM },
+    (context) => undo?.(context, result, row),
+  ).catch((error: unknown) =>
+    env.log.error('the second compensation of a step failed; compensate it by hand', {
+      saga: id,
+      step,
+      error,
+    }),
+  )
 }
 
 /** Confirms what was tried. From here on, nothing is compensated. False if the saga is stuck or parked. */

@@ -1,8 +1,9 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { failpoint } from '../core/failpoint.ts'
 import type { Place } from './calls/place.ts'
 import { compensate, compensated, confirmAll } from './compensate.ts'
 import { describeThrown, SagaCancelledError } from './errors.ts'
-import { type CallRow, STAGE } from './rows.ts'
+import { STAGE } from './rows.ts'
 import type { Cause, SagaRun } from './run.ts'
 import { encodeValue } from './value.ts'
 
@@ -77,7 +78,10 @@ async function finish(run: SagaRun, ended: Settled): Promise<void> {
   if (run.over) return
   // Calls that the code does not await end first. Those that only wait are aborted then.
   if (ended.kind === 'returned') await run.quiet()
-  if (run.hasCalls && !run.pivotPassed) run.stopSteps(new SagaCancelledError(run.id, 'its code has ended'))
+  if (run.hasCalls && !run.pivotPassed) {
+    run.stopSteps(new SagaCancelledError(run.id, 'its code has ended'))
+    await nextTurn() // the aborted calls become active again
+  }
   await run.quiet()
   if (run.over) return
   run.settle()
@@ -90,6 +94,7 @@ async function finish(run: SagaRun, ended: Settled): Promise<void> {
     return compensateAll(run, { kind: 'failed', error: describeThrown(output.error) })
   }
   // A saga ends only when nothing is owed.
+  if (!run.pivotPassed) abandonOpenCalls(run)
   if (!(await compensate(run, [...run.calls], { isReversed: false })) || !(await compensated(run))) return
   if (!(await confirmAll(run))) return
   await run.end({ state: 'completed', output: output.text, reason: null })
@@ -108,15 +113,16 @@ function encodeOutput(
 
 async function compensateAll(run: SagaRun, cause: Cause): Promise<void> {
   run.compensate(cause)
-  for (const row of [...run.calls]) if (mayHaveEffect(run, row)) run.put({ ...row, ...ABANDONED })
+  abandonOpenCalls(run)
   await failpoint('saga.turn')
   if (!(await compensate(run, [...run.calls], { isReversed: true })) || !(await compensated(run))) return
   await endCompensated(run, cause)
 }
 
-/** The code has ended without waiting for this call. */
-function mayHaveEffect(run: SagaRun, { stage, position }: CallRow): boolean {
-  return stage === STAGE.begun && run.reversals.has(position)
+/** The code has ended without waiting for these calls. */
+function abandonOpenCalls(run: SagaRun): void {
+  for (const row of [...run.calls])
+    if (row.stage === STAGE.begun && run.reversals.has(row.position)) run.put({ ...row, ...ABANDONED })
 }
 
 const ABANDONED = {

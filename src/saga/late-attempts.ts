@@ -23,3 +23,25 @@ export function takeAttempt(incarnation: number, position: string): Promise<unkn
   attempts.delete(key)
   return attempt
 }
+
+/** Attempts that ignore their signal and still run. They outlive their run, which may be parked until its next retry. */
+const abandoned = new Map<string, Set<Promise<unknown>>>()
+
+/** An attempt that has not ended after this time is forgotten. */
+const ABANDONED_MS = 86_400_000
+
+export function abandonAttempt(incarnation: number, position: string, attempt: Promise<unknown>): void {
+  const key = keyOf(incarnation, position)
+  abandoned.set(key, (abandoned.get(key) ?? new Set<Promise<unknown>>()).add(attempt))
+  const forget = (): void => {
+    clearTimeout(timer)
+    const running = abandoned.get(key)
+    if (running?.delete(attempt) && running.size === 0) abandoned.delete(key)
+  }
+  const timer = setTimeout(forget, ABANDONED_MS).unref()
+  attempt.then(forget, forget)
+}
+
+export function abandonedAttempts(incarnation: number, position: string): Promise<unknown>[] {
+  return [...(abandoned.get(keyOf(incarnation, position)) ?? [])]
+}

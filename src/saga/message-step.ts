@@ -6,6 +6,7 @@ import type { OutboundMessage, Outbox } from '../outbox/index.ts'
 import { isTransaction } from '../store/arguments.ts'
 import type { Transaction } from '../store/transaction.ts'
 import type { Phase } from './attempt.ts'
+import type { Call } from './calls/place.ts'
 import type { MessageCall } from './context.ts'
 import { parseIdentity } from './rows.ts'
 import type { SagaRun } from './run.ts'
@@ -23,17 +24,18 @@ export const MESSAGE_HEADERS = {
 /** The message of a step, in one of its phases. */
 export function stepMessage(
   run: SagaRun,
-  step: string,
+  { step, row }: Call,
   phase: Phase,
   { topic, key, payload }: Pick<MessageCall<unknown>, 'topic' | 'key' | 'payload'>,
 ): OutboundMessage {
+  const caller = row?.caller ?? run.identity
   return {
     topic,
     key: key ?? shortened(run.id),
     payload,
-    id: shortened(`${run.identity}/${step}:${phase}`),
+    id: shortened(`${caller}/${step}:${phase}`),
     headers: {
-      [MESSAGE_HEADERS.saga]: run.identity,
+      [MESSAGE_HEADERS.saga]: caller,
       [MESSAGE_HEADERS.step]: step,
       [MESSAGE_HEADERS.phase]: phase,
       [MESSAGE_HEADERS.epoch]: `${run.env.guard.epoch}`,

@@ -8,7 +8,7 @@ import type { Phase } from './attempt.ts'
 import type { Reversal } from './compensate.ts'
 import { describeThrown, type ErrorRecord, SagaCancelledError, SagaChangedError } from './errors.ts'
 import { AheadOfStore, AlreadyStarted, type Share, Unanswered, type Writer } from './journal.ts'
-import { keepAttempt } from './late-attempts.ts'
+import { abandonAttempt, keepAttempt } from './late-attempts.ts'
 import type { Ended } from './local.ts'
 import { Mailbox } from './mailbox.ts'
 import { type CallRow, identityOf, type SagaChange, type SagaRow, type SagaState, STAGE } from './rows.ts'
@@ -36,8 +36,6 @@ export class SagaRun {
   readonly mail: Mailbox
   /** How to compensate or confirm each call that the code has made, by position. */
   readonly reversals = new Map<string, Reversal>()
-  /** Attempts that still run although their outcome was decided. */
-  readonly abandoned = new Map<string, Promise<unknown>>()
   /** Calls that are being compensated. */
   readonly reversing = new Map<string, Promise<boolean>>()
   readonly #calls = new Map<string, CallRow>()
@@ -58,6 +56,8 @@ export class SagaRun {
   #yielding = false
   #parkTimer: NodeJS.Timeout | undefined
   #deadlineTimer: NodeJS.Timeout | undefined
+  /** Counts events, so that a call notices those that arrived while it read from the store. */
+  pokes = 0
   /** Set by a dry run. */
   changed: SagaChangedError | undefined
 
@@ -286,7 +286,7 @@ export class SagaRun {
       saga: this.id,
       step: this.#calls.get(position)?.step,
     })
-    this.abandoned.set(position, running)
+    abandonAttempt(this.row.incarnation, position, running)
   }
 
   #onQuiet(): void {
@@ -362,7 +362,7 @@ export class SagaRun {
   async park(dueAtMs: number | undefined): Promise<void> {
     if (this.#over) return
     const { deadlineAtMs } = this.row
-    const hasDeadline = deadlineAtMs !== null && this.#pivot !== 'passed' && this.compensation === undefined
+    const hasDeadline = deadlineAtMs !== null && this.#pivot === 'ahead' && this.compensation === undefined
     const earliest = Math.min(dueAtMs ?? Infinity, hasDeadline ? deadlineAtMs : Infinity)
     const reason = this.#activity.reason
     await this.#leaveWith(
@@ -468,6 +468,7 @@ export class SagaRun {
 
   /** Lets everything that waits check again. */
   poke(): void {
+    this.pokes += 1
     this.#activity.poke()
   }
 

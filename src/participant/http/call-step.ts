@@ -178,13 +178,16 @@ const NOT_CONNECTED: ReadonlySet<unknown> = new Set([
 
 function unanswered(what: string, url: string | URL, cause: unknown): StepUnansweredError {
   // `fetch` hides the reason in the cause. For several addresses of one host, that is an AggregateError without a message.
-  const reason = ((cause as Error).cause ?? cause) as Error & { code?: unknown }
+  const reason = ((cause as Error).cause ?? cause) as Error & { code?: unknown; syscall?: unknown }
   const isUnavailable = NOT_CONNECTED.has(reason.code)
   const text = reason.message || String(reason.code ?? reason.name)
   return new StepUnansweredError(`${what}: no answer from ${addressOf(url)}: ${text}`, {
     cause,
     isUnavailable,
-    ...(isUnavailable && { outcome: 'not-applied' }),
+    // A host can also become unreachable after the request was sent.
+    ...(isUnavailable &&
+      reason.syscall !== 'read' &&
+      reason.syscall !== 'write' && { outcome: 'not-applied' }),
   })
 }
 
@@ -242,7 +245,7 @@ function errorOf(
   }
   const isRejection = status >= 400 && status < 500 && status !== 408 && status !== 429
   // Without a code of the participant, the answer can come from a proxy, for example while the service is being deployed.
-  if (isRejection && error?.code !== undefined)
+  if (isRejection && error?.code === 'STEP_INVALID')
     return new StepInvalidError(`${what}: ${error.message ?? `the participant answered ${status}`}`, {
       status,
     })

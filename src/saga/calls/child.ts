@@ -44,11 +44,12 @@ export function callChild(
     let { row } = call
     if (row === undefined) {
       await mayBegin(place)
-      row = run.put(place.newRow(call, { inputHash: hashOf(text) }))
       const saga = newSaga(child, childId, text, {
         parentId: parent.id,
         parentIncarnation: parent.incarnation,
+        key: child.options.key?.(input as never),
       })
+      row = run.put(place.newRow(call, { inputHash: hashOf(text) }))
       run.beside((tx) => insertSagas(tx, [saga]))
       await run.durable()
       for (const runner of runnersOf(run.env.store)) runner.poke(childId)
@@ -77,6 +78,7 @@ interface ChildEnd {
 
 async function awaitEnd(place: Place, childId: string, row: CallRow): Promise<CallRow> {
   const { run } = place
+  if (run.env.dry) return never()
   for (;;) {
     const end = await readChild(run, childId, row)
     if (end === 'taken') {
@@ -103,10 +105,17 @@ async function readChild(
   childId: string,
   row: CallRow,
 ): Promise<ChildEnd | 'running' | 'stuck' | 'taken'> {
-  const { store } = run.env
-  const [found] = await store.read<ChildEnd & { ended_at_ms: unknown; parent_incarnation: unknown }>(
-    sql`select state, output, reason, ended_at_ms, parent_incarnation from ${store.table('saga')} where id = ${childId}`,
+  const {
+    env: { store },
+    pokes,
+  } = run
+  const [found] = await run.persist('read a child saga', () =>
+    store.read<ChildEnd & { ended_at_ms: unknown; parent_incarnation: unknown }>(
+      sql`select state, output, reason, ended_at_ms, parent_incarnation from ${store.table('saga')} where id = ${childId}`,
+    ),
   )
+  // The event may have been the end of the child, and it does not come again.
+  if (run.pokes !== pokes) return readChild(run, childId, row)
   if (found === undefined || Number(found.parent_incarnation) !== parentOf(run, row).incarnation)
     return 'taken'
   if (found.ended_at_ms !== null) return found
@@ -130,7 +139,7 @@ async function cancelChild(
     if (end === 'stuck') throw new Error(`saga "${childId}" is stuck; settle it, then retry this saga`)
     if (end !== 'running') return end.state === 'completed' && { result: decodeValue(end.output) }
     if (!isAsked) {
-      await store.transaction((tx) => requestCancel(tx, childId))
+      await run.persist('cancel a child saga', () => store.transaction((tx) => requestCancel(tx, childId)))
       for (const runner of runnersOf(store)) runner.poke(childId)
     } else await run.wait(undefined, `the end of saga "${childId}"`, CALM)
   }

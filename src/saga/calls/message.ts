@@ -20,8 +20,8 @@ export function callMessage(place: Place, name: string, message: MessageCall<unk
     const { outbox, undo, reply } = message
     const inputHash = hashOf(encodeValue(`payload of step "${name}"`, message.payload))
     if (!place.isSameInput(call, inputHash)) return never()
-    const forth = stepMessage(run, call.step, 'do', message)
-    const back = undo && stepMessage(run, call.step, 'undo', { topic: message.topic, ...undo })
+    const forth = stepMessage(run, call, 'do', message)
+    const back = undo && stepMessage(run, call, 'undo', { ...message, ...undo })
     run.reversals.set(call.position, {
       policy: UNDO_POLICY,
       timeoutMs: STEP_TIMEOUT_MS,

@@ -149,11 +149,10 @@ async function late({ run }: Place, row: CallRow): Promise<Tried<unknown> | unde
   const timeout = new AbortController()
   try {
     const waiting = run.env.store.clock.sleep(run.env.abandonMs, timeout.signal).catch(() => {})
-    const value = await Promise.race([
-      running,
-      waiting.then(() => Promise.reject(new Error('still running'))),
-    ])
-    return { kind: 'done', value }
+    const tried = await Promise.race([running.then((value) => ({ kind: 'done', value }) as const), waiting])
+    if (tried !== undefined) return tried
+    run.abandon(row.position, running)
+    return undefined
   } catch {
     return undefined
   } finally {

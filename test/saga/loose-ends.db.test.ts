@@ -1,0 +1,187 @@
+/** Attempts, children and starts that overlap with something else. */
+import { HoldfastError, type Store, sql, systemClock } from 'holdfast'
+import { saga } from 'holdfast/saga'
+import { describe, expect, it } from 'vitest'
+import { until } from '../support/wait.ts'
+import { reusedStores as stores } from './reused.ts'
+import { gate, startRunner } from './stores.ts'
+
+const noReply = () => Promise.reject(new Error('no reply'))
+const inAnHour = { baseMs: 3_600_000, capMs: 3_600_000 }
+
+/** Runs `meanwhile` between the first read of a child's row and its reply. */
+function afterReadOfChild(store: Store, meanwhile: () => Promise<unknown>): Store {
+  let isFirst = true
+  const read: Store['read'] = async <R extends object>(...given: Parameters<Store['read']>) => {
+    const rows = await store.read<R>(...given)
+    if (isFirst && rows.some((row) => 'parent_incarnation' in row)) {
+      isFirst = false
+      await meanwhile()
+    }
+    return rows
+  }
+  return replacing(store, { read })
+}
+
+function replacing(store: Store, parts: Partial<Store>): Store {
+  return new Proxy(parts as Store, {
+    get(_, name: keyof Store) {
+      const value = parts[name] ?? store[name]
+      return typeof value === 'function' ? value.bind(store) : value
+    },
+  })
+}
+
+describe.each(stores)('overlapping work on $name', ({ open }) => {
+  it('compensates an unknown outcome that the code does not await', async () => {
+    await using opened = await open()
+    const { store } = opened
+    let refunds = 0
+    const pay = saga('pay', async (s) => {
+      const charge = s.step('charge', noReply, { retry: inAnHour, undo: () => ++refunds })
+      await Promise.race([charge, s.sleep('patience', 50)])
+    })
+    await using _runner = await startRunner(store, [pay])
+    await pay.run(store, undefined)
+    expect(refunds).toBe(1)
+  })
+
+  it.each(['fails', 'succeeds'])('compensates again if an attempt of an earlier run %s late', async (end) => {
+    await using opened = await open()
+    const { store } = opened
+    const slow = gate()
+    let refunds = 0
+    const late = () => slow.pass().then(() => end === 'fails' && noReply())
+    const pay = saga('pay', (s) =>
+      s.step('charge', ({ attempt }) => (attempt === 1 ? late() : noReply()), {
+        timeoutMs: 20,
+        retry: { attemptsMax: 2, baseMs: 300 },
+        undo: () => ++refunds,
+      }),
+    )
+    await using _runner = await startRunner(store, [pay], { abandonMs: 20 })
+    await expect(pay.run(store, undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    expect(refunds).toBe(1)
+    slow.open()
+    await until(() => refunds === 2)
+  })
+
+  it('compensates completed steps in reverse order despite undoLater', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const undone: string[] = []
+    const pay = saga('pay', async (s) => {
+      await s.step('a', () => 1, { undo: () => undone.push('a') })
+      await s.step('b', () => 1, {
+        undoLater: true,
+        undo: ({ attempt }) => (attempt === 1 ? noReply() : undone.push('b')),
+      })
+      throw new Error('no')
+    })
+    await using _runner = await startRunner(store, [pay])
+    await expect(pay.run(store, undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    expect(undone).toEqual(['b', 'a'])
+  })
+
+  it.each(['the read fails', 'the child ends during the read'])('awaits a child if %s', async (event) => {
+    await using opened = await open()
+    const slow = gate()
+    const store = afterReadOfChild(opened.store, async () => {
+      slow.open()
+      if (event === 'the read fails') throw new Error('connection lost')
+      const unread = sql`select 1 from holdfast_saga where events > 0 or (id = 'p/c' and ended_at_ms is null)`
+      await until(async () => (await opened.store.read(unread)).length === 0)
+    })
+    const child = saga('child', (s) => s.step('pay', () => slow.pass().then(() => 'paid')))
+    const parent = saga('parent', (s) => s.child('c', child, undefined))
+    await using _runner = await startRunner(store, [child, parent])
+    expect(await parent.run(store, undefined, { id: 'p' })).toBe('paid')
+  })
+
+  it('counts a child under its own key', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const child = saga('child', async (_s, _user: string) => {}, {
+      key: (user) => user,
+      concurrencyPerKey: 1,
+    })
+    const parent = saga('parent', (s) => s.child('c', child, 'ada'))
+    await using _runner = await startRunner(store, [child, parent])
+    await parent.run(store, undefined)
+    expect(await store.read(sql`select flow_key from holdfast_saga where name = 'child'`)).toEqual([
+      { flow_key: 'ada' },
+    ])
+  })
+
+  it.each([0, 60_000])('accepts one of two concurrent inputs for an id, afterMs %i', async (afterMs) => {
+    await using opened = await open()
+    const { store } = opened
+    const pay = saga('pay', (s, cents: number) => s.step('charge', () => cents))
+    await using _runner = await startRunner(store, [pay])
+    const starts = await Promise.allSettled(
+      [5, 7].map((cents) => pay.start(store, cents, { id: 'a', afterMs })),
+    )
+    expect(starts.map(({ status }) => status).sort()).toEqual(['fulfilled', 'rejected'])
+  })
+
+  it('treats a stale epoch of another lease as a failure of the step', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const stale = new HoldfastError('STALE_EPOCH', { subject: 'a lock', presented: 70n, current: 71n })
+    const pay = saga('pay', (s) =>
+      s.step('write', () => Promise.reject(stale), { retry: { attemptsMax: 1 } }),
+    )
+    await using _runner = await startRunner(store, [pay])
+    await expect(pay.run(store, undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+  })
+
+  it('does not shorten the wait for a retry if a signal arrives', async () => {
+    await using opened = await open()
+    const { store } = opened
+    let attempts = 0
+    const pay = saga('pay', (s) =>
+      s.race('first', {
+        charge: (b) => b.step('charge', () => ++attempts && noReply(), { retry: inAnHour }),
+        stop: (b) => b.receive('stop').then(() => b.step('note', () => 1)),
+      }),
+    )
+    await using runner = await startRunner(store, [pay], { parkAfterMs: 600_000 })
+    const handle = await pay.start(store, undefined)
+    await until(() => runner.figures().waiting === 1)
+    await handle.signal('stop')
+    await handle.result()
+    expect(attempts).toBe(1)
+  })
+
+  it('ignores a jump of the wall clock between two polls', async () => {
+    await using opened = await open()
+    let jumpMs = 0
+    const store = replacing(opened.store, { clock: { ...systemClock, now: () => Date.now() + jumpMs } })
+    const clock = saga('clock', async (s) => {
+      await s.step('jump', () => {
+        jumpMs = 86_400_000
+      })
+      return s.now()
+    })
+    await using _runner = await startRunner(store, [clock])
+    expect(await clock.run(store, undefined)).toBeLessThan(Date.now() + 3_600_000)
+  })
+
+  it("retries a compensation that meets a gateway's 404 with a JSON error", async () => {
+    await using opened = await open()
+    const { store } = opened
+    const ok = () => Response.json({ result: 1 })
+    const answers = [ok(), Response.json({ error: { code: 'NotFound' } }, { status: 404 }), ok()]
+    const pay = saga('pay', async (s) => {
+      await s.http('pay', {
+        url: 'http://bank.test',
+        undo: true,
+        fetch: async () => answers.shift() as Response,
+      })
+      throw new Error('no')
+    })
+    await using _runner = await startRunner(store, [pay])
+    await expect(pay.run(store, undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+    expect(answers).toEqual([])
+  })
+})
