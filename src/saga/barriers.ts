@@ -8,6 +8,10 @@ const NAME = 'saga'
 export class Barriers {
   readonly #participants = new Map<Store, Participant>()
 
+  get isEmpty(): boolean {
+    return this.#participants.size === 0
+  }
+
   of(store: Store): Participant {
     let participant = this.#participants.get(store)
     if (participant === undefined) {

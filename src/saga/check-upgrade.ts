@@ -87,7 +87,7 @@ async function replay(
       onOver: () => {},
       onDropped: () => {},
       onIdle: () => {},
-      besideLeaving: () => undefined,
+      besideLeaving: () => [],
     },
     { calls, signals: [] },
   )

@@ -4,8 +4,8 @@ import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { OwnTransaction } from '../store/transaction.ts'
 import { admit } from './flow.ts'
-import { readCalls } from './journal-statements.ts'
-import { type CallRow, type SagaRow, type SagaState, STAGE, scopeOfPartition } from './rows.ts'
+import { markUnknown, readCalls } from './journal-statements.ts'
+import { type CallRow, type SagaRow, type SagaState, scopeOfPartition } from './rows.ts'
 import type { AnySaga } from './runner-options.ts'
 import { readSignals, type Signal } from './signals.ts'
 
@@ -13,6 +13,12 @@ export interface Claimed {
   readonly row: SagaRow
   readonly calls: readonly CallRow[]
   readonly signals: readonly Signal[]
+}
+
+export interface Claim {
+  readonly claimed: readonly Claimed[]
+  /** The limit was reached, also if a saga's own limit refused some of the rows. */
+  readonly hasMore: boolean
 }
 
 export interface Event {
@@ -96,14 +102,15 @@ export function claim(
     readonly limit: number
     readonly canLoad: (row: SagaRow) => boolean
   },
-): Promise<Claimed[]> {
+): Promise<Claim> {
   return store.transaction(
     async (tx) => {
       const epochs = await validEpochs(tx, held)
-      if (epochs.size === 0) return []
+      if (epochs.size === 0) return { claimed: [], hasMore: false }
       const due = (await lockDue(tx, [...epochs.keys()], limit)).filter(canLoad)
       const rows = await admit(tx, due, known)
-      if (rows.length === 0) return []
+      const hasMore = due.length >= limit
+      if (rows.length === 0) return { claimed: [], hasMore }
       const ids = rows.map((row) => row.id)
       for (const [partition, epoch] of epochs) {
         const own = rows.filter((row) => row.partition === partition).map((row) => row.id)
@@ -114,11 +121,12 @@ export function claim(
         rows.map((row) => row.incarnation),
       )
       const signals = await readSignals(tx, ids)
-      return rows.map((row) => ({
+      const claimed = rows.map((row) => ({
         row,
         calls: calls.get(row.incarnation) ?? [],
         signals: signals.get(row.id) ?? [],
       }))
+      return { claimed, hasMore }
     },
     { isolation: 'read-committed', urgent: true },
   )
@@ -224,10 +232,7 @@ export async function release(
       )
       if (rows.length === 0) return 0
       const incarnations = rows.map((row) => Number(row.incarnation))
-      await tx.execute(
-        sql`update ${table('saga_call')} set outcome = 'failed' where stage = ${STAGE.begun}
-          and ${dialect.isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`,
-      )
+      await markUnknown(tx, incarnations)
       return tx.execute(
         sql`update ${table('saga')} set held_epoch = null, events = 1, crashes = crashes + 1 where ${dialect.isOneOf(
           sql.ident('id'),

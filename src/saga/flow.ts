@@ -1,5 +1,7 @@
 /** Limits over all processes: how many sagas of one name run concurrently, in total and for each key, and how many begin in a time. */
+
 import { sql } from '../store/sql.ts'
+import type { Store } from '../store/store.ts'
 import type { OwnTransaction, Transaction } from '../store/transaction.ts'
 import type { SagaRow } from './rows.ts'
 import type { AnySaga } from './runner-options.ts'
@@ -111,23 +113,26 @@ async function takeFromRate(
   return undefined
 }
 
-/** Gives free places to the sagas that have waited longest. */
+/** Gives free places to the sagas that have waited longest. With `key`, only to sagas with this key. */
 export async function fillPlaces(
   tx: Transaction,
   name: string,
   { concurrency, concurrencyPerKey }: Limits,
+  key: string | undefined,
 ): Promise<void> {
   const { table, dialect } = tx.store
   await lockFlow(tx, name)
-  const left = concurrency === undefined ? FILLED_MAX : concurrency - (await countHeld(tx, name))
+  const limit = key === undefined ? concurrency : concurrencyPerKey
+  const left = limit === undefined ? FILLED_MAX : limit - (await countHeld(tx, name, key))
   if (left <= 0) return
+  const ofKey = key === undefined ? sql`` : sql` and coalesce(flow_key, '') = ${key}`
   const hasPlace =
-    concurrencyPerKey === undefined
+    concurrencyPerKey === undefined || key !== undefined
       ? sql``
       : sql` and (select count(*) from ${table('saga')} as held where held.name = waiting.name
           and held.flow_key = waiting.flow_key and held.held_epoch is not null) < ${concurrencyPerKey}`
   const rows = await tx.query<{ id: string }>(
-    sql`select id from ${table('saga')} as waiting where name = ${name} and queued = 1${hasPlace}
+    sql`select id from ${table('saga')} as waiting where name = ${name} and queued = 1${ofKey}${hasPlace}
       order by started_at_ms limit ${Math.min(left, FILLED_MAX)}`,
   )
   if (rows.length === 0) return
@@ -141,3 +146,11 @@ export async function fillPlaces(
 }
 
 const FILLED_MAX = 100
+
+/** Lets the queued sagas of a partition ask for a place again, because its new holder may have other limits or none. */
+export async function emptyQueue(store: Store, partition: string): Promise<void> {
+  const isQueued = sql`partition_name = ${partition} and ended_at_ms is null and queued = 1`
+  const found = await store.read(sql`select 1 from ${store.table('saga')} where ${isQueued} limit 1`)
+  if (found.length > 0)
+    await store.execute(sql`update ${store.table('saga')} set queued = 0 where ${isQueued}`)
+}

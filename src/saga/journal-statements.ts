@@ -3,7 +3,7 @@ import type { InsertColumn } from '../store/dialect.ts'
 import { type Sql, type SqlValue, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { SyncTransaction, Transaction, TransactionBase } from '../store/transaction.ts'
-import { type CallRow, type NewSaga, type SagaChange, scopeOfPartition } from './rows.ts'
+import { type CallRow, type NewSaga, type SagaChange, STAGE, scopeOfPartition } from './rows.ts'
 
 /** The partition and the epoch under which a run writes. */
 export interface Guard {
@@ -338,6 +338,15 @@ export async function writeCall(
   )
   if (Number(found?.held) === 0) return 'stale'
   return Number(found?.written) > 0 ? 'written' : 'conflict'
+}
+
+/** Records that the open calls of these sagas may have had their effect. */
+export function markUnknown(tx: Transaction, incarnations: readonly number[]): Promise<number> {
+  const { table, dialect } = tx.store
+  return tx.execute(
+    sql`update ${table('saga_call')} set outcome = 'failed' where stage = ${STAGE.begun}
+      and ${dialect.isOneOf(sql.ident('incarnation'), 'bigint', incarnations)}`,
+  )
 }
 
 /** Copies calls to another saga. */

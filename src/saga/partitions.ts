@@ -6,6 +6,7 @@ import type { Store } from '../store/store.ts'
 import type { Life } from '../worker/background.ts'
 import { type LeasedPart, runPartitions } from '../worker/run-partitions.ts'
 import { release } from './claim.ts'
+import { emptyQueue } from './flow.ts'
 import type { Guard } from './journal-statements.ts'
 import { partitionsOf, scopeOf } from './rows.ts'
 import type { ResolvedRunner } from './runner-options.ts'
@@ -142,6 +143,7 @@ export class Partitions {
       try {
         await failpoint('saga.takeover')
         await release(this.#store, [lease.name])
+        await emptyQueue(this.#store, lease.name)
         activity.succeeded()
         break
       } catch (error) {

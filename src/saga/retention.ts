@@ -27,8 +27,21 @@ export function deleteOldSagas(life: Life, store: Store, options: RetentionOptio
   const names = sagas.map(({ name }) => name)
   return every(life, { name: 'delete old sagas', everyMs: EVERY_MS, isDelayed: true }, async (signal) => {
     await purgeEnded(store, { olderThanMs: keepMs, names, signal })
-    await barriers.prune({ olderThanMs: Math.max(keepMs, PARTICIPANT_MS), signal })
+    await pruneBarriers(store, barriers, { olderThanMs: Math.max(keepMs, PARTICIPANT_MS), signal })
   })
+}
+
+/** A compensation that does not find the row of its step does nothing. So the time counts from the oldest unfinished saga. */
+export async function pruneBarriers(
+  store: Store,
+  barriers: Barriers,
+  { olderThanMs, signal }: { readonly olderThanMs: number; readonly signal: AbortSignal },
+): Promise<void> {
+  if (barriers.isEmpty) return
+  const [oldest] = await store.read<{ age_ms: unknown }>(
+    sql`select ${store.dialect.nowMs} - min(started_at_ms) as age_ms from ${store.table('saga')} where ended_at_ms is null`,
+  )
+  await barriers.prune({ olderThanMs: olderThanMs + Math.max(0, Number(oldest?.age_ms ?? 0)), signal })
 }
 
 export async function purgeEnded(

@@ -1,8 +1,7 @@
 import type { Log } from '../core/log.ts'
 import type { Store } from '../store/store.ts'
-import type { Transaction } from '../store/transaction.ts'
 import type { Barriers } from './barriers.ts'
-import type { Journal } from './journal.ts'
+import type { Journal, NamedStatements } from './journal.ts'
 import type { Guard } from './journal-statements.ts'
 import type { Ended } from './local.ts'
 import type { SagaState } from './rows.ts'
@@ -32,5 +31,5 @@ export interface RunEnvironment {
   /** Called when the run only waits, and when it continues. */
   onIdle(run: SagaRun, idle: boolean): void
   /** Statements for the transaction in which the saga leaves memory. */
-  besideLeaving(run: SagaRun, state: SagaState): ((tx: Transaction) => Promise<void>) | undefined
+  besideLeaving(run: SagaRun, state: SagaState): NamedStatements
 }

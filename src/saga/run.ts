@@ -2,12 +2,14 @@
  * One saga in the memory of a runner: its rows, its time limits, and how it leaves memory. A run is over when the saga has ended,
  * is parked or stuck, or when the lease is lost. The rest of the saga's code then waits forever and is garbage-collected.
  */
+
 import { backoffMs } from '../core/backoff.ts'
 import { Activity, never } from './activity.ts'
 import type { Phase } from './attempt.ts'
 import type { Reversal } from './compensate.ts'
 import { describeThrown, type ErrorRecord, SagaCancelledError, SagaChangedError } from './errors.ts'
 import { AheadOfStore, AlreadyStarted, type Share, Unanswered, type Writer } from './journal.ts'
+import { markUnknown } from './journal-statements.ts'
 import { abandonAttempt, keepAttempt } from './late-attempts.ts'
 import type { Ended } from './local.ts'
 import { Mailbox } from './mailbox.ts'
@@ -123,6 +125,10 @@ export class SagaRun {
 
   get calls(): Iterable<CallRow> {
     return this.#calls.values()
+  }
+
+  get callCount(): number {
+    return this.#calls.size
   }
 
   call(position: string): CallRow | undefined {
@@ -342,8 +348,7 @@ export class SagaRun {
       for (let share = this.writer.share(); ; share = this.writer.share()) {
         if (share.start === undefined) {
           share.change = change
-          const beside = this.env.besideLeaving(this, change.state)
-          if (beside !== undefined) share.beside.push(beside)
+          share.shared = this.env.besideLeaving(this, change.state)
           await share.durable
           break
         }
@@ -407,6 +412,8 @@ export class SagaRun {
     const reason = JSON.stringify(record)
     const share = this.env.journal.writer(this.author).share()
     share.change = this.#change({ state: 'stuck', held: false, reason })
+    share.shared = this.env.besideLeaving(this, 'stuck')
+    share.beside.push((tx) => markUnknown(tx, [this.row.incarnation]))
     this.env.log.error('saga is stuck', { saga: this.id, reason: record.message })
     await share.durable.then(
       () => this.env.onOver(this, { state: 'stuck', output: null, reason }),

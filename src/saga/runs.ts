@@ -12,8 +12,6 @@ export class Runs {
   readonly #held = new Map<string, Held>()
   readonly #concurrency: number
   #active = 0
-  /** Being inserted, to be run then. */
-  #starting = 0
   #onFewer: (() => void)[] = []
   /** Something was due and not taken up, since there was no room. */
   isBehind = false
@@ -32,7 +30,7 @@ export class Runs {
   }
 
   get room(): number {
-    return Math.max(0, this.#concurrency - this.#active - this.#starting)
+    return Math.max(0, this.#concurrency - this.#active)
   }
 
   has(id: string): boolean {
@@ -53,17 +51,6 @@ export class Runs {
 
   of(partition: string): SagaRun[] {
     return this.all().filter((run) => run.row.partition === partition)
-  }
-
-  /** Keeps a place free while `work` inserts a saga. */
-  async starting<T>(work: () => Promise<T>): Promise<T> {
-    this.#starting += 1
-    try {
-      return await work()
-    } finally {
-      this.#starting -= 1
-      this.#tellFewer()
-    }
   }
 
   add(run: SagaRun): void {
@@ -91,11 +78,6 @@ export class Runs {
   /** Fulfils when none of this partition is left. */
   async goneFrom(partition: string): Promise<void> {
     while (this.of(partition).length > 0) await this.#fewer()
-  }
-
-  /** Fulfils when none is left, nor is being inserted. */
-  async gone(): Promise<void> {
-    while (this.#held.size > 0 || this.#starting > 0) await this.#fewer()
   }
 
   #fewer(): Promise<void> {

@@ -1,9 +1,11 @@
 /** Ended sagas are removed with all that belongs to them, and nothing else is. */
+
 import { type Clock, type Store, sql, systemClock } from 'holdfast'
 import { saga } from 'holdfast/saga'
 import { sqlite } from 'holdfast/sqlite'
 import { describe, expect, it } from 'vitest'
-import { purgeEnded } from '../../src/saga/retention.ts'
+import { Barriers } from '../../src/saga/barriers.ts'
+import { pruneBarriers, purgeEnded } from '../../src/saga/retention.ts'
 import { openSqlite } from '../support/sqlite.ts'
 import { until } from '../support/wait.ts'
 import { reusedStores as stores } from './reused.ts'
@@ -24,6 +26,23 @@ async function rows(store: Store): Promise<Record<string, number>> {
 }
 
 describe.each(stores)('retention on $name', ({ open }) => {
+  it('prunes rows of participants, but not while an older saga may compensate', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const barriers = new Barriers()
+    await done.start(store, undefined)
+    await barriers.of(store).transaction({ saga: 'a', step: 'charge', phase: 'do', epoch: 1n }, async () => 1)
+    await store.execute('update holdfast_saga set started_at_ms = started_at_ms - 900000')
+    await store.execute('update holdfast_effect set recorded_at_ms = recorded_at_ms - 900000')
+    const left = async () => {
+      await pruneBarriers(store, barriers, { olderThanMs: 600_000, signal: new AbortController().signal })
+      return store.read('select 1 from holdfast_effect')
+    }
+    expect(await left()).toHaveLength(2)
+    await store.execute('update holdfast_saga set ended_at_ms = started_at_ms')
+    expect(await left()).toEqual([])
+  })
+
   it('deletes sagas that ended longer ago, of these names; waiting and stuck sagas stay', async () => {
     await using opened = await open()
     const { store } = opened

@@ -13,18 +13,8 @@ export async function recordTrace(store: Store): Promise<void> {
   await store.execute(
     `create table trace (n ${number}, incarnation bigint, type text, position text, step text, kind text, stage integer, outcome text, result text)`,
   )
-  const add = async (name: string, table: string, event: string, when: string, values: string) => {
-    const insert = `insert into trace (${COLUMNS}) values (${values})`
-    if (isPostgres) {
-      await store.execute(
-        `create function ${name}() returns trigger language plpgsql as $$ begin ${insert}; return null; end $$`,
-      )
-      await store.execute(
-        `create trigger ${name} after ${event} on ${table} for each row ${when} execute function ${name}()`,
-      )
-    } else
-      await store.execute(`create trigger ${name} after ${event} on ${table} ${when} begin ${insert}; end`)
-  }
+  const add = (name: string, table: string, event: string, when: string, values: string) =>
+    addTrigger(store, name, `${event} on ${table}`, when, `insert into trace (${COLUMNS}) values (${values})`)
   await add('call_inserted', 'holdfast_saga_call', 'insert', '', ROW)
   await add('call_updated', 'holdfast_saga_call', 'update', '', ROW)
   const ended = 'when (new.ended_at_ms is not null and old.ended_at_ms is null)'
@@ -55,4 +45,20 @@ export async function readTrace(store: Store, id: string): Promise<TraceEvent[]>
     if (type === 'end') return { type, state: kind }
     return { ...row, type, stage: Number(row.stage) }
   })
+}
+
+export async function addTrigger(
+  store: Store,
+  name: string,
+  event: string,
+  when: string,
+  statement: string,
+): Promise<void> {
+  const trigger = `create trigger ${name} after ${event} for each row ${when}`
+  if (store.dialect.name === 'postgres') {
+    await store.execute(
+      `create function ${name}() returns trigger language plpgsql as $$ begin ${statement}; return null; end $$`,
+    )
+    await store.execute(`${trigger} execute function ${name}()`)
+  } else await store.execute(`${trigger} begin ${statement}; end`)
 }

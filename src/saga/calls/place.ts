@@ -19,6 +19,9 @@ export interface Call {
 
 const NAME_MAX = 100
 
+/** A replay reads all calls of a saga and blocks the process meanwhile. */
+const CALLS_MAX = 10_000
+
 export interface PlaceOptions {
   /** Empty for the saga itself, `book/flight/` for a branch. */
   readonly path: string
@@ -85,6 +88,14 @@ export class Place {
       return rejected
     }
     if (call.row !== undefined && !this.#fits(call, call.row)) return never()
+    if (call.row === undefined && run.callCount >= CALLS_MAX && !this.signal.aborted && !run.env.dry) {
+      // Stuck instead of thrown: a loop that catches the error would never end.
+      run.stuck(
+        new Error(`it has reached the limit of ${CALLS_MAX} calls; divide its work among child sagas`),
+        undefined,
+      )
+      return never()
+    }
     run.enter()
     const done = work(call).finally(() => run.leave())
     done.catch(() => {})

@@ -1,0 +1,100 @@
+/** Costs are counted in commits, row updates and turns of the event loop, so that the speed of the machine does not matter. */
+import { type Store, sql } from 'holdfast'
+import { type SagaContext, saga, sagaOperations } from 'holdfast/saga'
+import { describe, expect, it } from 'vitest'
+import { until } from '../support/wait.ts'
+import { gate, startRunner, stores } from './stores.ts'
+import { addTrigger } from './trace.ts'
+
+const times = <T>(length: number, make: (i: number) => Promise<T>) =>
+  Promise.all(Array.from({ length }, (_, i) => make(i)))
+const countOf = async (store: Store, from: string) =>
+  Number((await store.read(`select count(*) as n from ${from}`))[0]?.n)
+
+describe.each(stores)('costs on $name', ({ open }) => {
+  it.each([
+    ['nothing', 4, async () => {}],
+    ['a sleep', 5, (s: SagaContext) => s.sleep('a while', 300)],
+    ['an await of the code', 5, () => new Promise((resolve) => setTimeout(resolve, 300))],
+  ])('three steps with %s between them need %i commits', async (_, commits, between) => {
+    await using opened = await open()
+    const { store } = opened
+    const three = saga('three', async (s) => {
+      await s.step('a', () => 1)
+      await between(s)
+      await s.step('b', () => 1)
+      await s.step('c', () => 1)
+    })
+    await using runner = await startRunner(store, [three], { parkAfterMs: 60_000, ttlMs: 60_000 })
+    await three.run(store, undefined)
+    expect(runner.figures().commits).toBe(commits)
+  })
+
+  it.each([{ concurrency: 20 }, { concurrencyPerKey: 10 }])(
+    'queues each waiting saga about once under %o',
+    async (limit) => {
+      await using opened = await open()
+      const { store } = opened
+      const waiting = Number(process.env.HOLDFAST_SAGA_WAITING ?? 400)
+      const when = 'when (new.queued > old.queued)'
+      await addTrigger(
+        store,
+        'queued',
+        `update on holdfast_saga`,
+        when,
+        "insert into effects values ('', '')",
+      )
+      const slow = gate()
+      const job = saga('job', (s, _i: number) => s.step('work', slow.pass), {
+        ...limit,
+        key: (i) => `${i % 2}`,
+      })
+      await using runner = await startRunner(store, [job], { ttlMs: 60_000 })
+      await times(waiting, (i) => job.start(store, i))
+      await until(async () => (await countOf(store, 'effects')) >= waiting - 20)
+      slow.open()
+      await until(() => runner.figures().completed === waiting)
+      expect(await countOf(store, 'effects')).toBeLessThan(waiting * 2)
+    },
+  )
+
+  it('runs queued sagas after a deploy has removed their limit', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const job = saga('job', async () => 'done')
+    const handle = await job.start(store, undefined)
+    await store.execute(sql`update holdfast_saga set queued = 1, flow_key = ''`)
+    await using _runner = await startRunner(store, [job])
+    expect(await handle.result()).toBe('done')
+  })
+
+  it('lets the event loop turn during many starts without a runner', async () => {
+    await using opened = await open()
+    const job = saga('job', async () => {})
+    let started = 0
+    let atNextTurn = Infinity
+    await times(1_000, async () => {
+      await job.start(opened.store, undefined)
+      if (++started === 1)
+        setImmediate(() => {
+          atNextTurn = started
+        })
+    })
+    expect(atNextTurn).toBeLessThan(1_000)
+  })
+
+  it('stops a saga after 10,000 calls, and can still compensate it', async () => {
+    await using opened = await open()
+    const { store } = opened
+    let refunds = 0
+    const long = saga('long', async (s) => {
+      await s.step('charge', () => 1, { undo: () => ++refunds })
+      for (let i = 0; i < 10_000; i++) await s.sleep('tick', 0)
+    })
+    await using _runner = await startRunner(store, [long], { ttlMs: 60_000 })
+    await expect(long.run(store, undefined, { id: 'a' })).rejects.toThrow('limit of 10000 calls')
+    await sagaOperations(store).forceUndo('a')
+    await expect(long.get(store, 'a').result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+    expect(refunds).toBe(1)
+  })
+})
