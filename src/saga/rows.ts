@@ -1,5 +1,5 @@
 /** The rows of the journal, and the values on which all processes agree. */
-import { randomInt } from 'node:crypto'
+import { createHash, randomInt } from 'node:crypto'
 
 /** The maximum length of a saga's id. With its incarnation it fits into the 400 characters that participants accept. */
 export const ID_MAX = 380
@@ -151,6 +151,11 @@ export interface SagaChange {
 
 export function newIncarnation(): number {
   return randomInt(1, 2 ** 48 - 1)
+}
+
+/** Not random, so that a child keeps its keys if the store loses its start and the parent starts it again. */
+export function incarnationOfChild(parentIncarnation: number, id: string): number {
+  return createHash('sha256').update(identityOf(id, parentIncarnation)).digest().readUIntBE(0, 6)
 }
 
 /** The saga's name for participants. An id that is used again gets another one. */

@@ -10,7 +10,15 @@ import type { SyncTransaction, Transaction } from '../store/transaction.ts'
 import { SagaIdTakenError } from './errors.ts'
 import { type Guard, insertSagaSync, insertSagas } from './journal-statements.ts'
 import { runnersOf } from './local.ts'
-import { ID_MAX, isReady, type NewSaga, newIncarnation, PARTITIONS, scopeOfPartition } from './rows.ts'
+import {
+  ID_MAX,
+  incarnationOfChild,
+  isReady,
+  type NewSaga,
+  newIncarnation,
+  PARTITIONS,
+  scopeOfPartition,
+} from './rows.ts'
 import type { Saga } from './saga.ts'
 import { encodeValue, hashOf } from './value.ts'
 
@@ -43,7 +51,7 @@ export function newSaga(
   const { timeoutMs = saga.options.timeoutMs } = about
   return {
     id,
-    incarnation: newIncarnation(),
+    incarnation: parentIncarnation === null ? newIncarnation() : incarnationOfChild(parentIncarnation, id),
     name: saga.name,
     partition: `${saga.name}/${partitionOf(id, PARTITIONS)}`,
     heldEpoch: null,

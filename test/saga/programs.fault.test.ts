@@ -10,9 +10,9 @@ import { startFixture } from '../support/process.ts'
 import { until } from '../support/wait.ts'
 import { afterPivot, judge } from './audit.ts'
 import { checkTrace } from './model/trace.ts'
-import { idOf, makeProgram, type Program, type ProgramStores, signalsOf, toSaga } from './program.ts'
+import { idOf, makeProgram, type Program, type ProgramStores, signalsOf, stepsOf, toSaga } from './program.ts'
 import { isPostgres, openPrograms, type ProgramAddresses } from './program-stores.ts'
-import { stores } from './stores.ts'
+import { keepStateAt, stores } from './stores.ts'
 import { readTrace, recordTrace } from './trace.ts'
 
 const PROCESS = new URL('./runner-process.ts', import.meta.url)
@@ -59,40 +59,89 @@ const worlds = [
 describe.each(worlds)('random programs on $name', ({ own, other }) => {
   const twoPhase = other === onPostgres
 
-  it(`${PROGRAMS} programs from seed ${SEED} have each effect once, whole or given back`, {
-    timeout: 240_000 + PROGRAMS * 1_500,
-  }, async () => {
-    const random = seededRandom(SEED)
-    for (let done = 0; done < PROGRAMS; done += PER_LIFE) {
-      const programs = Array.from({ length: Math.min(PER_LIFE, PROGRAMS - done) }, (_, i) =>
-        makeProgram(SEED + done + i, { twoPhase }),
-      )
-      await using first = await own.open()
-      await using second = await other.open()
-      for (const { store } of [first, second]) {
-        await store.execute('create table calls (call_key text primary key)')
-        await store.execute('create table tally (saga text primary key, n integer not null)')
+  it.for([
+    { faults: 'kills, pauses and a deploy', count: PROGRAMS, live: liveWithKills },
+    { faults: 'a restore', count: Math.max(30, Math.ceil(PROGRAMS / 5)), live: liveWithRestore },
+  ])(
+    `$count programs from seed ${SEED} have each effect once or compensate it, with $faults`,
+    {
+      timeout: 240_000 + PROGRAMS * 1_500,
+    },
+    async ({ count, live }) => {
+      const random = seededRandom(SEED)
+      for (let done = 0; done < count; done += PER_LIFE) {
+        const programs = Array.from({ length: Math.min(PER_LIFE, count - done) }, (_, i) =>
+          makeProgram(SEED + done + i, { twoPhase }),
+        )
+        await using first = await own.open()
+        await using second = await other.open()
+        for (const { store } of [first, second]) {
+          await store.execute('create table calls (call_key text primary key)')
+          await store.execute('create table tally (saga text primary key, n integer not null)')
+        }
+        await recordTrace(first.store)
+        const at = { own: first.at, other: second.at }
+        const opened = openPrograms(at)
+        await live({ random, programs, at, stores: opened }).finally(() => opened.close())
       }
-      await recordTrace(first.store)
-      const at = { own: first.at, other: second.at }
-      const opened = openPrograms(at)
-      await live({ random, programs, at, stores: opened }).finally(() => opened.close())
-    }
-  })
+    },
+  )
 })
 
-async function live({
-  random,
-  programs,
-  at,
-  stores,
-}: {
-  random: () => number
-  programs: readonly Program[]
-  at: ProgramAddresses
-  stores: ProgramStores
-}): Promise<void> {
-  const { own, other, twoPhase } = stores
+interface Life {
+  readonly random: () => number
+  readonly programs: readonly Program[]
+  readonly at: ProgramAddresses
+  readonly stores: ProgramStores
+}
+
+/** The journal's store goes back under a running runner. The other programs start afterwards. */
+async function liveWithRestore({ random, programs, at, stores }: Life): Promise<void> {
+  const { own } = stores
+  const start = async (program: Program): Promise<void> => {
+    const handle = await toSaga(stores).start(own, program.seed, { id: idOf(program) })
+    for (const signal of signalsOf(program)) await handle.signal(signal, 1)
+  }
+  const before = programs.filter((program) => program.seed % 4 !== 0 && hasOnePath(program))
+  const after = programs.filter((program) => !before.includes(program))
+  for (const program of before) await start(program)
+  const runner = startFixture<{ ready: boolean }>(PROCESS, {
+    args: [JSON.stringify({ ...at, version: 1, ttlMs: 20_000 })],
+  })
+  const progress = async (): Promise<void> => {
+    const events = async () => (await own.read('select 1 from trace')).length
+    const wanted = (await events()) + 1 + random() * before.length * 2
+    await until(async () => (await events()) >= wanted || hasEnded(stores), { everyMs: 1 })
+  }
+  await progress()
+  const goBack = await keepStateAt(at.own)
+  await progress()
+  await goBack()
+  await until(() => own.read('select 1'))
+  for (const program of after) await start(program)
+  await until(() => hasEnded(stores), { everyMs: 50, what: 'the programs to end' })
+  await untilSettled(stores)
+  await runner.kill()
+  // An attempt that was in flight during the restore has no row in the trace.
+  expect([
+    ...(await problemsOf(before, stores, { isTraced: false })),
+    ...(await problemsOf(after, stores)),
+  ]).toEqual([])
+}
+
+/** Whether the program makes the same calls if it runs again. The log of two-phase commit must not go back. */
+function hasOnePath({ nodes }: Program): boolean {
+  return nodes.every(
+    (node) =>
+      node.kind !== 'race' &&
+      stepsOf(node).every(
+        ({ kind, fails }) => kind !== 'both' && !(node.kind === 'all' && fails === 'refused'),
+      ),
+  )
+}
+
+async function liveWithKills({ random, programs, at, stores }: Life): Promise<void> {
+  const { own, twoPhase } = stores
   const definition = toSaga(stores)
   for (const program of programs) await definition.start(own, program.seed, { id: idOf(program) })
   const launch = (failpoint?: string) =>
@@ -135,21 +184,36 @@ async function live({
   const last = launch()
   await last.line((line) => line.ready)
   await tell()
-  const ended = async (): Promise<boolean> => {
-    const [row] = await own.query<{ n: unknown }>(
-      sql`select count(*) as n from ${own.table('saga')} where ended_at_ms is null and state <> 'stuck'`,
-    )
-    return Number(row?.n) === 0
-  }
-  await until(ended, { everyMs: 50, what: 'the programs to end' })
+  await until(() => hasEnded(stores), { everyMs: 50, what: 'the programs to end' })
   // The zombies wake when everything is over, and must change nothing.
   for (const child of frozen) child.thaw()
   if (frozen.length > 0) await lifetime(500)
   for (const child of frozen) await child.kill()
-  // What was decided and not carried out counts too; what was not decided must go.
-  const settled = async (): Promise<boolean> => (await twoPhase?.prepared())?.shares.length === 0
-  if (twoPhase !== undefined) await until(settled, { everyMs: 50, what: 'recovery to end what is prepared' })
+  await untilSettled(stores)
   await last.kill()
+  expect(await problemsOf(programs, stores)).toEqual([])
+}
+
+async function hasEnded({ own }: ProgramStores): Promise<boolean> {
+  const rows = await own.read(
+    sql`select 1 from ${own.table('saga')} where ended_at_ms is null and state <> 'stuck' limit 1`,
+  )
+  return rows.length === 0
+}
+
+async function untilSettled({ twoPhase }: ProgramStores): Promise<void> {
+  if (twoPhase === undefined) return
+  await until(async () => (await twoPhase.prepared()).shares.length === 0, {
+    everyMs: 50,
+    what: 'recovery to end what is prepared',
+  })
+}
+
+async function problemsOf(
+  programs: readonly Program[],
+  { own, other }: ProgramStores,
+  { isTraced = true } = {},
+): Promise<string[]> {
   const problems: string[] = []
   for (const program of programs) {
     const id = idOf(program)
@@ -163,13 +227,13 @@ async function live({
     const found = [
       ...judge(program, { state, entries, effects }),
       ...checkTrace(
-        await readTrace(own, id),
+        isTraced ? await readTrace(own, id) : [],
         (step) => !afterPivot(program).has(step.slice(step.lastIndexOf('/') + 1)),
       ),
     ]
     for (const problem of found) problems.push(`seed ${program.seed}: ${problem} (${reason})`)
   }
-  expect(problems).toEqual([])
+  return problems
 }
 
 /** How long a process lives, or a zombie is watched: part of the faults, and nothing is waited for in it. */

@@ -4,11 +4,12 @@ import { armFailpointsFromEnv } from 'holdfast/testing'
 import { toChild, toSaga } from './program.ts'
 import { openPrograms } from './program-stores.ts'
 
-const { own, other, failpoint, version } = JSON.parse(process.argv[2] as string) as {
+const { own, other, failpoint, version, ttlMs } = JSON.parse(process.argv[2] as string) as {
   own: string
   other: string
   failpoint?: string
   version: number
+  ttlMs?: number
 }
 
 const stores = openPrograms({ own, other })
@@ -17,7 +18,7 @@ stores.twoPhase?.recovery({ everyMs: 200, inDoubtMs: 2_000 })
 const runner = sagaRunner(stores.own, {
   sagas: [toSaga(stores, version), toChild(stores)],
   // A step over both stores locks an SQLite file while the other prepares, and renewing a lease waits for that.
-  ttlMs: stores.twoPhase === undefined ? 1_000 : 2_000,
+  ttlMs: ttlMs ?? (stores.twoPhase === undefined ? 1_000 : 2_000),
   pollMs: 25,
   parkAfterMs: 5,
   // Longer than any wait for a database: a plain step that ends even later may be compensated twice.

@@ -29,7 +29,10 @@ async function keepFile(path: string): Promise<GoBack> {
     target.exec('begin immediate')
     for (const { name } of tables) {
       target.exec(`delete from main."${name}"`)
-      target.exec(`insert into main."${name}" select * from kept."${name}"`)
+      // `table_info` leaves out generated columns, which cannot be inserted.
+      const stored = target.prepare(`pragma main.table_info("${name}")`).all() as { name: string }[]
+      const columns = stored.map((column) => `"${column.name}"`).join(', ')
+      target.exec(`insert into main."${name}" (${columns}) select ${columns} from kept."${name}"`)
     }
     target.exec('commit')
     target.close()

@@ -37,6 +37,7 @@ export function checkTrace(events: readonly TraceEvent[], hasUndo: (step: string
     )
     return call && { ...call, lost }
   }
+  const owes = (step: string): boolean => hasUndo(step) && isOwed(callOf(step) as Call, run, PROTOCOL)
   const statusOf = (position: string): number => {
     const row = run.rows[position]
     if (row === undefined) return 0
@@ -66,6 +67,8 @@ export function checkTrace(events: readonly TraceEvent[], hasUndo: (step: string
       else if (call === undefined) problems.push(`${phase} of ${step} begins before its row is durable`)
       else if (isForward && !mayHaveEffect(call, run, PROTOCOL))
         problems.push(`${step} begins again after it was settled`)
+      else if (isForward && !step.includes('/') && [...calls.keys()].some(owes))
+        problems.push(`${step} begins while an earlier call is owed a compensation`)
       else if (phase === 'undo' && !isOwed(call, run, PROTOCOL))
         problems.push(`${step} is compensated, but nothing is owed`)
     } else ended = event.state
@@ -74,8 +77,7 @@ export function checkTrace(events: readonly TraceEvent[], hasUndo: (step: string
   for (const step of ended === undefined ? [] : calls.keys()) {
     const call = callOf(step) as Call
     if (mayHaveEffect(call, run, PROTOCOL)) problems.push(`the saga ${ended}, but ${step} has no outcome`)
-    if (hasUndo(step) && isOwed(call, run, PROTOCOL))
-      problems.push(`the saga ${ended}, but ${step} is owed a compensation`)
+    if (owes(step)) problems.push(`the saga ${ended}, but ${step} is owed a compensation`)
   }
   return problems
 }
