@@ -378,6 +378,106 @@ const race = {
   },
 } as const satisfies Record<string, ErrorKind>
 
+/** The stored form of an error in the journal of a saga. */
+export interface ErrorRecord {
+  readonly name: string
+  readonly message: string
+  readonly code?: string
+  readonly reason?: string
+  readonly outcome?: Outcome
+}
+
+const sagas = {
+  SAGA_FAILED: {
+    outcome: 'not-applied',
+    message: (d: { readonly sagaId: string; readonly error: ErrorRecord }) =>
+      `saga "${d.sagaId}" failed and was undone: ${d.error.message}`,
+    cause: 'The code of the saga threw `error`, and its calls were compensated.',
+    remedy: 'Fix the cause, and start the saga with another id.',
+  },
+  SAGA_CANCELLED: {
+    outcome: 'not-applied',
+    message: (d: { readonly sagaId: string; readonly reason: string }) =>
+      d.reason.startsWith('saga "') ? d.reason : `saga "${d.sagaId}": ${d.reason}`,
+    cause: 'The saga was cancelled, or its time expired.',
+    remedy: 'None. Its calls are compensated.',
+  },
+  SAGA_STUCK: {
+    outcome: 'unknown',
+    message: (d: { readonly sagaId: string; readonly reason: string }) =>
+      `saga "${d.sagaId}" is stuck: ${d.reason}; see "holdfast sagas show"`,
+    cause: 'The saga can neither complete nor compensate by itself.',
+    remedy: 'Fix the cause, then run `holdfast sagas retry`.',
+  },
+  SAGA_NOT_FOUND: {
+    outcome: 'not-applied',
+    message: (d: { readonly sagaId: string }) => `there is no saga "${d.sagaId}"`,
+    cause: 'The saga was never started, its start has not committed, or it was deleted.',
+    remedy: 'Check the id and the store.',
+  },
+  SAGA_ID_TAKEN: {
+    outcome: 'not-applied',
+    message: (d: { readonly sagaId: string; readonly reason: string }) =>
+      `saga id "${d.sagaId}" is taken: ${d.reason}`,
+    cause: 'Another saga, or one with another input, has this id.',
+    remedy: 'Use another id.',
+  },
+  SAGA_STATE: {
+    outcome: 'not-applied',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause: 'The state of the saga does not allow the command.',
+    remedy: 'See `holdfast sagas show`.',
+  },
+  SAGA_CHANGED: {
+    outcome: 'not-applied',
+    message: (d: {
+      readonly sagaId: string
+      readonly place: string
+      readonly recorded: string
+      readonly called: string
+    }) =>
+      `the code of saga "${d.sagaId}" has changed under it at ${d.place}:\n- journal: ${d.recorded}\n+ code:    ${d.called}`,
+    cause: 'The code does not make the calls that the journal has. The saga is stuck.',
+    remedy: 'Deploy the old code, or use `s.patched`.',
+  },
+  SAGA_TOO_LONG: {
+    outcome: 'not-applied',
+    message: (d: { readonly callsMax: number }) =>
+      `it has reached the limit of ${d.callsMax} calls; divide its work among child sagas`,
+    cause: 'The saga has made too many calls. It is stuck.',
+    remedy: 'Run `holdfast sagas force-undo`, and divide the work among children.',
+  },
+  SAGA_STEP_FAILED: {
+    outcome: 'unknown',
+    message: (d: { readonly step: string; readonly error: ErrorRecord }) =>
+      `step "${d.step}" failed: ${d.error.message}`,
+    cause:
+      'A call failed permanently with `error`. The outcome is `not-applied` if no attempt had an effect.',
+    remedy: 'Catch it in the code of the saga, or let the saga compensate.',
+  },
+  PIVOT_PASSED: {
+    outcome: 'not-applied',
+    message: (d: { readonly step: string }) =>
+      `"${d.step}" was called on a handle from before the pivot; use the one that s.pivot returned`,
+    cause: 'The code used the context from before the pivot.',
+    remedy: 'Use the context that `s.pivot` returned.',
+  },
+  STEP_TIMEOUT: {
+    outcome: 'unknown',
+    message: (d: { readonly subject: string; readonly timeoutMs: number }) =>
+      `${d.subject} gave no answer within ${d.timeoutMs} ms`,
+    cause: 'An attempt took longer than `timeoutMs`.',
+    remedy: 'None. The runner retries the step.',
+  },
+  WAIT_TIMEOUT: {
+    outcome: 'not-applied',
+    message: (d: { readonly subject: string; readonly timeoutMs: number }) =>
+      `${d.subject} did not come within ${d.timeoutMs} ms`,
+    cause: 'A signal or a reply did not arrive in time.',
+    remedy: 'Catch it in the code of the saga, or let the saga compensate.',
+  },
+} as const satisfies Record<string, ErrorKind>
+
 /** All codes by section of `docs/reference/errors.md`, which `npm run errors-page` generates. */
 export const ERROR_SECTIONS = {
   General: general,
@@ -385,9 +485,10 @@ export const ERROR_SECTIONS = {
   Store: store,
   'Leases, effects, fences': ownership,
   'Outbox, inbox, brokers': messages,
+  Sagas: sagas,
 } as const
 
-export const ERRORS = { ...general, ...race, ...store, ...ownership, ...messages } as const
+export const ERRORS = { ...general, ...race, ...store, ...ownership, ...messages, ...sagas } as const
 
 export type ErrorCode = keyof typeof ERRORS
 export type ErrorDetails<Code extends ErrorCode> = (typeof ERRORS)[Code] extends {

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { HoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
-import { StepTimeoutError } from './errors.ts'
 import { isNotApplied } from './policy.ts'
 
 export interface AttemptContext {
@@ -69,7 +69,7 @@ export async function attemptOnce<T>(
   const onAbort = (): void => stop(signal.reason)
   signal.addEventListener('abort', onAbort, { once: true })
   const timer = setTimeout(
-    () => stop(new StepTimeoutError(`${phase} of step "${about.step}"`, timeoutMs)),
+    () => stop(new HoldfastError('STEP_TIMEOUT', { subject: `${phase} of step "${about.step}"`, timeoutMs })),
     timeoutMs,
   )
   let running: Promise<T> | undefined

@@ -135,7 +135,7 @@ interface Common<Self> {
 export interface SagaContext extends Common<SagaContext> {
   /**
    * One call with an effect somewhere. Runs at least once; `key` is the same each time, so the other side can tell.
-   * Shape: the result as JSON has it. @throws StepFailedError when it failed for good
+   * Shape: the result as JSON has it. @throws SAGA_STEP_FAILED when it failed for good
    */
   step<Result>(
     name: string,

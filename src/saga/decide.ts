@@ -1,10 +1,10 @@
 /** Decisions of operators. Each is one transaction. None of them makes an unknown outcome known. */
+import { HoldfastError } from '../core/errors.ts'
 import { checkOptions, isName, isText, optionsOf } from '../core/options.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { OwnTransaction } from '../store/transaction.ts'
 import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from './claim.ts'
-import { SagaNotFoundError, SagaStateError } from './errors.ts'
 import { insertCalls, insertSagas, readCalls } from './journal-statements.ts'
 import { type CallRow, ID_MAX, identityOf, newIncarnation, type SagaRow, STAGE } from './rows.ts'
 import type { Cause, StuckReason } from './run.ts'
@@ -32,7 +32,9 @@ export function skipStep(store: Store, id: string, options: { result?: unknown }
     const saga = await lockStuck(tx, id)
     const { position, phase } = JSON.parse(saga.reason ?? '{}') as Partial<StuckReason>
     if (position === undefined)
-      throw new SagaStateError(`saga "${id}" is not stuck on a call; retry it, or force its compensation`)
+      throw new HoldfastError('SAGA_STATE', {
+        reason: `saga "${id}" is not stuck on a call; retry it, or force its compensation`,
+      })
     const at = sql`incarnation = ${saga.incarnation} and position = ${position}`
     const { table, dialect } = tx.store
     if (phase === 'do' || phase === 'try')
@@ -55,7 +57,7 @@ export function forceUndo(store: Store, id: string): Promise<void> {
     const saga = await lockStuck(tx, id)
     const calls = (await readCalls(tx, [saga.incarnation])).get(saga.incarnation) ?? []
     if (calls.some(({ kind }) => kind === 'compensate'))
-      throw new SagaStateError(`saga "${id}" already compensates; retry it`)
+      throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" already compensates; retry it` })
     const error = { name: 'Operator', message: 'an operator had the saga compensated' }
     const cause: Cause = { kind: 'cancelled', error }
     const { table, dialect } = tx.store
@@ -85,21 +87,25 @@ export function fork(store: Store, id: string, options: { from: string; newId: s
   return change(store, async (tx) => {
     const saga = await lock(tx, id)
     if (!saga.hasEnded && saga.state !== 'stuck')
-      throw new SagaStateError(
-        `saga "${id}" is ${saga.state}; only a saga that has ended or is stuck can be forked`,
-      )
+      throw new HoldfastError('SAGA_STATE', {
+        reason: `saga "${id}" is ${saga.state}; only a saga that has ended or is stuck can be forked`,
+      })
     const { continuedAs } = JSON.parse(saga.reason ?? '{}') as { continuedAs?: string }
     if (continuedAs !== undefined)
-      throw new SagaStateError(`saga "${id}" was already continued as "${continuedAs}"`)
+      throw new HoldfastError('SAGA_STATE', {
+        reason: `saga "${id}" was already continued as "${continuedAs}"`,
+      })
     const calls = (await readCalls(tx, [saga.incarnation])).get(saga.incarnation) ?? []
     const hasCompensated = calls.some(({ kind }) => kind === 'compensate')
     const stuckIn = (JSON.parse(saga.reason ?? '{}') as Partial<StuckReason>).phase
     if (!saga.hasEnded && (hasCompensated || stuckIn === 'undo' || stuckIn === 'cancel'))
-      throw new SagaStateError(
-        `saga "${id}" has not finished a compensation; retry it or skip the step first`,
-      )
+      throw new HoldfastError('SAGA_STATE', {
+        reason: `saga "${id}" has not finished a compensation; retry it or skip the step first`,
+      })
     if (saga.parentId !== null && (await isUnfinished(tx, saga.parentId)))
-      throw new SagaStateError(`saga "${id}" cannot be forked before its parent "${saga.parentId}" has ended`)
+      throw new HoldfastError('SAGA_STATE', {
+        reason: `saga "${id}" cannot be forked before its parent "${saga.parentId}" has ended`,
+      })
     const first = calls.find(({ step }) => step === from)
     if (first === undefined) throw noStep(id, from, calls)
     const incarnation = newIncarnation()
@@ -117,7 +123,8 @@ export function fork(store: Store, id: string, options: { from: string; newId: s
         continues: saga.continues ?? identity,
       },
     ])
-    if (inserted.size === 0) throw new SagaStateError(`a saga "${newId}" already exists`)
+    if (inserted.size === 0)
+      throw new HoldfastError('SAGA_STATE', { reason: `a saga "${newId}" already exists` })
     // If the saga itself did not compensate, compensated calls are caught failures and losers of races. The code has passed them.
     const kept = calls.filter(
       ({ beginOrder, stage, kind }) =>
@@ -149,7 +156,7 @@ async function lock(tx: OwnTransaction, id: string): Promise<Found> {
   >(
     sql`select ${SAGA_COLUMNS}, reason, input_hash, ended_at_ms from ${table('saga')} where id = ${id}${dialect.forUpdate()}`,
   )
-  if (row === undefined) throw new SagaNotFoundError(id)
+  if (row === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
   return {
     ...toSagaRow(row),
     reason: row.reason,
@@ -167,7 +174,8 @@ async function isUnfinished(tx: OwnTransaction, id: string): Promise<boolean> {
 
 async function lockStuck(tx: OwnTransaction, id: string): Promise<Found> {
   const saga = await lock(tx, id)
-  if (saga.state !== 'stuck') throw new SagaStateError(`saga "${id}" is ${saga.state}, not stuck`)
+  if (saga.state !== 'stuck')
+    throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" is ${saga.state}, not stuck` })
   return saga
 }
 
@@ -182,9 +190,9 @@ async function resume(tx: OwnTransaction, { id, incarnation }: Found): Promise<v
   )
 }
 
-function noStep(id: string, step: string, calls: readonly CallRow[]): SagaStateError {
+function noStep(id: string, step: string, calls: readonly CallRow[]): HoldfastError<'SAGA_STATE'> {
   const steps = [...new Set(calls.filter(({ step }) => step !== '').map(({ step }) => `"${step}"`))]
-  return new SagaStateError(
-    `saga "${id}" has not made a call "${step}"; its calls are ${steps.join(', ') || 'none yet'}`,
-  )
+  return new HoldfastError('SAGA_STATE', {
+    reason: `saga "${id}" has not made a call "${step}"; its calls are ${steps.join(', ') || 'none yet'}`,
+  })
 }

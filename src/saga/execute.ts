@@ -1,8 +1,9 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import { HoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import type { Place } from './calls/place.ts'
 import { compensate, compensated, confirmAll } from './compensate.ts'
-import { describeThrown, SagaCancelledError } from './errors.ts'
+import { describeThrown } from './errors.ts'
 import { STAGE } from './rows.ts'
 import type { Cause, SagaRun } from './run.ts'
 import { encodeValue } from './value.ts'
@@ -37,7 +38,8 @@ function prepare(run: SagaRun): boolean {
     return false
   }
   const { compensation } = run
-  if (compensation !== undefined) run.stopSteps(new SagaCancelledError(run.id, compensation.error.message))
+  if (compensation !== undefined)
+    run.stopSteps(new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: compensation.error.message }))
   else {
     if (cancel) run.cancel('it was cancelled')
     if (deadlineAtMs !== null) run.armDeadline(deadlineAtMs)
@@ -79,7 +81,7 @@ async function finish(run: SagaRun, ended: Settled): Promise<void> {
   // Calls that the code does not await end first. Those that only wait are aborted then.
   if (ended.kind === 'returned') await run.quiet()
   if (run.hasCalls && !run.pivotPassed) {
-    run.stopSteps(new SagaCancelledError(run.id, 'its code has ended'))
+    run.stopSteps(new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: 'its code has ended' }))
     await nextTurn() // the aborted calls become active again
   }
   await run.quiet()

@@ -1,16 +1,11 @@
 import { throwIfAborted } from '../core/abort.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { checkArguments, checkOptions, isName, optionsOf } from '../core/options.ts'
 import { isStore, isTransaction } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
-import {
-  type ErrorRecord,
-  SagaCancelledError,
-  SagaFailedError,
-  SagaNotFoundError,
-  SagaStuckError,
-} from './errors.ts'
+import type { ErrorRecord } from './errors.ts'
 import { type Ended, runnersOf } from './local.ts'
 import type { SagaState } from './rows.ts'
 import { insertSignal, requestCancel } from './signals.ts'
@@ -21,8 +16,8 @@ export interface SagaHandle<Output = unknown> {
   /**
    * Waits for the end, here or in another process.
    *
-   * @throws SagaFailedError or SagaCancelledError once everything is given back; SagaStuckError when a person has to
-   * decide; SagaNotFoundError when there is no such saga (or its start has not committed)
+   * @throws SAGA_FAILED or SAGA_CANCELLED once everything is given back; SAGA_STUCK when a person has to
+   * decide; SAGA_NOT_FOUND when there is no such saga (or its start has not committed)
    */
   result(options?: { readonly signal?: AbortSignal }): Promise<Output>
   state(): Promise<SagaState>
@@ -51,7 +46,7 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
     const [row] = await store.read<Ended & { ended_at_ms: unknown }>(
       sql`select state, output, reason, ended_at_ms from ${store.table('saga')} where id = ${id}`,
     )
-    if (row === undefined) throw new SagaNotFoundError(id)
+    if (row === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
     return { state: row.state, output: row.output, reason: row.reason, ended: row.ended_at_ms !== null }
   }
 
@@ -138,7 +133,7 @@ function aborted(signal: AbortSignal): Promise<never> {
 function settle<Output>(id: string, { state, output, reason }: Ended): Output {
   if (state === 'completed') return decodeValue(output) as Output
   const error = JSON.parse(reason ?? '{}') as ErrorRecord
-  if (state === 'cancelled') throw new SagaCancelledError(id, error.message)
-  if (state === 'stuck') throw new SagaStuckError(id, error.message)
-  throw new SagaFailedError(id, error)
+  if (state === 'cancelled') throw new HoldfastError('SAGA_CANCELLED', { sagaId: id, reason: error.message })
+  if (state === 'stuck') throw new HoldfastError('SAGA_STUCK', { sagaId: id, reason: error.message })
+  throw new HoldfastError('SAGA_FAILED', { sagaId: id, error })
 }

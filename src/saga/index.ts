@@ -14,20 +14,7 @@ export type {
   TwoPhaseStepOptions,
   UndoContext,
 } from './context.ts'
-export {
-  type ErrorRecord,
-  PivotPassedError,
-  SagaCancelledError,
-  SagaChangedError,
-  SagaFailedError,
-  SagaIdTakenError,
-  SagaNotFoundError,
-  SagaStateError,
-  SagaStuckError,
-  StepFailedError,
-  StepTimeoutError,
-  WaitTimeoutError,
-} from './errors.ts'
+export type { ErrorRecord } from './errors.ts'
 export { type SagaHandle, sagaHandle } from './handle.ts'
 export { deliverReply, MESSAGE_HEADERS, replyToSaga } from './message-step.ts'
 export {

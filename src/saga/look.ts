@@ -1,10 +1,11 @@
 /** Reads sagas for operators. */
 
+import { HoldfastError } from '../core/errors.ts'
 import { checkOptions, isAge, isCount, isText, optionsOf } from '../core/options.ts'
 import { listLeases } from '../lease/index.ts'
 import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import { type ErrorRecord, SagaNotFoundError } from './errors.ts'
+import type { ErrorRecord } from './errors.ts'
 import { readCalls } from './journal-statements.ts'
 import { type CallRow, type SagaState, STAGE, scopeOfPartition } from './rows.ts'
 import { signalKey } from './signals.ts'
@@ -82,7 +83,7 @@ export async function countSagas(store: Store, filter: SagaFilter = {}): Promise
   return Number(row?.n)
 }
 
-/** @throws SagaNotFoundError */
+/** @throws SAGA_NOT_FOUND */
 export async function showSaga(store: Store, id: string): Promise<SagaDetails> {
   return store.transaction(
     async (tx) => {
@@ -91,7 +92,7 @@ export async function showSaga(store: Store, id: string): Promise<SagaDetails> {
       >(
         sql`select ${INFO}, incarnation, input, output, ${store.dialect.nowMs} as now_ms from ${store.table('saga')} where id = ${id}`,
       )
-      if (row === undefined) throw new SagaNotFoundError(id)
+      if (row === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
       const incarnation = Number(row.incarnation)
       const entries = (await readCalls(tx, [incarnation])).get(incarnation) ?? []
       const received = new Set(

@@ -43,7 +43,7 @@ export interface SagaOperations {
   purge(filter: SagaFilter): Promise<number>
 }
 
-/** @throws SagaNotFoundError, SagaStateError of each that changes something: then nothing was changed */
+/** @throws SAGA_NOT_FOUND, SAGA_STATE of each that changes something: then nothing was changed */
 export function sagaOperations(store: Store): SagaOperations {
   checkArguments('sagaOperations', isStore(store))
   /** Asynchronous, so that invalid arguments cause a rejection, like all other errors. */

@@ -4,10 +4,11 @@
  */
 
 import { backoffMs } from '../core/backoff.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { Activity, never } from './activity.ts'
 import type { Phase } from './attempt.ts'
 import type { Reversal } from './compensate.ts'
-import { describeThrown, type ErrorRecord, SagaCancelledError, SagaChangedError } from './errors.ts'
+import { describeThrown, type ErrorRecord } from './errors.ts'
 import { AheadOfStore, AlreadyStarted, type Share, Unanswered, type Writer } from './journal.ts'
 import { markUnknown } from './journal-statements.ts'
 import { abandonAttempt, keepAttempt } from './late-attempts.ts'
@@ -61,7 +62,7 @@ export class SagaRun {
   /** Counts events, so that a call notices those that arrived while it read from the store. */
   pokes = 0
   /** Set by a dry run. */
-  changed: SagaChangedError | undefined
+  changed: HoldfastError<'SAGA_CHANGED'> | undefined
 
   constructor(
     row: SagaRow,
@@ -148,7 +149,14 @@ export class SagaRun {
       const { kind, step, stage } = this.#calls.get(position) as CallRow
       if (stage >= STAGE.compensated) continue
       const place = path === '' ? 'the end of the code' : `the end of branch "${path.slice(0, -1)}"`
-      this.codeChanged(new SagaChangedError(this.id, place, `${kind} "${step}"`, 'no such call'))
+      this.codeChanged(
+        new HoldfastError('SAGA_CHANGED', {
+          sagaId: this.id,
+          place,
+          recorded: `${kind} "${step}"`,
+          called: 'no such call',
+        }),
+      )
       return false
     }
     return true
@@ -483,7 +491,7 @@ export class SagaRun {
   cancel(why: string): void {
     if (this.#pivot === 'begun') this.#afterPivot ??= why
     if (this.#pivot !== 'ahead' || this.compensation !== undefined || this.#settled) return
-    const error = new SagaCancelledError(this.id, why)
+    const error = new HoldfastError('SAGA_CANCELLED', { sagaId: this.id, reason: why })
     this.#cancelled = { kind: 'cancelled', error: describeThrown(error) }
     this.#root.abort(error)
   }
@@ -555,7 +563,7 @@ export class SagaRun {
     }
   }
 
-  codeChanged(error: SagaChangedError): void {
+  codeChanged(error: HoldfastError<'SAGA_CHANGED'>): void {
     this.changed ??= error
     if (!this.env.dry) this.stuck(error, undefined)
   }

@@ -57,7 +57,7 @@ export interface Saga<Input, Output> {
    * Guarantee: idempotent by `id`. A saga that exists is left as it is; another saga or another input under that id is
    * refused. The input must be what JSON holds: plain objects, arrays, strings, finite numbers, booleans, null, and
    * `undefined` as a whole; no bigint, no Date, no class instance, nothing that contains itself, at most 1 MiB.
-   * @throws PAYLOAD_INVALID, CONFIG_INVALID before anything was written; SagaIdTakenError
+   * @throws PAYLOAD_INVALID, CONFIG_INVALID before anything was written; SAGA_ID_TAKEN
    */
   start(target: Transaction | Store, input: Input, options?: StartOptions): Promise<SagaHandle<Output>>
   /**

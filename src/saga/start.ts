@@ -7,7 +7,6 @@ import { checkSchema } from '../core/standard-schema.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { SyncTransaction, Transaction } from '../store/transaction.ts'
-import { SagaIdTakenError } from './errors.ts'
 import { type Guard, insertSagaSync, insertSagas } from './journal-statements.ts'
 import { runnersOf } from './local.ts'
 import {
@@ -193,9 +192,12 @@ async function assertSame(tx: Transaction, row: NewSaga): Promise<void> {
 function judgeSame(row: NewSaga, found: Existing | undefined): void {
   if (found === undefined) return // it has ended and was deleted
   if (found.name !== row.name)
-    throw new SagaIdTakenError(row.id, `it is a saga "${found.name}", not "${row.name}"`)
+    throw new HoldfastError('SAGA_ID_TAKEN', {
+      sagaId: row.id,
+      reason: `it is a saga "${found.name}", not "${row.name}"`,
+    })
   if (found.input_hash !== row.inputHash)
-    throw new SagaIdTakenError(row.id, 'it was started with another input')
+    throw new HoldfastError('SAGA_ID_TAKEN', { sagaId: row.id, reason: 'it was started with another input' })
 }
 
 /** The incarnation that has the saga's id, and the epoch of its partition. */

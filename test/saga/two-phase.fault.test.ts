@@ -1,5 +1,4 @@
 import { migrate, sql } from 'holdfast'
-import { SagaFailedError } from 'holdfast/saga'
 import { allTables } from 'holdfast/tables'
 import { failpoints, isStopped } from 'holdfast/testing'
 import { afterAll, afterEach, beforeAll, describe, expect, expectTypeOf, it } from 'vitest'
@@ -58,7 +57,7 @@ describe.each(PLACES)('a step over two stores, with the log %s', (place) => {
     const runner = await startRunner(mine.orders, [definition])
     const handle = await definition.start(mine.orders, { fails: true }, { id: 'undone' })
     failpoints.arm('saga.step.after', 'throw', { skip: 1, times: 2 })
-    await expect(handle.result()).rejects.toThrow(SagaFailedError)
+    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
     const both = ['do', 'undo payments']
     expect(await audit(world, 'undone')).toEqual({ orders: both, payments: both })
     await runner.stop()
@@ -72,7 +71,7 @@ describe.each(PLACES)('a step over two stores, with the log %s', (place) => {
     failpoints.arm('two-phase.deciding', 'throw', { times: 1_000 })
     failpoints.arm('two-phase.worked', 'throw', { times: 50 })
     const handle = await definition.start(mine.orders, { fails: false }, { id: 'undecided' })
-    await expect(handle.result()).rejects.toThrow(SagaFailedError)
+    await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
     expect(await audit(world, 'undecided')).toEqual({ orders: [], payments: [] })
     const marks = await world.log.read<{ phase: string }>(
       sql`select phase from ${world.log.table('effect')} where id like 'undecided~%' and phase <> '' order by phase`,

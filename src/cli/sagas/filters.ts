@@ -1,4 +1,4 @@
-import { SagaNotFoundError, SagaStateError } from '../../saga/errors.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import type { SagaFilter, SagaOperations } from '../../saga/operations.ts'
 import type { SagaState } from '../../saga/rows.ts'
 import { parseAge } from '../age.ts'
@@ -34,7 +34,7 @@ const ALL = { limit: 100_000 }
 /**
  * The ids of the sagas in these states, as far as the filter lets them through. Ids that were named are all looked at
  * before anything is done to one of them.
- * @throws SagaNotFoundError, SagaStateError for an id that was named
+ * @throws SAGA_NOT_FOUND, SAGA_STATE for an id that was named
  */
 export async function findIds(
   operations: SagaOperations,
@@ -46,9 +46,11 @@ export async function findIds(
     const stateOf = new Map(named.map(({ id, state }) => [id, state]))
     for (const id of filter.ids) {
       const state = stateOf.get(id)
-      if (state === undefined) throw new SagaNotFoundError(id)
+      if (state === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
       if (!states.includes(state))
-        throw new SagaStateError(`saga "${id}" is ${state}, not ${states.join(' or ')}`)
+        throw new HoldfastError('SAGA_STATE', {
+          reason: `saga "${id}" is ${state}, not ${states.join(' or ')}`,
+        })
     }
   }
   const found: string[] = []

@@ -1,8 +1,8 @@
+import { HoldfastError } from '../../core/errors.ts'
 import { sql } from '../../store/sql.ts'
 import { never } from '../activity.ts'
 import { CALM, compensate } from '../compensate.ts'
 import type { StepOptions } from '../context.ts'
-import { SagaIdTakenError } from '../errors.ts'
 import { insertSagas } from '../journal-statements.ts'
 import { runnersOf } from '../local.ts'
 import { resolvePolicy } from '../policy.ts'
@@ -82,7 +82,10 @@ async function awaitEnd(place: Place, childId: string, row: CallRow): Promise<Ca
   for (;;) {
     const end = await readChild(run, childId, row)
     if (end === 'taken') {
-      const error = new SagaIdTakenError(childId, 'another saga has the id of the child')
+      const error = new HoldfastError('SAGA_ID_TAKEN', {
+        sagaId: childId,
+        reason: 'another saga has the id of the child',
+      })
       return run.put(settledAs(place, row, 'refused', error))
     }
     if (end !== 'running' && end !== 'stuck') {

@@ -1,8 +1,8 @@
+import { HoldfastError } from '../../core/errors.ts'
 import type { OutboundMessage } from '../../outbox/index.ts'
 import { never } from '../activity.ts'
 import { compensate } from '../compensate.ts'
 import type { MessageCall } from '../context.ts'
-import { WaitTimeoutError } from '../errors.ts'
 import { stepMessage } from '../message-step.ts'
 import { STAGE } from '../rows.ts'
 import { encodeValue, hashOf } from '../value.ts'
@@ -54,7 +54,10 @@ export function callMessage(place: Place, name: string, message: MessageCall<unk
       const untilMs = timeoutMs === undefined ? null : row.beganAtMs + timeoutMs
       try {
         const signal = await nextSignal(place, call.position, signalName, untilMs)
-        const late = new WaitTimeoutError(`"${signalName}"`, timeoutMs ?? 0)
+        const late = new HoldfastError('WAIT_TIMEOUT', {
+          subject: `"${signalName}"`,
+          timeoutMs: timeoutMs ?? 0,
+        })
         row = run.put(
           signal === undefined
             ? settledAs(place, row, 'failed', late)
@@ -71,7 +74,10 @@ export function callMessage(place: Place, name: string, message: MessageCall<unk
     if (!place.signal.aborted && !(await compensate(run, [row], { isReversed: false }))) return never()
     throw row.outcome === 'refused'
       ? place.failure(row)
-      : new WaitTimeoutError(`"reply:${call.step}"`, reply?.timeoutMs ?? 0)
+      : new HoldfastError('WAIT_TIMEOUT', {
+          subject: `"reply:${call.step}"`,
+          timeoutMs: reply?.timeoutMs ?? 0,
+        })
   })
 }
 

@@ -77,7 +77,7 @@ export function commonSpec(
   }
 }
 
-/** @throws StepFailedError if the call failed permanently; the signal's reason if its branch was closed */
+/** @throws SAGA_STEP_FAILED if the call failed permanently; the signal's reason if its branch was closed */
 export async function perform(place: Place, call: Call, spec: StepSpec): Promise<unknown> {
   const { run } = place
   if (!place.isSameInput(call, spec.hash) || run.changed !== undefined) return never()

@@ -3,7 +3,7 @@ import { HoldfastError } from '../../core/errors.ts'
 import { checkOptions, isName } from '../../core/options.ts'
 import { never } from '../activity.ts'
 import { inside } from '../attempt.ts'
-import { type ErrorRecord, PivotPassedError, SagaChangedError, StepFailedError } from '../errors.ts'
+import type { ErrorRecord } from '../errors.ts'
 import { type CallKind, type CallRow, STAGE } from '../rows.ts'
 import type { SagaRun } from '../run.ts'
 
@@ -90,10 +90,7 @@ export class Place {
     if (call.row !== undefined && !this.#fits(call, call.row)) return never()
     if (call.row === undefined && run.callCount >= CALLS_MAX && !this.signal.aborted && !run.env.dry) {
       // Stuck instead of thrown: a loop that catches the error would never end.
-      run.stuck(
-        new Error(`it has reached the limit of ${CALLS_MAX} calls; divide its work among child sagas`),
-        undefined,
-      )
+      run.stuck(new HoldfastError('SAGA_TOO_LONG', { callsMax: CALLS_MAX }), undefined)
       return never()
     }
     run.enter()
@@ -108,7 +105,7 @@ export class Place {
         subject: `"${name}"`,
         problems: ['it is called inside the work of a step; call it before or after the step'],
       })
-    if (this.#closed === 'pivot') throw new PivotPassedError(name)
+    if (this.#closed === 'pivot') throw new HoldfastError('PIVOT_PASSED', { step: name })
     if (this.#closed === 'ended')
       throw new HoldfastError('CONFIG_INVALID', {
         subject: `"${name}"`,
@@ -156,7 +153,7 @@ export class Place {
   #changed(call: Call, recorded: string, called: string): void {
     const where = this.path === '' ? 'the saga' : `branch "${this.path.slice(0, -1)}"`
     const place = `call ${call.position.slice(this.path.length)} of ${where}`
-    this.run.codeChanged(new SagaChangedError(this.run.id, place, recorded, called))
+    this.run.codeChanged(new HoldfastError('SAGA_CHANGED', { sagaId: this.run.id, place, recorded, called }))
   }
 
   /** A new row for the call. Undefined columns are filled by `more`. */
@@ -186,9 +183,14 @@ export class Place {
   }
 
   /** What a call that failed permanently throws, in the first run and on replay. */
-  failure(row: CallRow): StepFailedError {
+  failure(row: CallRow): HoldfastError<'SAGA_STEP_FAILED'> {
     this.reach(row)
-    return new StepFailedError(row.step, JSON.parse(row.error ?? '{}') as ErrorRecord)
+    const error = JSON.parse(row.error ?? '{}') as ErrorRecord
+    const cause = Object.assign(new Error(error.message), error)
+    // The last error says nothing about earlier attempts, but the row does.
+    const outcome =
+      row.outcome === 'refused' ? 'not-applied' : error.outcome === 'applied' ? 'applied' : 'unknown'
+    return new HoldfastError('SAGA_STEP_FAILED', { step: row.step, error }, { cause, outcome })
   }
 
   /** Whether the saga takes a path that a patch has added. */

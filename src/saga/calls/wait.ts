@@ -1,7 +1,7 @@
+import { HoldfastError } from '../../core/errors.ts'
 import { checkOptions, isSchema, optionsOf, show } from '../../core/options.ts'
 import { checkSchema } from '../../core/standard-schema.ts'
 import type { ReceiveOptions } from '../context.ts'
-import { WaitTimeoutError } from '../errors.ts'
 import { type CallRow, STAGE } from '../rows.ts'
 import type { Signal } from '../signals.ts'
 import { decodeValue } from '../value.ts'
@@ -53,7 +53,14 @@ export function callReceive(
       const signal = await nextSignal(place, call.position, name, row.dueAtMs)
       row =
         signal === undefined
-          ? run.put(settledAs(place, row, 'refused', new WaitTimeoutError(`"${name}"`, timeoutMs ?? 0)))
+          ? run.put(
+              settledAs(
+                place,
+                row,
+                'refused',
+                new HoldfastError('WAIT_TIMEOUT', { subject: `"${name}"`, timeoutMs: timeoutMs ?? 0 }),
+              ),
+            )
           : run.put({
               ...settledAs(place, row, 'done'),
               inputHash: signal.key,
@@ -80,7 +87,7 @@ export async function nextSignal(
   }
 }
 
-/** @throws WaitTimeoutError, PAYLOAD_INVALID */
+/** @throws WAIT_TIMEOUT, PAYLOAD_INVALID */
 export function received(
   place: Place,
   row: CallRow,
@@ -91,7 +98,7 @@ export function received(
   }: { readonly [Name in keyof ReceiveOptions<unknown>]: ReceiveOptions<unknown>[Name] | undefined },
 ): unknown {
   place.reach(row)
-  if (row.outcome !== 'done') throw new WaitTimeoutError(what, timeoutMs)
+  if (row.outcome !== 'done') throw new HoldfastError('WAIT_TIMEOUT', { subject: what, timeoutMs })
   const payload = decodeValue(row.result)
   return schema === undefined ? payload : checkSchema(what, schema, payload)
 }
