@@ -38,7 +38,7 @@ export async function admit(
       const key = row.flowKey ?? ''
       if (concurrencyPerKey !== undefined && !leftOfKey.has(key))
         leftOfKey.set(key, concurrencyPerKey - (await countHeld(tx, name, key)))
-      if (left <= 0 || (leftOfKey.get(key) ?? 1) <= 0) {
+      if (left <= 0 || (leftOfKey.get(key) ?? Infinity) <= 0) {
         refused.add(row)
         queued.push(row.id)
         continue
@@ -50,7 +50,7 @@ export async function admit(
         continue
       }
       left -= 1
-      leftOfKey.set(key, (leftOfKey.get(key) ?? 1) - 1)
+      leftOfKey.set(key, (leftOfKey.get(key) ?? Infinity) - 1)
     }
   }
   if (queued.length > 0) {

@@ -1,4 +1,5 @@
 import { randomUUID } from 'node:crypto'
+import { setImmediate as nextTurn } from 'node:timers/promises'
 import { partitionOf } from '../broker/partition.ts'
 import { backoffMs } from '../core/backoff.ts'
 import { HoldfastError } from '../core/errors.ts'
@@ -137,7 +138,17 @@ export async function startAlone(store: Store, row: NewSaga): Promise<void> {
     if (outcome === 'started' || (outcome === 'unknown' && (await findStarted(store, row, guard)))) return
     break
   }
+  if (store.dialect.singleWriter) await ownTurn(store)
   await store.transaction((tx) => startIn(tx, row))
+}
+
+const lastTurns = new WeakMap<Store, Promise<void>>()
+
+/** The drivers of SQLite are synchronous. Without a turn of the event loop for each, thousands of starts would block the process. */
+function ownTurn(store: Store): Promise<void> {
+  const turn = (lastTurns.get(store) ?? Promise.resolve()).then(() => nextTurn())
+  lastTurns.set(store, turn)
+  return turn
 }
 
 /** How long `start` searches for a saga whose start got no reply. */
