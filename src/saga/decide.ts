@@ -1,6 +1,7 @@
 /** Decisions of operators. Each is one transaction. None of them makes an unknown outcome known. */
+import * as v from 'valibot'
 import { HoldfastError } from '../core/errors.ts'
-import { checkOptions, isName, isText, optionsOf } from '../core/options.ts'
+import { resolveOptions, storedName, text } from '../core/option-schemas.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { OwnTransaction } from '../store/transaction.ts'
@@ -9,6 +10,9 @@ import { insertCalls, insertSagas, readCalls } from './journal-statements.ts'
 import { type CallRow, ID_MAX, identityOf, newIncarnation, type SagaRow, STAGE } from './rows.ts'
 import type { Cause, StuckReason } from './run.ts'
 import { encodeValue } from './value.ts'
+
+const SkipOptions = v.object({ result: v.optional(v.unknown()) })
+const ForkOptions = v.object({ from: text, newId: storedName(ID_MAX) })
 
 interface Found extends SagaRow {
   readonly reason: string | null
@@ -26,8 +30,7 @@ export function retry(store: Store, id: string): Promise<void> {
 
 /** The stuck saga continues as if the call on which it is stuck had succeeded. */
 export function skipStep(store: Store, id: string, options: { result?: unknown } = {}): Promise<void> {
-  const { result } = optionsOf('sagas.skipStep', options)
-  checkOptions('sagas.skipStep', options, ['result'], [])
+  const { result } = resolveOptions('sagas.skipStep', SkipOptions, options)
   return change(store, async (tx) => {
     const saga = await lockStuck(tx, id)
     const { position, phase } = JSON.parse(saga.reason ?? '{}') as Partial<StuckReason>
@@ -77,13 +80,7 @@ export function forceUndo(store: Store, id: string): Promise<void> {
  * call, so the original ends permanently. Calls that were compensated run again.
  */
 export function fork(store: Store, id: string, options: { from: string; newId: string }): Promise<void> {
-  const { from, newId } = optionsOf('sagas.fork', options)
-  checkOptions(
-    'sagas.fork',
-    options,
-    ['from', 'newId'],
-    [isText('from', from), isName('newId', newId, ID_MAX)],
-  )
+  const { from, newId } = resolveOptions('sagas.fork', ForkOptions, options)
   return change(store, async (tx) => {
     const saga = await lock(tx, id)
     if (!saga.hasEnded && saga.state !== 'stuck')

@@ -1,6 +1,8 @@
+import * as v from 'valibot'
 import { throwIfAborted } from '../core/abort.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { checkArguments, checkOptions, isName, optionsOf } from '../core/options.ts'
+import { abortSignal, resolveOptions, storedName, valueThat } from '../core/option-schemas.ts'
+import { checkArguments, isName } from '../core/options.ts'
 import { isStore, isTransaction } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
@@ -35,6 +37,11 @@ export interface SagaHandle<Output = unknown> {
     options?: { readonly id?: string; readonly tx?: Transaction },
   ): Promise<boolean>
 }
+
+const transaction = v.optional(valueThat<Transaction>('a transaction', (tx) => isTransaction(tx) === true))
+const ResultOptions = v.object({ signal: v.optional(abortSignal) })
+const CancelOptions = v.object({ tx: transaction })
+const SignalOptions = v.object({ id: v.optional(storedName(400)), tx: transaction })
 
 /** The first and the longest pause between two looks at a saga that runs in another process. */
 const LOOK_MS = { first: 10, longest: 250 }
@@ -77,8 +84,7 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
   return {
     id,
     async result(options = {}) {
-      const { signal } = optionsOf('saga.result', options)
-      checkOptions('saga.result', options, ['signal'], [])
+      const { signal } = resolveOptions('saga.result', ResultOptions, options)
       for (let waitMs = LOOK_MS.first; ; waitMs = Math.min(waitMs * 1.5, LOOK_MS.longest)) {
         throwIfAborted(signal)
         const local = localEnd(store, id)
@@ -93,22 +99,12 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
     },
     state: async () => (await read()).state,
     async cancel(options = {}) {
-      const { tx } = optionsOf('saga.cancel', options)
-      checkOptions('saga.cancel', options, ['tx'], [tx === undefined || isTransaction(tx)])
+      const { tx } = resolveOptions('saga.cancel', CancelOptions, options)
       return assertKnown(await change(tx, (t) => requestCancel(t, id)))
     },
     async signal(name, payload, options = {}) {
-      const { id: signalId, tx } = optionsOf('saga.signal', options)
-      checkOptions(
-        'saga.signal',
-        options,
-        ['id', 'tx'],
-        [
-          isName('the name', name, 600),
-          signalId === undefined || isName('id', signalId, 400),
-          tx === undefined || isTransaction(tx),
-        ],
-      )
+      const { id: signalId, tx } = resolveOptions('saga.signal', SignalOptions, options)
+      checkArguments('saga.signal', isName('the name', name, 600))
       const text = encodeValue(`signal "${name}"`, payload)
       const signal = { sagaId: id, name, payload: text, ...(signalId !== undefined && { id: signalId }) }
       return assertKnown(await change(tx, (t) => insertSignal(t, signal)))

@@ -1,7 +1,9 @@
 /** Reads sagas for operators. */
 
+import * as v from 'valibot'
 import { HoldfastError } from '../core/errors.ts'
-import { checkOptions, isAge, isCount, isText, optionsOf } from '../core/options.ts'
+import { ageMs, count, type EntriesOf, resolveOptions, text, valueThat } from '../core/option-schemas.ts'
+import { checkArguments, isObject } from '../core/options.ts'
 import { listLeases } from '../lease/index.ts'
 import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
@@ -38,6 +40,20 @@ export interface SagaFilter {
   readonly olderThanMs?: number
 }
 
+const Filter = v.object({
+  ids: v.optional(
+    valueThat(
+      'an array of strings',
+      (ids) => Array.isArray(ids) && ids.every((id) => typeof id === 'string'),
+    ),
+  ),
+  name: v.optional(text),
+  state: v.optional(text),
+  olderThanMs: v.optional(ageMs),
+} satisfies EntriesOf<SagaFilter>)
+
+const ListOptions = v.object({ limit: v.optional(count(1, 1_000_000), 100) })
+
 export interface SagaDetails extends SagaInfo {
   readonly input: string | null
   readonly output: string | null
@@ -68,8 +84,7 @@ export async function listSagas(
   filter: SagaFilter = {},
   options: { limit?: number } = {},
 ): Promise<SagaInfo[]> {
-  const { limit = 100 } = optionsOf('sagas.list', options)
-  checkOptions('sagas.list', options, ['limit'], [isCount('limit', limit, 1, 1_000_000)])
+  const { limit } = resolveOptions('sagas.list', ListOptions, options)
   const rows = await store.read<InfoRow>(
     sql`select ${INFO} from ${store.table('saga')} where ${filterSql(store, filter)} order by case when state = 'stuck' then 0 when ended_at_ms is null then 1 else 2 end, started_at_ms, id limit ${limit}`,
   )
@@ -186,20 +201,8 @@ export function readReason(text: string | null): string | null {
 
 /** @throws CONFIG_INVALID */
 export function checkFilter(filter: SagaFilter): void {
-  const { ids, name, state, olderThanMs } = optionsOf('saga filter', filter)
-  checkOptions(
-    'saga filter',
-    filter,
-    ['ids', 'name', 'state', 'olderThanMs'],
-    [
-      ids === undefined ||
-        (Array.isArray(ids) && ids.every((id) => typeof id === 'string')) ||
-        'ids must be an array of strings',
-      name === undefined || isText('name', name),
-      state === undefined || isText('state', state),
-      olderThanMs === undefined || isAge('olderThanMs', olderThanMs),
-    ],
-  )
+  checkArguments('saga filter', isObject('options', filter))
+  resolveOptions('saga filter', Filter, filter)
 }
 
 export function filterSql(store: Store, filter: SagaFilter): Sql {

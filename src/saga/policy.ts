@@ -1,6 +1,7 @@
+import * as v from 'valibot'
 import { type Backoff, backoffMs } from '../core/backoff.ts'
 import type { Clock } from '../core/clock.ts'
-import { type Check, isCount, isDuration } from '../core/options.ts'
+import { count, durationMs, type EntriesOf, functionOf } from '../core/option-schemas.ts'
 
 /** How a step, or its undo, is tried again. */
 export interface RetryPolicy {
@@ -28,19 +29,15 @@ export function resolvePolicy(given: RetryPolicy | undefined, attemptsMax: numbe
   }
 }
 
-export function policyChecks(name: string, given: RetryPolicy | undefined): Check[] {
-  if (given === undefined) return []
-  const { attemptsMax, baseMs, capMs, isFinal } = given
-  return [
-    ...Object.keys(given)
-      .filter((key) => !['attemptsMax', 'baseMs', 'capMs', 'isFinal'].includes(key))
-      .map((key) => `unknown option ${name}.${key} (known: attemptsMax, baseMs, capMs, isFinal)`),
-    attemptsMax === undefined || isCount(`${name}.attemptsMax`, attemptsMax, 1, 1_000_000),
-    baseMs === undefined || isDuration(`${name}.baseMs`, baseMs),
-    capMs === undefined || isDuration(`${name}.capMs`, capMs),
-    isFinal === undefined || typeof isFinal === 'function' || `${name}.isFinal must be a function`,
-  ]
-}
+export const retryPolicy = v.object(
+  {
+    attemptsMax: v.optional(count(1, 1_000_000)),
+    baseMs: v.optional(durationMs()),
+    capMs: v.optional(durationMs()),
+    isFinal: v.optional(functionOf()),
+  } satisfies EntriesOf<RetryPolicy>,
+  'must be an object',
+)
 
 /** What no repetition mends: the answer is no, the request is wrong, or it is out of order. */
 const FINAL_CODES: ReadonlySet<string> = new Set([

@@ -1,16 +1,14 @@
+import * as v from 'valibot'
 import { HoldfastError } from '../core/errors.ts'
-
 import {
-  checkArguments,
-  checkOptions,
-  hasMethods,
-  isAge,
-  isCount,
-  isFunction,
-  isName,
-  isObject,
-  isSchema,
-} from '../core/options.ts'
+  ageMs,
+  count,
+  type EntriesOf,
+  functionOf,
+  resolveOptions,
+  valueThat,
+} from '../core/option-schemas.ts'
+import { checkArguments, hasMethods, isFunction, isName, isObject } from '../core/options.ts'
 import type { StandardSchemaV1 } from '../core/standard-schema.ts'
 import { isStore, isStoreOrTransaction } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'
@@ -18,6 +16,7 @@ import type { SyncTransaction, Transaction } from '../store/transaction.ts'
 import type { SagaContext } from './context.ts'
 import { type SagaHandle, sagaHandle } from './handle.ts'
 import { prepareStart, type StartOptions, startAlone, startIn, startSync } from './start.ts'
+import { standardSchema } from './value.ts'
 
 export interface SagaOptions<Input> {
   /** A saga that is not past its pivot after so long is undone. Default: none. */
@@ -32,6 +31,21 @@ export interface SagaOptions<Input> {
   /** So many are begun in each window of `perMs`, for each key. */
   readonly rate?: { readonly limit: number; readonly perMs: number }
 }
+
+const places = count(1, 1_000_000)
+const perMs = valueThat<number>(
+  'a number of milliseconds, 1 or more',
+  (ms) => Number.isFinite(ms) && (ms as number) >= 1,
+)
+
+const Options = v.object({
+  timeoutMs: v.optional(ageMs),
+  schema: v.optional(standardSchema),
+  concurrency: v.optional(places),
+  key: v.optional(functionOf<(input: never) => string>()),
+  concurrencyPerKey: v.optional(places),
+  rate: v.optional(v.object({ limit: places, perMs }, 'must be { limit, perMs }')),
+} satisfies EntriesOf<SagaOptions<unknown>>)
 
 interface ResolvedSagaOptions {
   readonly timeoutMs: number | undefined
@@ -137,24 +151,10 @@ function resolveSagaOptions(name: string, code: unknown, given: SagaOptions<unkn
     isFunction('the code', code),
     isObject('options', given),
   )
-  const { timeoutMs, schema, concurrency, key, concurrencyPerKey, rate } = given
-  checkOptions(
+  const { timeoutMs, schema, concurrency, key, concurrencyPerKey, rate } = resolveOptions(
     `saga "${name}"`,
+    Options,
     given,
-    ['timeoutMs', 'schema', 'concurrency', 'key', 'concurrencyPerKey', 'rate'],
-    [
-      timeoutMs === undefined || isAge('timeoutMs', timeoutMs),
-      schema === undefined || isSchema('schema', schema),
-      concurrency === undefined || isCount('concurrency', concurrency, 1, 1_000_000),
-      concurrencyPerKey === undefined || isCount('concurrencyPerKey', concurrencyPerKey, 1, 1_000_000),
-      key === undefined || typeof key === 'function' || 'key must be a function of the input',
-      rate === undefined ||
-        (isObject('rate', rate) === true &&
-          isCount('rate.limit', rate.limit, 1, 1_000_000) === true &&
-          Number.isFinite(rate.perMs) &&
-          rate.perMs >= 1) ||
-        'rate must be { limit, perMs }, each at least 1',
-    ],
   )
-  return { timeoutMs, schema, concurrency, key: key as never, concurrencyPerKey, rate }
+  return { timeoutMs, schema, concurrency, key, concurrencyPerKey, rate }
 }

@@ -1,9 +1,10 @@
 import { randomUUID } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
+import * as v from 'valibot'
 import { partitionOf } from '../broker/partition.ts'
 import { backoffMs } from '../core/backoff.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { checkOptions, isAge, isCount, isName } from '../core/options.ts'
+import { ageMs, count, type EntriesOf, resolveOptions, storedName } from '../core/option-schemas.ts'
 import { checkSchema } from '../core/standard-schema.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
@@ -32,6 +33,13 @@ export interface StartOptions {
   /** Replaces the option of the definition: a saga that has not passed its pivot by then compensates. */
   readonly timeoutMs?: number
 }
+
+const Options = v.object({
+  id: v.optional(storedName(ID_MAX)),
+  priority: v.optional(count(0, 1_000), 0),
+  afterMs: v.optional(ageMs, 0),
+  timeoutMs: v.optional(ageMs),
+} satisfies EntriesOf<StartOptions>)
 
 /** A saga that no runner holds. */
 export function newSaga(
@@ -77,18 +85,12 @@ export function prepareStart<Input>(
   given: Input,
   options: StartOptions,
 ): NewSaga | Promise<NewSaga> {
-  const { id = randomUUID(), priority = 0, afterMs = 0, timeoutMs } = options
-  checkOptions(
-    `start of saga "${saga.name}"`,
-    options,
-    ['id', 'priority', 'afterMs', 'timeoutMs'],
-    [
-      isName('id', id, ID_MAX),
-      isCount('priority', priority, 0, 1_000),
-      isAge('afterMs', afterMs),
-      timeoutMs === undefined || isAge('timeoutMs', timeoutMs),
-    ],
-  )
+  const {
+    id = randomUUID(),
+    priority,
+    afterMs,
+    timeoutMs,
+  } = resolveOptions(`start of saga "${saga.name}"`, Options, options)
   const { schema, key } = saga.options
   const make = (input: Input): NewSaga =>
     newSaga(saga as Saga<never, unknown>, id, encodeValue(`input of saga "${saga.name}"`, input), {

@@ -1,8 +1,16 @@
 import * as crypto from 'node:crypto'
 import { canonical } from '../core/canonical.ts'
 import { HoldfastError } from '../core/errors.ts'
-
 import { encodeJson } from '../core/json.ts'
+import { valueThat } from '../core/option-schemas.ts'
+import { isSchema } from '../core/options.ts'
+import type { StandardSchemaV1 } from '../core/standard-schema.ts'
+
+/** The option that checks an input or a signal. */
+export const standardSchema = valueThat<StandardSchemaV1<unknown, unknown>>(
+  'a Standard Schema',
+  (value) => isSchema('schema', value) === true,
+)
 
 /** The largest input or result, as JSON. */
 const VALUE_LIMIT_BYTES = 1_048_576

@@ -1,6 +1,7 @@
 /** What all calls with an effect have in common: return the recorded outcome, or record the call, attempt it, and settle it. */
+import * as v from 'valibot'
 import { failpoint } from '../../core/failpoint.ts'
-import { checkOptions, isBoolean, isDuration } from '../../core/options.ts'
+import { durationMs, flag, resolveOptions } from '../../core/option-schemas.ts'
 import { never } from '../activity.ts'
 import type { AttemptContext, Phase } from '../attempt.ts'
 import { attempts, type Tried } from '../attempts.ts'
@@ -8,7 +9,7 @@ import { CALM, compensate, type Reversal } from '../compensate.ts'
 import type { UndoContext } from '../context.ts'
 import { describeThrown } from '../errors.ts'
 import { takeAttempt } from '../late-attempts.ts'
-import { policyChecks, type ResolvedPolicy, type RetryPolicy, resolvePolicy } from '../policy.ts'
+import { type ResolvedPolicy, type RetryPolicy, resolvePolicy, retryPolicy } from '../policy.ts'
 import { type CallRow, STAGE } from '../rows.ts'
 import { decodeValue, encodeValue, hashOf } from '../value.ts'
 import type { Call, Place } from './place.ts'
@@ -49,6 +50,13 @@ interface CommonOptions {
   readonly timeoutMs?: number
 }
 
+const Options = v.object({
+  retry: v.optional(retryPolicy),
+  undoRetry: v.optional(retryPolicy),
+  undoLater: flag,
+  timeoutMs: durationMs(),
+})
+
 /** The part of a spec that follows from the options that all kinds of step have. */
 export function commonSpec(
   name: string,
@@ -56,17 +64,7 @@ export function commonSpec(
   input: string | null,
 ): Pick<StepSpec, 'hash' | 'doPolicy' | 'policy' | 'undoLater' | 'timeoutMs' | 'isPlain'> {
   if (retry !== undefined || undoRetry !== undefined || undoLater !== false || timeoutMs !== STEP_TIMEOUT_MS)
-    checkOptions(
-      `step "${name}"`,
-      {},
-      [],
-      [
-        ...policyChecks('retry', retry),
-        ...policyChecks('undoRetry', undoRetry),
-        isBoolean('undoLater', undoLater),
-        isDuration('timeoutMs', timeoutMs),
-      ],
-    )
+    resolveOptions(`step "${name}"`, Options, { retry, undoRetry, undoLater, timeoutMs })
   return {
     hash: hashOf(input),
     doPolicy: retry === undefined ? STEP_POLICY : resolvePolicy(retry, ATTEMPTS),

@@ -1,16 +1,22 @@
+import * as v from 'valibot'
 import { HoldfastError } from '../../core/errors.ts'
-import { checkOptions, isSchema, optionsOf, show } from '../../core/options.ts'
+import { durationMs, resolveOptions } from '../../core/option-schemas.ts'
 import { checkSchema } from '../../core/standard-schema.ts'
 import type { ReceiveOptions } from '../context.ts'
 import { type CallRow, STAGE } from '../rows.ts'
 import type { Signal } from '../signals.ts'
-import { decodeValue } from '../value.ts'
+import { decodeValue, standardSchema } from '../value.ts'
 import { mayBegin, settledAs } from './perform.ts'
 import type { Place } from './place.ts'
 
+/** Up to a hundred years. */
+const waitMs = durationMs({ min: 0, max: 3_155_760_000_000 })
+const Sleep = v.object({ ms: waitMs })
+const Receive = v.object({ timeoutMs: v.optional(waitMs), schema: v.optional(standardSchema) })
+
 export function callSleep(place: Place, name: string, ms: number): Promise<void> {
   return place.begin('sleep', name, async (call) => {
-    checkOptions(`sleep "${name}"`, { ms }, ['ms'], [isLongDuration('ms', ms)])
+    resolveOptions(`sleep "${name}"`, Sleep, { ms })
     const { run } = place
     if (call.row === undefined) await mayBegin(place)
     const row =
@@ -34,16 +40,7 @@ export function callReceive(
   options: ReceiveOptions<unknown> = {},
 ): Promise<unknown> {
   return place.begin('receive', name, async (call) => {
-    const { timeoutMs, schema } = optionsOf(`receive "${name}"`, options)
-    checkOptions(
-      `receive "${name}"`,
-      options,
-      ['timeoutMs', 'schema'],
-      [
-        timeoutMs === undefined || isLongDuration('timeoutMs', timeoutMs),
-        schema === undefined || isSchema('schema', schema),
-      ],
-    )
+    const { timeoutMs, schema } = resolveOptions(`receive "${name}"`, Receive, options)
     const { run } = place
     let { row } = call
     if (row?.stage !== STAGE.settled) {
@@ -101,12 +98,4 @@ export function received(
   if (row.outcome !== 'done') throw new HoldfastError('WAIT_TIMEOUT', { subject: what, timeoutMs })
   const payload = decodeValue(row.result)
   return schema === undefined ? payload : checkSchema(what, schema, payload)
-}
-
-/** Up to a hundred years. */
-function isLongDuration(name: string, ms: number): true | string {
-  return (
-    (Number.isFinite(ms) && ms >= 0 && ms <= 3_155_760_000_000) ||
-    `${name} must be a number of milliseconds from 0 to a hundred years, got ${show(ms)}`
-  )
 }
