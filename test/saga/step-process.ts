@@ -52,7 +52,7 @@ const runner = sagaRunner(places.own, {
   ttlMs,
   pollMs: 20,
   parkAfterMs,
-  log: { debug: silent, info: onLost, warn: silent, error: onLost },
+  log: { debug: silent, info: silent, warn: onLost, error: onLost },
 })
 await runner.ready
 say({ ready: true })
