@@ -113,7 +113,7 @@ async function takeFromRate(
   return undefined
 }
 
-/** Gives free places to the sagas that have waited longest. With `key`, only to sagas with this key. */
+/** Assigns free places to the sagas that have waited longest. With `key`, only to sagas with this key. */
 export async function fillPlaces(
   tx: Transaction,
   name: string,

@@ -18,7 +18,7 @@ export interface SagaHandle<Output = unknown> {
   /**
    * Waits for the end, here or in another process.
    *
-   * @throws SAGA_FAILED or SAGA_CANCELLED once everything is given back; SAGA_STUCK when a person has to
+   * @throws SAGA_FAILED or SAGA_CANCELLED once everything is compensated; SAGA_STUCK when a person has to
    * decide; SAGA_NOT_FOUND when there is no such saga (or its start has not committed)
    */
   result(options?: { readonly signal?: AbortSignal }): Promise<Output>

@@ -220,7 +220,7 @@ export class SagaRun {
     if (this.#over) await never()
   }
 
-  /** Retries a statement of the runner until the run is over. Its errors must not reach the saga's code, which would act on them. */
+  /** Retries a statement of the runner until the run has ended. Its errors must not reach the saga's code, which would act on them. */
   async persist<T>(what: string, work: () => Promise<T>): Promise<T> {
     const { log, store } = this.env
     for (let failures = 1; !this.#over; failures++) {

@@ -276,7 +276,7 @@ describe.each(stores)('branches, on $name', ({ open }) => {
           short: (b) => b.step('only', () => ready.promise.then(() => gate.promise), once),
         })
       } catch (error) {
-        first = (error as { step: string }).step
+        first = (error as { details: { step: string } }).details.step
       }
       const said = await s.step('say', first, ({ input }) => input)
       await s.receive('go')

@@ -19,7 +19,7 @@ export interface Call {
 
 const NAME_MAX = 100
 
-/** A replay reads all calls of a saga and blocks the process meanwhile. */
+/** A replay reads all calls of a saga and blocks the process until it ends. */
 const CALLS_MAX = 10_000
 
 export interface PlaceOptions {
