@@ -40,7 +40,7 @@ export async function attempts<T>(
   const isForward = row.stage === STAGE.begun
   let unknown = isForward && row.outcome === 'failed'
   for (;;) {
-    if (row.dueAtMs !== null && row.dueAtMs > env.nowMs())
+    while (!signal.aborted && row.dueAtMs !== null && row.dueAtMs > env.nowMs())
       await run.wait(row.dueAtMs, `retry of ${phase} "${step}"`, signal).catch(() => {})
     await run.durable()
     if (!isForward && run.mustPark()) return never()
@@ -57,7 +57,7 @@ export async function attempts<T>(
       return { kind: 'done', value }
     } catch (thrown) {
       const isAborted = thrown instanceof AbortedError
-      if (isAborted && thrown.running !== undefined) run.abandon(position, thrown.running)
+      if (isForward && isAborted && thrown.running !== undefined) run.abandon(position, thrown.running)
       error = isAborted ? thrown.cause : thrown
       unknown ||= isAborted || !isNotApplied(error)
     }
@@ -66,12 +66,15 @@ export async function attempts<T>(
     const failures = row.failures + (isUnavailable(error) ? 0 : 1)
     if (signal.aborted || failures >= policy.attemptsMax || isFinal(error, policy))
       return { kind: 'failed', error, unknown }
+    if (!isForward)
+      env.log.warn('could not compensate or confirm a step; retrying', { saga: run.id, step, phase, error })
     row = run.put({
       ...row,
       attempts: attempt,
       failures,
       dueAtMs: Math.ceil(env.nowMs() + waitMs(attempt, error, policy, env.store.clock)),
-      error: JSON.stringify(describeThrown(error)),
+      // The code gets the error of a failed call on every replay, so its compensation must not replace it.
+      error: !isForward && row.outcome === 'failed' ? row.error : JSON.stringify(describeThrown(error)),
       outcome: isForward ? (unknown ? 'failed' : null) : row.outcome,
     })
   }
@@ -83,7 +86,11 @@ export async function attempts<T>(
  */
 async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
   if (!isHoldfastError(error, 'STALE_EPOCH') || error.details.current === undefined) return false
-  await run.env.raiseEpoch(error.details.current)
+  // The work of a step may use other leases.
+  if (error.details.presented !== run.env.guard.epoch) return false
+  await run.persist('raise the epoch of a partition', () =>
+    run.env.raiseEpoch(error.details.current as bigint),
+  )
   run.lose(error)
   return true
 }

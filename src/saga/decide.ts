@@ -1,14 +1,18 @@
 /** Decisions of operators. Each is one transaction. None of them makes an unknown outcome known. */
-import { checkOptions, isName, isText, optionsOf } from '../core/options.ts'
+import * as v from 'valibot'
+import { HoldfastError } from '../core/errors.ts'
+import { resolveOptions, storedName, text } from '../core/option-schemas.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { OwnTransaction } from '../store/transaction.ts'
 import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from './claim.ts'
-import { SagaNotFoundError, SagaStateError } from './errors.ts'
 import { insertCalls, insertSagas, readCalls } from './journal-statements.ts'
 import { type CallRow, ID_MAX, identityOf, newIncarnation, type SagaRow, STAGE } from './rows.ts'
 import type { Cause, StuckReason } from './run.ts'
 import { encodeValue } from './value.ts'
+
+const SkipOptions = v.object({ result: v.optional(v.unknown()) })
+const ForkOptions = v.object({ from: text, newId: storedName(ID_MAX) })
 
 interface Found extends SagaRow {
   readonly reason: string | null
@@ -26,13 +30,14 @@ export function retry(store: Store, id: string): Promise<void> {
 
 /** The stuck saga continues as if the call on which it is stuck had succeeded. */
 export function skipStep(store: Store, id: string, options: { result?: unknown } = {}): Promise<void> {
-  const { result } = optionsOf('sagas.skipStep', options)
-  checkOptions('sagas.skipStep', options, ['result'], [])
+  const { result } = resolveOptions('sagas.skipStep', SkipOptions, options)
   return change(store, async (tx) => {
     const saga = await lockStuck(tx, id)
     const { position, phase } = JSON.parse(saga.reason ?? '{}') as Partial<StuckReason>
     if (position === undefined)
-      throw new SagaStateError(`saga "${id}" is not stuck on a call; retry it, or force its compensation`)
+      throw new HoldfastError('SAGA_STATE', {
+        reason: `saga "${id}" is not stuck on a call; retry it, or force its compensation`,
+      })
     const at = sql`incarnation = ${saga.incarnation} and position = ${position}`
     const { table, dialect } = tx.store
     if (phase === 'do' || phase === 'try')
@@ -55,7 +60,7 @@ export function forceUndo(store: Store, id: string): Promise<void> {
     const saga = await lockStuck(tx, id)
     const calls = (await readCalls(tx, [saga.incarnation])).get(saga.incarnation) ?? []
     if (calls.some(({ kind }) => kind === 'compensate'))
-      throw new SagaStateError(`saga "${id}" already compensates; retry it`)
+      throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" already compensates; retry it` })
     const error = { name: 'Operator', message: 'an operator had the saga compensated' }
     const cause: Cause = { kind: 'cancelled', error }
     const { table, dialect } = tx.store
@@ -75,23 +80,29 @@ export function forceUndo(store: Store, id: string): Promise<void> {
  * call, so the original ends permanently. Calls that were compensated run again.
  */
 export function fork(store: Store, id: string, options: { from: string; newId: string }): Promise<void> {
-  const { from, newId } = optionsOf('sagas.fork', options)
-  checkOptions(
-    'sagas.fork',
-    options,
-    ['from', 'newId'],
-    [isText('from', from), isName('newId', newId, ID_MAX)],
-  )
+  const { from, newId } = resolveOptions('sagas.fork', ForkOptions, options)
   return change(store, async (tx) => {
     const saga = await lock(tx, id)
     if (!saga.hasEnded && saga.state !== 'stuck')
-      throw new SagaStateError(
-        `saga "${id}" is ${saga.state}; only a saga that has ended or is stuck can be forked`,
-      )
+      throw new HoldfastError('SAGA_STATE', {
+        reason: `saga "${id}" is ${saga.state}; only a saga that has ended or is stuck can be forked`,
+      })
     const { continuedAs } = JSON.parse(saga.reason ?? '{}') as { continuedAs?: string }
     if (continuedAs !== undefined)
-      throw new SagaStateError(`saga "${id}" was already continued as "${continuedAs}"`)
+      throw new HoldfastError('SAGA_STATE', {
+        reason: `saga "${id}" was already continued as "${continuedAs}"`,
+      })
     const calls = (await readCalls(tx, [saga.incarnation])).get(saga.incarnation) ?? []
+    const hasCompensated = calls.some(({ kind }) => kind === 'compensate')
+    const stuckIn = (JSON.parse(saga.reason ?? '{}') as Partial<StuckReason>).phase
+    if (!saga.hasEnded && (hasCompensated || stuckIn === 'undo' || stuckIn === 'cancel'))
+      throw new HoldfastError('SAGA_STATE', {
+        reason: `saga "${id}" has not finished a compensation; retry it or skip the step first`,
+      })
+    if (saga.parentId !== null && (await isUnfinished(tx, saga.parentId)))
+      throw new HoldfastError('SAGA_STATE', {
+        reason: `saga "${id}" cannot be forked before its parent "${saga.parentId}" has ended`,
+      })
     const first = calls.find(({ step }) => step === from)
     if (first === undefined) throw noStep(id, from, calls)
     const incarnation = newIncarnation()
@@ -109,10 +120,14 @@ export function fork(store: Store, id: string, options: { from: string; newId: s
         continues: saga.continues ?? identity,
       },
     ])
-    if (inserted.size === 0) throw new SagaStateError(`a saga "${newId}" already exists`)
+    if (inserted.size === 0)
+      throw new HoldfastError('SAGA_STATE', { reason: `a saga "${newId}" already exists` })
+    // If the saga itself did not compensate, compensated calls are caught failures and losers of races. The code has passed them.
     const kept = calls.filter(
       ({ beginOrder, stage, kind }) =>
-        beginOrder < first.beginOrder && stage !== STAGE.compensated && kind !== 'compensate',
+        beginOrder < first.beginOrder &&
+        !(hasCompensated && stage === STAGE.compensated) &&
+        kind !== 'compensate',
     )
     await insertCalls(
       tx,
@@ -138,7 +153,7 @@ async function lock(tx: OwnTransaction, id: string): Promise<Found> {
   >(
     sql`select ${SAGA_COLUMNS}, reason, input_hash, ended_at_ms from ${table('saga')} where id = ${id}${dialect.forUpdate()}`,
   )
-  if (row === undefined) throw new SagaNotFoundError(id)
+  if (row === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
   return {
     ...toSagaRow(row),
     reason: row.reason,
@@ -147,9 +162,17 @@ async function lock(tx: OwnTransaction, id: string): Promise<Found> {
   }
 }
 
+async function isUnfinished(tx: OwnTransaction, id: string): Promise<boolean> {
+  const rows = await tx.query(
+    sql`select 1 from ${tx.store.table('saga')} where id = ${id} and ended_at_ms is null`,
+  )
+  return rows.length > 0
+}
+
 async function lockStuck(tx: OwnTransaction, id: string): Promise<Found> {
   const saga = await lock(tx, id)
-  if (saga.state !== 'stuck') throw new SagaStateError(`saga "${id}" is ${saga.state}, not stuck`)
+  if (saga.state !== 'stuck')
+    throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" is ${saga.state}, not stuck` })
   return saga
 }
 
@@ -164,9 +187,9 @@ async function resume(tx: OwnTransaction, { id, incarnation }: Found): Promise<v
   )
 }
 
-function noStep(id: string, step: string, calls: readonly CallRow[]): SagaStateError {
+function noStep(id: string, step: string, calls: readonly CallRow[]): HoldfastError<'SAGA_STATE'> {
   const steps = [...new Set(calls.filter(({ step }) => step !== '').map(({ step }) => `"${step}"`))]
-  return new SagaStateError(
-    `saga "${id}" has not made a call "${step}"; its calls are ${steps.join(', ') || 'none yet'}`,
-  )
+  return new HoldfastError('SAGA_STATE', {
+    reason: `saga "${id}" has not made a call "${step}"; its calls are ${steps.join(', ') || 'none yet'}`,
+  })
 }

@@ -1,8 +1,10 @@
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { HoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import type { Place } from './calls/place.ts'
 import { compensate, compensated, confirmAll } from './compensate.ts'
-import { describeThrown, SagaCancelledError, SagaChangedError } from './errors.ts'
-import { type CallRow, STAGE } from './rows.ts'
+import { describeThrown } from './errors.ts'
+import { STAGE } from './rows.ts'
 import type { Cause, SagaRun } from './run.ts'
 import { encodeValue } from './value.ts'
 
@@ -36,7 +38,8 @@ function prepare(run: SagaRun): boolean {
     return false
   }
   const { compensation } = run
-  if (compensation !== undefined) run.stopSteps(new SagaCancelledError(run.id, compensation.error.message))
+  if (compensation !== undefined)
+    run.stopSteps(new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: compensation.error.message }))
   else {
     if (cancel) run.cancel('it was cancelled')
     if (deadlineAtMs !== null) run.armDeadline(deadlineAtMs)
@@ -77,16 +80,14 @@ async function finish(run: SagaRun, ended: Settled): Promise<void> {
   if (run.over) return
   // Calls that the code does not await end first. Those that only wait are aborted then.
   if (ended.kind === 'returned') await run.quiet()
-  if (run.hasCalls && !run.pivotPassed) run.stopSteps(new SagaCancelledError(run.id, 'its code has ended'))
+  if (run.hasCalls && !run.pivotPassed) {
+    run.stopSteps(new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: 'its code has ended' }))
+    await nextTurn() // the aborted calls become active again
+  }
   await run.quiet()
   if (run.over) return
   run.settle()
-  const left = run.unasked
-  if (left !== undefined) {
-    const recorded = `${left.kind} "${left.step}"`
-    run.codeChanged(new SagaChangedError(run.id, 'the end of the code', recorded, 'no such call'))
-  }
-  if (run.over || run.env.dry) return
+  if (!run.checkAsked('') || run.env.dry) return
   const cause = run.compensation
   if (cause !== undefined) return compensateAll(run, cause)
   const output = ended.kind === 'returned' ? encodeOutput(run.id, ended.output) : ended
@@ -95,6 +96,7 @@ async function finish(run: SagaRun, ended: Settled): Promise<void> {
     return compensateAll(run, { kind: 'failed', error: describeThrown(output.error) })
   }
   // A saga ends only when nothing is owed.
+  if (!run.pivotPassed) abandonOpenCalls(run)
   if (!(await compensate(run, [...run.calls], { isReversed: false })) || !(await compensated(run))) return
   if (!(await confirmAll(run))) return
   await run.end({ state: 'completed', output: output.text, reason: null })
@@ -113,15 +115,16 @@ function encodeOutput(
 
 async function compensateAll(run: SagaRun, cause: Cause): Promise<void> {
   run.compensate(cause)
-  for (const row of [...run.calls]) if (mayHaveEffect(run, row)) run.put({ ...row, ...ABANDONED })
+  abandonOpenCalls(run)
   await failpoint('saga.turn')
   if (!(await compensate(run, [...run.calls], { isReversed: true })) || !(await compensated(run))) return
   await endCompensated(run, cause)
 }
 
-/** The code has ended without waiting for this call. */
-function mayHaveEffect(run: SagaRun, { stage, position }: CallRow): boolean {
-  return stage === STAGE.begun && run.reversals.has(position)
+/** The code has ended without waiting for these calls. */
+function abandonOpenCalls(run: SagaRun): void {
+  for (const row of [...run.calls])
+    if (row.stage === STAGE.begun && run.reversals.has(row.position)) run.put({ ...row, ...ABANDONED })
 }
 
 const ABANDONED = {

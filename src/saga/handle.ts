@@ -1,16 +1,13 @@
+import * as v from 'valibot'
 import { throwIfAborted } from '../core/abort.ts'
-import { checkArguments, checkOptions, isName, optionsOf } from '../core/options.ts'
+import { HoldfastError } from '../core/errors.ts'
+import { abortSignal, resolveOptions, storedName, valueThat } from '../core/option-schemas.ts'
+import { checkArguments, isName } from '../core/options.ts'
 import { isStore, isTransaction } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
-import {
-  type ErrorRecord,
-  SagaCancelledError,
-  SagaFailedError,
-  SagaNotFoundError,
-  SagaStuckError,
-} from './errors.ts'
+import type { ErrorRecord } from './errors.ts'
 import { type Ended, runnersOf } from './local.ts'
 import type { SagaState } from './rows.ts'
 import { insertSignal, requestCancel } from './signals.ts'
@@ -21,8 +18,8 @@ export interface SagaHandle<Output = unknown> {
   /**
    * Waits for the end, here or in another process.
    *
-   * @throws SagaFailedError or SagaCancelledError once everything is given back; SagaStuckError when a person has to
-   * decide; SagaNotFoundError when there is no such saga (or its start has not committed)
+   * @throws SAGA_FAILED or SAGA_CANCELLED once everything is compensated; SAGA_STUCK when a person has to
+   * decide; SAGA_NOT_FOUND when there is no such saga (or its start has not committed)
    */
   result(options?: { readonly signal?: AbortSignal }): Promise<Output>
   state(): Promise<SagaState>
@@ -41,6 +38,11 @@ export interface SagaHandle<Output = unknown> {
   ): Promise<boolean>
 }
 
+const transaction = v.optional(valueThat<Transaction>('a transaction', (tx) => isTransaction(tx) === true))
+const ResultOptions = v.object({ signal: v.optional(abortSignal) })
+const CancelOptions = v.object({ tx: transaction })
+const SignalOptions = v.object({ id: v.optional(storedName(400)), tx: transaction })
+
 /** The first and the longest pause between two looks at a saga that runs in another process. */
 const LOOK_MS = { first: 10, longest: 250 }
 
@@ -51,7 +53,7 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
     const [row] = await store.read<Ended & { ended_at_ms: unknown }>(
       sql`select state, output, reason, ended_at_ms from ${store.table('saga')} where id = ${id}`,
     )
-    if (row === undefined) throw new SagaNotFoundError(id)
+    if (row === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
     return { state: row.state, output: row.output, reason: row.reason, ended: row.ended_at_ms !== null }
   }
 
@@ -82,8 +84,7 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
   return {
     id,
     async result(options = {}) {
-      const { signal } = optionsOf('saga.result', options)
-      checkOptions('saga.result', options, ['signal'], [])
+      const { signal } = resolveOptions('saga.result', ResultOptions, options)
       for (let waitMs = LOOK_MS.first; ; waitMs = Math.min(waitMs * 1.5, LOOK_MS.longest)) {
         throwIfAborted(signal)
         const local = localEnd(store, id)
@@ -98,22 +99,12 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
     },
     state: async () => (await read()).state,
     async cancel(options = {}) {
-      const { tx } = optionsOf('saga.cancel', options)
-      checkOptions('saga.cancel', options, ['tx'], [tx === undefined || isTransaction(tx)])
+      const { tx } = resolveOptions('saga.cancel', CancelOptions, options)
       return assertKnown(await change(tx, (t) => requestCancel(t, id)))
     },
     async signal(name, payload, options = {}) {
-      const { id: signalId, tx } = optionsOf('saga.signal', options)
-      checkOptions(
-        'saga.signal',
-        options,
-        ['id', 'tx'],
-        [
-          isName('the name', name, 600),
-          signalId === undefined || isName('id', signalId, 400),
-          tx === undefined || isTransaction(tx),
-        ],
-      )
+      const { id: signalId, tx } = resolveOptions('saga.signal', SignalOptions, options)
+      checkArguments('saga.signal', isName('the name', name, 600))
       const text = encodeValue(`signal "${name}"`, payload)
       const signal = { sagaId: id, name, payload: text, ...(signalId !== undefined && { id: signalId }) }
       return assertKnown(await change(tx, (t) => insertSignal(t, signal)))
@@ -138,7 +129,7 @@ function aborted(signal: AbortSignal): Promise<never> {
 function settle<Output>(id: string, { state, output, reason }: Ended): Output {
   if (state === 'completed') return decodeValue(output) as Output
   const error = JSON.parse(reason ?? '{}') as ErrorRecord
-  if (state === 'cancelled') throw new SagaCancelledError(id, error.message)
-  if (state === 'stuck') throw new SagaStuckError(id, error.message)
-  throw new SagaFailedError(id, error)
+  if (state === 'cancelled') throw new HoldfastError('SAGA_CANCELLED', { sagaId: id, reason: error.message })
+  if (state === 'stuck') throw new HoldfastError('SAGA_STUCK', { sagaId: id, reason: error.message })
+  throw new HoldfastError('SAGA_FAILED', { sagaId: id, error })
 }

@@ -1,11 +1,16 @@
 /** Reads sagas for operators. */
-import { checkOptions, isAge, isCount, isText, optionsOf } from '../core/options.ts'
+
+import * as v from 'valibot'
+import { HoldfastError } from '../core/errors.ts'
+import { ageMs, count, type EntriesOf, resolveOptions, text, valueThat } from '../core/option-schemas.ts'
+import { checkArguments, isObject } from '../core/options.ts'
 import { listLeases } from '../lease/index.ts'
 import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import { type ErrorRecord, SagaNotFoundError } from './errors.ts'
+import type { ErrorRecord } from './errors.ts'
 import { readCalls } from './journal-statements.ts'
 import { type CallRow, type SagaState, STAGE, scopeOfPartition } from './rows.ts'
+import { signalKey } from './signals.ts'
 import { readStepMs, type StepMs } from './step-ms.ts'
 
 export interface SagaInfo {
@@ -34,6 +39,20 @@ export interface SagaFilter {
   /** Sagas that started longer ago than this. */
   readonly olderThanMs?: number
 }
+
+const Filter = v.object({
+  ids: v.optional(
+    valueThat(
+      'an array of strings',
+      (ids) => Array.isArray(ids) && ids.every((id) => typeof id === 'string'),
+    ),
+  ),
+  name: v.optional(text),
+  state: v.optional(text),
+  olderThanMs: v.optional(ageMs),
+} satisfies EntriesOf<SagaFilter>)
+
+const ListOptions = v.object({ limit: v.optional(count(1, 1_000_000), 100) })
 
 export interface SagaDetails extends SagaInfo {
   readonly input: string | null
@@ -65,8 +84,7 @@ export async function listSagas(
   filter: SagaFilter = {},
   options: { limit?: number } = {},
 ): Promise<SagaInfo[]> {
-  const { limit = 100 } = optionsOf('sagas.list', options)
-  checkOptions('sagas.list', options, ['limit'], [isCount('limit', limit, 1, 1_000_000)])
+  const { limit } = resolveOptions('sagas.list', ListOptions, options)
   const rows = await store.read<InfoRow>(
     sql`select ${INFO} from ${store.table('saga')} where ${filterSql(store, filter)} order by case when state = 'stuck' then 0 when ended_at_ms is null then 1 else 2 end, started_at_ms, id limit ${limit}`,
   )
@@ -80,7 +98,7 @@ export async function countSagas(store: Store, filter: SagaFilter = {}): Promise
   return Number(row?.n)
 }
 
-/** @throws SagaNotFoundError */
+/** @throws SAGA_NOT_FOUND */
 export async function showSaga(store: Store, id: string): Promise<SagaDetails> {
   return store.transaction(
     async (tx) => {
@@ -89,14 +107,14 @@ export async function showSaga(store: Store, id: string): Promise<SagaDetails> {
       >(
         sql`select ${INFO}, incarnation, input, output, ${store.dialect.nowMs} as now_ms from ${store.table('saga')} where id = ${id}`,
       )
-      if (row === undefined) throw new SagaNotFoundError(id)
+      if (row === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
       const incarnation = Number(row.incarnation)
       const entries = (await readCalls(tx, [incarnation])).get(incarnation) ?? []
       const received = new Set(
         entries.filter(({ kind }) => kind === 'receive').map(({ inputHash }) => inputHash),
       )
-      const signals = await tx.query<{ number: unknown; name: string; sent_at_ms: unknown }>(
-        sql`select number, name, sent_at_ms from ${store.table('saga_signal')} where saga_id = ${id} order by number`,
+      const signals = await tx.query<{ id: string; name: string; sent_at_ms: unknown }>(
+        sql`select id, name, sent_at_ms from ${store.table('saga_signal')} where saga_id = ${id} order by number`,
       )
       const info = toInfo(row)
       const nowMs = Number(row.now_ms)
@@ -108,7 +126,7 @@ export async function showSaga(store: Store, id: string): Promise<SagaDetails> {
         signals: signals.map((s) => ({
           name: s.name,
           sentAtMs: Number(s.sent_at_ms),
-          received: received.has(String(s.number)),
+          received: received.has(signalKey(s.name, s.id)),
         })),
         why: await whyOf(store, info, entries, nowMs),
         nowMs,
@@ -183,20 +201,8 @@ export function readReason(text: string | null): string | null {
 
 /** @throws CONFIG_INVALID */
 export function checkFilter(filter: SagaFilter): void {
-  const { ids, name, state, olderThanMs } = optionsOf('saga filter', filter)
-  checkOptions(
-    'saga filter',
-    filter,
-    ['ids', 'name', 'state', 'olderThanMs'],
-    [
-      ids === undefined ||
-        (Array.isArray(ids) && ids.every((id) => typeof id === 'string')) ||
-        'ids must be an array of strings',
-      name === undefined || isText('name', name),
-      state === undefined || isText('state', state),
-      olderThanMs === undefined || isAge('olderThanMs', olderThanMs),
-    ],
-  )
+  checkArguments('saga filter', isObject('options', filter))
+  resolveOptions('saga filter', Filter, filter)
 }
 
 export function filterSql(store: Store, filter: SagaFilter): Sql {

@@ -2,12 +2,16 @@
  * One saga in the memory of a runner: its rows, its time limits, and how it leaves memory. A run is over when the saga has ended,
  * is parked or stuck, or when the lease is lost. The rest of the saga's code then waits forever and is garbage-collected.
  */
+
+import { backoffMs } from '../core/backoff.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { Activity, never } from './activity.ts'
 import type { Phase } from './attempt.ts'
 import type { Reversal } from './compensate.ts'
-import { describeThrown, type ErrorRecord, SagaCancelledError, type SagaChangedError } from './errors.ts'
-import { AlreadyStarted, type Share, Unanswered, type Writer } from './journal.ts'
-import { keepAttempt } from './late-attempts.ts'
+import { describeThrown, type ErrorRecord } from './errors.ts'
+import { AheadOfStore, AlreadyStarted, type Share, Unanswered, type Writer } from './journal.ts'
+import { markUnknown } from './journal-statements.ts'
+import { abandonAttempt, keepAttempt } from './late-attempts.ts'
 import type { Ended } from './local.ts'
 import { Mailbox } from './mailbox.ts'
 import { type CallRow, identityOf, type SagaChange, type SagaRow, type SagaState, STAGE } from './rows.ts'
@@ -35,15 +39,13 @@ export class SagaRun {
   readonly mail: Mailbox
   /** How to compensate or confirm each call that the code has made, by position. */
   readonly reversals = new Map<string, Reversal>()
-  /** Attempts that still run although their outcome was decided. */
-  readonly abandoned = new Map<string, Promise<unknown>>()
   /** Calls that are being compensated. */
   readonly reversing = new Map<string, Promise<boolean>>()
   readonly #calls = new Map<string, CallRow>()
   /** Positions at which the code has not called anything yet. */
   readonly #unasked: Set<string>
   readonly #attempts = new Map<string, Promise<unknown>>()
-  readonly #writer: Writer
+  readonly writer: Writer
   readonly #activity: Activity
   readonly #root = new AbortController()
   #lastOrder = 0
@@ -57,8 +59,10 @@ export class SagaRun {
   #yielding = false
   #parkTimer: NodeJS.Timeout | undefined
   #deadlineTimer: NodeJS.Timeout | undefined
+  /** Counts events, so that a call notices those that arrived while it read from the store. */
+  pokes = 0
   /** Set by a dry run. */
-  changed: SagaChangedError | undefined
+  changed: HoldfastError<'SAGA_CHANGED'> | undefined
 
   constructor(
     row: SagaRow,
@@ -68,7 +72,7 @@ export class SagaRun {
     this.row = row
     this.env = env
     this.identity = identityOf(row.id, row.incarnation)
-    this.#writer = env.journal.writer({
+    this.writer = env.journal.writer({
       guard: env.guard,
       id: row.id,
       name: row.name,
@@ -124,6 +128,10 @@ export class SagaRun {
     return this.#calls.values()
   }
 
+  get callCount(): number {
+    return this.#calls.size
+  }
+
   call(position: string): CallRow | undefined {
     return this.#calls.get(position)
   }
@@ -134,13 +142,24 @@ export class SagaRun {
     return this.#calls.get(position)
   }
 
-  /** Once the code has ended: a recorded call that the code did not make. */
-  get unasked(): CallRow | undefined {
+  /** The code of this branch has ended. Returns false, and the saga is stuck, if the code did not make a recorded call. */
+  checkAsked(path: string): boolean {
     for (const position of this.#unasked) {
-      const row = this.#calls.get(position)
-      if (row !== undefined && row.stage < STAGE.compensated) return row
+      if (!position.startsWith(path)) continue
+      const { kind, step, stage } = this.#calls.get(position) as CallRow
+      if (stage >= STAGE.compensated) continue
+      const place = path === '' ? 'the end of the code' : `the end of branch "${path.slice(0, -1)}"`
+      this.codeChanged(
+        new HoldfastError('SAGA_CHANGED', {
+          sagaId: this.id,
+          place,
+          recorded: `${kind} "${step}"`,
+          called: 'no such call',
+        }),
+      )
+      return false
     }
-    return undefined
+    return true
   }
 
   nextOrder(): number {
@@ -151,15 +170,23 @@ export class SagaRun {
   /** Writes the row with the next commit. */
   put(row: CallRow): CallRow {
     this.#calls.set(row.position, row)
-    const share = this.#writer.share()
+    const share = this.writer.share()
     share.calls.set(row.position, row)
-    if (row.stage !== STAGE.begun) this.#noteProgress(share)
+    if (row.stage === STAGE.begun) return row
+    this.#noteProgress(share)
+    if (this.#attempts.has(row.position))
+      share.durable.then(
+        () => this.#attempts.delete(row.position),
+        () => {},
+      )
     return row
   }
 
   /** Takes over a row that a transaction of its own has written. */
   adopt(row: CallRow): CallRow {
     this.#calls.set(row.position, row)
+    this.writer.wrote(row, [])
+    this.#attempts.delete(row.position)
     this.#noteProgress()
     return row
   }
@@ -168,17 +195,17 @@ export class SagaRun {
     if (this.env.alwaysReplay) this.#yielding = true
     if (this.#hasProgress) return
     this.#hasProgress = true
-    const { change } = share ?? this.#writer.share()
-    if (change === undefined) (share ?? this.#writer.share()).change = this.#change({}) // resets the number of crashes
+    const { change } = share ?? this.writer.share()
+    if (change === undefined) (share ?? this.writer.share()).change = this.#change({}) // resets the number of crashes
   }
 
   /** Statements that commit together with the rows that were put last. */
   beside(work: Share['beside'][number]): void {
-    this.#writer.share().beside.push(work)
+    this.writer.share().beside.push(work)
   }
 
   startWith(start: NonNullable<Share['start']>): Promise<void> {
-    const share = this.#writer.share()
+    const share = this.writer.share()
     share.start = start
     return share.durable
   }
@@ -186,15 +213,30 @@ export class SagaRun {
   /** Resolves when everything that was put is durable. Everything that led to an effect must be, before the effect begins. */
   async durable(): Promise<void> {
     try {
-      await this.#writer.durable()
+      await this.writer.durable()
     } catch (error) {
       this.#onRejected(error)
     }
     if (this.#over) await never()
   }
 
+  /** Retries a statement of the runner until the run has ended. Its errors must not reach the saga's code, which would act on them. */
+  async persist<T>(what: string, work: () => Promise<T>): Promise<T> {
+    const { log, store } = this.env
+    for (let failures = 1; !this.#over; failures++) {
+      try {
+        const value = await work()
+        if (!this.#over) return value
+      } catch (error) {
+        log.warn(`could not ${what}; retrying`, { saga: this.id, error })
+        await store.clock.sleep(backoffMs(failures, { baseMs: 20, capMs: 1_000 }, store.clock))
+      }
+    }
+    return never()
+  }
+
   get author() {
-    return this.#writer.author
+    return this.writer.author
   }
 
   #change(change: Partial<SagaChange>): SagaChange {
@@ -258,7 +300,7 @@ export class SagaRun {
       saga: this.id,
       step: this.#calls.get(position)?.step,
     })
-    this.abandoned.set(position, running)
+    abandonAttempt(this.row.incarnation, position, running)
   }
 
   #onQuiet(): void {
@@ -311,11 +353,10 @@ export class SagaRun {
     this.#stop()
     try {
       // The row that starts the saga and the one that ends it cannot be written by one statement.
-      for (let share = this.#writer.share(); ; share = this.#writer.share()) {
+      for (let share = this.writer.share(); ; share = this.writer.share()) {
         if (share.start === undefined) {
           share.change = change
-          const beside = this.env.besideLeaving(this, change.state)
-          if (beside !== undefined) share.beside.push(beside)
+          share.shared = this.env.besideLeaving(this, change.state)
           await share.durable
           break
         }
@@ -334,7 +375,7 @@ export class SagaRun {
   async park(dueAtMs: number | undefined): Promise<void> {
     if (this.#over) return
     const { deadlineAtMs } = this.row
-    const hasDeadline = deadlineAtMs !== null && this.#pivot !== 'passed' && this.compensation === undefined
+    const hasDeadline = deadlineAtMs !== null && this.#pivot === 'ahead' && this.compensation === undefined
     const earliest = Math.min(dueAtMs ?? Infinity, hasDeadline ? deadlineAtMs : Infinity)
     const reason = this.#activity.reason
     await this.#leaveWith(
@@ -379,6 +420,8 @@ export class SagaRun {
     const reason = JSON.stringify(record)
     const share = this.env.journal.writer(this.author).share()
     share.change = this.#change({ state: 'stuck', held: false, reason })
+    share.shared = this.env.besideLeaving(this, 'stuck')
+    share.beside.push((tx) => markUnknown(tx, [this.row.incarnation]))
     this.env.log.error('saga is stuck', { saga: this.id, reason: record.message })
     await share.durable.then(
       () => this.env.onOver(this, { state: 'stuck', output: null, reason }),
@@ -407,7 +450,16 @@ export class SagaRun {
 
   #forget(reason: unknown): void {
     this.#keepAttempts()
-    this.env.log.info('the runner has dropped a saga from memory', { saga: this.id, reason })
+    // If the store has lost the saga, this line is the only record of its calls.
+    const calls = [...this.calls].slice(-LOGGED_CALLS_MAX).map(({ step }) => step)
+    const level = reason instanceof AlreadyStarted ? 'info' : 'warn'
+    this.env.log[level]('the runner has dropped a saga from memory', {
+      saga: this.id,
+      caller: this.identity,
+      calls,
+      reason,
+    })
+    this.env.onDropped()
     this.env.onOver(this, undefined)
   }
 
@@ -431,6 +483,7 @@ export class SagaRun {
 
   /** Lets everything that waits check again. */
   poke(): void {
+    this.pokes += 1
     this.#activity.poke()
   }
 
@@ -438,7 +491,7 @@ export class SagaRun {
   cancel(why: string): void {
     if (this.#pivot === 'begun') this.#afterPivot ??= why
     if (this.#pivot !== 'ahead' || this.compensation !== undefined || this.#settled) return
-    const error = new SagaCancelledError(this.id, why)
+    const error = new HoldfastError('SAGA_CANCELLED', { sagaId: this.id, reason: why })
     this.#cancelled = { kind: 'cancelled', error: describeThrown(error) }
     this.#root.abort(error)
   }
@@ -476,7 +529,7 @@ export class SagaRun {
   compensate(cause: Cause): void {
     if (this.#calls.has(COMPENSATE)) return
     this.put(this.#decision(COMPENSATE, 'compensate', JSON.stringify(cause)))
-    const share = this.#writer.share()
+    const share = this.writer.share()
     if (share.start === undefined) share.change = this.#change({ reason: cause.error.message })
   }
 
@@ -510,12 +563,13 @@ export class SagaRun {
     }
   }
 
-  codeChanged(error: SagaChangedError): void {
+  codeChanged(error: HoldfastError<'SAGA_CHANGED'>): void {
     this.changed ??= error
     if (!this.env.dry) this.stuck(error, undefined)
   }
 }
 
+const LOGGED_CALLS_MAX = 20
 const COMPENSATE = '#compensate'
 
 function isOfCode({ kind }: CallRow): boolean {
@@ -527,6 +581,7 @@ function isLost(error: unknown): boolean {
   return (
     code === 'STALE_EPOCH' ||
     code === 'LEASE_LOST' ||
+    error instanceof AheadOfStore ||
     error instanceof AlreadyStarted ||
     error instanceof Unanswered
   )

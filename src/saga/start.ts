@@ -1,22 +1,30 @@
 import { randomUUID } from 'node:crypto'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import * as v from 'valibot'
 import { partitionOf } from '../broker/partition.ts'
 import { backoffMs } from '../core/backoff.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { checkOptions, isAge, isCount, isName } from '../core/options.ts'
+import { ageMs, count, type EntriesOf, resolveOptions, storedName } from '../core/option-schemas.ts'
 import { checkSchema } from '../core/standard-schema.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import type { SyncTransaction, Transaction, TransactionBase } from '../store/transaction.ts'
-import { SagaIdTakenError } from './errors.ts'
-import { stale } from './journal.ts'
+import type { SyncTransaction, Transaction } from '../store/transaction.ts'
 import { type Guard, insertSagaSync, insertSagas } from './journal-statements.ts'
 import { runnersOf } from './local.ts'
-import { ID_MAX, isReady, type NewSaga, newIncarnation, PARTITIONS, scopeOfPartition } from './rows.ts'
+import {
+  ID_MAX,
+  incarnationOfChild,
+  isReady,
+  type NewSaga,
+  newIncarnation,
+  PARTITIONS,
+  scopeOfPartition,
+} from './rows.ts'
 import type { Saga } from './saga.ts'
 import { encodeValue, hashOf } from './value.ts'
 
 export interface StartOptions {
-  /** Names the saga and makes its start idempotent. At most 400 characters. Default: a random id. */
+  /** Names the saga and makes its start idempotent. At most 380 characters. Default: a random id. */
   readonly id?: string
   /** Sagas with a higher priority begin first if several wait. From 0 (the default) to 1,000. */
   readonly priority?: number
@@ -25,6 +33,13 @@ export interface StartOptions {
   /** Replaces the option of the definition: a saga that has not passed its pivot by then compensates. */
   readonly timeoutMs?: number
 }
+
+const Options = v.object({
+  id: v.optional(storedName(ID_MAX)),
+  priority: v.optional(count(0, 1_000), 0),
+  afterMs: v.optional(ageMs, 0),
+  timeoutMs: v.optional(ageMs),
+} satisfies EntriesOf<StartOptions>)
 
 /** A saga that no runner holds. */
 export function newSaga(
@@ -44,7 +59,7 @@ export function newSaga(
   const { timeoutMs = saga.options.timeoutMs } = about
   return {
     id,
-    incarnation: newIncarnation(),
+    incarnation: parentIncarnation === null ? newIncarnation() : incarnationOfChild(parentIncarnation, id),
     name: saga.name,
     partition: `${saga.name}/${partitionOf(id, PARTITIONS)}`,
     heldEpoch: null,
@@ -70,18 +85,12 @@ export function prepareStart<Input>(
   given: Input,
   options: StartOptions,
 ): NewSaga | Promise<NewSaga> {
-  const { id = randomUUID(), priority = 0, afterMs = 0, timeoutMs } = options
-  checkOptions(
-    `start of saga "${saga.name}"`,
-    options,
-    ['id', 'priority', 'afterMs', 'timeoutMs'],
-    [
-      isName('id', id, ID_MAX),
-      isCount('priority', priority, 0, 1_000),
-      isAge('afterMs', afterMs),
-      timeoutMs === undefined || isAge('timeoutMs', timeoutMs),
-    ],
-  )
+  const {
+    id = randomUUID(),
+    priority,
+    afterMs,
+    timeoutMs,
+  } = resolveOptions(`start of saga "${saga.name}"`, Options, options)
   const { schema, key } = saga.options
   const make = (input: Input): NewSaga =>
     newSaga(saga as Saga<never, unknown>, id, encodeValue(`input of saga "${saga.name}"`, input), {
@@ -129,12 +138,19 @@ export async function startAlone(store: Store, row: NewSaga): Promise<void> {
     if (guard === undefined) continue
     const outcome = await runner.startSaga(row, guard)
     if (outcome === 'started' || (outcome === 'unknown' && (await findStarted(store, row, guard)))) return
-    if (outcome === 'rejected') break
-    await assertSame(store, row)
-    runner.poke(row.id)
-    return
+    break
   }
+  if (store.dialect.singleWriter) await ownTurn(store)
   await store.transaction((tx) => startIn(tx, row))
+}
+
+const lastTurns = new WeakMap<Store, Promise<void>>()
+
+/** The drivers of SQLite are synchronous. Without a turn of the event loop for each, thousands of starts would block the process. */
+function ownTurn(store: Store): Promise<void> {
+  const turn = (lastTurns.get(store) ?? Promise.resolve()).then(() => nextTurn())
+  lastTurns.set(store, turn)
+  return turn
 }
 
 /** How long `start` searches for a saga whose start got no reply. */
@@ -142,7 +158,7 @@ const SEARCH_MS = 10_000
 
 /**
  * Finds out whether a start without a reply was committed. It can still be committed until another epoch of its partition exists.
- * @throws STALE_EPOCH, outcome `not-applied`, if the saga does not exist and cannot appear any more; COMMIT_UNKNOWN
+ * @throws COMMIT_UNKNOWN
  */
 async function findStarted(store: Store, saga: NewSaga, guard: Guard): Promise<boolean> {
   const { clock } = store
@@ -152,13 +168,12 @@ async function findStarted(store: Store, saga: NewSaga, guard: Guard): Promise<b
     try {
       const { incarnation, epoch } = await readStart(store, saga.id, guard.partition)
       if (incarnation !== undefined) return incarnation === saga.incarnation
-      if (epoch !== guard.epoch) break
+      if (epoch !== guard.epoch) return false
     } catch (error) {
       cause = error
     }
     await clock.sleep(backoffMs(looks, { baseMs: 20, capMs: 500 }, clock))
   }
-  if (clock.monotonic() < untilMs) throw stale({ id: saga.id, guard })
   const details = { transactionId: randomUUID(), witnessed: false, atMs: clock.now() }
   throw new HoldfastError('COMMIT_UNKNOWN', details, { cause })
 }
@@ -181,12 +196,8 @@ function existing(store: Store, id: string) {
   return sql`select name, input_hash from ${store.table('saga')} where id = ${id}`
 }
 
-async function assertSame(
-  tx: Pick<TransactionBase, 'query'> & ({ store: Store } | Store),
-  row: NewSaga,
-): Promise<void> {
-  const store = 'store' in tx ? tx.store : tx
-  const [found] = await tx.query<Existing>(existing(store, row.id))
+async function assertSame(tx: Transaction, row: NewSaga): Promise<void> {
+  const [found] = await tx.query<Existing>(existing(tx.store, row.id))
   judgeSame(row, found)
 }
 
@@ -194,9 +205,12 @@ async function assertSame(
 function judgeSame(row: NewSaga, found: Existing | undefined): void {
   if (found === undefined) return // it has ended and was deleted
   if (found.name !== row.name)
-    throw new SagaIdTakenError(row.id, `it is a saga "${found.name}", not "${row.name}"`)
+    throw new HoldfastError('SAGA_ID_TAKEN', {
+      sagaId: row.id,
+      reason: `it is a saga "${found.name}", not "${row.name}"`,
+    })
   if (found.input_hash !== row.inputHash)
-    throw new SagaIdTakenError(row.id, 'it was started with another input')
+    throw new HoldfastError('SAGA_ID_TAKEN', { sagaId: row.id, reason: 'it was started with another input' })
 }
 
 /** The incarnation that has the saga's id, and the epoch of its partition. */

@@ -1,8 +1,8 @@
+import { HoldfastError } from '../../core/errors.ts'
 import type { OutboundMessage } from '../../outbox/index.ts'
 import { never } from '../activity.ts'
 import { compensate } from '../compensate.ts'
 import type { MessageCall } from '../context.ts'
-import { WaitTimeoutError } from '../errors.ts'
 import { stepMessage } from '../message-step.ts'
 import { STAGE } from '../rows.ts'
 import { encodeValue, hashOf } from '../value.ts'
@@ -20,8 +20,8 @@ export function callMessage(place: Place, name: string, message: MessageCall<unk
     const { outbox, undo, reply } = message
     const inputHash = hashOf(encodeValue(`payload of step "${name}"`, message.payload))
     if (!place.isSameInput(call, inputHash)) return never()
-    const forth = stepMessage(run, call.step, 'do', message)
-    const back = undo && stepMessage(run, call.step, 'undo', { topic: message.topic, ...undo })
+    const forth = stepMessage(run, call, 'do', message)
+    const back = undo && stepMessage(run, call, 'undo', { ...message, ...undo })
     run.reversals.set(call.position, {
       policy: UNDO_POLICY,
       timeoutMs: STEP_TIMEOUT_MS,
@@ -53,8 +53,11 @@ export function callMessage(place: Place, name: string, message: MessageCall<unk
       const signalName = `reply:${call.step}`
       const untilMs = timeoutMs === undefined ? null : row.beganAtMs + timeoutMs
       try {
-        const signal = await nextSignal(place, signalName, untilMs)
-        const late = new WaitTimeoutError(`"${signalName}"`, timeoutMs ?? 0)
+        const signal = await nextSignal(place, call.position, signalName, untilMs)
+        const late = new HoldfastError('WAIT_TIMEOUT', {
+          subject: `"${signalName}"`,
+          timeoutMs: timeoutMs ?? 0,
+        })
         row = run.put(
           signal === undefined
             ? settledAs(place, row, 'failed', late)
@@ -71,7 +74,10 @@ export function callMessage(place: Place, name: string, message: MessageCall<unk
     if (!place.signal.aborted && !(await compensate(run, [row], { isReversed: false }))) return never()
     throw row.outcome === 'refused'
       ? place.failure(row)
-      : new WaitTimeoutError(`"reply:${call.step}"`, reply?.timeoutMs ?? 0)
+      : new HoldfastError('WAIT_TIMEOUT', {
+          subject: `"reply:${call.step}"`,
+          timeoutMs: reply?.timeoutMs ?? 0,
+        })
   })
 }
 

@@ -1,16 +1,22 @@
-import { checkOptions, isSchema, optionsOf, show } from '../../core/options.ts'
+import * as v from 'valibot'
+import { HoldfastError } from '../../core/errors.ts'
+import { durationMs, resolveOptions } from '../../core/option-schemas.ts'
 import { checkSchema } from '../../core/standard-schema.ts'
 import type { ReceiveOptions } from '../context.ts'
-import { WaitTimeoutError } from '../errors.ts'
 import { type CallRow, STAGE } from '../rows.ts'
 import type { Signal } from '../signals.ts'
-import { decodeValue } from '../value.ts'
+import { decodeValue, standardSchema } from '../value.ts'
 import { mayBegin, settledAs } from './perform.ts'
 import type { Place } from './place.ts'
 
+/** Up to a hundred years. */
+const waitMs = durationMs({ min: 0, max: 3_155_760_000_000 })
+const Sleep = v.object({ ms: waitMs })
+const Receive = v.object({ timeoutMs: v.optional(waitMs), schema: v.optional(standardSchema) })
+
 export function callSleep(place: Place, name: string, ms: number): Promise<void> {
   return place.begin('sleep', name, async (call) => {
-    checkOptions(`sleep "${name}"`, { ms }, ['ms'], [isLongDuration('ms', ms)])
+    resolveOptions(`sleep "${name}"`, Sleep, { ms })
     const { run } = place
     if (call.row === undefined) await mayBegin(place)
     const row =
@@ -34,29 +40,27 @@ export function callReceive(
   options: ReceiveOptions<unknown> = {},
 ): Promise<unknown> {
   return place.begin('receive', name, async (call) => {
-    const { timeoutMs, schema } = optionsOf(`receive "${name}"`, options)
-    checkOptions(
-      `receive "${name}"`,
-      options,
-      ['timeoutMs', 'schema'],
-      [
-        timeoutMs === undefined || isLongDuration('timeoutMs', timeoutMs),
-        schema === undefined || isSchema('schema', schema),
-      ],
-    )
+    const { timeoutMs, schema } = resolveOptions(`receive "${name}"`, Receive, options)
     const { run } = place
     let { row } = call
     if (row?.stage !== STAGE.settled) {
       await mayBegin(place)
       const dueAtMs = timeoutMs === undefined ? null : Math.ceil(run.env.nowMs() + timeoutMs)
       row ??= timeoutMs === undefined ? place.newRow(call, {}) : run.put(place.newRow(call, { dueAtMs }))
-      const signal = await nextSignal(place, name, row.dueAtMs)
+      const signal = await nextSignal(place, call.position, name, row.dueAtMs)
       row =
         signal === undefined
-          ? run.put(settledAs(place, row, 'refused', new WaitTimeoutError(`"${name}"`, timeoutMs ?? 0)))
+          ? run.put(
+              settledAs(
+                place,
+                row,
+                'refused',
+                new HoldfastError('WAIT_TIMEOUT', { subject: `"${name}"`, timeoutMs: timeoutMs ?? 0 }),
+              ),
+            )
           : run.put({
               ...settledAs(place, row, 'done'),
-              inputHash: `${signal.number}`,
+              inputHash: signal.key,
               result: signal.payload,
             })
     }
@@ -67,19 +71,20 @@ export function callReceive(
 /** Waits for the next signal of this name. Undefined after the time. */
 export async function nextSignal(
   { run, signal: closed }: Place,
+  position: string,
   name: string,
   untilMs: number | null,
 ): Promise<Signal | undefined> {
   for (;;) {
     await run.mayBegin()
-    const signal = run.mail.take(name)
+    const signal = run.mail.take(name, position)
     if (signal !== undefined) return signal
     if (untilMs !== null && untilMs <= run.env.nowMs()) return undefined
     await run.wait(untilMs ?? undefined, `signal "${name}"`, closed)
   }
 }
 
-/** @throws WaitTimeoutError, PAYLOAD_INVALID */
+/** @throws WAIT_TIMEOUT, PAYLOAD_INVALID */
 export function received(
   place: Place,
   row: CallRow,
@@ -90,15 +95,7 @@ export function received(
   }: { readonly [Name in keyof ReceiveOptions<unknown>]: ReceiveOptions<unknown>[Name] | undefined },
 ): unknown {
   place.reach(row)
-  if (row.outcome !== 'done') throw new WaitTimeoutError(what, timeoutMs)
+  if (row.outcome !== 'done') throw new HoldfastError('WAIT_TIMEOUT', { subject: what, timeoutMs })
   const payload = decodeValue(row.result)
   return schema === undefined ? payload : checkSchema(what, schema, payload)
-}
-
-/** Up to a hundred years. */
-function isLongDuration(name: string, ms: number): true | string {
-  return (
-    (Number.isFinite(ms) && ms >= 0 && ms <= 3_155_760_000_000) ||
-    `${name} must be a number of milliseconds from 0 to a hundred years, got ${show(ms)}`
-  )
 }
