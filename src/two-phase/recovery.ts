@@ -44,12 +44,20 @@ export function startRecovery(
     autostart,
     signal,
   }
-  const part = background(options, (life) =>
-    every(life, { name: 'recover two-phase transactions', everyMs }, async () => {
+  const part = background(options, (life) => {
+    const finishing = life.activity('finish all two-phase transactions')
+    return every(life, { name: 'recover two-phase transactions', everyMs }, async () => {
       last = await recoverOnce({ ...limits, signal: life.aborting })
       life.started()
+      const absent = last.unreachable[0] ?? last.pending[0]?.participant
+      if (absent === undefined) finishing.succeeded()
+      else {
+        const cause = last.pending.find(({ participant }) => participant === absent)?.error
+        const reason = `participant "${absent}" is not available or has unfinished transactions`
+        finishing.failed(new Error(`${reason}; see "holdfast two-phase list"`, { cause }))
+      }
       if (last.committed + last.rolledBack > 0) life.log.info('two-phase transactions recovered', { ...last })
-    }),
-  )
+    })
+  })
   return Object.defineProperty(part, 'last', { get: () => last, enumerable: true }) as Recovery
 }

@@ -1,0 +1,21 @@
+import { postgres } from 'holdfast/postgres'
+import { createTwoPhase } from 'holdfast/two-phase'
+import { expect, it, vi } from 'vitest'
+import { freshPool } from '../support/postgres.ts'
+import { freshStore } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
+
+it('reports a participant that recovery cannot reach', async () => {
+  await using opened = await freshStore('postgres')
+  await using other = await freshPool()
+  let isUp = false
+  const bank = postgres({ connect: () => (isUp ? other.pool.connect() : Promise.reject(new Error('down'))) })
+  const warn = vi.fn()
+  const twoPhase = createTwoPhase(opened.store, { participants: { bank }, log: { warn, error: warn } })
+  await using recovery = twoPhase.recovery({ everyMs: 50 })
+  await recovery.ready
+  expect(recovery.health()).toMatchObject({ state: 'waiting', lastError: expect.stringContaining('bank') })
+  expect(warn).toHaveBeenCalledOnce()
+  isUp = true
+  await until(() => recovery.health().state === 'working')
+})
