@@ -7,6 +7,7 @@ import { createOutbox, type OutboundMessage } from 'holdfast/outbox'
 import { postgres } from 'holdfast/postgres'
 import { storeQueue } from 'holdfast/store-queue'
 import { allTables } from 'holdfast/tables'
+import type { Pool } from 'pg'
 import { until } from '../lib/clients.ts'
 import { atMost, pairedRatio, quantile, type Sample } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
@@ -104,10 +105,9 @@ async function measure(url: string, { end, count, message }: Scene, scale: numbe
         for (let n = first; n < first + 1_000; n++)
           await outbox.publish(tx, { topic: 't', payload: n, ...message?.(n) })
       })
-    // Warms the process up, and ends when each partition has met its blocked work once.
+    // Ends when each partition has met its blocked work once.
     await sendHealthy(200)
-    await pool.query('update holdfast_outbox_later set due_at_ms = due_at_ms - $1', [HOUR_MS])
-    outbox.committed()
+    await makeDue(pool)
     return quantile(await sendHealthy(Math.round(1_000 * scale)), 0.99)
   } finally {
     await consumer?.stop()
@@ -116,4 +116,13 @@ async function measure(url: string, { end, count, message }: Scene, scale: numbe
     await store.close()
     await pool.end()
   }
+}
+
+/** Returns at the moment when all delayed messages are due. The database has finished with the update by then. */
+async function makeDue(pool: Pool): Promise<void> {
+  const dueAtMs = Date.now() + 4_000
+  const { rowCount } = await pool.query('update holdfast_outbox_later set due_at_ms = $1', [dueAtMs])
+  if (rowCount === 0) return
+  await pool.query('vacuum holdfast_outbox_later')
+  await sleep(Math.max(0, dueAtMs - Date.now()))
 }

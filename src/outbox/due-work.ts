@@ -24,7 +24,7 @@ export const DUE_POLL_MS = 1_000
 /** Delayed messages that one transaction makes ready. */
 const MOVE_MAX = 100
 
-/** The rest after a retry that achieved nothing, as a multiple of its duration. */
+/** The rest after a full portion, or after a retry that achieved nothing, as a multiple of its duration. */
 const REST_FACTOR = 4
 
 /** The longest rest, and the longest time for which a slow retry delays those of other partitions. */
@@ -104,18 +104,24 @@ export class DueWork {
     }
     this.#restUntilMs = nowMs + REST_MAX_MS
     void this.#publisher.retry(partition).then((hasAdvanced) => {
-      const endMs = this.#now()
-      this.#restUntilMs = hasAdvanced ? 0 : endMs + Math.min(REST_FACTOR * (endMs - nowMs), REST_MAX_MS)
+      this.#restUntilMs = hasAdvanced ? 0 : this.#now() + this.#restMs(nowMs)
     })
   }
 
   async #move(partition: Partition, dueAtMs: number): Promise<void> {
     const { store, outbox, bell } = this.#context
     if (!partition.isOpen || partition.lastMovedId !== undefined || !this.#isDue(dueAtMs)) return
-    partition.lastMovedId = await moveDue(store, { name: outbox.name, partition: partition.id })
+    const startedMs = this.#now()
+    const ids = await moveDue(store, { name: outbox.name, partition: partition.id })
+    partition.lastMovedId = ids.at(-1)
     await failpoint('outbox.relay.moved')
     partition.dirty = true
     bell.ring()
+    if (ids.length === MOVE_MAX) await store.clock.sleep(this.#restMs(startedMs))
+  }
+
+  #restMs(startedMs: number): number {
+    return Math.min(REST_FACTOR * (this.#now() - startedMs), REST_MAX_MS)
   }
 
   /** Returns true if the time has come. Otherwise it asks for a round at that time. */
@@ -132,9 +138,9 @@ export class DueWork {
 
 /**
  * Makes the first delayed messages ready that are due, in the order of their times. Skips rows that another relay is
- * moving. Returns the id of the last message.
+ * moving. Returns the ids of the messages.
  */
-export function moveDue(store: Store, { name, partition }: PartitionName): Promise<string | undefined> {
+export function moveDue(store: Store, { name, partition }: PartitionName): Promise<string[]> {
   const { dialect } = store
   const later = store.table('outbox_later')
   const lock = sql`select id, message_id from ${later} where partition_no = ${partition} and name = ${name}
@@ -142,7 +148,7 @@ export function moveDue(store: Store, { name, partition }: PartitionName): Promi
   return store.transaction(
     async (tx) => {
       const due = await tx.query<{ id: SqlValue; message_id: string }>(replanned(lock))
-      if (due.length === 0) return undefined
+      if (due.length === 0) return []
       const ids = due.map(({ id }) => id)
       const rows = sql`from ${later} where ${dialect.isOneOf(sql`id`, 'bigint', ids)}`
       await tx.execute(
@@ -152,7 +158,7 @@ export function moveDue(store: Store, { name, partition }: PartitionName): Promi
       )
       await failpoint('outbox.relay.moving')
       await tx.execute(replanned(sql`delete ${rows}`))
-      return due.at(-1)?.message_id
+      return due.map((row) => row.message_id)
     },
     { isolation: 'read-committed', timeoutMs: 10_000 },
   )
