@@ -16,7 +16,7 @@ export interface InKeyOrderOptions {
  */
 export async function publishInKeyOrder(
   batch: readonly Message[],
-  send: (message: Message) => Promise<PublishResult>,
+  send: (message: Message) => PublishResult | Promise<PublishResult>,
   { inFlightMax, signal }: InKeyOrderOptions,
 ): Promise<PublishResult[]> {
   const results: (PublishResult | undefined)[] = batch.map(() => undefined)
@@ -27,14 +27,18 @@ export async function publishInKeyOrder(
     for (let lane = lanes[next++]; lane !== undefined; lane = lanes[next++]) {
       for (const i of lane) {
         if (signal.aborted) return
-        const result = await send(batch[i] as Message)
+        const sent = send(batch[i] as Message)
+        const result = sent instanceof Promise ? await sent : sent
         results[i] = result
         if (result.kind !== 'stored') break
       }
     }
   }
 
-  await Promise.all(Array.from({ length: Math.min(inFlightMax, lanes.length) }, work))
+  const workers: Promise<void>[] = []
+  while (workers.length < inFlightMax && next < lanes.length) workers.push(work())
+  await Promise.all(workers)
+  if (!results.includes(undefined)) return results as PublishResult[]
   const untried: PublishResult = {
     kind: 'unknown',
     error: signal.aborted ? signal.reason : new HoldfastError('MESSAGE_NOT_SENT', undefined),

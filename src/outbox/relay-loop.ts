@@ -41,6 +41,10 @@ const WAIT_MAX_MS = 60_000
  */
 const READ_EVERY_MS = 2
 
+/** Replaces `READ_EVERY_MS` after a read that found `SEVERAL` rows: under load, reads compete with the publishers. */
+const BUSY_READ_EVERY_MS = 4
+
+const SEVERAL = 8
 const FEW = 100
 
 /** Calls of SQLite are synchronous. A relay with a backlog would never let timers and requests run by itself. */
@@ -378,7 +382,7 @@ export class RelayLoop implements LocalRelay {
     const chunks = await this.#reader.read()
     const found = chunks.reduce((sum, { rows }) => sum + rows.length, 0)
     const isFew = found < Math.min(FEW, this.#context.options.batchSize)
-    this.#nextReadAtMs = isFew ? startedMs + READ_EVERY_MS : 0
+    this.#nextReadAtMs = isFew ? startedMs + (found < SEVERAL ? READ_EVERY_MS : BUSY_READ_EVERY_MS) : 0
     for (const chunk of chunks) void this.#publisher.send(chunk)
     return chunks
   }

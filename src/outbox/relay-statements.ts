@@ -79,7 +79,8 @@ export function readReady(store: Store, request: ReadRequest): Sql {
   const from = sql`from ${store.table('outbox')}`
   const except = exceptions(store, request.except)
   const lane = sql`select 1 from ${store.table('outbox_lane')} as l where l.lane = ${KEY_LANE} || message_key and l.name = ${name}`
-  const columns = sql`${READ_COLUMNS}, (${lane}) as is_behind`
+  // The database evaluates EXISTS once, so the usual read without lanes needs no search per row.
+  const columns = sql`${READ_COLUMNS}, case when exists (select 1 from ${store.table('outbox_lane')}) then (${lane}) end as is_behind`
   if (!dialect.lateral) {
     const among = dialect.isOneOf(sql.ident('partition_no'), 'integer', partitions)
     return sql`select ${columns} ${from} where name = ${name} and ${among}${except} order by sequence limit ${limit}`

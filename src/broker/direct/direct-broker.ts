@@ -52,26 +52,25 @@ export function directBroker(options: DirectBrokerOptions): Broker {
   /** Calls that did not end in time, by key, or by id for messages without a key. */
   const late = new Set<string>()
 
-  async function call(message: Message, publishing: AbortSignal): Promise<PublishResult> {
-    const name = message.key === null ? `id ${message.id}` : `key ${message.key}`
-    if (late.has(name)) return { kind: 'refused', error: new HoldfastError('HANDLER_TIMEOUT', { timeoutMs }) }
+  /** Returns no promise if the function is synchronous. */
+  function call(message: Message, publishing: AbortSignal): PublishResult | Promise<PublishResult> {
+    if (late.size > 0 && late.has(nameOf(message)))
+      return toRefusal(new HoldfastError('HANDLER_TIMEOUT', { timeoutMs }))
     const context = new CallContext(publishing)
     try {
       const returned = handle(message, context)
-      if (isPromiseLike(returned)) {
-        const ended = Promise.resolve(returned)
-        await within(clock, timeoutMs, ended, () => {
-          const error = new HoldfastError('HANDLER_TIMEOUT', { timeoutMs })
-          late.add(name)
-          const forget = (): boolean => late.delete(name)
-          ended.then(forget, forget)
-          context.abort(error)
-          return error
-        })
-      }
-      return STORED
+      if (!isPromiseLike(returned)) return STORED
+      const ended = Promise.resolve(returned)
+      return within(clock, timeoutMs, ended, () => {
+        const error = new HoldfastError('HANDLER_TIMEOUT', { timeoutMs })
+        late.add(nameOf(message))
+        const forget = (): boolean => late.delete(nameOf(message))
+        ended.then(forget, forget)
+        context.abort(error)
+        return error
+      }).then(() => STORED, toRefusal)
     } catch (error) {
-      return { kind: 'refused', error, isFinal: isHoldfastError(error, 'MESSAGE_INVALID') }
+      return toRefusal(error)
     }
   }
 
@@ -81,7 +80,7 @@ export function directBroker(options: DirectBrokerOptions): Broker {
     timeoutMs,
     publish: async (batch, { signal }) => {
       signal.throwIfAborted()
-      const send = (message: Message): Promise<PublishResult> => call(message, signal)
+      const send = (message: Message) => call(message, signal)
       return orAbort(publishInKeyOrder(batch, send, { inFlightMax: concurrency, signal }), signal)
     },
     subscribe: () =>
@@ -93,6 +92,14 @@ export function directBroker(options: DirectBrokerOptions): Broker {
     close: async () => {},
     [Symbol.asyncDispose]: async () => {},
   }
+}
+
+function nameOf({ key, id }: Message): string {
+  return key === null ? `id ${id}` : `key ${key}`
+}
+
+function toRefusal(error: unknown): PublishResult {
+  return { kind: 'refused', error, isFinal: isHoldfastError(error, 'MESSAGE_INVALID') }
 }
 
 /** Creates its signal only if the function asks for it. */
