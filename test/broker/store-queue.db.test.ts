@@ -86,11 +86,15 @@ describe.each(Object.entries(kinds))('store queue on %s', (kind, make) => {
   it('refuses to work with another number of partitions than the topic was made with', async () => {
     await open().publish([message('1')], { signal })
     const wrong = open({ partitions: 3 })
-    await expect(wrong.publish([message('2')], { signal })).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
+    const other = { ...message('3'), topic: 'other', key: 'other' }
+    expect(await wrong.publish([message('2'), other], { signal })).toMatchObject([
+      { kind: 'refused', error: { cause: { code: 'CONFIG_INVALID' } } },
+      { kind: 'stored' },
+    ])
     await expect(
       wrong.subscribe({ topic: 't', group: 'g', partition: 0, prefetch: 1 }, () => {}),
     ).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
-    expect(await storedIds()).toEqual(['1'])
+    expect(await storedIds()).toEqual(['1', '3'])
   })
 
   it('counts offsets above 2^31 and 2^53 exactly', async () => {

@@ -6,7 +6,7 @@ import type { OwnTransaction } from '../../store/transaction.ts'
 import type { Message, Publisher, PublishResult } from '../broker.ts'
 import { checkMessage } from '../check.ts'
 import { partitionOfMessage } from '../partition.ts'
-import { neverAccepted } from '../refused.ts'
+import { neverAccepted, refused } from '../refused.ts'
 import { append, isPartitionGone, type Placed } from './append.ts'
 import type { Topics } from './topics.ts'
 
@@ -74,10 +74,20 @@ export async function publishBatch(
       call.onStored(await store(wanted.map((i) => batch[i] as Message)))
       for (const i of wanted) results[i] = STORED
     } catch (error) {
-      if (!isAboutAValue(error)) {
+      // The topic has another number of partitions. Messages of other topics must not wait for the operator.
+      const isTopicRefused = isHoldfastError(error, 'CONFIG_INVALID')
+      if (!isTopicRefused && !isAboutAValue(error)) {
         ended = error
         if (isHoldfastError(error) && error.outcome !== 'not-applied')
           for (const i of wanted) results[i] = { kind: 'unknown', error }
+        return
+      }
+      if (isTopicRefused && new Set(wanted.map((i) => batch[i]?.topic)).size === 1) {
+        const result = refused('store-queue', error.message, { cause: error })
+        for (const i of wanted) {
+          results[i] = result
+          stopped.add(batch[i] as Message, i)
+        }
         return
       }
       const [only] = wanted
