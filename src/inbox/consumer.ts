@@ -149,7 +149,8 @@ async function requireTables(store: Store, signal: AbortSignal): Promise<void> {
       for (const set of [leaseTables, effectTables, deadLetterTables, inboxTables])
         await requireRevision(tx, set)
     },
-    { readOnly: true, signal },
+    // Limited, so that a database that does not reply is reported.
+    { readOnly: true, signal, timeoutMs: 5_000 },
   )
 }
 

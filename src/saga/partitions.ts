@@ -5,6 +5,7 @@ import { raiseEpoch } from '../lease/raise-epoch.ts'
 import type { Store } from '../store/store.ts'
 import type { Life } from '../worker/background.ts'
 import { type LeasedPart, runPartitions } from '../worker/run-partitions.ts'
+import { runTogether } from '../worker/run-together.ts'
 import { release } from './claim.ts'
 import { emptyQueue } from './flow.ts'
 import type { Guard } from './journal-statements.ts'
@@ -50,12 +51,13 @@ export class Partitions {
   }
 
   /** Holds partitions until the runner stops, then waits for their sagas and releases them. */
-  async run(): Promise<void> {
+  async run(running: Life): Promise<void> {
     const { sagas, ttlMs } = this.#options
     for (const { name } of sagas) this.#pending.add(scopeOf(name))
-    await Promise.all(
-      sagas.map(({ name }) => {
-        const life = { ...this.#life, started: () => void this.#pending.delete(scopeOf(name)) }
+    await runTogether(
+      running,
+      ...sagas.map(({ name }) => (inner: Life) => {
+        const life = { ...inner, started: () => void this.#pending.delete(scopeOf(name)) }
         return runPartitions(life, this.#store, {
           scope: scopeOf(name),
           names: partitionsOf(name),
