@@ -1,6 +1,6 @@
 /** The statements of the journal. Each writes the rows of many sagas under the epochs of their partitions. */
-import type { InsertColumn } from '../store/dialect.ts'
-import { type Sql, type SqlValue, sql } from '../store/sql.ts'
+import type { Dialect, InsertColumn } from '../store/dialect.ts'
+import { Sql, type SqlPart, type SqlValue, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { SyncTransaction, Transaction, TransactionBase } from '../store/transaction.ts'
 import { type CallRow, type NewSaga, type SagaChange, STAGE, scopeOfPartition } from './rows.ts'
@@ -134,7 +134,7 @@ const UNLESS_TAKEN = sql.raw(`on conflict (id) do update set incarnation = curre
   where current.incarnation = excluded.incarnation returning id, incarnation, started_at_ms`)
 
 export function startStatement(store: Store, sagas: readonly NewSaga[]): Sql {
-  const rows = store.dialect.rowsAs('g', START, sagas.map(startValues))
+  const rows = rowsOf(store.dialect, 'g', START, sagas.map(startValues))
   return sql`insert into ${store.table('saga')} as current (${START_NAMES}) ${selectStarts(store, rows)} ${UNLESS_TAKEN}`
 }
 
@@ -196,7 +196,7 @@ function selectAhead(
     ),
   )
   if (rows.length === 0) return undefined
-  return sql`select p.incarnation from ${dialect.rowsAs('p', PREMISE, rows)} where case when p.position is null
+  return sql`select p.incarnation from ${rowsOf(dialect, 'p', PREMISE, rows)} where case when p.position is null
     then (select s.incarnation = p.incarnation and s.held_epoch is not null from ${table('saga')} as s where s.id = p.id)
     else (select (c.stage, c.attempts) >= (p.stage, p.attempts) from ${table('saga_call')} as c
       where c.incarnation = p.incarnation and c.position = p.position) end is not true`
@@ -214,6 +214,8 @@ const NOTHING = sql.raw('')
 function selectHeld({ dialect, table }: Store, batch: readonly { readonly guard: Guard }[]): Sql {
   const names = [...new Set(batch.map(({ guard }) => guard.partition))]
   const scopes = [...new Set(names.map(scopeOfPartition))]
+  if (names.length === 1)
+    return sql`select name, epoch from ${table('lease')} where scope = ${scopes[0] as string} and name = ${names[0] as string}`
   return sql`select name, epoch from ${table('lease')} where ${dialect.isOneOf(sql.ident('scope'), 'text', scopes)}
     and ${dialect.isOneOf(sql.ident('name'), 'text', names)}`
 }
@@ -257,11 +259,35 @@ function guarded(
   const rows = batch.flatMap((written) =>
     valuesOf(written).map((values) => [written.guard.partition, written.guard.epoch, ...values]),
   )
-  return store.dialect.rowsAs('g', [...GUARD, ...list], rows)
+  return rowsOf(store.dialect, 'g', [...GUARD, ...list], rows)
 }
 
+/** The names are constants of this file. */
 const columnsOf = (list: readonly InsertColumn[]): Sql =>
-  sql.join(list.map((c) => sql`g.${sql.ident(c.name)}`))
+  sql.raw(list.map(({ name }) => `g."${name}"`).join(', '))
+
+/**
+ * Passes a single row as plain values. PostgreSQL expects ten rows in an array, so it would find its cached plan too
+ * expensive and plan each commit of a lone saga again.
+ */
+function rowsOf(
+  dialect: Dialect,
+  alias: 'g' | 'p',
+  list: readonly InsertColumn[],
+  rows: readonly SqlValue[][],
+): Sql {
+  const [only] = rows
+  if (rows.length > 1 || only === undefined || !dialect.writableCte) return dialect.rowsAs(alias, list, rows)
+  const parts: SqlPart[] = [{ kind: 'text', text: '(select ' }]
+  list.forEach(({ name, type }, i) => {
+    const end = i < list.length - 1 ? ', ' : `) as ${alias}`
+    parts.push(
+      { kind: 'value', value: only[i] ?? null },
+      { kind: 'text', text: `::${type} as "${name}"${end}` },
+    )
+  })
+  return new Sql(parts)
+}
 
 /** A lease, or without an epoch: an incarnation that is `started` or `ahead`. */
 interface HeldRow {
@@ -321,7 +347,7 @@ export async function writeCall(
   const { store } = tx
   const { dialect } = store
   const { guard, incarnation } = author
-  const rows = dialect.rowsAs('g', CALL, [callValues(incarnation, row)])
+  const rows = rowsOf(dialect, 'g', CALL, [callValues(incarnation, row)])
   const insert = (join: Sql): Sql =>
     sql`insert into ${store.table('saga_call')} as current (${sql.names(CALL)})
       select ${columnsOf(CALL)} from ${rows}${join} where 1 = 1 ${FORWARD} returning position`
