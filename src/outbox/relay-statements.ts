@@ -172,7 +172,7 @@ export function isAmong({ dialect }: Store, name: string, rows: readonly RowName
 }
 
 export function deleteMessages(store: Store, name: string, rows: readonly RowName[]): Sql {
-  const names = rows.map((row) => ROW_NAME.map((column) => row[column.name]))
+  const names = rows.map((row) => [row.partition_no, row.sequence, row.published_at_ms, row.message_id])
   return replanned(store.dialect.deleteRows(store.table('outbox'), sql`name = ${name}`, ROW_NAME, names))
 }
 
