@@ -52,6 +52,19 @@ export async function readInFlight(store: Store): Promise<SagasInFlight> {
   )
 }
 
+const ENDED_CHECKED = 10_000
+
+/** Returns the ids of recently ended sagas with a call that may have had its effect and was never settled. */
+export async function readUnsettled(store: Store): Promise<string[]> {
+  const rows = await store.read<{ id: string }>(
+    sql`select s.id from (select id, incarnation from ${store.table('saga')} where ended_at_ms is not null
+        order by ended_at_ms desc limit ${ENDED_CHECKED}) as s
+      where exists (select 1 from ${store.table('saga_call')} as c where c.incarnation = s.incarnation and c.stage = 0
+        and c.kind in ('step', 'transaction', 'two-phase', 'http', 'tcc', 'pivot', 'message', 'child'))`,
+  )
+  return rows.map(({ id }) => id)
+}
+
 async function countInFlight(tx: Pick<TransactionBase, 'store' | 'query'>) {
   const { table, dialect } = tx.store
   const [row] = await tx.query<Record<'in_flight' | 'oldest' | 'oldest_due' | 'unheld' | 'overdue', unknown>>(

@@ -1,4 +1,4 @@
-/** What is sent to sagas. One statement per function. */
+/** Signals and requests to sagas. One statement per function. */
 import { createHash, randomUUID } from 'node:crypto'
 import { sql } from '../store/sql.ts'
 import type { Transaction } from '../store/transaction.ts'

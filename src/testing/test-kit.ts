@@ -12,7 +12,7 @@ export interface TestKit {
   afterEach(hook: () => Promise<void> | void): unknown
 }
 
-/** What a suite is given first. @throws CONFIG_INVALID */
+/** Checks the first arguments of a suite. @throws CONFIG_INVALID */
 export function checkSuite(
   subject: string,
   kit: unknown,

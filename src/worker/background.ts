@@ -51,7 +51,7 @@ export interface BackgroundOptions {
   readonly signal?: AbortSignal | undefined
 }
 
-/** What a part sees of its life. */
+/** The signals, clock and log of a running part. */
 export interface Life {
   /** Fires if the part must accept no new work. */
   readonly stopping: AbortSignal

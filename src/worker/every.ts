@@ -2,7 +2,7 @@ import { isPermanent } from '../core/errors.ts'
 import { type Life, RETRY_BACKOFF } from './background.ts'
 
 export interface EveryOptions {
-  /** What the work does, as a verb: "delete old effects". */
+  /** The name of the work, as a verb: "delete old effects". */
   readonly name: string
   readonly everyMs: number
   /** Waits for one interval before the first time. */

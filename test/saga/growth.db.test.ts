@@ -2,6 +2,7 @@
 import { type Store, sql } from 'holdfast'
 import { type SagaContext, saga, sagaOperations } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
+import { judgeSagas, readSagaFacts } from '../../src/cli/doctor/sagas.ts'
 import { until } from '../support/wait.ts'
 import { gate, startRunner, stores } from './stores.ts'
 import { addTrigger } from './trace.ts'
@@ -28,6 +29,20 @@ describe.each(stores)('costs on $name', ({ open }) => {
     await using runner = await startRunner(store, [three], { parkAfterMs: 60_000, ttlMs: 60_000 })
     await three.run(store, undefined)
     expect(runner.figures().commits).toBe(commits)
+  })
+
+  it("three steps need 4 commits of the journal after a start in the caller's transaction, and leave nothing unsettled", async () => {
+    await using opened = await open()
+    const { store } = opened
+    const three = saga('three', async (s) => {
+      for (const name of ['a', 'b', 'c']) await s.step(name, () => 1)
+    })
+    await using runner = await startRunner(store, [three], { ttlMs: 60_000 })
+    await (await store.transaction((tx) => three.start(tx, undefined))).result()
+    expect(runner.figures().commits).toBe(4)
+    expect(judgeSagas(await readSagaFacts(store))).toMatchObject([{ check: 'sagas' }])
+    await store.execute(sql`update ${store.table('saga_call')} set stage = 0`)
+    expect(judgeSagas(await readSagaFacts(store))).toMatchObject([{ check: 'sagas-unsettled' }])
   })
 
   it.each([{ concurrency: 20 }, { concurrencyPerKey: 10 }])(

@@ -6,6 +6,7 @@ import { sql } from 'holdfast'
 import { sagaOperations } from 'holdfast/saga'
 import { seededRandom } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
+import { readUnsettled } from '../../src/saga/in-flight.ts'
 import { startFixture } from '../support/process.ts'
 import { until } from '../support/wait.ts'
 import { afterPivot, judge } from './audit.ts'
@@ -192,6 +193,7 @@ async function liveWithKills({ random, programs, at, stores }: Life): Promise<vo
   await untilSettled(stores)
   await last.kill()
   expect(await problemsOf(programs, stores)).toEqual([])
+  expect(await readUnsettled(stores.own)).toEqual([])
 }
 
 async function hasEnded({ own }: ProgramStores): Promise<boolean> {

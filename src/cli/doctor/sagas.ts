@@ -1,12 +1,14 @@
-import { readInFlight, type SagasInFlight } from '../../saga/in-flight.ts'
+import { readInFlight, readUnsettled, type SagasInFlight } from '../../saga/in-flight.ts'
 import type { Store } from '../../store/index.ts'
 import { printAge } from '../age.ts'
 import { type Finding, ok, warning } from './finding.ts'
 
+type SagaFacts = SagasInFlight & { readonly unsettled?: readonly string[] }
+
 /** Undefined when the store has no tables of sagas. */
-export async function readSagaFacts(store: Store): Promise<SagasInFlight | undefined> {
+export async function readSagaFacts(store: Store): Promise<SagaFacts | undefined> {
   try {
-    return await readInFlight(store)
+    return { ...(await readInFlight(store)), unsettled: await readUnsettled(store) }
   } catch (error) {
     if ((error as { code?: string }).code === 'SCHEMA_REVISION') return undefined
     throw error
@@ -14,9 +16,9 @@ export async function readSagaFacts(store: Store): Promise<SagasInFlight | undef
 }
 
 /** Pure. */
-export function judgeSagas(facts: SagasInFlight | undefined): Finding[] {
+export function judgeSagas(facts: SagaFacts | undefined): Finding[] {
   if (facts === undefined) return []
-  const { inFlight, stuck, unheld, overdue, stuckSagas } = facts
+  const { inFlight, stuck, unheld, overdue, stuckSagas, unsettled = [] } = facts
   const findings: Finding[] = []
   const [first] = stuckSagas
   if (first !== undefined) {
@@ -43,6 +45,15 @@ export function judgeSagas(facts: SagasInFlight | undefined): Finding[] {
         'sagas-overdue',
         `sagas that have been due for more than a minute, but that their runner has not loaded: ${overdue}`,
         'the runner has no room or cannot reach the store; see its log and its option `concurrency`',
+      ),
+    )
+  }
+  if (unsettled.length > 0) {
+    findings.push(
+      warning(
+        'sagas-unsettled',
+        `sagas that have ended although the outcome of a step is unknown: ${unsettled.length}, for example "${unsettled[0]}"`,
+        'find the step with "holdfast sagas show", and check at its service whether it took effect',
       ),
     )
   }
