@@ -50,7 +50,8 @@ export class Deleter {
   /** Excludes `rows` from all further reads, and deletes them soon. */
   add(partition: Partition, rows: readonly ReadyRow[]): void {
     // Only the names, so that the payloads do not stay in memory until the delete.
-    const names = rows.map(({ partition_no, sequence, message_id, published_at_ms }) => ({
+    const names = rows.map(({ partition_no, sequence, message_id, published_at_ms, server_run }) => ({
+      server_run,
       partition_no,
       sequence,
       message_id,
@@ -113,7 +114,9 @@ export class Deleter {
   #nextBatch(): Stored[] {
     let taken = 0
     for (let count = 0; taken < this.#queue.length && count < DELETE_MAX; taken++) {
-      count += (this.#queue[taken] as Stored).rows.length
+      const { rows } = this.#queue[taken] as Stored
+      if (rows[0]?.server_run !== this.#queue[0]?.rows[0]?.server_run) break
+      count += rows.length
     }
     return this.#queue.slice(0, taken)
   }

@@ -4,7 +4,7 @@
  *
  * - Delayed messages move to `outbox`. A partition receives the next portion after the relay has read the last one, so a
  *   new message waits behind one portion at most, however many are due.
- * - Retries run one partition at a time, oldest first. A retry that achieves nothing is followed by a rest, so a refused
+ * - Partitions take turns with their retries. A retry that achieves nothing is followed by a rest, so a refused
  *   topic does not occupy the process and the database.
  */
 import { failpoint } from '../core/failpoint.ts'
@@ -12,7 +12,7 @@ import { replanned } from '../store/replanned.ts'
 import { type SqlValue, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Activity } from '../worker/background.ts'
-import type { PartitionName } from './parking.ts'
+import { moveInTransaction, type PartitionName } from './parking.ts'
 import type { Partition } from './partition.ts'
 import type { Publisher } from './publisher.ts'
 import type { RelayContext } from './relay-context.ts'
@@ -41,6 +41,8 @@ export class DueWork {
   #restUntilMs = 0
   #drainStartedMs: number
   #owesRetry = false
+  /** The retries that run now, and when each became due. */
+  readonly #retrying = new Map<Partition, number>()
 
   constructor(context: RelayContext, publisher: Publisher) {
     this.#context = context
@@ -49,9 +51,13 @@ export class DueWork {
     this.#drainStartedMs = this.#now()
   }
 
-  /** False while a round runs, or a retry is waiting that was due when the last drain started. */
+  /** False while a round runs, or while a retry that was due at the start of the last drain has not ended. */
   get isIdle(): boolean {
-    return this.running === undefined && !this.#owesRetry
+    return (
+      this.running === undefined &&
+      !this.#owesRetry &&
+      Math.min(...this.#retrying.values()) > this.#drainStartedMs
+    )
   }
 
   startDrain(): void {
@@ -68,6 +74,7 @@ export class DueWork {
       .then(
         () => this.#activity.succeeded(),
         (error) => {
+          if (context.life.stopping.aborted) return
           context.lastError = error
           context.nextDueAtMs = this.#now() + this.#activity.failed(error)
         },
@@ -87,7 +94,9 @@ export class DueWork {
       const partition = partitions.get(Number(partition_no))
       return partition ? [{ partition, moveAtMs: toTime(delayed_ms), retryAtMs: toTime(parked_ms) }] : []
     })
-    for (const { partition, retryAtMs } of times.sort((a, b) => a.retryAtMs - b.retryAtMs))
+    for (const { partition, retryAtMs } of times.sort(
+      (a, b) => a.partition.retriedAtMs - b.partition.retriedAtMs,
+    ))
       this.#retry(partition, retryAtMs)
     for (const { partition, moveAtMs } of times) await this.#move(partition, moveAtMs)
   }
@@ -95,16 +104,23 @@ export class DueWork {
   #retry(partition: Partition, dueAtMs: number): void {
     const route = partition.parked
     if (!partition.isOpen || route.isBusy) return
-    if (dueAtMs === NEVER) route.publishing.ended()
+    if (dueAtMs === NEVER) route.clear()
     const nowMs = this.#now()
     const readyAtMs = Math.max(dueAtMs, route.pausedUntilMs)
+    // A drain that also ran the retries of its own failures might never end.
+    if (this.#context.options.manual && readyAtMs > this.#drainStartedMs) return
     if (!this.#isDue(Math.max(readyAtMs, this.#restUntilMs))) {
       this.#owesRetry ||= readyAtMs <= this.#drainStartedMs
       return
     }
     this.#restUntilMs = nowMs + REST_MAX_MS
+    partition.retriedAtMs = nowMs
+    this.#retrying.set(partition, readyAtMs)
     void this.#publisher.retry(partition).then((hasAdvanced) => {
       this.#restUntilMs = hasAdvanced ? 0 : this.#now() + this.#restMs(nowMs)
+      this.#retrying.delete(partition)
+      this.#context.nextDueAtMs = 0
+      this.#context.bell.ring()
     })
   }
 
@@ -112,7 +128,7 @@ export class DueWork {
     const { store, outbox, bell } = this.#context
     if (!partition.isOpen || partition.lastMovedId !== undefined || !this.#isDue(dueAtMs)) return
     const startedMs = this.#now()
-    const ids = await moveDue(store, { name: outbox.name, partition: partition.id })
+    const ids = await moveDue(store, { name: outbox.name, partition: partition.id, signal: partition.signal })
     partition.lastMovedId = ids.at(-1)
     await failpoint('outbox.relay.moved')
     partition.dirty = true
@@ -140,26 +156,24 @@ export class DueWork {
  * Makes the first delayed messages ready that are due, in the order of their times. Skips rows that another relay is
  * moving. Returns the ids of the messages.
  */
-export function moveDue(store: Store, { name, partition }: PartitionName): Promise<string[]> {
+export function moveDue(store: Store, at: PartitionName): Promise<string[]> {
+  const { name, partition } = at
   const { dialect } = store
   const later = store.table('outbox_later')
   const lock = sql`select id, message_id from ${later} where partition_no = ${partition} and name = ${name}
     and due_at_ms <= (select ${dialect.nowMs}) order by due_at_ms, id limit ${MOVE_MAX}${dialect.forUpdate({ skipLocked: dialect.skipLocked })}`
-  return store.transaction(
-    async (tx) => {
-      const due = await tx.query<{ id: SqlValue; message_id: string }>(replanned(lock))
-      if (due.length === 0) return []
-      const ids = due.map(({ id }) => id)
-      const rows = sql`from ${later} where ${dialect.isOneOf(sql`id`, 'bigint', ids)}`
-      await tx.execute(
-        replanned(
-          sql`insert into ${store.table('outbox')} (${MOVED_COLUMNS}) select ${MOVED_COLUMNS} ${rows} order by due_at_ms, id`,
-        ),
-      )
-      await failpoint('outbox.relay.moving')
-      await tx.execute(replanned(sql`delete ${rows}`))
-      return due.map((row) => row.message_id)
-    },
-    { isolation: 'read-committed', timeoutMs: 10_000 },
-  )
+  return moveInTransaction(store, at, async (tx) => {
+    const due = await tx.query<{ id: SqlValue; message_id: string }>(replanned(lock))
+    if (due.length === 0) return []
+    const ids = due.map(({ id }) => id)
+    const rows = sql`from ${later} where ${dialect.isOneOf(sql`id`, 'bigint', ids)}`
+    await tx.execute(
+      replanned(
+        sql`insert into ${store.table('outbox')} (${MOVED_COLUMNS}) select ${MOVED_COLUMNS} ${rows} order by due_at_ms, id`,
+      ),
+    )
+    await failpoint('outbox.relay.moving')
+    await tx.execute(replanned(sql`delete ${rows}`))
+    return due.map((row) => row.message_id)
+  })
 }

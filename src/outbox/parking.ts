@@ -7,7 +7,9 @@
  *
  * - A key without a lane is published from `outbox`. A refusal opens its lane.
  * - While the lane exists, the relay parks each further message of the key when it reads it.
- * - When the lane is due, the relay publishes its first messages. The transaction that empties the lane deletes it.
+ * - When the lane is due, the relay publishes its first message. After a success the lane flows: its time is 0, so it goes
+ *   ahead of lanes that keep failing, with many messages at a time.
+ * - The transaction that empties the lane deletes it.
  *
  * Invariant: each parked message has a lane. Both transactions lock the lane before they change its messages. Without
  * the lock, one could delete a lane that looks empty while the other adds a message, which would never be published.
@@ -26,6 +28,7 @@ import {
   isAmong,
   KEY_LANE,
   MOVED_COLUMNS,
+  nameColumns,
   nameOfRow,
   READ_COLUMNS,
   type ReadyRow,
@@ -38,10 +41,30 @@ import { sourceOf } from './tables.ts'
 export interface PartitionName {
   readonly name: string
   readonly partition: number
+  /** Fires if the relay loses the partition. */
+  readonly signal?: AbortSignal
 }
 
-/** Each statement must see the changes of the transaction that held the lane's lock before. */
-const OPTIONS = { isolation: 'read-committed', timeoutMs: 10_000 } as const
+const TIMEOUT_MS = 10_000
+
+/**
+ * Runs a transaction that moves messages of a partition. Each statement sees the changes of the previous holder of a lock.
+ * The server limits it too: the locks of a suspended process would otherwise stop the relay that takes over.
+ */
+export function moveInTransaction<T>(
+  store: Store,
+  { signal }: PartitionName,
+  work: (tx: Transaction) => Promise<T>,
+): Promise<T> {
+  const { limitSilence } = store.dialect
+  return store.transaction(
+    async (tx) => {
+      if (limitSilence !== undefined) await tx.query(limitSilence(TIMEOUT_MS))
+      return work(tx)
+    },
+    { isolation: 'read-committed', timeoutMs: TIMEOUT_MS, ...(signal && { signal }) },
+  )
+}
 
 /** The lane for a message, and the wait before the lane's next attempt. */
 type Placement = Pick<Failure, 'row' | 'attempts' | 'delayMs'> & { readonly lane: string }
@@ -55,7 +78,7 @@ export function park(
   at: PartitionName,
   { failures, behind }: { readonly failures: readonly Failure[]; readonly behind: readonly ReadyRow[] },
 ): Promise<readonly Failure[]> {
-  return store.transaction(async (tx) => {
+  return moveInTransaction(store, at, async (tx) => {
     const isCurrent = await lockRows(tx, at, [...failures.map(({ row }) => row), ...behind])
     const failed = failures.filter(({ row }) => isCurrent(row))
     const waiting = behind.filter(isCurrent)
@@ -71,7 +94,7 @@ export function park(
     await failpoint('outbox.relay.failures.removed')
     await storeDeadLetters(tx, at, failed)
     return failed
-  }, OPTIONS)
+  })
 }
 
 /** The result of an attempt at parked messages. */
@@ -88,8 +111,8 @@ export function storeRetry(
   at: PartitionName,
   { lanes, stored, failures }: RetryResult,
 ): Promise<readonly Failure[]> {
-  return store.transaction(async (tx) => {
-    // A lane that has advanced is due again, behind the lanes that are due already.
+  return moveInTransaction(store, at, async (tx) => {
+    // A lane that has advanced flows, unless its next message has failed.
     const delays = new Map<string, number>()
     for (const row of [...stored, ...failures.map(({ row }) => row)]) delays.set(row.lane as string, 0)
     for (const { lane, delayMs } of failures.flatMap(toPlacement)) delays.set(lane, delayMs)
@@ -106,19 +129,42 @@ export function storeRetry(
     await tx.execute(deleteEmptyLanes(store, at, [...all.keys()]))
     await tx.execute(postponeLanes(store, at, delays))
     return failed
-  }, OPTIONS)
+  })
+}
+
+/** Limits of one retry. Small, because new messages share the process and the database with it. */
+const RETRY_LANES_MAX = 50
+const RETRY_MESSAGES_MAX = 200
+
+/** Returns lanes that are due, and the messages for their next attempt. */
+export async function readRetry(
+  store: Store,
+  at: PartitionName,
+  batchSize: number,
+): Promise<{ lanes: string[]; rows: ReadyRow[] }> {
+  const limit = Math.min(RETRY_MESSAGES_MAX, batchSize)
+  const due = await store.read<{ lane: string; due_at_ms: SqlValue }>(
+    readDueLanes(store, at, Math.min(RETRY_LANES_MAX, limit)),
+  )
+  const lanes = due.map(({ lane }) => lane)
+  const flowing = due.filter((row) => Number(row.due_at_ms) === 0).map(({ lane }) => lane)
+  const failing = lanes.slice(flowing.length)
+  const read = async (some: string[], each: number): Promise<ReadyRow[]> =>
+    some.length === 0 ? [] : store.read<ReadyRow>(readLanes(store, at.name, some, each))
+  const first = await read(flowing, Math.floor((limit - failing.length) / flowing.length))
+  return { lanes, rows: [...first, ...(await read(failing, 1))] }
 }
 
 /** Returns the lanes that have been due longest. */
-export function readDueLanes(store: Store, { name, partition }: PartitionName, limit: number): Sql {
+function readDueLanes(store: Store, { name, partition }: PartitionName, limit: number): Sql {
   return replanned(
-    sql`select lane from ${store.table('outbox_lane')} where partition_no = ${partition} and name = ${name}
+    sql`select lane, due_at_ms from ${store.table('outbox_lane')} where partition_no = ${partition} and name = ${name}
       and due_at_ms <= (select ${store.dialect.nowMs}) order by due_at_ms limit ${limit}`,
   )
 }
 
-/** Returns the first `limit` messages of each lane, in order. Lanes of keys sort first, so they overtake skipped messages. */
-export function readLanes(store: Store, name: string, lanes: readonly string[], limit: number): Sql {
+/** Returns the first `limit` messages of each lane, in order. */
+function readLanes(store: Store, name: string, lanes: readonly string[], limit: number): Sql {
   const parked = store.table('outbox_parked')
   const due = store.dialect.rowsAs(
     'due',
@@ -126,11 +172,11 @@ export function readLanes(store: Store, name: string, lanes: readonly string[], 
     lanes.map((lane) => [lane]),
   )
   const first = sql`from ${parked} where lane = due.id and name = ${name} order by sequence limit ${limit}`
-  const columns = sql`${READ_COLUMNS}, attempts, lane`
+  const columns = sql`${nameColumns(store)}, ${READ_COLUMNS}, attempts, lane`
   return replanned(
     store.dialect.lateral
-      ? sql`select found.* from ${due} cross join lateral (select ${columns} ${first}) as found order by lane, sequence`
-      : sql`select ${columns} from ${due} cross join ${parked} as m where m.rowid in (select rowid ${first}) order by lane, sequence`,
+      ? sql`select found.* from ${due} cross join lateral (select ${columns} ${first}) as found order by sequence`
+      : sql`select ${columns} from ${due} cross join ${parked} as m where m.rowid in (select rowid ${first}) order by sequence`,
   )
 }
 
@@ -155,7 +201,7 @@ async function lockRows(
   const isParked = rows[0]?.lane !== undefined
   const found = await tx.query<RowName & Pick<ReadyRow, 'attempts'>>(
     replanned(
-      sql`select sequence, message_id, published_at_ms${sql.raw(isParked ? ', attempts' : '')}
+      sql`select ${nameColumns(store)}${sql.raw(isParked ? ', attempts' : '')}
         from ${store.table(isParked ? 'outbox_parked' : 'outbox')}
         where ${isAmong(store, name, rows)} order by sequence${store.dialect.forUpdate()}`,
     ),
@@ -182,13 +228,13 @@ function lockLanes(store: Store, at: PartitionName, lanes: readonly string[]): S
 
 function insertLanes(store: Store, { name, partition }: PartitionName, delays: Delays): Sql {
   return sql`insert into ${store.table('outbox_lane')} (lane, name, partition_no, due_at_ms)
-    select given.id, ${name}, ${partition}, ${store.dialect.nowMs} + given.delay_ms from ${delayRows(store, delays)}`
+    select given.id, ${name}, ${partition}, ${dueAtMs(store)} from ${delayRows(store, delays)}`
 }
 
 function postponeLanes(store: Store, at: PartitionName, delays: Delays): Sql {
   return replanned(
     sql`update ${store.table('outbox_lane')}
-      set due_at_ms = ${store.dialect.nowMs} + (select given.delay_ms from ${delayRows(store, delays)} where given.id = lane)
+      set due_at_ms = (select ${dueAtMs(store)} from ${delayRows(store, delays)} where given.id = lane)
       where ${isLane(store, at, [...delays.keys()])}`,
   )
 }
@@ -202,6 +248,10 @@ function deleteEmptyLanes(store: Store, at: PartitionName, lanes: readonly strin
 
 function isLane(store: Store, { name }: PartitionName, lanes: readonly string[]): Sql {
   return sql`name = ${name} and ${store.dialect.isOneOf(sql`lane`, 'text', lanes)}`
+}
+
+function dueAtMs({ dialect }: Store): Sql {
+  return sql`case when given.delay_ms = 0 then 0 else ${dialect.nowMs} + given.delay_ms end`
 }
 
 function delayRows(store: Store, delays: Delays): Sql {

@@ -8,6 +8,7 @@ import { Silences } from './silences.ts'
 /** Carries one batch at a time from a partition to the broker. */
 export class Route {
   readonly publishing: Activity
+  readonly storing: Activity
   readonly silences = new Silences()
   /** True while a batch is at the broker, or its failures are being stored. */
   isBusy = false
@@ -17,6 +18,12 @@ export class Route {
 
   constructor(life: Life) {
     this.publishing = life.activity('publish to the broker')
+    this.storing = life.activity('access parked messages')
+  }
+
+  /** Forgets the failures, because the route has no more messages. */
+  clear(): void {
+    for (const activity of [this.publishing, this.storing]) if (activity.failures > 0) activity.ended()
   }
 
   /** The signal for the next call of the broker. */
@@ -52,6 +59,8 @@ export class Partition implements LeasedPart {
   readonly deleting = new Set<RowName>()
   /** The id of the last delayed message that was made ready, until the relay has read it. */
   lastMovedId: string | undefined
+  /** When the last retry started, on the monotonic clock. */
+  retriedAtMs = 0
   readonly #drained = deferred<void>()
   #isLeaving = false
 
@@ -67,10 +76,6 @@ export class Partition implements LeasedPart {
   /** False if the partition is lost or goes to another relay. */
   get isOpen(): boolean {
     return !this.#isLeaving && !this.signal.aborted
-  }
-
-  get isBusy(): boolean {
-    return this.ready.isBusy || this.parked.isBusy
   }
 
   isReadable(nowMs: number): boolean {
@@ -104,9 +109,9 @@ export class Partition implements LeasedPart {
     if (isLost)
       for (const route of [this.ready, this.parked]) {
         route.abandon(this.signal.reason)
-        route.publishing.ended()
+        route.clear()
       }
-    if (this.isBusy) return
+    if (this.ready.isBusy || this.parked.isBusy) return
     if (isLost || (this.#isLeaving && this.deleting.size === 0)) this.#drained.resolve()
   }
 }

@@ -14,7 +14,7 @@ import {
   settle,
   uncountedFailure,
 } from './failures.ts'
-import { park, readDueLanes, readLanes, storeRetry } from './parking.ts'
+import { park, readRetry, storeRetry } from './parking.ts'
 import type { Partition, Route } from './partition.ts'
 import { type Chunk, largeBytes, withPayloads } from './reader.ts'
 import type { RelayContext } from './relay-context.ts'
@@ -23,10 +23,6 @@ import { sourceOf } from './tables.ts'
 
 /** A batch without a reply is abandoned after this time. The next batch is half as large, so a slow broker still succeeds. */
 const REPLY_MS = 30_000
-
-/** Limits of one retry. Small, because new messages share the process and the database with it. */
-const RETRY_LANES_MAX = 50
-const RETRY_MESSAGES_MAX = 200
 
 interface Attempt {
   readonly stored: readonly ReadyRow[]
@@ -61,7 +57,7 @@ export class Publisher {
         partition.dirty = true
         const behind = rowsBehind(rows, attempt)
         if (failures.length + behind.length === 0 || !partition.lease.isHeld()) return
-        const at = { name: context.outbox.name, partition: partition.id }
+        const at = { name: context.outbox.name, partition: partition.id, signal: partition.signal }
         await this.#report(await park(context.store, at, { failures, behind }))
       } finally {
         context.inFlight -= rows.length - stored.length
@@ -73,23 +69,13 @@ export class Publisher {
   /** Publishes the first messages of the lanes that are due. Returns whether any has left its lane. Never rejects. */
   async retry(partition: Partition): Promise<boolean> {
     const { store, outbox, options } = this.#context
-    const at = { name: outbox.name, partition: partition.id }
-    const limit = Math.min(RETRY_MESSAGES_MAX, options.batchSize)
+    const at = { name: outbox.name, partition: partition.id, signal: partition.signal }
     let hasAdvanced = false
     await this.#onRoute(partition, partition.parked, async () => {
-      const due = await store.read<{ lane: string }>(
-        readDueLanes(store, at, Math.min(RETRY_LANES_MAX, limit)),
-      )
-      const lanes = due.map(({ lane }) => lane)
+      const { lanes, rows } = await orAbort(readRetry(store, at, options.batchSize), at.signal)
       if (lanes.length === 0) return
-      const rows = await store.read<ReadyRow>(
-        readLanes(store, at.name, lanes, Math.floor(limit / lanes.length)),
-      )
-      const attempt = await this.#attempt(
-        partition,
-        partition.parked,
-        await withPayloads(this.#context, rows),
-      )
+      const whole = await orAbort(withPayloads(this.#context, rows), at.signal)
+      const attempt = await this.#attempt(partition, partition.parked, whole)
       if (!partition.lease.isHeld()) return
       await this.#report(await storeRetry(store, at, { lanes, ...attempt }))
       hasAdvanced = attempt.stored.length > 0 || attempt.failures.some(({ fate }) => fate === 'dead-letter')
@@ -103,13 +89,13 @@ export class Publisher {
     route.isBusy = true
     try {
       await work()
+      if (route.storing.failures > 0) route.storing.succeeded()
     } catch (error) {
       if (partition.signal.aborted) return
       context.lastError = error
-      route.pausedUntilMs = context.store.clock.monotonic() + context.access.failed(error)
+      route.pausedUntilMs = context.store.clock.monotonic() + route.storing.failed(error)
     } finally {
       partition.published(route)
-      if (route === partition.parked) context.nextDueAtMs = 0
       context.bell.ring()
     }
   }
@@ -128,6 +114,7 @@ export class Publisher {
     let results: readonly PublishResult[]
     try {
       results = await this.#publish(partition, route, rows)
+      if (!Array.isArray(results)) throw new TypeError('the broker did not return a list of results')
       await failpoint('outbox.relay.published')
     } catch (error) {
       if (partition.signal.aborted) return NO_ATTEMPT

@@ -23,6 +23,8 @@ export class Reader {
   readonly #readReady: typeof readReady
   /** The partition at which the next read begins, so that each partition is served first in turn. */
   #turn = 0
+  /** Of the last row that was read. */
+  #serverRun: number | undefined
 
   constructor(context: RelayContext, read: typeof readReady) {
     this.#context = context
@@ -42,14 +44,17 @@ export class Reader {
         name: outbox.name,
         partitions: served.map(({ id }) => id),
         limit: options.batchSize,
-        except: served.flatMap(({ deleting }) => [...deleting]),
+        except: served
+          .flatMap(({ deleting }) => [...deleting])
+          .filter((row) => row.server_run === this.#serverRun),
       }
       const rows = await store.read<ReadyRow>(this.#readReady(store, request))
+      this.#serverRun = rows[0]?.server_run ?? this.#serverRun
       await failpoint('outbox.relay.read')
       const chunks = inOrder(served, rows)
       if (rows.length >= options.batchSize) this.#markRest(served, rows)
       // A failure to publish is over if its messages are gone, for example because an operator has deleted them.
-      else for (const partition of served) if (!chunks.has(partition)) partition.ready.publishing.ended()
+      else for (const partition of served) if (!chunks.has(partition)) partition.ready.clear()
       if (rows.length === 0) counts.emptyReads++
       const found = rows.some(isCut) ? await this.#fetchLarge(served, chunks) : chunks
       const isAll = found === chunks && rows.length < options.batchSize

@@ -17,7 +17,7 @@ export interface RelayContext {
   readonly bell: Bell
   /** The partitions that this relay holds, by number. */
   readonly partitions: Map<number, Partition>
-  /** Reads of the outbox, and writes about messages that the broker refused. */
+  /** Reads of the outbox. */
   readonly access: Activity
   /** Messages in flight: being published, or stored by the broker and not yet deleted. */
   inFlight: number

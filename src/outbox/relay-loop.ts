@@ -176,6 +176,7 @@ export class RelayLoop implements LocalRelay {
     this.#context.nextDueAtMs = 0
     this.#resumeAtMs = 0
     this.#due.startDrain()
+    this.#markAll() // a poll that is running now may have missed the caller's commits
     for (const { ready, parked } of partitions.values()) ready.pausedUntilMs = parked.pausedUntilMs = 0
     this.#pace.lookNow()
     bell.ring()
@@ -280,7 +281,7 @@ export class RelayLoop implements LocalRelay {
           this.#idle !== undefined &&
           this.#context.inFlight === 0 &&
           this.#due.isIdle &&
-          ![...partitions.values()].some(({ isBusy }) => isBusy) &&
+          ![...partitions.values()].some(({ ready }) => ready.isBusy) &&
           (state.readable === 0 || nowMs < state.resumeAtMs)
         )
           this.#endDrain(this.#context.lastError)

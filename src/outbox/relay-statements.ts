@@ -1,6 +1,6 @@
 /** The statements of the relay, one per function. */
 import type { Message } from '../broker/broker.ts'
-import type { InsertColumn } from '../store/dialect.ts'
+import type { Dialect, InsertColumn } from '../store/dialect.ts'
 import { replanned } from '../store/replanned.ts'
 import { type Sql, type SqlValue, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
@@ -15,10 +15,19 @@ export interface RowName {
   readonly sequence: SqlValue
   readonly message_id: string
   readonly published_at_ms: SqlValue
+  /**
+   * The run of the server that returned the row. After a failover the relay publishes its batches again instead of deleting
+   * them, because a store queue in the same database may have lost its copies while the outbox still has the rows.
+   */
+  readonly server_run: number
+}
+
+export function nameColumns({ dialect }: Store): Sql {
+  return sql`sequence, message_id, published_at_ms, ${dialect.serverRun} as server_run`
 }
 
 export function nameOfRow(row: RowName): string {
-  return `${row.sequence}/${row.published_at_ms}/${row.message_id}`
+  return `${row.server_run}/${row.sequence}/${row.published_at_ms}/${row.message_id}`
 }
 
 /** A row of `outbox` or `outbox_parked`. */
@@ -42,7 +51,7 @@ export interface ReadRequest {
   /** In the order in which they are served. */
   readonly partitions: readonly number[]
   readonly limit: number
-  /** Messages that the broker has stored and that are being deleted. */
+  /** Messages that the broker has stored and that are being deleted. All have the same `server_run`. */
   readonly except: readonly RowName[]
 }
 
@@ -56,7 +65,7 @@ export const KEY_LANE = 'key/'
 const LARGE_FROM = 16_384
 
 export const READ_COLUMNS = sql.raw(
-  `sequence, partition_no, published_at_ms, message_id, topic, message_key, headers,
+  `partition_no, topic, message_key, headers,
   case when octet_length(payload) <= ${LARGE_FROM} then payload end as payload,
   case when octet_length(payload) > ${LARGE_FROM} then octet_length(payload) end as large_bytes`,
 )
@@ -80,7 +89,7 @@ export function readReady(store: Store, request: ReadRequest): Sql {
   const except = exceptions(store, request.except)
   const lane = sql`select 1 from ${store.table('outbox_lane')} as l where l.lane = ${KEY_LANE} || message_key and l.name = ${name}`
   // The database evaluates EXISTS once, so the usual read without lanes needs no search per row.
-  const columns = sql`${READ_COLUMNS}, case when exists (select 1 from ${store.table('outbox_lane')}) then (${lane}) end as is_behind`
+  const columns = sql`${nameColumns(store)}, ${READ_COLUMNS}, case when exists (select 1 from ${store.table('outbox_lane')}) then (${lane}) end as is_behind`
   if (!dialect.lateral) {
     const among = dialect.isOneOf(sql.ident('partition_no'), 'integer', partitions)
     return sql`select ${columns} ${from} where name = ${name} and ${among}${except} order by sequence limit ${limit}`
@@ -98,7 +107,7 @@ function exceptions({ dialect }: Store, rows: readonly RowName[]): Sql {
   const matches = ROW_NAME.slice(1).map(({ name, type }) =>
     dialect.isOneOf(sql.ident(name), type, [...new Set(rows.map((row) => row[name]))]),
   )
-  return sql` and not (${sql.join(matches, ' and ')})`
+  return sql` and not (${sql.join(matches, ' and ')} and ${isSameRun(dialect, rows)})`
 }
 
 function served(store: Store, partitions: readonly number[]): Sql {
@@ -140,7 +149,7 @@ export function glance(store: Store, name: string, partitions: readonly number[]
 export function readPayloads(store: Store, name: string, rows: readonly ReadyRow[]): Sql {
   const table = store.table(rows[0]?.lane === undefined ? 'outbox' : 'outbox_parked')
   return replanned(
-    sql`select sequence, message_id, published_at_ms, payload from ${table} where ${isAmong(store, name, rows)}`,
+    sql`select ${nameColumns(store)}, payload from ${table} where ${isAmong(store, name, rows)}`,
   )
 }
 
@@ -171,9 +180,21 @@ export function isAmong({ dialect }: Store, name: string, rows: readonly RowName
   return sql`name = ${name} and ${dialect.isOneOf(sql`partition_no`, 'integer', partitions)} and ${dialect.isOneOf(sql`sequence`, 'bigint', sequences)}`
 }
 
+function isSameRun(dialect: Dialect, rows: readonly RowName[]): Sql {
+  return sql`${dialect.serverRun} = ${rows[0]?.server_run ?? 0}`
+}
+
+/** All rows must have the same `server_run`. */
 export function deleteMessages(store: Store, name: string, rows: readonly RowName[]): Sql {
   const names = rows.map((row) => [row.partition_no, row.sequence, row.published_at_ms, row.message_id])
-  return replanned(store.dialect.deleteRows(store.table('outbox'), sql`name = ${name}`, ROW_NAME, names))
+  return replanned(
+    store.dialect.deleteRows(
+      store.table('outbox'),
+      sql`name = ${name} and ${isSameRun(store.dialect, rows)}`,
+      ROW_NAME,
+      names,
+    ),
+  )
 }
 
 /** Returns the rows with these numbers. With `lock`, it locks them and skips rows that another transaction has locked. */
@@ -181,6 +202,6 @@ export function findRows(store: Store, name: string, rows: readonly RowName[], {
   const { dialect } = store
   const locking = lock ? dialect.forUpdate({ skipLocked: dialect.skipLocked }) : sql``
   return replanned(
-    sql`select sequence, message_id, published_at_ms from ${store.table('outbox')} where ${isAmong(store, name, rows)}${locking}`,
+    sql`select ${nameColumns(store)} from ${store.table('outbox')} where ${isAmong(store, name, rows)}${locking}`,
   )
 }

@@ -71,6 +71,12 @@ export interface Dialect {
     options?: { onConflict?: 'ignore'; returning?: readonly string[] },
   ): Sql
 
+  /** An integer that differs after a restart or a failover. Constant without a server. */
+  readonly serverRun: Sql
+
+  /** Makes the server end this transaction if its process is silent for `ms`. Undefined without a server. */
+  readonly limitSilence: ((ms: number) => Sql) | undefined
+
   /**
    * One statement that deletes the rows of `table` that match `where` and have one of these values of `key`, which
    * with `where` names a unique index. Always by that index, however few rows the planner believes the table has.

@@ -60,6 +60,22 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     expect(await figures()).toMatchObject({ backlog: 3_000, parked: 3_000 })
   })
 
+  it('empties the lane of a key that has recovered ahead of keys that keep failing, and ends the drain', async () => {
+    await publish(1_000, () => ({ key: good }))
+    await publish(500, (n) => ({ key: neighbor(`k${n}`) }))
+    let hasRecovered = false
+    const handle = ({ key }: Message): void => {
+      if (key !== good || !hasRecovered) throw new Error('refused')
+    }
+    await using relay = start(handle, { manual: true })
+    await relay.drainOnce()
+    expect(relay.figures().retries).toBe(501)
+    hasRecovered = true
+    await store.execute(sql`update ${store.table('outbox_lane')} set due_at_ms = 1`)
+    expect(await relay.drainOnce()).toBe(1_000)
+    expect(relay.figures().retries).toBeLessThan(1_500)
+  })
+
   it('sends other keys while a retry does not end', async () => {
     const end = deferred<void>()
     let attempts = 0

@@ -6,6 +6,7 @@ import { describe, expect, it } from 'vitest'
 import { deferred } from '../../src/core/deferred.ts'
 import { HoldfastError } from '../../src/core/errors.ts'
 import { keepState } from '../support/go-back.ts'
+import { openStoreAt } from '../support/store-at.ts'
 import { storeKinds } from '../support/stores.ts'
 import { until } from '../support/wait.ts'
 import { openStore } from './stores.ts'
@@ -61,3 +62,35 @@ describe.each(storeKinds)('an outbox on %s that goes back in time', (kind) => {
     )
   })
 })
+
+// `npm run soak` has real failovers. Here a function of the test replaces the server's start time.
+it.each([1, 2])(
+  'publishes a message again, in order, if the server changes during attempt %i',
+  async (attempt) => {
+    await using opened = await openStore('postgres')
+    await opened.store.execute(`create table started as select now() as at;
+    create function public.pg_postmaster_start_time() returns timestamptz stable language sql as 'select at from started'`)
+    const url = new URL(opened.at)
+    url.searchParams.set('options', '-c search_path=public,pg_catalog')
+    await using replaced = openStoreAt(url.href)
+    const { store } = replaced
+    const outbox = createOutbox(store)
+    const publish = (id: string) =>
+      store.transaction((tx) => outbox.publish(tx, { topic: 't', key: 'k', id, payload: 1 }))
+    const queue: string[] = []
+    let attempts = 0
+    const broker = directBroker({
+      timeoutMs: 600_000,
+      async handle({ id }) {
+        if (++attempts < attempt) throw new Error('refused')
+        if (attempts > attempt) return void queue.push(id)
+        await store.execute("update started set at = at + interval '1 second'") // this copy is lost
+        await publish('second')
+      },
+    })
+    await publish('first')
+    await using _relay = outbox.relay({ broker, ttlMs: 120_000, log: silentLog })
+    await until(async () => (await outbox.figures()).backlog === 0)
+    expect(queue).toEqual(['first', 'second'])
+  },
+)

@@ -62,6 +62,12 @@ const READY = {
 } as ReadyRow
 const PARKED = { ...READY, sequence: 0, message_id: 'm0', lane: 'key/k', attempts: 1 }
 
+beforeAll(async () => {
+  const store = postgres(db.pool)
+  const [run] = await store.read(sql`select ${store.dialect.serverRun} as server_run`)
+  for (const row of [READY, PARKED]) Object.assign(row, run)
+})
+
 interface Promised {
   readonly tasks: (store: Store) => RaceDefinition['tasks']
   readonly invariant?: RaceDefinition['invariant']

@@ -81,6 +81,8 @@ export const postgresDialect: Dialect = {
   insistOnDurability: sql.raw(
     "(select case when current_setting('synchronous_commit') in ('off', 'local', 'remote_write') then set_config('synchronous_commit', 'on', true) end)",
   ),
+  limitSilence: (ms) => sql`select set_config('idle_in_transaction_session_timeout', ${String(ms)}, true)`,
+  serverRun: sql.raw("(select date_part('microseconds', pg_postmaster_start_time())::integer)"),
   isForgetful: undefined,
   notify: {
     send: (channel, payload) => sql`select pg_notify(${channel}, ${payload})`,
