@@ -4,7 +4,6 @@
  * One read runs at a time. Publishes run concurrently, one per partition, and deletes, retries and the moves of delayed
  * messages run beside them. The loop reads after a commit of its own process, after an announcement, and by polling.
  */
-import { setImmediate } from 'node:timers/promises'
 import { aborted, orAbort } from '../core/abort.ts'
 import { Bell } from '../core/bell.ts'
 import { type Deferred, deferred } from '../core/deferred.ts'
@@ -247,7 +246,7 @@ export class RelayLoop implements LocalRelay {
     while (!stopping.aborted) {
       const yieldAtMs = clock.monotonic() + YIELD_EVERY_MS
       while (!stopping.aborted && clock.monotonic() < yieldAtMs) await this.#step(stopping)
-      if (this.#context.store.dialect.singleWriter) await setImmediate()
+      if (this.#context.store.dialect.singleWriter) await new Promise(setImmediate)
     }
   }
 
