@@ -20,7 +20,7 @@ import { realNow } from './virtual.ts'
 
 /** How many schedules a finding with many preemptions is worth. */
 const SHRINK_TRIES = 300
-/** Serial orders in which durations are looked for. Each may take a second. */
+/** So many serial orders are slowed down to find durations. Each may take a second. */
 const SLOWED_ORDERS = 2
 
 interface Planned {
@@ -112,11 +112,14 @@ export class Explorer {
     })
     if (isWrong) return true
     const durations = new Noise()
-    for (const { order, runs } of all.slice(0, SLOWED_ORDERS)) {
-      await learnDurations(durations, runs, this.#steps, async (pauseMs) => {
+    let slowed = 0
+    for (const { order, runs } of all) {
+      const wasSlowed = await learnDurations(durations, runs, this.#steps, async (pauseMs) => {
         const { snapshot } = await this.#run({ kind: 'serial', order, draw: 0, pauseMs })
         return snapshot as Snapshot
       })
+      if (wasSlowed) slowed += 1
+      if (slowed === SLOWED_ORDERS) break
     }
     const { noise, serial, firstRun } = learnSerialRuns(this.#name, this.#names, all, durations)
     this.#serialRuns = serial

@@ -1,5 +1,6 @@
 /** What two runs of one order show to be chance or time, and what remains to be compared. */
 import { describe, expect, it } from 'vitest'
+import { learnDurations } from '../../src/race/durations.ts'
 import { distanceText } from '../../src/race/instants.ts'
 import { mark } from '../../src/race/marks.ts'
 import { learnNoise, Noise, outcomeOf, type Snapshot } from '../../src/race/noise.ts'
@@ -51,6 +52,15 @@ describe('instants', () => {
 
 describe('noise', () => {
   const row = (r: Row['r'], t = 'abo'): Row => ({ t, r })
+
+  it('durations in two rows are found although their sum is the same in each run', async () => {
+    const took = (...ms: number[]) => run(names.map((who, at) => row({ who, ms: ms[at] })))
+    const runs = [took(3, 4), took(3, 4), took(4, 3)]
+    const durations = new Noise()
+    await learnDurations(durations, runs, 4, async (pauseMs) => took(3 + pauseMs, 4 + pauseMs))
+    const { noise } = learnSerialRuns('log', names, [{ order: [0, 1], runs }], durations)
+    expect([...noise.kinds]).toEqual([['abo.ms\n1.0', 'measured']])
+  })
 
   it('a date that depends on the clock is compared by its distance, so that a lost day shows', () => {
     const paid = (at: number, days: number) =>
