@@ -29,7 +29,7 @@ export async function findTables(control: RawClient): Promise<Tables> {
   const tables = rows as Found[]
   const sizes = await sizesOf(control, tables)
   for (const [at, table] of tables.entries())
-    if (sizes.has(table.name) && table.key !== null) await rememberRows(control, table, at)
+    if (sizes.has(table.name)) await rememberRows(control, table, at)
   return {
     statement: tables.map((table, at) => reading(table, at, sizes.get(table.name))).join(' union all '),
     ids: [],
@@ -43,7 +43,7 @@ const ROW_HASH = 'pg_catalog.hashtextextended(row(x.*)::text, 0)'
 async function rememberRows(control: RawClient, table: Found, at: number): Promise<void> {
   // The planner expects a look-up for many rows, and would compile the reading statement in each run.
   await control.query(`set jit = off;
-    create temporary table holdfast_seen_${at} as select ${ROW_HASH} as hash from ${fromOf(table)} x;
+    create temporary table holdfast_seen_${at} as select ${ROW_HASH} as hash, count(*) as copies from ${fromOf(table)} x group by 1;
     create index on holdfast_seen_${at} (hash); analyze holdfast_seen_${at}`)
 }
 
@@ -54,13 +54,23 @@ function reading(table: Found, at: number, size: string | undefined): string {
   if (size === undefined) return all
   const key = table.key === null ? 'row(x.*)' : `row(${table.key.join(', ')})`
   const seen = `select true from pg_temp.holdfast_seen_${at} seen where seen.hash = ${ROW_HASH} limit 1`
-  const isChanged = table.key === null ? IS_NEW : `(${IS_NEW} and (${seen}) is null)`
+  const isExtra = table.key === null ? `(x.tableoid, x.ctid) in (${extraCopies(from, at)})` : 'false'
+  const isChanged = `(${IS_NEW} and ((${seen}) is null or ${isExtra}))`
   const kept = `from ${from} x where not ${isChanged}`
   // Which rows are gone is of interest only if some are.
   return `${all} where ${isChanged} union all
     select ${text(`${table.name} (unchanged)`)}, json_build_object('rows', n, 'keys',
       case when n <> ${size} then (select sum(pg_catalog.hashtext(${key}::text)) ${kept}) end)::text
     from (select count(*) as n ${kept}) kept`
+}
+
+/** Without a key, equal rows may occur several times. Selects the copies beyond the number that the set-up left, new rows last. */
+function extraCopies(from: string, at: number): string {
+  return `select part, place from (
+      select x.tableoid as part, x.ctid as place, ${ROW_HASH} as hash,
+        row_number() over (partition by ${ROW_HASH} order by ${IS_NEW}, x.tableoid, x.ctid) as nth
+      from ${from} x) numbered
+    join pg_temp.holdfast_seen_${at} seen using (hash) where nth > copies`
 }
 
 /** Written after the set-up: `$1` is the number of a transaction that ended then. */

@@ -242,6 +242,21 @@ describe('noise:', () => {
     )
   })
 
+  it.each([
+    ['gets its old value back', 'update point set n = 0 where x = 1', expectClean],
+    ['becomes equal to another row', 'update point set x = 2 where x = 1', expectRace],
+    ['is inserted once more', 'insert into point values (1, 0)', expectRace],
+  ])('a row of a large table without a key that %s', async (_, write, expectVerdict) => {
+    await run('insert into point select x / 2, 0 from generate_series(1, 2000) x')
+    await expectVerdict(
+      two(async () => {
+        if ((await read()) !== '0') return
+        const { rowCount } = await query('update counter set n = 1 where n = 0')
+        await run(rowCount === 0 ? write : 'update point set n = 5 where x = 9')
+      }),
+    )
+  })
+
   it('a random number of the database still has to be the stored one', () =>
     expectRace(
       two(async () => {
