@@ -46,6 +46,8 @@ export class Execution {
   readonly #options: ExecutionOptions
   readonly #names: readonly string[]
   readonly #ground: Ground
+  /** A task may decide by the date even if no compared value shows a date. */
+  #tasksReadDate = false
   #tables: Tables | undefined
   #relations: Relations | undefined
 
@@ -86,7 +88,7 @@ export class Execution {
       this.#relations = await ground.readRelations?.()
     }
     await ground.beforeTasks?.(this.#tables)
-    if (this.readsClock) await this.#nextMillisecond()
+    if (this.readsClock || this.#tasksReadDate) await this.#nextMillisecond()
     const scheduler = new Scheduler({
       names: this.#names,
       bodies: Object.values(tasks).map((task, index) =>
@@ -99,6 +101,7 @@ export class Execution {
       stallMs,
     })
     const run = await scheduler.run(slowly(choose, pauseMs))
+    this.#tasksReadDate ||= run.hasReadDate
     await ground.settle()
     const toMs = Math.max(ground.nowMs(), run.endMs - this.aheadMs)
     const marked = await ground.read(this.#tables)
@@ -120,8 +123,8 @@ export class Execution {
 
   /** A row that the set-up dated with `now()` lies in the past of the tasks, also for a clock without microseconds. */
   async #nextMillisecond(): Promise<void> {
-    const began = Math.floor(this.#ground.nowMs())
-    while (Math.floor(this.#ground.nowMs()) === began) await turn()
+    const nextMs = Math.ceil(this.#ground.nowMs()) + 1
+    while (this.#ground.nowMs() < nextMs) await turn()
   }
 
   async #setUp(): Promise<void> {

@@ -120,11 +120,25 @@ function checkDatabase({ name }: Race, compared: string, used: ReadonlySet<strin
   })
 }
 
-/** By how much the clock of the database is ahead of this machine's. */
+const CLOCK_SAMPLES = 3
+
+/**
+ * Returns by how much the clock of the database is ahead of this machine's. The database reads its clock at an unknown moment
+ * between request and reply, so each sample gives only two bounds. If the clocks provably differ, the upper bound counts: tasks
+ * whose clock is behind would not see that a row of the set-up is due.
+ */
 async function databaseClock(control: RawClient): Promise<number> {
-  const askedMs = wallClock()
-  const { rows } = await control.query('select extract(epoch from pg_catalog.clock_timestamp()) * 1000 as ms')
-  return Number(rows[0].ms) - (askedMs + wallClock()) / 2
+  let [leastMs, mostMs] = [Number.NEGATIVE_INFINITY, Number.POSITIVE_INFINITY]
+  for (let sample = 0; sample < CLOCK_SAMPLES; sample += 1) {
+    const askedMs = wallClock()
+    const { rows } = await control.query(
+      'select extract(epoch from pg_catalog.clock_timestamp()) * 1000 as ms',
+    )
+    // This machine's clock cuts off the rest of a millisecond.
+    leastMs = Math.max(leastMs, Number(rows[0].ms) - (wallClock() + 1))
+    mostMs = Math.min(mostMs, Number(rows[0].ms) - askedMs)
+  }
+  return leastMs <= 0 && mostMs >= 0 ? 0 : mostMs
 }
 
 /** The user's own functions that may write, and views that sort their rows. */

@@ -47,6 +47,8 @@ export interface Run {
   readonly deadlock: readonly WaitEdge[] | undefined
   /** What the latest of the tasks' clocks shows at the end. */
   readonly endMs: number
+  /** True if a task in this thread asked `Date` for the time. */
+  readonly hasReadDate: boolean
   /** Per task: the refusal by the database that ended it; undefined for a task that tried again or went on. */
   readonly refusals: readonly unknown[]
   /** Per task: the state of the transaction in which it returned a connection to its pool. */
@@ -162,6 +164,7 @@ export class Scheduler {
         ),
         deadlock: this.#deadlock,
         endMs: Math.max(...this.#tasks.map(({ clockMs }) => clockMs)),
+        hasReadDate: this.#tasks.some(({ hasReadDate }) => hasReadDate),
         refusals: this.#tasks.map(({ refusal }) => refusal),
         leftOpen: this.#tasks.map(({ leftOpen }) => leftOpen),
         outside: this.#tasks.map(({ outside }) => [...outside]),

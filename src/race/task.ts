@@ -128,6 +128,7 @@ export class Task {
   pausedMs = 0
   /** What the clock shows: the time of the database at the last answer, and the pauses that were skipped. */
   clockMs: number
+  hasReadDate = false
   random: () => number
   /** True once the schedule was given up: its code is led to an end. */
   closed = false
@@ -138,6 +139,12 @@ export class Task {
     this.index = index
     this.random = random
     this.clockMs = clockMs
+  }
+
+  /** Returns the task's `Date.now()`. */
+  readDate(): number {
+    this.hasReadDate = true
+    return Math.floor(this.clockMs)
   }
 
   /** A pause of the task is over. */

@@ -81,17 +81,13 @@ export function standIn(): () => void {
       new Proxy(Real, {
         construct: (target, args, self) => {
           const task = currentTask.getStore()
-          return Reflect.construct(
-            target,
-            args.length === 0 && task ? [Math.floor(task.clockMs)] : args,
-            self,
-          )
+          return Reflect.construct(target, args.length === 0 && task ? [task.readDate()] : args, self)
         },
         get: (target, name) =>
           name === 'now'
             ? () => {
                 const task = currentTask.getStore()
-                return task === undefined ? target.now() : Math.floor(task.clockMs)
+                return task === undefined ? target.now() : task.readDate()
               }
             : Reflect.get(target, name),
       }),

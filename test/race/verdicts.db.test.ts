@@ -1,7 +1,8 @@
 /** Ordinary code with a known verdict: races that hide behind time, ids or missing steps, and correct code that resembles one. */
 import { randomBytes, randomUUID } from 'node:crypto'
+import { setTimeout as delay } from 'node:timers/promises'
 import pg from 'pg'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { explore, type RaceDatabase, type RaceDefinition, race, renderReport } from '../../src/race/index.ts'
 import { type FreshPool, freshPool } from '../support/postgres.ts'
 
@@ -73,6 +74,36 @@ describe('found:', () => {
   it.each(Object.entries(races))('%s', async (_, tasks) => {
     const report = await look(tasks)
     expect(report.finding, renderReport(report)).toBeDefined()
+  })
+})
+
+describe('a job that the set-up made due is due', () => {
+  it('if the time of the database arrives late', async () => {
+    const { query: send } = pg.Client.prototype
+    onTestFinished(() => void Object.assign(pg.Client.prototype, { query: send }))
+    Object.assign(pg.Client.prototype, {
+      query(...args: unknown[]) {
+        const reply = Reflect.apply(send, this, args)
+        return /clock_timestamp/.test(String(args[0])) ? reply.finally(() => delay(300)) : reply
+      },
+    })
+    const report = await look(races['a job that is due at this moment runs twice'] ?? {})
+    expect(report.finding?.preemptions, renderReport(report)).toBe(1)
+  })
+
+  it('in every run, if no row shows a date at the end', async () => {
+    let dueMs = 0
+    let early = 0
+    const setup = async (on: RaceDatabase) => {
+      const { rows } = await on.query('select extract(epoch from clock_timestamp()) * 1000 as ms')
+      dueMs = Number((rows[0] as { ms: string }).ms)
+    }
+    const tasks = two(async () => {
+      if (Date.now() < dueMs) early += 1
+      for (let step = 0; step < 3; step += 1) await query('select 1')
+    })
+    await explore(race('due', { store: db.pool, setup, tasks }))
+    expect(early).toBe(0)
   })
 })
 
