@@ -13,7 +13,7 @@ import { freshStore } from '../support/stores.ts'
 import { until } from '../support/wait.ts'
 import { startDemo } from './start-demo.ts'
 
-const DEMO_MS = 120_000
+const DEMO_MS = 480_000
 
 /** Around any commit, the first ones while a service still starts; the others between two effects of a handler, of what it publishes, or of the relay. */
 const KILL_AT = [

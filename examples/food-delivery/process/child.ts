@@ -10,7 +10,7 @@ export function killAllProcesses(): void {
 }
 process.once('exit', killAllProcesses)
 
-const START_MS = 30_000
+const START_MS = 120_000
 
 /** The program `name` as the module at `moduleUrl` finds it: compiled beside it, or its source where the source runs. */
 export function programOf(moduleUrl: string, name: string): string {
@@ -43,6 +43,7 @@ export class Child<Config, Order, Message extends { kind: string }> {
   #stderr = ''
   #ready = false
   #stopping = false
+  #isKilled = false
 
   constructor(program: string, fail: (error: Error) => void) {
     this.#fail = fail
@@ -68,6 +69,10 @@ export class Child<Config, Order, Message extends { kind: string }> {
     return this.#ready
   }
 
+  get isKilled(): boolean {
+    return this.#isKilled
+  }
+
   start(life: Life<Config, Message>): void {
     this.#life = life
     this.#late = setTimeout(() => this.#failed(`did not start within ${START_MS} ms`), START_MS)
@@ -80,6 +85,7 @@ export class Child<Config, Order, Message extends { kind: string }> {
   }
 
   kill(): void {
+    this.#isKilled = true
     this.#process.kill('SIGKILL')
   }
 

@@ -71,6 +71,11 @@ export class Processes {
     return urls[this.#turn++ % urls.length]
   }
 
+  isReady(index: number): boolean {
+    const child = this.#instances[index]?.child
+    return child?.isReady === true && !child.isKilled
+  }
+
   /** @param index from 0 to `count` - 1 */
   kill(index: number): void {
     const { child, service } = this.#instances[index] as Instance

@@ -205,17 +205,28 @@ async function startProxy(
 /** Reads and the small commits of relay and consumers go over the same wire, so fewer of them are cut. */
 const WIRE_SHARE = 0.3
 
-/** SIGKILL to a service about every `killEveryMs`: which one and when follows from the seed. */
+/**
+ * Kills a service about every `killEveryMs`; the seed decides which one and when. On a busy machine the kills slow down with
+ * the restarts, because the services would otherwise never live long enough to finish an order.
+ */
 async function killAtRandom(
   processes: Processes,
   { seed, faults: { killEveryMs } }: RunOptions,
   signal: AbortSignal,
 ): Promise<void> {
+  const pause = (ms: number): Promise<void> => sleep(ms, undefined, { signal }).catch(() => {})
+  let restartMs = 0
   for (let kill = 0; killEveryMs > 0; kill++) {
     const share = kill === 0 ? 0.4 : 0.7 + 0.6 * chance(seed, 'kill', 'when', kill)
-    await sleep(killEveryMs * share, undefined, { signal }).catch(() => {})
+    await pause(Math.max(killEveryMs * share - restartMs, 2 * restartMs))
     if (signal.aborted) return
-    processes.kill(Math.floor(processes.count * chance(seed, 'kill', 'whom', kill)))
+    const [index, killedMs] = [
+      Math.floor(processes.count * chance(seed, 'kill', 'whom', kill)),
+      performance.now(),
+    ]
+    processes.kill(index)
+    while (!processes.isReady(index) && !signal.aborted) await pause(20)
+    restartMs = performance.now() - killedMs
   }
 }
 

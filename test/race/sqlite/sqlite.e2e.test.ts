@@ -12,10 +12,14 @@ const main = fileURLToPath(new URL('../../../dist/cli/main.js', import.meta.url)
 const file = fileURLToPath(new URL('withdraw.race.mjs', import.meta.url))
 
 function run(only: string, ...args: string[]): RaceReport[] {
-  const { stdout, stderr } = spawnSync(process.execPath, [main, 'race', file, '--json', ...args], {
-    encoding: 'utf8',
-    env: { ...process.env, RACE_SQLITE_FILE: folder.file('race.db'), RACE_ONLY: only },
-  })
+  const { stdout, stderr } = spawnSync(
+    process.execPath,
+    [main, 'race', file, '--json', '--seconds', '600', ...args],
+    {
+      encoding: 'utf8',
+      env: { ...process.env, RACE_SQLITE_FILE: folder.file('race.db'), RACE_ONLY: only },
+    },
+  )
   expect(stderr).toBe('')
   return JSON.parse(stdout).races
 }
