@@ -65,7 +65,7 @@ describe('on PostgreSQL', () => {
       expect.objectContaining({ remedy: 'row lock', result: 'removes' }),
     )
     expect(await everything()).toEqual(before)
-  }, 30_000)
+  })
 
   it('compares a large table by its changes', async () => {
     const rename = (ending: string) => async () => {
@@ -82,7 +82,7 @@ describe('on PostgreSQL', () => {
     expect(await look({ a: remove, b: remove })).toBeDefined()
     const add = () => db.pool.query(`update country set name = name || 'x' where id = 7`).then(() => {})
     expect(await look({ a: add, b: add })).toBeUndefined()
-  }, 30_000)
+  })
 })
 
 it.each([
