@@ -8,7 +8,7 @@ import { StepRefusedError } from 'holdfast/participant'
 import { type AttemptContext, type ForwardContext, type Saga, type SagaContext, saga } from 'holdfast/saga'
 import { seededRandom } from 'holdfast/testing'
 import type { TwoPhase } from 'holdfast/two-phase'
-import { traceAttempt } from './trace.ts'
+import { traceAttempt, traceTransaction } from './trace.ts'
 
 export interface Step {
   /** `both`: one transaction over both stores. */
@@ -292,7 +292,7 @@ async function runNode(
         node.kind === 'own' ? stores.own : stores.other,
         async (tx, context) => {
           misbehave(context.attempt)
-          if (node.kind === 'other') await traceAttempt(stores.own, context)
+          if (node.kind === 'other') await traceTransaction(stores.own, context)
           await note(tx, id, `do ${name}`)
           if (fails === 'lost') throw new Error('the reply is lost')
         },

@@ -22,12 +22,27 @@ export async function recordTrace(store: Store): Promise<void> {
 }
 
 /** Records an attempt, unless another runner has taken over the saga. Such a late attempt is rejected by its participant. */
-export async function traceAttempt(store: Store, { saga, step, key, epoch }: AttemptContext): Promise<void> {
+export async function traceAttempt(
+  store: Pick<Store, 'execute'>,
+  { saga, step, key, epoch }: AttemptContext,
+): Promise<void> {
   const phase = /:(undo|confirm|cancel)$/.exec(key)?.[1] ?? 'do'
   await store.execute(
     sql`insert into trace (incarnation, type, step, kind) select s.incarnation, 'attempt', ${step}, ${phase} from holdfast_saga as s
       join holdfast_lease as l on l.name = s.partition_name where s.id = ${saga} and l.epoch = ${epoch}`,
   )
+}
+
+/**
+ * Records an attempt at a participant's transaction. An abort rolls that transaction back without waiting for its callback, so
+ * the record could arrive after the row that settles the call. An attempt that is aborted during the recording is left out.
+ */
+export async function traceTransaction(store: Store, context: AttemptContext): Promise<void> {
+  const beganAborted = context.signal.aborted
+  await store.transaction(async (tx) => {
+    await traceAttempt(tx, context)
+    if (!beganAborted) context.signal.throwIfAborted()
+  })
 }
 
 interface TraceRow extends Omit<Extract<TraceEvent, { type: 'row' }>, 'type' | 'stage'> {
