@@ -94,9 +94,12 @@ async function keepSubscribed(
     if (!isLost) return
     subscription = undefined
     for (const endMs = performance.now() + WAIT_MS; subscription === undefined && !signal.aborted; ) {
-      subscription = await subscribe().catch(() => undefined)
-      if (subscription === undefined && performance.now() > endMs) return
-      if (subscription === undefined) await sleep(50)
+      try {
+        subscription = await subscribe()
+      } catch (error) {
+        if ((error as { code?: string }).code === 'BROKER_CLOSED' || performance.now() > endMs) return
+        await sleep(50)
+      }
     }
   }
 }

@@ -1,4 +1,5 @@
-export const WAIT_MS = 20_000
+/** Includes the restart of a server, which can take half a minute on a busy machine. */
+export const WAIT_MS = 120_000
 
 export const sleep = (ms: number): Promise<void> => new Promise((resolve) => setTimeout(resolve, ms))
 
