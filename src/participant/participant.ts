@@ -173,7 +173,15 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
   ): Promise<StepOutcome<Result>> {
     checkArguments('participant.transaction', isObject('call', call), isFunction('the work', work))
     try {
-      return await store.transaction((tx) => run(tx, call, (context) => work(tx, context)), given)
+      return await store.transaction(
+        (tx) =>
+          run(tx, call, (context) => {
+            // The barrier's reply can arrive after an abort, when the caller has already compensated the step.
+            given.signal?.throwIfAborted()
+            return work(tx, context)
+          }),
+        given,
+      )
     } catch (error) {
       if (!isRefusal(error) || error.repeated || !isForward(call.phase)) throw error
       await failpoint('participant.refused')

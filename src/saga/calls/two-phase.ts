@@ -88,9 +88,10 @@ async function decideOnce(
   const outcome = await twoPhase(
     withLog,
     (txs) =>
-      barrier.run(txs[withLog.indexOf(log)] as OwnTransaction, { saga, step, phase, epoch }, () =>
-        work(txs.slice(0, stores.length), context),
-      ),
+      barrier.run(txs[withLog.indexOf(log)] as OwnTransaction, { saga, step, phase, epoch }, () => {
+        signal.throwIfAborted()
+        return work(txs.slice(0, stores.length), context)
+      }),
     { signal, attemptOf: attemptOf(context), ...(isolation && { isolation }) },
   )
   return outcome.result
