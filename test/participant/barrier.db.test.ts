@@ -1,6 +1,7 @@
 /** What goes wrong in other barriers, as titles; on both stores. */
 import { type Store, sql } from 'holdfast'
 import { createParticipant, type Participant, type StepCall, StepRefusedError } from 'holdfast/participant'
+import { failpoints } from 'holdfast/testing'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { applied, apply, stores } from '../inbox/stores.ts'
 import type { StoreAt } from '../support/store-at.ts'
@@ -45,6 +46,17 @@ function useStore(open: () => Promise<StoreAt>): { readonly store: Store } {
 
 describe.each(stores)('on $name', ({ open }) => {
   const opened = useStore(open)
+
+  it('does not start the work if the call is aborted while it passes the barrier', async () => {
+    const abort = new AbortController()
+    failpoints.arm('participant.recorded', () => abort.abort(new Error('lost the race')), { times: 1 })
+    let starts = 0
+    const participant = createParticipant(opened.store, { name: 'payment' })
+    const ended = participant.transaction(call('do'), async () => ++starts, { signal: abort.signal })
+    await expect(ended).rejects.toThrow('lost the race')
+    expect(await rows(opened.store)).toEqual([])
+    expect(starts).toBe(0)
+  })
 
   it('null compensation that forgets its mark: the undo of a step that never came leaves one, and the step is refused', async () => {
     const { store } = opened
