@@ -29,6 +29,15 @@ export interface Publisher {
   readonly epoch: bigint
   /** The owner of the lease. If the store of the leases went back in time, two owners can have the same epoch. */
   readonly owner: string
+  readonly origin?: BatchOrigin
+}
+
+/** The database server from which the relay has read a batch. Only a broker that may share this server needs it. */
+export interface BatchOrigin {
+  /** Changes when the server restarts or another server takes over. */
+  readonly serverRun: number
+  /** Asks the outbox's store whether its server is still in this run. */
+  isCurrent(): Promise<boolean>
 }
 
 /**

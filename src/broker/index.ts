@@ -1,4 +1,5 @@
 export type {
+  BatchOrigin,
   Broker,
   Delivery,
   Message,

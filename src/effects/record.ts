@@ -22,6 +22,8 @@ export interface LeaseEpoch {
   readonly epoch: bigint
   /** Compared too if it is given, because an epoch can recur for another owner after the store went back in time. */
   readonly owner?: string
+  /** If it is given, a server that has restarted or taken over since this run refuses the lease. */
+  readonly serverRun?: number
 }
 
 export interface StoredEffect {
@@ -157,7 +159,7 @@ async function insertEffects(
 /** The lock is in the subquery, where it is taken before any row of the list is looked at. */
 function heldLease({ store }: Transaction, lease: LeaseEpoch): Sql {
   return sql`(select epoch from ${store.table('lease')} where scope = ${lease.scope} and name = ${lease.name}
-    and epoch = ${lease.epoch} and ${isOwner(lease)}${store.dialect.forKeyShare}) as held`
+    and epoch = ${lease.epoch} and ${isHolder(store, lease)}${store.dialect.forKeyShare}) as held`
 }
 
 /** What is stored under these ids, once it is certain that the caller is not stale. */
@@ -203,11 +205,12 @@ async function assertEpoch(tx: Transaction, lease: LeaseEpoch): Promise<void> {
 /** Selects no row if another owner has the same epoch: the store has then lost the caller's lease. */
 function currentEpoch(store: Store, lease: LeaseEpoch): Sql {
   return sql`select epoch from ${store.table('lease')}
-    where scope = ${lease.scope} and name = ${lease.name} and (epoch <> ${lease.epoch} or ${isOwner(lease)})`
+    where scope = ${lease.scope} and name = ${lease.name} and (epoch <> ${lease.epoch} or ${isHolder(store, lease)})`
 }
 
-function isOwner({ owner }: LeaseEpoch): Sql {
-  return owner === undefined ? sql`1 = 1` : sql`owner = ${owner}`
+function isHolder({ dialect }: Store, { owner, serverRun }: LeaseEpoch): Sql {
+  const isOwner = owner === undefined ? sql`1 = 1` : sql`owner = ${owner}`
+  return serverRun === undefined ? isOwner : sql`(${isOwner} and ${dialect.serverRun} = ${serverRun})`
 }
 
 function refuseStale({ scope, name, epoch }: LeaseEpoch, found: DatabaseInteger | null): void {

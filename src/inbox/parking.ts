@@ -20,7 +20,7 @@ import type { Message } from '../broker/index.ts'
 import { orAbort } from '../core/abort.ts'
 import { deferred } from '../core/deferred.ts'
 import { type Alarm, after } from '../core/timer.ts'
-import type { HeldLease } from '../lease/index.ts'
+import type { LeaseEpoch } from '../effects/index.ts'
 import type { Store, Transaction } from '../store/index.ts'
 import type { Turnstile } from '../store/turnstile.ts'
 import { holdLease } from './hold-lease.ts'
@@ -56,7 +56,7 @@ interface ParkedLane {
 export interface ParkingOptions {
   readonly store: Store
   readonly place: ParkingPlace
-  readonly lease: HeldLease
+  readonly lease: LeaseEpoch
   /** Limits the resumed lanes of the consumer, so that retries leave handlers for other keys. */
   readonly turns: Turnstile
   /** Passes a message to the scheduler. */

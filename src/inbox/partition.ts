@@ -90,7 +90,7 @@ export class Partition implements LeasedPart {
           onFailed(error)
           break
         }
-        // The keeper ends the lease within moments, unless the store goes back to a time when it was valid.
+        // The keeper ends the lease within moments, unless the lease has outlasted a restart or a failover.
         if (isHoldfastError(error, 'STALE_EPOCH')) await life.clock.sleep(STALE_MS, stop).catch(() => {})
         else {
           const pauseMs = reading.failed(error, { topic: this.#topic, partition: this.#lease.name })
@@ -105,19 +105,19 @@ export class Partition implements LeasedPart {
   async #subscribe(stop: AbortSignal, reading: Activity): Promise<void> {
     const { life, store, options, scheduler, onRead } = this.#context
     const { group, prefetch, from, owner, broker } = options
-    const [topic, lease, partition] = [this.#topic, this.#lease, Number(this.#lease.name)]
-    const session: Session = { scope: lease.scope, partition, owner }
+    const [topic, partition] = [this.#topic, Number(this.#lease.name)]
+    const session: Session = { scope: this.#lease.scope, partition, owner }
     const place = { scope: `inbox/${group}`, topic, partition }
-    const { hasCrashed, lanes } = await store.transaction(
+    const { lease, hasCrashed, lanes } = await store.transaction(
       async (tx) => {
-        await holdLease(tx, lease)
-        return { hasCrashed: await openSession(tx, session), lanes: await readLanes(tx, place) }
+        const lease = await holdLease(tx, this.#lease)
+        return { lease, hasCrashed: await openSession(tx, session), lanes: await readLanes(tx, place) }
       },
       { isolation: 'read-committed', signal: stop },
     )
     const lost = deferred<never>()
     const closed = new AbortController()
-    const signal = AbortSignal.any([lease.signal, life.aborting])
+    const signal = AbortSignal.any([this.#lease.signal, life.aborting])
     setMaxListeners(0, signal) // one listener for each message that waits for a retry
     const handling = life.activity('handle messages')
     const suspects = hasCrashed ? prefetch : 0

@@ -1,5 +1,5 @@
 import type { Delivery, Message } from '../broker/index.ts'
-import type { LeaseRef } from '../lease/index.ts'
+import type { LeaseEpoch } from '../effects/index.ts'
 import type { OwnTransaction } from '../store/index.ts'
 import type { Activity } from '../worker/background.ts'
 import type { Parking } from './parking.ts'
@@ -8,7 +8,7 @@ import type { Parking } from './parking.ts'
 export interface Feed {
   readonly topic: string
   readonly partition: number
-  readonly lease: LeaseRef
+  readonly lease: LeaseEpoch
   /** This many of the next messages may have been in flight when the process of the previous holder died. */
   suspects: number
   /** Fires if handlers must stop: the lease is lost, or `stop` has waited for `drainMs`. */

@@ -5,6 +5,7 @@ import { failpoint } from '../core/failpoint.ts'
 import type { LogFields } from '../core/log.ts'
 import { within } from '../core/timer.ts'
 import { raiseEpoch } from '../lease/raise-epoch.ts'
+import { readServerRun } from '../store/server-run.ts'
 import type { Deleter } from './deleter.ts'
 import {
   countedFailure,
@@ -145,11 +146,13 @@ export class Publisher {
     if (!lease.isHeld()) throw lease.signal.reason
     signal.throwIfAborted()
     const { broker } = options
+    const serverRun = Number(rows[0]?.server_run)
     const publisher = {
       scope: sourceOf(outbox.name),
       partition: String(id),
       epoch: lease.epoch,
       owner: lease.owner,
+      origin: { serverRun, isCurrent: async () => (await readServerRun(store)) === serverRun },
     }
     const batch: Message[] = rows.map(toMessage)
     const limitMs = REPLY_MS + (broker.timeoutMs ?? 0)

@@ -1,7 +1,11 @@
 /** The store goes back in time while a batch is at the broker. New messages then get the numbers, and the ids, of that batch. */
-import { silentLog } from 'holdfast'
+import { migrate, type Store, silentLog } from 'holdfast'
 import { directBroker } from 'holdfast/broker'
+import { createInbox } from 'holdfast/inbox'
 import { createOutbox } from 'holdfast/outbox'
+import { storeQueue } from 'holdfast/store-queue'
+import { allTables } from 'holdfast/tables'
+import { testMessage } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { deferred } from '../../src/core/deferred.ts'
 import { HoldfastError } from '../../src/core/errors.ts'
@@ -63,16 +67,22 @@ describe.each(storeKinds)('an outbox on %s that goes back in time', (kind) => {
   })
 })
 
-// `npm run soak` has real failovers. Here a function of the test replaces the server's start time.
+/** `npm run soak` has real failovers. Here a function of the test replaces the server's start time. Returns the URL to use. */
+async function withChangingServer({ store, at }: { store: Store; at: string }): Promise<string> {
+  await store.execute(`create table started as select now() as at;
+    create function public.pg_postmaster_start_time() returns timestamptz stable language sql as 'select at from started'`)
+  const url = new URL(at)
+  url.searchParams.set('options', '-c search_path=public,pg_catalog')
+  return url.href
+}
+
+const CHANGE_SERVER = "update started set at = at + interval '1 second'"
+
 it.each([1, 2])(
   'publishes a message again, in order, if the server changes during attempt %i',
   async (attempt) => {
     await using opened = await openStore('postgres')
-    await opened.store.execute(`create table started as select now() as at;
-    create function public.pg_postmaster_start_time() returns timestamptz stable language sql as 'select at from started'`)
-    const url = new URL(opened.at)
-    url.searchParams.set('options', '-c search_path=public,pg_catalog')
-    await using replaced = openStoreAt(url.href)
+    await using replaced = openStoreAt(await withChangingServer(opened))
     const { store } = replaced
     const outbox = createOutbox(store)
     const publish = (id: string) =>
@@ -84,7 +94,7 @@ it.each([1, 2])(
       async handle({ id }) {
         if (++attempts < attempt) throw new Error('refused')
         if (attempts > attempt) return void queue.push(id)
-        await store.execute("update started set at = at + interval '1 second'") // this copy is lost
+        await store.execute(CHANGE_SERVER) // this copy is lost
         await publish('second')
       },
     })
@@ -94,3 +104,60 @@ it.each([1, 2])(
     expect(queue).toEqual(['first', 'second'])
   },
 )
+
+it.each([0, 1])(
+  'does not append a batch of the former server to its queue, after %i other batches',
+  async (others) => {
+    await using opened = await openStore('postgres')
+    await migrate(opened.store, allTables)
+    const url = await withChangingServer(opened)
+    await using ofOutbox = openStoreAt(url)
+    await using ofQueue = openStoreAt(url)
+    const { store } = ofOutbox
+    await using broker = storeQueue(ofQueue.store)
+    const append = broker.publish.bind(broker)
+    broker.publish = async (batch, options) => {
+      if (batch[0]?.id === 'lost') await store.execute(`delete from holdfast_outbox; ${CHANGE_SERVER}`)
+      return append(batch, options)
+    }
+    const outbox = createOutbox(store)
+    await using _relay = outbox.relay({ broker, ttlMs: 120_000, log: silentLog })
+    const before = others === 0 ? [] : ['before']
+    for (const id of [...before, 'lost', 'after']) {
+      await store.transaction((tx) => outbox.publish(tx, { topic: 't', key: 'k', id, payload: 1 }))
+      await until(async () => (await outbox.figures()).backlog === 0)
+    }
+    const rows = await store.read<{ id: string }>(
+      'select message_id as id from holdfast_queue_message order by log_offset',
+    )
+    expect(rows.map(({ id }) => id)).toEqual([...before, 'after'])
+  },
+)
+
+it.each(['handle', 'park'])('does not %s a message of the former server on the next one', async (action) => {
+  await using opened = await openStore('postgres')
+  await migrate(opened.store, allTables)
+  await using replaced = openStoreAt(await withChangingServer(opened))
+  const { store } = replaced
+  await using broker = storeQueue(store, { partitions: 1 })
+  const messages = ['first', 'lost'].map((id) => testMessage({ id, topic: 't', key: 'k' }))
+  await broker.publish(messages, { signal: new AbortController().signal })
+  const seen: string[] = []
+  await using consumer = createInbox(store).consumer({
+    broker,
+    topic: 't',
+    group: 'g',
+    ttlMs: 120_000,
+    log: silentLog,
+    async handler(_tx, { id }) {
+      if (seen.push(id) > 1) return
+      await store.execute(
+        `update holdfast_queue_message set message_id = 'new' where message_id = 'lost'; ${CHANGE_SERVER}`,
+      )
+      if (action === 'park') throw new Error('fails once')
+    },
+  })
+  await until(() => seen.includes('new') || seen.includes('lost'))
+  await consumer.drainUntilIdle()
+  expect([...new Set(seen)]).toEqual(['first', 'new'])
+})

@@ -4,6 +4,7 @@ import type { InsertColumn } from '../../store/dialect.ts'
 import { sql } from '../../store/sql.ts'
 import type { OwnTransaction, Transaction } from '../../store/transaction.ts'
 import type { Message } from '../broker.ts'
+import { serverChanged } from './origins.ts'
 
 /** A message and its partition, by number and by id. */
 export interface Placed {
@@ -17,11 +18,13 @@ export interface Placed {
  *
  * Guarantee: the offsets of a partition become visible in order and without gaps, because the partition's row is locked
  * until COMMIT. A reader that has seen an offset has seen all offsets below it.
- * @throws STORE_UNAVAILABLE if a partition's row is missing or belongs to another topic; see `isPartitionGone`
+ * @throws STORE_UNAVAILABLE if a partition's row is missing or belongs to another topic (see `isPartitionGone`), or if the
+ * server is in another run than `serverRun`
  */
 export async function append(
   tx: OwnTransaction,
   placed: readonly Placed[],
+  serverRun?: number,
 ): Promise<ReadonlyMap<bigint, bigint>> {
   const ids = [...new Set(placed.map((p) => p.partitionId))]
   const { partitions, nowMs } = await lockPartitions(tx, ids)
@@ -34,6 +37,7 @@ export async function append(
         const row = partitions.get(partitionId)
         if (row?.topic !== message.topic || Number(row.partition_no) !== partition)
           throw new HoldfastError('STORE_UNAVAILABLE', { reason })
+        if (serverRun !== undefined && Number(row.server_run) !== serverRun) throw serverChanged()
         const offset = ends.get(partitionId) ?? BigInt(row.next_offset)
         ends.set(partitionId, offset + 1n)
         return [
@@ -79,6 +83,7 @@ interface PartitionRow {
   readonly partition_no: number
   readonly next_offset: string
   readonly now_ms: string
+  readonly server_run: number
 }
 
 /** All publishers lock the rows in the order of their ids, so that they cannot deadlock. */
@@ -88,7 +93,7 @@ async function lockPartitions(
 ): Promise<{ partitions: ReadonlyMap<bigint, PartitionRow>; nowMs: bigint }> {
   const { dialect } = tx.store
   const rows = await tx.query<PartitionRow>(
-    sql`select id, topic, partition_no, next_offset, ${dialect.nowMs} as now_ms from ${tx.store.table('queue_partition')}
+    sql`select id, topic, partition_no, next_offset, ${dialect.nowMs} as now_ms, ${dialect.serverRun} as server_run from ${tx.store.table('queue_partition')}
       where ${dialect.isOneOf(sql`id`, 'bigint', ids)} order by id${dialect.forUpdate()}`,
   )
   return {

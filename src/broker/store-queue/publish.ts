@@ -8,6 +8,7 @@ import { checkMessage } from '../check.ts'
 import { partitionOfMessage } from '../partition.ts'
 import { neverAccepted, refused } from '../refused.ts'
 import { append, isPartitionGone, type Placed } from './append.ts'
+import type { Origins } from './origins.ts'
 import type { Topics } from './topics.ts'
 
 /** Limits of one transaction of a batch. */
@@ -17,6 +18,7 @@ const CHUNK_CHARACTERS = 8 * 1024 * 1024
 interface Target {
   readonly store: Store
   readonly topics: Topics
+  readonly origins: Origins
   readonly partitions: number
   readonly source: string | undefined
   readonly timeoutMs: number
@@ -41,6 +43,7 @@ export async function publishBatch(
   const results: (PublishResult | undefined)[] = batch.map(() => undefined)
   const stopped = new StoppedKeys()
   const deadline = target.store.clock.monotonic() + target.timeoutMs
+  const leftMs = (): number => Math.max(1, deadline - target.store.clock.monotonic())
   let ended: unknown
 
   const accepted: number[] = []
@@ -110,22 +113,24 @@ export async function publishBatch(
       const partition = partitionOfMessage(message, target.partitions)
       placed.push({ partition, partitionId: ids[partition] as bigint, message })
     }
-    const timeoutMs = Math.max(1, deadline - target.store.clock.monotonic())
+    const origin = call.publisher?.origin
+    const serverRun = origin && (await orAbort(target.origins.confirm(origin, leftMs()), call.signal))
     try {
       const appendFenced = async (tx: OwnTransaction) => {
         if (target.source !== undefined && call.publisher)
           await presentEpoch(tx, target.source, call.publisher)
-        const ends = await append(tx, placed)
+        const ends = await append(tx, placed, serverRun)
         call.onStoring(ends)
         return ends
       }
       return await target.store.transaction(appendFenced, {
         // After the wait for a partition's row, the transaction must see what others have appended.
         isolation: 'read-committed',
-        timeoutMs,
+        timeoutMs: leftMs(),
         signal: call.signal,
       })
     } catch (error) {
+      target.origins.clear()
       if (isPartitionGone(error)) for (const { topic } of messages) target.topics.forget(topic)
       throw error
     }

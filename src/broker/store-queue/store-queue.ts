@@ -23,6 +23,7 @@ import { BrokerLife } from '../life.ts'
 import { CursorWriter } from './cursor-writer.ts'
 import { readCursor, registerGroup, removeGroup } from './cursors.ts'
 import { type GroupFigures, readGroupFigures } from './figures.ts'
+import { Origins } from './origins.ts'
 import { Poller } from './poller.ts'
 import { publishBatch } from './publish.ts'
 import { sweep } from './retention.ts'
@@ -118,6 +119,14 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
   const { partitions, source, publishTimeoutMs, aheadMax, ackEveryMs, sweepEveryMs, log, ...resolved } =
     resolveOptions('storeQueue', Options, options)
   const topics = new Topics(store, partitions, publishTimeoutMs)
+  const target = {
+    store,
+    topics,
+    origins: new Origins(store),
+    partitions,
+    source,
+    timeoutMs: publishTimeoutMs,
+  }
   const cursors = new CursorWriter(store, ackEveryMs)
   const life = new BrokerLife<QueueSubscription>('store-queue')
   /** Undefined without subscriptions, so that the process can end. */
@@ -131,7 +140,7 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
 
     async publish(batch, { signal, publisher }): Promise<readonly PublishResult[]> {
       life.assertOpen()
-      const call = publishBatch({ store, topics, partitions, source, timeoutMs: publishTimeoutMs }, batch, {
+      const call = publishBatch(target, batch, {
         signal,
         ...(publisher && { publisher }),
         onStoring: (ends) => service?.poller.expect(ends),
