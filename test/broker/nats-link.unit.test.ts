@@ -70,6 +70,17 @@ describe('a NATS link', () => {
     expect(server.made[0]).toMatchObject({ opt_start_seq: 1 })
   })
 
+  it('reads the whole stream if a publisher rewinds its predecessor and refills the stream during the check', async () => {
+    const server = play()
+    server.consumers = [{ name: 'g_0_aa', created: '2026-01-01T00:00:00.1Z', ...at(40, 40) }]
+    server.manager.streams.info = async () => {
+      server.consumers = [{ name: 'g_0_bb', created: '2026-01-01T00:00:00.2Z', ...at(0, 0) }]
+      return STREAM
+    }
+    await open(server)
+    expect(server.made[0]).toMatchObject({ opt_start_seq: 1 })
+  })
+
   it('is lost if its consumer is deleted', async () => {
     const server = play()
     const { lost } = await open(server)

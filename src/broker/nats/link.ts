@@ -11,7 +11,7 @@
  *
  * A stream that goes back in time reuses its sequence numbers. A delivery is therefore a repeat only if it was also stored
  * no later than the messages before. A consumer that is ahead of its stream has no usable position: its successor reads
- * the whole stream again.
+ * the whole stream again. Publishers check the same before they refill the stream (rewind.ts).
  */
 import { randomBytes } from 'node:crypto'
 import { failpoint } from '../../core/failpoint.ts'
@@ -66,7 +66,7 @@ export class NatsLink implements Link {
     const { jetstream, prepare } = this.#parts
     const { prefetch } = this.#options
     const manager = await prepare()
-    const name = await this.#replaceConsumer(manager, await this.#listConsumers(manager))
+    const name = await this.#replaceConsumer(manager)
     const consumer = await jetstream.consumers.get(this.#stream, name)
     const messages = await consumer.consume({
       max_messages: prefetch,
@@ -95,12 +95,19 @@ export class NatsLink implements Link {
     return found.sort((a, b) => compareInstants(a.created, b.created))
   }
 
-  async #replaceConsumer(manager: JetStreamManagerLike, olds: readonly NatsConsumerInfo[]): Promise<string> {
+  async #isAhead(manager: JetStreamManagerLike): Promise<boolean> {
+    const end = (await this.#listConsumers(manager)).at(-1)?.delivered.stream_seq ?? 0
+    return end > 0 && end > (await manager.streams.info(this.#stream)).state.last_seq
+  }
+
+  async #replaceConsumer(manager: JetStreamManagerLike): Promise<string> {
     const { names, partitions, ackWaitMs } = this.#parts
     const { topic, group, partition, prefetch, from } = this.#options
+    const isAhead = await this.#isAhead(manager)
+    // Listed again: during the check, a publisher may have rewound the consumer and refilled the stream.
+    const olds = await this.#listConsumers(manager)
     const newest = olds.at(-1)
     const end = newest?.delivered.stream_seq ?? 0
-    const isAhead = end > 0 && end > (await manager.streams.info(this.#stream)).state.last_seq
     this.#deliveredBefore = isAhead ? 0 : end
     this.#delivered = isAhead ? 0 : (newest?.ack_floor.stream_seq ?? 0)
     const name = names.consumer(group, partition, randomBytes(8).toString('hex'))
@@ -165,7 +172,7 @@ export function isMissing(error: unknown): boolean {
   return [10014, 10059].includes((error as { code?: number }).code ?? 0)
 }
 
-function unlessMissing(error: unknown): void {
+export function unlessMissing(error: unknown): void {
   if (!isMissing(error)) throw error
 }
 

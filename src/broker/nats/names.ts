@@ -15,6 +15,8 @@ export interface NatsNames {
   partitionsOf(subjects: readonly string[]): number | undefined
   /** A name for a new consumer of the partition. `unique` makes it different from all others. */
   consumer(group: string, partition: number, unique: string): string
+  /** Another name for the same group and partition; undefined if another program named the consumer. */
+  successorOf(name: string, unique: string): string | undefined
   /** True if `consumer` returns such names for this group and partition. */
   isConsumerOf(name: string, group: string, partition: number): boolean
 }
@@ -30,6 +32,10 @@ export function natsNames(prefix: string): NatsNames {
       return partitions === undefined ? undefined : Number(partitions)
     },
     consumer: (group, partition, unique) => `${encodeName(group, 120)}_${partition}_${unique}`,
+    successorOf(name, unique) {
+      const [, start] = /^(.*_\d+_)[0-9a-f]{16}$/.exec(name) ?? []
+      return start === undefined ? undefined : start + unique
+    },
     isConsumerOf(name, group, partition) {
       // Parsed from the right, because a group's name can itself end in `_1`.
       const [, found, of] = /^(.*)_(\d+)_[0-9a-f]+$/.exec(name) ?? []

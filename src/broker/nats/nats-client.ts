@@ -44,6 +44,7 @@ export interface NatsStreamInfo {
 export interface NatsConsumerInfo {
   readonly name: string
   readonly created: string
+  readonly config?: { readonly filter_subject?: string }
   readonly ack_floor: { readonly stream_seq: number }
   readonly delivered: { readonly stream_seq: number }
 }

@@ -25,9 +25,10 @@ import { neverAccepted } from '../refused.ts'
 import { type LinkSubscription, subscribeOver } from '../subscription.ts'
 import { observeConnection } from './connection.ts'
 import { deduplicationId, writeHeaders } from './envelope.ts'
-import { isMissing, NatsLink } from './link.ts'
+import { isMissing, NatsLink, unlessMissing } from './link.ts'
 import { natsNames } from './names.ts'
 import type { JetStreamLike, JetStreamManagerLike, NatsHeadersLike, NatsStreamInfo } from './nats-client.ts'
+import { rewindConsumers } from './rewind.ts'
 
 export interface NatsClient {
   /** `jetstream(connection)` of `@nats-io/jetstream`. */
@@ -114,6 +115,8 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
   const managers = new OncePerKey<JetStreamManagerLike>()
   /** The number of partitions of each topic, as its stream stores it. */
   const topics = new OncePerKey<number>()
+  /** The topics whose consumers were checked over the present connection. */
+  let checked = { lost: connection.lost, topics: new OncePerKey<void>() }
 
   const broker: NatsBroker = {
     name: 'nats',
@@ -159,16 +162,29 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
     const limits = { label: connection.label, clock, timeoutMs: publishTimeoutMs }
     return publishInTime(limits, [caller, life.signal], async (signal) => {
       await connection.ready(signal)
-      const prepared = await prepareTopics('nats', batch, partitionsOf, signal)
+      const { lost } = connection
+      const prepared = await prepareTopics('nats', batch, prepareToPublish, signal)
       const send = async (message: Message): Promise<PublishResult> => {
         const check = checkMessage(message)
         if (check !== true) return neverAccepted('nats', check)
         const topic = prepared.get(message.topic) as Prepared<number>
         if ('failure' in topic) return topic.failure
+        // The driver would send the message over its next connection, before the consumers are checked.
+        if (lost.aborted) return { kind: 'unknown', error: lost.reason }
         return sendTo(topic.value, message, signal)
       }
       return publishInKeyOrder(batch, send, { inFlightMax, signal })
     })
+  }
+
+  async function prepareToPublish(topic: string): Promise<number> {
+    const count = await partitionsOf(topic)
+    if (checked.lost !== connection.lost) checked = { lost: connection.lost, topics: new OncePerKey() }
+    // A missing stream has no consumers, and `sendTo` reports it.
+    await checked.topics.run(topic, async () =>
+      rewindConsumers(await manager(), names, topic).catch(unlessMissing),
+    )
+    return count
   }
 
   async function sendTo(count: number, message: Message, signal: AbortSignal): Promise<PublishResult> {
@@ -195,6 +211,7 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
       }
       // No stream accepts the subject: the stream was deleted, or created again with another number of partitions.
       if (isMissing(error) || (error as Error).name === 'JetStreamNotEnabled') topics.forget(topic)
+      checked.topics.forget(topic) // in a cluster, the stream's server can restart while the connection lasts
       return { kind: 'unknown', error }
     }
   }

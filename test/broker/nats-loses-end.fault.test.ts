@@ -1,0 +1,65 @@
+/** A stream loses its latest messages, as after a power failure, while its consumers keep their positions. */
+import { cpSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { silentLog } from 'holdfast'
+import { testMessage } from 'holdfast/testing'
+import { expect, it, onTestFinished } from 'vitest'
+import { describeWith, type OwnServer, ownNats } from '../support/servers.ts'
+import { until } from '../support/wait.ts'
+import { openBroker } from './open-broker.ts'
+import { publishAll } from './publish-all.ts'
+
+const own = await ownNats()
+
+describeWith(own ?? { missing: 'it is not installed' }, 'a NATS stream that loses its end', (url) => {
+  const server = own as OwnServer
+  const connect = async () => {
+    const { broker, close } = await openBroker(url, { partitions: 1, log: silentLog })
+    onTestFinished(() => broker.close().then(close))
+    return broker
+  }
+
+  it.each(['running', 'new'])('delivers all messages with which a %s publisher refills it', async (topic) => {
+    let broker = await connect()
+    const publish = async (prefix: string, count: number): Promise<string[]> => {
+      const ids = Array.from({ length: count }, (_, i) => `${prefix}${i}`)
+      await publishAll(
+        broker,
+        ids.map((id) => testMessage({ id, topic, key: 'k' })),
+      )
+      return ids
+    }
+    const seen: string[] = []
+    const subscribe = () =>
+      broker.subscribe({ topic, group: 'g', partition: 0, prefetch: 100, from: 'latest' }, (delivery) => {
+        seen.push(delivery.message.id)
+        delivery.ack()
+      })
+    const first = await subscribe()
+    await publish('kept', 10)
+    const streams = join(server.folder, 'jetstream', '$G', 'streams')
+    const stream = join(streams, readdirSync(streams).find((name) => name.endsWith(topic)) as string)
+    const [messages, copy] = [join(stream, 'msgs'), join(server.folder, topic)]
+    cpSync(messages, copy, { recursive: true })
+    await publish('lost', 30)
+    await until(() => seen.length === 40)
+    await first.close()
+    await until(() => storedPosition(stream) === 40)
+    await server.kill()
+    rmSync(messages, { recursive: true })
+    renameSync(copy, messages)
+    await server.start()
+
+    if (topic === 'new') broker = await connect()
+    const fresh = await publish('fresh', 50)
+    await subscribe()
+    await until(() => seen.includes('fresh49'))
+    expect(seen.filter((id) => id.startsWith('fresh'))).toEqual(fresh)
+  })
+})
+
+/** The server writes positions with a delay. The fourth byte of the file is the acknowledged sequence, if that is below 128. */
+function storedPosition(stream: string): number | undefined {
+  const [consumer = ''] = readdirSync(join(stream, 'obs'))
+  return readFileSync(join(stream, 'obs', consumer, 'o.dat'))[3]
+}
