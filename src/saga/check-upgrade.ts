@@ -75,7 +75,7 @@ async function replay(
     {
       store,
       journal: new Journal(store, () => false, { inFlightMax: 1, batchMax: 1, log: silentLog }),
-      guard: { partition: row.partition, epoch: 0n },
+      guard: { partition: row.partition, owner: '', epoch: 0n },
       barriers: new Barriers(),
       log: silentLog,
       parkAfterMs: 0,

@@ -5,7 +5,8 @@ import type { Store } from '../store/store.ts'
 import type { OwnTransaction } from '../store/transaction.ts'
 import { admit } from './flow.ts'
 import { markUnknown, readCalls } from './journal-statements.ts'
-import { type CallRow, type SagaRow, type SagaState, scopeOfPartition } from './rows.ts'
+import { ownedLeases } from './owned-leases.ts'
+import type { CallRow, SagaRow, SagaState } from './rows.ts'
 import type { AnySaga } from './runner-options.ts'
 import { readSignals, type Signal } from './signals.ts'
 
@@ -75,12 +76,17 @@ export async function readEvents(store: Store, partitions: readonly string[]): P
 }
 
 /** Events that were sent since `readEvents` stay unread. */
-export async function markRead(store: Store, events: readonly Event[]): Promise<void> {
+export async function markRead(
+  store: Store,
+  held: readonly HeldLease[],
+  events: readonly Event[],
+): Promise<void> {
   const { dialect, table } = store
   for (const count of new Set(events.map((event) => event.count))) {
     const ids = events.filter((event) => event.count === count).map(({ id }) => id)
     await store.execute(
-      sql`update ${table('saga')} set events = 0 where ${dialect.isOneOf(sql.ident('id'), 'text', ids)} and events = ${count}`,
+      sql`update ${table('saga')} set events = 0 where ${dialect.isOneOf(sql.ident('id'), 'text', ids)} and events = ${count}
+        and ${inOwned(store, held)}`,
     )
   }
 }
@@ -133,12 +139,8 @@ export function claim(
 }
 
 async function validEpochs(tx: OwnTransaction, held: readonly HeldLease[]): Promise<Map<string, bigint>> {
-  const { table, dialect } = tx.store
-  const names = held.map((lease) => lease.name)
-  const scopes = [...new Set(names.map(scopeOfPartition))]
   const rows = await tx.query<{ name: string; epoch: string | number | bigint }>(
-    sql`select name, epoch from ${table('lease')} where ${dialect.isOneOf(sql.ident('scope'), 'text', scopes)}
-      and ${dialect.isOneOf(sql.ident('name'), 'text', names)}${dialect.forKeyShare}`,
+    sql`select name, epoch from ${ownedLeases(tx.store, held)}${tx.store.dialect.forKeyShare}`,
   )
   const stored = new Map(rows.map((row) => [row.name, BigInt(row.epoch)]))
   return new Map(
@@ -218,15 +220,16 @@ export async function readHeld(store: Store, partitions: readonly string[]): Pro
  */
 export async function release(
   store: Store,
-  partitions: readonly string[],
+  held: readonly HeldLease[],
   ids?: readonly string[],
 ): Promise<number> {
   const { dialect, table } = store
+  const partitions = held.map(({ name }) => name)
   if (ids === undefined && (await readHeld(store, partitions)).length === 0) return 0
   return store.transaction(
     async (tx) => {
       const which = ids === undefined ? sql`` : sql` and ${dialect.isOneOf(sql.ident('id'), 'text', ids)}`
-      const lost = sql`${inPartitions(store, partitions)} and ${IN_MEMORY}${which}`
+      const lost = sql`${inPartitions(store, partitions)} and ${inOwned(store, held)} and ${IN_MEMORY}${which}`
       const rows = await tx.query<{ id: string; incarnation: unknown }>(
         sql`select id, incarnation from ${table('saga')} where ${lost}${dialect.forUpdate()}`,
       )
@@ -243,6 +246,11 @@ export async function release(
     },
     { isolation: 'read-committed', urgent: true },
   )
+}
+
+/** A runner that has not noticed the loss of a partition must not change the sagas of its next holder. A takeover waits for the lock. */
+function inOwned(store: Store, held: readonly HeldLease[]): Sql {
+  return sql`partition_name in (select name from ${ownedLeases(store, held)}${store.dialect.forKeyShare})`
 }
 
 function inPartitions(store: Store, partitions: readonly string[]): Sql {

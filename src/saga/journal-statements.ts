@@ -3,11 +3,13 @@ import type { Dialect, InsertColumn } from '../store/dialect.ts'
 import { Sql, type SqlPart, type SqlValue, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { SyncTransaction, Transaction, TransactionBase } from '../store/transaction.ts'
-import { type CallRow, type NewSaga, type SagaChange, STAGE, scopeOfPartition } from './rows.ts'
+import { ownedLeases } from './owned-leases.ts'
+import { type CallRow, type NewSaga, type SagaChange, STAGE } from './rows.ts'
 
-/** The partition and the epoch under which a run writes. */
+/** The lease under which a run writes. If the store goes back in time, the epoch can recur for another owner. */
 export interface Guard {
   readonly partition: string
+  readonly owner: string
   readonly epoch: bigint
 }
 
@@ -30,7 +32,7 @@ export interface Written {
 }
 
 export interface BatchResult {
-  /** True if the partition still has this epoch. Otherwise nothing was written under it. */
+  /** True if the partition still has this owner and epoch. Otherwise nothing was written under it. */
   holds(guard: Guard): boolean
   /** The incarnations of the batch's starts that exist now. */
   readonly started: ReadonlySet<number>
@@ -211,13 +213,10 @@ const HELD = sql.raw(' join held on held.name = g.guard and held.epoch = g.guard
 const HELD_AND_NOT_AHEAD = sql`${HELD} and g.incarnation <> all (array(select incarnation from ahead))`
 const NOTHING = sql.raw('')
 
-function selectHeld({ dialect, table }: Store, batch: readonly { readonly guard: Guard }[]): Sql {
-  const names = [...new Set(batch.map(({ guard }) => guard.partition))]
-  const scopes = [...new Set(names.map(scopeOfPartition))]
-  if (names.length === 1)
-    return sql`select name, epoch from ${table('lease')} where scope = ${scopes[0] as string} and name = ${names[0] as string}`
-  return sql`select name, epoch from ${table('lease')} where ${dialect.isOneOf(sql.ident('scope'), 'text', scopes)}
-    and ${dialect.isOneOf(sql.ident('name'), 'text', names)}`
+/** Selects the leases of the batch that its runner still owns. */
+function selectHeld(store: Store, batch: readonly { readonly guard: Guard }[]): Sql {
+  const leases = batch.map(({ guard }) => ({ name: guard.partition, owner: guard.owner }))
+  return sql`select name, epoch from ${ownedLeases(store, leases)}`
 }
 
 function insertStarts(store: Store, starts: readonly Written[], join: Sql): Sql {
@@ -337,7 +336,7 @@ export async function writeBatch(tx: Transaction, batch: readonly Written[]): Pr
 
 /**
  * Writes the row of one call, for which several transactions may compete. `conflict`: another transaction has already moved the
- * row to this stage. `stale`: the partition has another epoch, or a premise is missing.
+ * row to this stage. `stale`: the partition has another owner or epoch, or a premise is missing.
  */
 export async function writeCall(
   tx: Transaction,

@@ -20,7 +20,7 @@ export interface LocalRunner {
    */
   startSaga(saga: NewSaga, guard: Guard): Promise<'started' | 'exists' | 'rejected' | 'unknown'>
   /** Runs a saga that another transaction has committed. */
-  offer(saga: NewSaga): void
+  offer(saga: NewSaga, guard: Guard | undefined): void
   /** Polls without a delay, because something has changed for this saga. */
   poke(id: string): void
   /** The end of a saga that is in memory here. */

@@ -23,8 +23,8 @@ export interface PartitionEvents {
 /** How long a partition waits for its sagas before it goes to another runner. */
 const DRAIN_MS = 5_000
 
-export function guardOf({ name, epoch }: HeldLease): Guard {
-  return { partition: name, epoch }
+export function guardOf({ name, owner, epoch }: HeldLease): Guard {
+  return { partition: name, owner, epoch }
 }
 
 /**
@@ -118,9 +118,9 @@ export class Partitions {
   }
 
   /** True while this runner holds the partition under this epoch. */
-  holds({ partition, epoch }: Guard): boolean {
+  holds({ partition, owner, epoch }: Guard): boolean {
     const lease = this.#leases.get(partition)
-    return lease !== undefined && lease.epoch === epoch && lease.isHeld()
+    return lease?.owner === owner && lease.epoch === epoch && lease.isHeld()
   }
 
   /**
@@ -144,7 +144,7 @@ export class Partitions {
     while (lease.isHeld() && !stopping.aborted) {
       try {
         await failpoint('saga.takeover')
-        await release(this.#store, [lease.name])
+        await release(this.#store, [lease])
         await emptyQueue(this.#store, lease.name)
         activity.succeeded()
         break

@@ -11,15 +11,8 @@ import type { Store } from '../store/store.ts'
 import type { SyncTransaction, Transaction } from '../store/transaction.ts'
 import { type Guard, insertSagaSync, insertSagas } from './journal-statements.ts'
 import { runnersOf } from './local.ts'
-import {
-  ID_MAX,
-  incarnationOfChild,
-  isReady,
-  type NewSaga,
-  newIncarnation,
-  PARTITIONS,
-  scopeOfPartition,
-} from './rows.ts'
+import { ownedLeases } from './owned-leases.ts'
+import { ID_MAX, incarnationOfChild, isReady, type NewSaga, newIncarnation, PARTITIONS } from './rows.ts'
 import type { Saga } from './saga.ts'
 import { encodeValue, hashOf } from './value.ts'
 
@@ -118,7 +111,7 @@ export async function startIn(tx: Transaction, row: NewSaga): Promise<void> {
   }
   if (!tx.joined)
     tx.afterCommit(() => {
-      for (const runner of runnersOf(tx.store)) runner.offer({ ...saga, startedAtMs })
+      for (const runner of runnersOf(tx.store)) runner.offer({ ...saga, startedAtMs }, guard)
     })
 }
 
@@ -166,7 +159,7 @@ async function findStarted(store: Store, saga: NewSaga, guard: Guard): Promise<b
   let cause: unknown
   for (let looks = 1; clock.monotonic() < untilMs; looks++) {
     try {
-      const { incarnation, epoch } = await readStart(store, saga.id, guard.partition)
+      const { incarnation, epoch } = await readStart(store, saga.id, guard)
       if (incarnation !== undefined) return incarnation === saga.incarnation
       if (epoch !== guard.epoch) return false
     } catch (error) {
@@ -213,15 +206,15 @@ function judgeSame(row: NewSaga, found: Existing | undefined): void {
     throw new HoldfastError('SAGA_ID_TAKEN', { sagaId: row.id, reason: 'it was started with another input' })
 }
 
-/** The incarnation that has the saga's id, and the epoch of its partition. */
+/** The incarnation that has the saga's id, and the epoch of its partition: 0 if that has another owner. */
 async function readStart(
   store: Store,
   id: string,
-  partition: string,
+  { partition, owner }: Guard,
 ): Promise<{ readonly incarnation: number | undefined; readonly epoch: bigint }> {
   const [row] = await store.read<{ incarnation: unknown; epoch: string | number | bigint | null }>(
     sql`select (select incarnation from ${store.table('saga')} where id = ${id}) as incarnation, (select epoch from
-      ${store.table('lease')} where scope = ${scopeOfPartition(partition)} and name = ${partition}) as epoch`,
+      ${ownedLeases(store, [{ name: partition, owner }])}) as epoch`,
   )
   const incarnation = row?.incarnation ?? undefined
   return {

@@ -14,8 +14,8 @@ interface Sent {
   fail(code: string): void
 }
 
-const HERE: Guard = { partition: 'default/0', epoch: 3n }
-const GONE: Guard = { partition: 'default/1', epoch: 2n }
+const HERE: Guard = { partition: 'default/0', owner: 'a', epoch: 3n }
+const GONE: Guard = { partition: 'default/1', owner: 'a', epoch: 2n }
 
 /** A journal on a database that answers when the test says so. `GONE` has passed to another. */
 function journalOn({ inFlightMax = 1, batchMax = 100 } = {}) {

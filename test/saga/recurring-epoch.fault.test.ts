@@ -1,0 +1,76 @@
+/** The store loses the grant of a lease, and another runner acquires the partition under the same epoch. */
+import { type Store, sql } from 'holdfast'
+import { saga } from 'holdfast/saga'
+import { describe, expect, it } from 'vitest'
+import type { HeldLease } from '../../src/lease/index.ts'
+import { claim, markRead, readEvents, release } from '../../src/saga/claim.ts'
+import { until } from '../support/wait.ts'
+import { note } from './program.ts'
+import { effectsOf, gate, journalOf, keepStateAt, startRunner, stores } from './stores.ts'
+
+/** The former runner does not renew its leases during the test, so it does not notice the loss. */
+const UNAWARE = { ttlMs: 600_000, pollMs: 60_000 }
+
+async function leaseOf(store: Store, id: string): Promise<HeldLease> {
+  const [row] = await store.read<HeldLease>(
+    sql`select scope, name, owner, epoch from holdfast_lease where name = (select partition_name from holdfast_saga where id = ${id})`,
+  )
+  return { ...row, epoch: BigInt(row?.epoch ?? 0) } as HeldLease
+}
+
+describe.each(stores)('an epoch that recurs for another runner, on $name', ({ open }) => {
+  it.each(['step', 'transaction'])('refuses the %s of the former runner', async (kind) => {
+    await using opened = await open()
+    const { store, at } = opened
+    const [early, late] = [gate(), gate()]
+    const orderOf = (who: string, pass: () => Promise<void>) =>
+      saga('order', async (s) => {
+        if (kind === 'step') return s.step('work', () => pass().then(() => who))
+        await pass()
+        await s.transaction('work', store, (tx) => note(tx, s.sagaId, who))
+        return who
+      })
+    const order = orderOf('former', early.pass)
+    const handle = await order.start(store, undefined, { id: 'a' })
+    const goBack = await keepStateAt(at)
+    await until(() => store.read('select 1'))
+    await using former = await startRunner(store, [order], UNAWARE)
+    await early.reached
+    const { epoch } = await leaseOf(store, 'a')
+    await goBack()
+    await using _next = await startRunner(store, [orderOf('next', late.pass)])
+    await late.reached
+    const before = await journalOf(store, 'a')
+    early.open()
+    await until(() => former.figures().inMemory === 0)
+    const after = await journalOf(store, 'a')
+    late.open()
+    expect((await leaseOf(store, 'a')).epoch).toBe(epoch)
+    expect(after).toEqual(before)
+    expect(await handle.result()).toBe('next')
+    expect(await effectsOf(store, 'a')).toEqual(kind === 'step' ? [] : ['next'])
+  })
+
+  it('lets only the owner claim a saga, mark its events as read and release it', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const order = saga('order', async () => {})
+    await (await startRunner(store, [order])).stop()
+    const handle = await order.start(store, undefined, { id: 'a' })
+    const lease = await leaseOf(store, 'a')
+    const former = { ...lease, owner: 'former' }
+    const options = { known: new Map([['order', order]]), limit: 1, canLoad: () => true }
+    expect((await claim(store, { ...options, held: [former] })).claimed).toHaveLength(0)
+    expect((await claim(store, { ...options, held: [lease] })).claimed).toHaveLength(1)
+
+    await handle.signal('go')
+    const unread = () => readEvents(store, [lease.name])
+    await markRead(store, [former], await unread())
+    expect(await unread()).toHaveLength(1)
+    await markRead(store, [lease], await unread())
+    expect(await unread()).toHaveLength(0)
+
+    expect(await release(store, [former], ['a'])).toBe(0)
+    expect(await release(store, [lease], ['a'])).toBe(1)
+  })
+})
