@@ -1,6 +1,6 @@
 /** The statements on `inbox_parked`. Only the holder of a partition writes its rows. See parking.ts. */
 import type { Message } from '../broker/index.ts'
-import { type Sql, sql, type Transaction } from '../store/index.ts'
+import { type Sql, type SqlValue, sql, type Transaction } from '../store/index.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, toMessage } from './page.ts'
 import type { Work } from './work.ts'
 
@@ -15,6 +15,8 @@ export interface ParkedWrite {
   readonly lane: string
   readonly sequence: bigint
   readonly work: Work
+  /** The pause before the next attempt. 0 for a message that only waits behind another one. */
+  readonly waitMs: number
 }
 
 const COLUMNS = [
@@ -26,6 +28,7 @@ const COLUMNS = [
   { name: 'attempt', type: 'integer' },
   { name: 'fault', type: 'text' },
   { name: 'parked_at_ms', type: 'bigint' },
+  { name: 'due_at_ms', type: 'bigint' },
   { name: 'published_at_ms', type: 'text' },
   { name: 'message_id', type: 'text' },
   { name: 'message_key', type: 'text' },
@@ -41,9 +44,9 @@ export async function insertParked(
 ): Promise<void> {
   if (writes.length === 0) return
   const { store } = tx
-  const nowMs = Math.trunc(store.clock.now())
-  const rows = writes.map(({ lane, sequence, work: { message, attempt, fault } }) => [
-    ...[scope, topic, partition, lane, sequence, attempt, fault ?? null, nowMs],
+  const nowMs = await readNowMs(tx)
+  const rows = writes.map(({ lane, sequence, waitMs, work: { message, attempt, fault } }) => [
+    ...[scope, topic, partition, lane, sequence, attempt, fault ?? null, nowMs, nowMs + waitMs],
     String(message.publishedAtMs), // other producers may send a number that no integer column accepts
     ...[message.id, message.key, JSON.stringify(message.headers ?? {}), message.payload],
   ])
@@ -52,14 +55,21 @@ export async function insertParked(
   )
 }
 
+/** Pauses use the store's clock, because the next holder may run on another machine. */
+async function readNowMs(tx: Transaction): Promise<number> {
+  const [row] = await tx.query<{ now_ms: SqlValue }>(sql`select ${tx.store.dialect.nowMs} as now_ms`)
+  return Number(row?.now_ms)
+}
+
 /** Records that a parked message has failed again. */
 export async function updateParked(
   tx: Transaction,
   place: ParkingPlace,
-  { lane, work }: ParkedWrite,
+  { lane, work, waitMs }: ParkedWrite,
 ): Promise<void> {
   await tx.execute(
-    sql`update ${tx.store.table('inbox_parked')} set lane = ${lane}, attempt = ${work.attempt}
+    sql`update ${tx.store.table('inbox_parked')} set lane = ${lane}, attempt = ${work.attempt},
+        due_at_ms = ${tx.store.dialect.nowMs} + ${waitMs}
       where ${are(tx, place, [work.message.id])}`,
   )
 }
@@ -76,12 +86,15 @@ export async function deleteParked(
 export interface StoredLane {
   readonly lane: string
   readonly last: string | number | bigint
+  /** The rest of the pause. Negative if it has passed. */
+  readonly wait_ms: SqlValue
 }
 
 /** Returns all lanes of the partition. `LANES_MAX` of the writer limits their number. */
 export function readLanes(tx: Transaction, place: ParkingPlace): Promise<StoredLane[]> {
   return tx.query<StoredLane>(
-    sql`select lane, max(sequence) as last from ${tx.store.table('inbox_parked')} where ${isIn(place)} group by lane`,
+    sql`select lane, max(sequence) as last, max(due_at_ms) - ${tx.store.dialect.nowMs} as wait_ms
+      from ${tx.store.table('inbox_parked')} where ${isIn(place)} group by lane`,
   )
 }
 

@@ -13,7 +13,8 @@
  * holder reads the names of all lanes before it subscribes, so no message overtakes a parked one. A lane is gone only if
  * nothing was added to it during the read of its last page, because that read may have missed the new row.
  *
- * A failed statement ends the subscription. The next subscription starts from the rows and the broker's position.
+ * A failed statement ends the subscription. The next subscription starts from the rows, which include the end of each
+ * pause, and from the broker's position.
  */
 import { setMaxListeners } from 'node:events'
 import type { Message } from '../broker/index.ts'
@@ -59,6 +60,8 @@ export interface ParkingOptions {
   readonly lease: LeaseEpoch
   /** Limits the resumed lanes of the consumer, so that retries leave handlers for other keys. */
   readonly turns: Turnstile
+  /** Limits a stored pause, which may stem from other options or from a clock that was set back since. */
+  readonly waitMaxMs: number
   /** Passes a message to the scheduler. */
   readonly resume: (key: string | null, work: Work) => void
   /** Ends the subscription. */
@@ -105,9 +108,10 @@ export class Parking {
     stored: readonly StoredLane[],
     { hasCrashed, wasUsed }: { hasCrashed: boolean; wasUsed: boolean },
   ): void {
-    for (const { lane, last } of stored) {
+    for (const { lane, last, wait_ms } of stored) {
       if (BigInt(last) > this.#sequence) this.#sequence = BigInt(last)
-      this.#open({ name: lane, isSuspect: hasCrashed, added: 0 }, 0)
+      const waitMs = Math.min(Math.max(0, Number(wait_ms)), this.#options.waitMaxMs)
+      this.#open({ name: lane, isSuspect: hasCrashed, added: 0 }, waitMs)
     }
     if (wasUsed) this.#check ??= this.#checkLater(0)
   }
@@ -127,7 +131,8 @@ export class Parking {
     const lane = { name: laneOf(message, isOrdered), failed, isSuspect: false, added: 0 }
     this.#open(lane, waitMs)
     for (const [i, work] of works.entries()) {
-      if (i === 0 || !work.isParked) this.#add(lane, work)
+      if (i === 0) this.#add(lane, work, Math.ceil(waitMs))
+      else if (!work.isParked) this.#add(lane, work)
       else work.delivery.ack()
     }
   }
@@ -149,9 +154,9 @@ export class Parking {
     this.#check ??= this.#checkLater(0)
   }
 
-  #add(lane: ParkedLane, work: Work): void {
+  #add(lane: ParkedLane, work: Work, waitMs = 0): void {
     lane.added += 1
-    this.#unwritten.push({ lane: lane.name, sequence: ++this.#sequence, work })
+    this.#unwritten.push({ lane: lane.name, sequence: ++this.#sequence, work, waitMs })
     if (this.#unwritten.length === 1)
       this.#written = this.#written.then(() => this.#write()).catch((error: unknown) => this.#fail(error))
   }

@@ -126,6 +126,7 @@ export class Partition implements LeasedPart {
       place,
       lease,
       turns: this.#context.parkingTurns,
+      waitMaxMs: options.retry.capMs,
       resume: (key, work) => scheduler.push(feed, key, work),
       lose: lost.reject,
     })

@@ -109,6 +109,22 @@ describe.each(stores)('a consumer on $name', ({ name, open }) => {
     },
   )
 
+  it('keeps the pause after each failure when the next holder takes over', async () => {
+    await using opened = await open()
+    const { store } = opened
+    await using broker = memoryBroker({ partitions: 1 })
+    await publishAll(broker, messages('bad', 3))
+    const retry = { baseMs: 1_600, capMs: 1_600 }
+    const times: number[] = []
+    for (const attempt of [1, 2, 3]) {
+      await using _consumer = consume(store, { broker, retry }, () => times.push(performance.now()) > 0)
+      const failed = sql`select 1 from holdfast_inbox_parked where attempt > ${attempt}`
+      await until(async () => (await store.read(failed)).length > 0)
+    }
+    const [first, second, third] = times as [number, number, number]
+    expect(Math.min(second - first, third - second)).toBeGreaterThan(790) // jitter removes up to half
+  })
+
   it('reads parked messages up to a limit in bytes', async () => {
     await using opened = await open()
     const { store } = opened
@@ -207,7 +223,7 @@ async function parkAndTakeOver(
 
   await publishAll(broker, bad.slice(250))
   const seen: string[] = []
-  await using second = consume(store, { broker }, (id) => void seen.push(id))
+  await using second = consume(store, { broker, retry: OFTEN }, (id) => void seen.push(id))
   await until(() => second.figures().handled === 300)
   await second.drainUntilIdle({ idleMs: 0 })
   for (const each of new Set(bad.flatMap((message) => message.key ?? []))) {
