@@ -136,12 +136,15 @@ export function storeRetry(
 const RETRY_LANES_MAX = 50
 const RETRY_MESSAGES_MAX = 200
 
-/** Returns lanes that are due, and the messages for their next attempt. */
+/**
+ * Returns lanes that are due, and the messages for their next attempt. Flowing and failing lanes form separate groups,
+ * each with its own part of the limit in bytes, so that the large payloads of one group cannot displace the other.
+ */
 export async function readRetry(
   store: Store,
   at: PartitionName,
   batchSize: number,
-): Promise<{ lanes: string[]; rows: ReadyRow[] }> {
+): Promise<{ lanes: string[]; groups: ReadyRow[][] }> {
   const limit = Math.min(RETRY_MESSAGES_MAX, batchSize)
   const due = await store.read<{ lane: string; due_at_ms: SqlValue }>(
     readDueLanes(store, at, Math.min(RETRY_LANES_MAX, limit)),
@@ -152,7 +155,23 @@ export async function readRetry(
   const read = async (some: string[], each: number): Promise<ReadyRow[]> =>
     some.length === 0 ? [] : store.read<ReadyRow>(readLanes(store, at.name, some, each))
   const first = await read(flowing, Math.floor((limit - failing.length) / flowing.length))
-  return { lanes, rows: [...first, ...(await read(failing, 1))] }
+  const groups = [first, await read(failing, 1)].filter((rows) => rows.length > 0)
+  return { lanes, groups: groups.map((rows) => inTurns(rows, lanes)) }
+}
+
+/**
+ * Orders rows for the limit in bytes, which keeps the first ones: the lanes take turns with one large payload each. Rows
+ * that precede the large payloads of their lane come first. Keeps the order within each lane.
+ */
+function inTurns(rows: readonly ReadyRow[], lanes: readonly string[]): ReadyRow[] {
+  const turns = new Map<string, number>()
+  const ranked = rows.map((row) => {
+    const lane = row.lane as string
+    const turn = (turns.get(lane) ?? 0) + (row.large_bytes === null ? 0 : 1)
+    turns.set(lane, turn)
+    return { row, rank: turn === 0 ? 0 : turn * lanes.length + lanes.indexOf(lane) }
+  })
+  return ranked.sort((a, b) => a.rank - b.rank).map(({ row }) => row)
 }
 
 /** Returns the lanes that have been due longest. */

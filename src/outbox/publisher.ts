@@ -17,7 +17,7 @@ import {
 } from './failures.ts'
 import { park, readRetry, storeRetry } from './parking.ts'
 import type { Partition, Route } from './partition.ts'
-import { type Chunk, largeBytes, withPayloads } from './reader.ts'
+import { type Chunk, LARGE_BYTES_MAX, largeBytes, withPayloads } from './reader.ts'
 import type { RelayContext } from './relay-context.ts'
 import { type ReadyRow, toMessage } from './relay-statements.ts'
 import { sourceOf } from './tables.ts'
@@ -73,9 +73,10 @@ export class Publisher {
     const at = { name: outbox.name, partition: partition.id, signal: partition.signal }
     let hasAdvanced = false
     await this.#onRoute(partition, partition.parked, async () => {
-      const { lanes, rows } = await orAbort(readRetry(store, at, options.batchSize), at.signal)
+      const { lanes, groups } = await orAbort(readRetry(store, at, options.batchSize), at.signal)
       if (lanes.length === 0) return
-      const whole = await orAbort(withPayloads(this.#context, rows), at.signal)
+      const reads = groups.map((rows) => withPayloads(this.#context, rows, LARGE_BYTES_MAX / groups.length))
+      const whole = (await orAbort(Promise.all(reads), at.signal)).flat()
       const attempt = await this.#attempt(partition, partition.parked, whole)
       if (!partition.lease.isHeld()) return
       await this.#report(await storeRetry(store, at, { lanes, ...attempt }))

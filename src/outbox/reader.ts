@@ -111,19 +111,20 @@ export class Reader {
 }
 
 /**
- * Fetches the payloads that a read has omitted. Returns the first rows, up to `LARGE_BYTES_MAX` or up to a row that no
+ * Fetches the payloads that a read has omitted. Returns the first rows, up to `limitBytes` or up to a row that no
  * longer exists. Another relay may have parked that row, so later rows must not overtake it.
  */
 export async function withPayloads(
   { store, outbox }: RelayContext,
   rows: readonly ReadyRow[],
+  limitBytes = LARGE_BYTES_MAX,
 ): Promise<readonly ReadyRow[]> {
   if (!rows.some(isCut)) return rows
   let bytes = 0
   const fitting = takeWhile(rows, (row) => {
     const isFirst = bytes === 0
     bytes += largeBytes(row)
-    return isFirst || bytes <= LARGE_BYTES_MAX
+    return isFirst || bytes <= limitBytes
   })
   const found = await store.read<RowName & { payload: string }>(
     readPayloads(store, outbox.name, fitting.filter(isCut)),

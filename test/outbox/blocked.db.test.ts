@@ -1,10 +1,11 @@
 /** Work that cannot proceed does not delay other work. All keys of a test share one partition. */
 import { type Store, silentLog, sql } from 'holdfast'
-import { directBroker, type Message } from 'holdfast/broker'
+import { directBroker, type Message, partitionOf } from 'holdfast/broker'
 import { createOutbox, type OutboundMessage, type RelayOptions } from 'holdfast/outbox'
 import { describe, expect, it } from 'vitest'
 import { deferred } from '../../src/core/deferred.ts'
 import { HoldfastError } from '../../src/core/errors.ts'
+import { PARTITIONS } from '../../src/outbox/tables.ts'
 import { storeKinds } from '../support/stores.ts'
 import { until } from '../support/wait.ts'
 import { countRows, neighbor, useStore } from './stores.ts'
@@ -76,6 +77,34 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     expect(relay.figures().retries).toBeLessThan(1_500)
   })
 
+  it.each([
+    ['small', 'failing', 1, 1],
+    ['small', 'flowing', 1, 0],
+    ['large', 'failing', 900_000, 1],
+    ['large', 'flowing', 900_000, 0],
+  ])(
+    'retries a %s message of a %s lane while a lane of large ones recovers',
+    async (_size, _state, bytes, dueAtMs) => {
+      await publish(24, (n) => ({ key: bad, id: `m${n}`, payload: 'x'.repeat(n % 4 === 3 ? 1 : 900_000) }))
+      await publish(1, () => ({ key: good, id: 'other', payload: 'x'.repeat(bytes) }))
+      let isRefused = true
+      const seen: string[] = []
+      const handle = ({ id }: Message): void => {
+        if (isRefused) throw new Error('refused')
+        seen.push(id)
+      }
+      await using relay = start(handle, { manual: true, retry: { baseMs: 600_000, capMs: 600_000 } })
+      await relay.drainOnce()
+      isRefused = false
+      await store.execute(
+        sql`update ${store.table('outbox_lane')} set due_at_ms = case when lane = ${`key/${bad}`} then 0 else ${dueAtMs} end`,
+      )
+      expect(await relay.drainOnce()).toBe(25)
+      expect(seen.indexOf('other')).toBeLessThan(12) // the first retry
+      expect(seen.filter((id) => id !== 'other')).toEqual(range(24).map((n) => `m${n}`))
+    },
+  )
+
   it('sends other keys while a retry does not end', async () => {
     const end = deferred<void>()
     let attempts = 0
@@ -107,12 +136,18 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
 
   it('sends a new message ahead of a burst of delayed ones, however slow the broker is', async () => {
     await publish(2_000, () => ({ key: bad, deliverAfterMs: 1 }))
+    const elsewhere = range(100)
+      .map(String)
+      .find((key) => partitionOf(key, PARTITIONS) !== partitionOf(bad, PARTITIONS)) as string
     const resume = deferred<void>()
     const seen: unknown[] = []
-    await using relay = start(({ key }) => seen.push(key) && resume.promise, { pollMaxMs: 5 })
+    await using relay = start(({ key }) => key === elsewhere || (seen.push(key) && resume.promise))
     await until(() => seen.length === 1)
-    const { reads } = relay.figures()
-    await until(() => relay.figures().reads > reads + 100)
+    // Each delayed message of another partition proves a round in which the relay could have moved more of the burst.
+    for (const n of range(5)) {
+      await publish(1, () => ({ key: elsewhere, deliverAfterMs: 1 }))
+      await until(() => relay.figures().relayed > n)
+    }
     await publish(1, () => ({ key: good }))
     resume.resolve()
     await until(() => seen.length === 2_001)
