@@ -18,6 +18,9 @@ const IDLE_BOUND = { PGOPTIONS: '-c idle_in_transaction_session_timeout=2s' }
 const endFrozenKeeper = sql`select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'zombie' and datname = current_database()
   and pid in (select pid from pg_locks where relation = to_regclass('holdfast_lease') and mode in ('RowShareLock', 'RowExclusiveLock'))`
 
+const endAllButParking = sql`select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'zombie' and datname = current_database()
+  and pid not in (select pid from pg_locks where relation = to_regclass('holdfast_outbox_parked') and mode = 'RowExclusiveLock')`
+
 /** The fixture's batch, four times. */
 const IN_HAND_MAX = 80
 
@@ -151,6 +154,34 @@ export function describeRelayCrashes(kind: StoreKind): void {
 export function describeRelayZombies(kind: StoreKind): void {
   describe(`frozen relay processes on ${kind}`, () => {
     const { start, publish, holders, drained, audit, store } = prepare(kind, TTL_MS)
+
+    // On SQLite a process that is frozen in a transaction holds the file until it is killed.
+    if (kind === 'postgres')
+      it.each(['outbox.relay.failures.removed', 'outbox.relay.failures.recorded'])(
+        'a process frozen while it parks, at %s, does not stop its successor or strand a message',
+        async (place) => {
+          const emptied = () =>
+            until(async () => (await createOutbox(store()).figures()).backlog === 0, {
+              what: 'an empty backlog',
+            })
+          await publish(400)
+          // Without IDLE_BOUND, because the transaction that parks must limit itself. Other sessions are ended.
+          const zombie = start(`${place}=stop@1`, { REFUSE: '1', PGAPPNAME: 'zombie' })
+          await until(() => isStopped(zombie.pid), { what: 'the process to freeze' })
+          await store().query(endAllButParking)
+          const successor = start()
+          await publish(100)
+          await emptied()
+          await audit()
+          zombie.thaw()
+          await until(async () => (await holders()).size === 2, { what: 'the thawed process to rejoin' })
+          await successor.kill()
+          await publish(100)
+          await emptied()
+          expect((await audit()).copies).toBeLessThanOrEqual(IN_HAND_MAX)
+          expect(await countRows(store(), 'outbox_lane')).toBe(0)
+        },
+      )
 
     const freezes =
       kind === 'postgres'

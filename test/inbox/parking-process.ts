@@ -1,0 +1,28 @@
+/** A consumer that appends each message to the list of its key. Arguments: the store's URL, and `broken` if handlers fail. */
+import { silentLog, sql } from 'holdfast'
+import { createInbox } from 'holdfast/inbox'
+import { storeQueue } from 'holdfast/store-queue'
+import { armFailpointsFromEnv } from 'holdfast/testing'
+import { openStoreAt } from '../support/store-at.ts'
+
+const [at = '', mode] = process.argv.slice(2)
+const { store } = openStoreAt(at)
+const pauseMs = mode === 'broken' ? 600_000 : 10
+
+armFailpointsFromEnv(process.env.HOLDFAST_FAILPOINTS)
+createInbox(store).consumer({
+  broker: storeQueue(store, { partitions: 1, ackEveryMs: 5, pollMaxMs: 10 }),
+  topic: 'paid',
+  group: 'ledger',
+  prefetch: 10,
+  ttlMs: 1_000,
+  retry: { baseMs: pauseMs, capMs: pauseMs },
+  log: silentLog,
+  async handler(tx, { id, key }) {
+    if (mode === 'broken') throw new Error('not now')
+    await tx.execute(
+      sql`insert into lists values (${key}, ${id}) on conflict (name) do update set ids = lists.ids || ' ' || excluded.ids`,
+    )
+  },
+})
+process.stdin.resume().on('end', () => process.exit(0))
