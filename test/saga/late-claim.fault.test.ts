@@ -1,7 +1,7 @@
 /** Sagas continue when the leases of their runner expire at a bad moment. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { type Store, sql } from 'holdfast'
-import { saga } from 'holdfast/saga'
+import { saga, sagaRunner } from 'holdfast/saga'
 import { failpoints } from 'holdfast/testing'
 import { afterEach, expect, it } from 'vitest'
 import { openStoreAt } from '../support/store-at.ts'
@@ -40,7 +40,8 @@ it.each(stores)(
       await until(async () => (await lowestEpoch(store)) >= 2, { everyMs: 2, what: 'the next lease' })
       await until(() => runner.figures().partitions > 0, { everyMs: 2, what: 'it to be open' })
     })
-    await using runner = await startRunner(store, [job], { ttlMs })
+    // The failpoint needs the runner, and the claim can come before the runner is ready.
+    await using runner = sagaRunner(store, { sagas: [job], pollMs: 20, parkAfterMs: 0, ttlMs })
     expect(await handle.result()).toBe('done')
     expect(stoodStill).toBe(true)
     expect(epochs).not.toContain(1n)
