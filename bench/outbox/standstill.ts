@@ -120,9 +120,11 @@ async function measure(url: string, { end, count, message }: Scene, scale: numbe
 
 /** Returns at the moment when all delayed messages are due. The database has finished with the update by then. */
 async function makeDue(pool: Pool): Promise<void> {
-  const dueAtMs = Date.now() + 4_000
+  const dueAtMs = Date.now() + 15_000
   const { rowCount } = await pool.query('update holdfast_outbox_later set due_at_ms = $1', [dueAtMs])
-  if (rowCount === 0) return
   await pool.query('vacuum holdfast_outbox_later')
-  await sleep(Math.max(0, dueAtMs - Date.now()))
+  // The fill has left unwritten pages and has used up the spare WAL files. Without a checkpoint, the kernel writes the
+  // pages or PostgreSQL creates a file during the measurement. Either stops every COMMIT for about 100 ms.
+  await pool.query('checkpoint')
+  if (rowCount !== 0) await sleep(Math.max(0, dueAtMs - Date.now()))
 }
