@@ -148,9 +148,11 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
       await publish(1, () => ({ key: elsewhere, deliverAfterMs: 1 }))
       await until(() => relay.figures().relayed > n)
     }
+    const delayed = await countRows(store, 'outbox_later')
     await publish(1, () => ({ key: good }))
     resume.resolve()
     await until(() => seen.length === 2_001)
+    expect(delayed).toBeGreaterThanOrEqual(1_800)
     expect(seen.indexOf(good)).toBeLessThanOrEqual(200)
   })
 
