@@ -1,7 +1,10 @@
 /** A stream loses its latest messages, as after a power failure, while its consumers keep their positions. */
 import { cpSync, readdirSync, readFileSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
-import { silentLog } from 'holdfast'
+import { jetstream } from '@nats-io/jetstream'
+import { connect as connectDriver, headers } from '@nats-io/transport-node'
+import { silentLog, systemClock } from 'holdfast'
+import { nats } from 'holdfast/nats'
 import { testMessage } from 'holdfast/testing'
 import { expect, it, onTestFinished } from 'vitest'
 import { describeWith, type OwnServer, ownNats } from '../support/servers.ts'
@@ -19,43 +22,63 @@ describeWith(own ?? { missing: 'it is not installed' }, 'a NATS stream that lose
     return broker
   }
 
-  it.each(['running', 'new'])('delivers all messages with which a %s publisher refills it', async (topic) => {
-    let broker = await connect()
-    const publish = async (prefix: string, count: number): Promise<string[]> => {
-      const ids = Array.from({ length: count }, (_, i) => `${prefix}${i}`)
-      await publishAll(
-        broker,
-        ids.map((id) => testMessage({ id, topic, key: 'k' })),
-      )
-      return ids
+  /** Does not see the outage, like a publisher that is connected to another server of a cluster. */
+  const connectUnaware = async () => {
+    const driver = await connectDriver({ servers: url, maxReconnectAttempts: -1, reconnectTimeWait: 100 })
+    const client = Object.assign(jetstream(driver), { getConnection: undefined })
+    let skippedMs = 0
+    const clock = { ...systemClock, monotonic: () => systemClock.monotonic() + skippedMs }
+    const broker = nats({ jetstream: client, headers }, { partitions: 1, clock, log: silentLog })
+    onTestFinished(() => broker.close().then(() => driver.close()))
+    const pause = async () => {
+      await until(() => driver.rtt().then(() => true))
+      skippedMs += 1_000
     }
-    const seen: string[] = []
-    const subscribe = () =>
-      broker.subscribe({ topic, group: 'g', partition: 0, prefetch: 100, from: 'latest' }, (delivery) => {
-        seen.push(delivery.message.id)
-        delivery.ack()
-      })
-    const first = await subscribe()
-    await publish('kept', 10)
-    const streams = join(server.folder, 'jetstream', '$G', 'streams')
-    const stream = join(streams, readdirSync(streams).find((name) => name.endsWith(topic)) as string)
-    const [messages, copy] = [join(stream, 'msgs'), join(server.folder, topic)]
-    cpSync(messages, copy, { recursive: true })
-    await publish('lost', 30)
-    await until(() => seen.length === 40)
-    await first.close()
-    await until(() => storedPosition(stream) === 40)
-    await server.kill()
-    rmSync(messages, { recursive: true })
-    renameSync(copy, messages)
-    await server.start()
+    return { broker, pause }
+  }
 
-    if (topic === 'new') broker = await connect()
-    const fresh = await publish('fresh', 50)
-    await subscribe()
-    await until(() => seen.includes('fresh49'))
-    expect(seen.filter((id) => id.startsWith('fresh'))).toEqual(fresh)
-  })
+  it.each(['running', 'new', 'distant'])(
+    'delivers all messages with which a %s publisher refills it',
+    async (topic) => {
+      const unaware = topic === 'distant' ? await connectUnaware() : undefined
+      let broker = unaware?.broker ?? (await connect())
+      const publish = async (prefix: string, count: number): Promise<string[]> => {
+        const ids = Array.from({ length: count }, (_, i) => `${prefix}${i}`)
+        await publishAll(
+          broker,
+          ids.map((id) => testMessage({ id, topic, key: 'k' })),
+        )
+        return ids
+      }
+      const seen: string[] = []
+      const subscribe = () =>
+        broker.subscribe({ topic, group: 'g', partition: 0, prefetch: 100, from: 'latest' }, (delivery) => {
+          seen.push(delivery.message.id)
+          delivery.ack()
+        })
+      const first = await subscribe()
+      await publish('kept', 10)
+      const streams = join(server.folder, 'jetstream', '$G', 'streams')
+      const stream = join(streams, readdirSync(streams).find((name) => name.endsWith(topic)) as string)
+      const [messages, copy] = [join(stream, 'msgs'), join(server.folder, topic)]
+      cpSync(messages, copy, { recursive: true })
+      await publish('lost', 30)
+      await until(() => seen.length === 40)
+      await first.close()
+      await until(() => storedPosition(stream) === 40)
+      await server.kill()
+      rmSync(messages, { recursive: true })
+      renameSync(copy, messages)
+      await server.start()
+
+      await unaware?.pause()
+      if (topic === 'new') broker = await connect()
+      const fresh = await publish('fresh', 50)
+      await subscribe()
+      await until(() => seen.includes('fresh49'))
+      expect(seen.filter((id) => id.startsWith('fresh'))).toEqual(fresh)
+    },
+  )
 })
 
 /** The server writes positions with a delay. The fourth byte of the file is the acknowledged sequence, if that is below 128. */

@@ -117,6 +117,7 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
   const topics = new OncePerKey<number>()
   /** The topics whose consumers were checked over the present connection. */
   let checked = { lost: connection.lost, topics: new OncePerKey<void>() }
+  const lastUsedMs = new Map<string, number>()
 
   const broker: NatsBroker = {
     name: 'nats',
@@ -180,6 +181,9 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
   async function prepareToPublish(topic: string): Promise<number> {
     const count = await partitionsOf(topic)
     if (checked.lost !== connection.lost) checked = { lost: connection.lost, topics: new OncePerKey() }
+    const nowMs = clock.monotonic()
+    if (nowMs - (lastUsedMs.get(topic) ?? nowMs) >= UNOBSERVED_MS) checked.topics.forget(topic)
+    lastUsedMs.set(topic, nowMs)
     // A missing stream has no consumers, and `sendTo` reports it.
     await checked.topics.run(topic, async () =>
       rewindConsumers(await manager(), names, topic).catch(unlessMissing),
@@ -260,6 +264,9 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
     }
   }
 }
+
+/** In a cluster, the stream's server may have restarted during a pause of this length, while the connection lasted. */
+const UNOBSERVED_MS = 1_000
 
 /** The API's error code for a stream that exists with other settings. */
 const STREAM_EXISTS = 10058
