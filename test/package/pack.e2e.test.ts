@@ -51,6 +51,8 @@ const scripts = {
 
 const application = tempFolder('application')
 afterAll(application.remove)
+/** The packages that `npm install holdfast` brings. */
+let brought: string[] = []
 
 beforeAll(() => {
   expect(existsSync(join(root, 'dist/index.js')), 'dist is built: npm run build').toBe(true)
@@ -58,7 +60,9 @@ beforeAll(() => {
   run('npm', ['pack', '--ignore-scripts', '--pack-destination', application.path], root)
   const [tarball = ''] = readdirSync(application.path)
   writeFileSync(application.file('package.json'), '{ "private": true }\n')
-  run('npm', ['install', '--no-audit', '--no-fund', `./${tarball}`, 'typescript@5.9'], application.path)
+  run('npm', ['install', '--no-audit', '--no-fund', `./${tarball}`], application.path)
+  brought = readdirSync(application.file('node_modules')).filter((name) => !name.startsWith('.'))
+  run('npm', ['install', '--no-audit', '--no-fund', 'typescript@5.9', 'libsql@0.5'], application.path)
   for (const [name, text] of Object.entries(scripts)) writeFileSync(application.file(name), text)
 }, INSTALL_MS)
 
@@ -70,10 +74,13 @@ it('carries what a user needs and nothing else', () => {
 })
 
 it('brings no driver that the user did not ask for', () => {
-  const installed = readdirSync(application.file('node_modules'))
-  for (const driver of ['pg', 'better-sqlite3', 'rabbitmq-client', '@nats-io']) {
-    expect(installed).not.toContain(driver)
-  }
+  expect(brought).toEqual(['croner', 'holdfast', 'valibot'])
+})
+
+it('has no examples, and says where the demo is', () => {
+  expect(existsSync(application.file('node_modules/holdfast/dist/examples'))).toBe(false)
+  const cli = application.file('node_modules/holdfast/dist/cli/main.js')
+  expect(() => run(process.execPath, [cli, 'demo'], application.path)).toThrow('in a checkout')
 })
 
 describe.each(['20', '22', '24'])('on Node %s', (major) => {
@@ -89,8 +96,8 @@ describe.each(['20', '22', '24'])('on Node %s', (major) => {
     expect(result.received).toEqual(['{"id":1}'])
   })
 
-  it('holdfast demo runs', () => {
-    const cli = application.file('node_modules/holdfast/dist/cli/main.js')
+  it('the demo of the checkout runs', () => {
+    const cli = join(root, 'dist/cli/main.js')
     const result = JSON.parse(run(node, [cli, 'demo', '--orders', '50', '--json'], application.path))
     expect(result.ok).toBe(true)
   })

@@ -6,10 +6,10 @@ interface DemoModule {
   main(argv: readonly string[], io: Io): Promise<number>
 }
 
-/** The food-delivery system, which reads its own options: it is an example that is shipped with the package. */
+/** The food-delivery system, which reads its own options. It exists in a checkout only, not in the package. */
 export const demo: ForeignCommand = {
   name: 'demo',
-  summary: 'run four services under faults, without and with Holdfast, and compare what broke',
+  summary: 'in a checkout: run four services under faults, without and with Holdfast',
 
   async runForeign(argv, io) {
     let example: DemoModule
@@ -18,9 +18,14 @@ export const demo: ForeignCommand = {
         new URL('../../examples/food-delivery/main.js', import.meta.url).href
       )) as DemoModule
     } catch (cause) {
-      throw new CliError('DEMO_MISSING', EXIT.problem, 'the demo was not built: run "npm run build"', {
-        cause,
-      })
+      throw new CliError(
+        'DEMO_MISSING',
+        EXIT.problem,
+        'the demo is not part of the package: run "npm ci && npm start" in a checkout of Holdfast',
+        {
+          cause,
+        },
+      )
     }
     return example.main(argv, io)
   },
