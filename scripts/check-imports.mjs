@@ -34,10 +34,11 @@ const MAY_IMPORT = {
   lock: base,
   replica: ['causality', 'version', 'inbox', 'outbox', ...base], // changes travel by outbox and inbox; If-Match is read once
   tables: [...capabilities, ...pure, ...base, 'store-queue'],
+  managed: ['tables', 'inbox', 'outbox', 'store-queue', ...base], // an outbox with its relay and consumers
   server: [...capabilities, ...pure, ...base],
   race: ['history', 'dialect', 'store', 'core'], // a SQLite handle as the store has it
   testing: [...capabilities, ...pure, ...base, 'dialect', 'broker-kind', 'store-queue', 'race', 'index'],
-  index: [...capabilities, ...pure, ...base, 'race'],
+  index: [...capabilities, ...pure, ...base, 'race', 'managed'],
   cli: 'everything but testing',
 }
 

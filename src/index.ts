@@ -7,6 +7,14 @@ export { type Clock, systemClock } from './core/clock.ts'
 export { HoldfastError, isHoldfastError, type Outcome, type PayloadIssue } from './core/errors.ts'
 export { type Log, type Logger, silentLog } from './core/log.ts'
 export type { StandardSchemaV1 } from './core/standard-schema.ts'
+// Events.
+export { defineTopics, type TopicName, type TopicOptions, type Topics } from './core/topics.ts'
+export {
+  type ManagedConsumerOptions,
+  type ManagedOutbox,
+  type ManagedOutboxOptions,
+  managedOutbox,
+} from './managed/managed-outbox.ts'
 // Transactions.
 export type { Isolation, LockStrength, LockWait } from './store/dialect.ts'
 

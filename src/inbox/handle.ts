@@ -1,9 +1,10 @@
 import type { Message } from '../broker/index.ts'
 import { failpoint } from '../core/failpoint.ts'
+import type { TopicOptions } from '../core/topics.ts'
 import { recordEffect, recordEffects } from '../effects/index.ts'
 import type { LeaseRef } from '../lease/index.ts'
 import type { Transaction } from '../store/index.ts'
-import { type InboxTopics, type ReceivedMessage, receive } from './received-message.ts'
+import { type ReceivedMessage, receive } from './received-message.ts'
 
 /** The result of `inbox.handle`. */
 export type Handled<Result> =
@@ -12,7 +13,7 @@ export type Handled<Result> =
   | { readonly kind: 'duplicate' }
 
 export interface InboxRules {
-  readonly topics: InboxTopics
+  readonly topics: ReadonlyMap<string, TopicOptions>
   readonly payloadLimitBytes: number
 }
 
@@ -47,7 +48,7 @@ export async function handleMessage<Tx extends Transaction, Result>(
     if (kind === 'repeated') return { kind: 'duplicate' }
   }
   await failpoint('inbox.handle.recorded')
-  const received = await receive(message, rules.topics[message.topic], rules.payloadLimitBytes)
+  const received = await receive(message, rules.topics.get(message.topic), rules.payloadLimitBytes)
   const result = await work(received)
   await failpoint('inbox.handle.worked')
   return { kind: 'handled', result }
@@ -65,7 +66,7 @@ export async function handleBatch(
   const fresh = await recordNew(tx, messages, group, lease)
   await failpoint('inbox.handle.recorded')
   const received = await Promise.all(
-    fresh.map((message) => receive(message, rules.topics[message.topic], rules.payloadLimitBytes)),
+    fresh.map((message) => receive(message, rules.topics.get(message.topic), rules.payloadLimitBytes)),
   )
   if (received.length > 0) await work(received)
   await failpoint('inbox.handle.worked')

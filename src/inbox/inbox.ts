@@ -8,7 +8,8 @@ import {
   storedName,
   valueThat,
 } from '../core/option-schemas.ts'
-import { checkArguments, isFunction, isObject, isSchema, show } from '../core/options.ts'
+import { checkArguments, isFunction, isObject } from '../core/options.ts'
+import { type Topics as InboxTopics, topicsOption } from '../core/topics.ts'
 import type { LeaseRef } from '../lease/index.ts'
 import { isStore, isTransaction } from '../store/arguments.ts'
 import type { Store, Transaction } from '../store/index.ts'
@@ -26,10 +27,10 @@ import {
   resolveConsumerOptions,
 } from './consumer-options.ts'
 import { type Handled, handleMessage } from './handle.ts'
-import type { InboxTopics, PayloadOf, ReceivedMessage } from './received-message.ts'
+import type { PayloadOf, ReceivedMessage } from './received-message.ts'
 
 export interface InboxOptions<Topics extends InboxTopics> {
-  /** Topics with a schema or a rule. Messages of other topics are accepted without a check. */
+  /** The result of `defineTopics`. If it is given, a consumer of any other topic is refused. */
   readonly topics?: Topics | undefined
   /**
    * How long the inbox remembers handled messages, on the store's clock. A duplicate that arrives later is handled again.
@@ -41,11 +42,14 @@ export interface InboxOptions<Topics extends InboxTopics> {
 }
 
 export type ConsumerOptions<Topics extends InboxTopics, Name extends string> = ConsumerBase &
-  (
-    | { readonly topic: Name; readonly topics?: undefined }
-    /** Several topics with one handler. Messages of different topics have no order. */
-    | { readonly topics: readonly Name[]; readonly topic?: undefined }
-  ) &
+  ConsumerWork<Topics, Name>
+
+/** The topics of a consumer and their handler. */
+export type ConsumerWork<Topics extends InboxTopics, Name extends string> = (
+  | { readonly topic: Name; readonly topics?: undefined }
+  /** Several topics with one handler. Messages of different topics have no order. */
+  | { readonly topics: readonly Name[]; readonly topic?: undefined }
+) &
   (
     | {
         readonly handler: Handler<PayloadOf<Topics, Name>>
@@ -92,16 +96,14 @@ export interface Inbox<Topics extends InboxTopics = InboxTopics> {
    * The consumer starts to work as soon as the store, its tables and the broker are available, and retries until then.
    * @throws CONFIG_INVALID with all problems
    */
-  consumer<Name extends (keyof Topics & string) | (string & {})>(
-    options: ConsumerOptions<Topics, Name>,
-  ): Consumer
+  consumer<Name extends keyof Topics & string>(options: ConsumerOptions<Topics, Name>): Consumer
 
   /**
    * Handles messages until none has arrived for `idleMs`, then stops. For serverless functions and cron jobs. Messages
    * that arrive later wait for the next call.
    * @throws DRAIN_TIMEOUT after `deadlineMs`; unfinished messages wait for the next call
    */
-  drainOnce<Name extends (keyof Topics & string) | (string & {})>(
+  drainOnce<Name extends keyof Topics & string>(
     options: ConsumerOptions<Topics, Name>,
     drain?: DrainUntilIdleOptions,
   ): Promise<ConsumerFigures>
@@ -109,37 +111,13 @@ export interface Inbox<Topics extends InboxTopics = InboxTopics> {
 
 const TEN_YEARS_MS = 315_576_000_000
 
-const Options = v.pipe(
-  v.object({
-    topics: v.optional(
-      valueThat<InboxTopics>('an object', (topics) => isObject('topics', topics) === true),
-      {},
-    ),
-    windowMs: v.optional(durationMs({ max: TEN_YEARS_MS }), 604_800_000),
-    payloadLimitBytes: v.optional(count(1, 268_435_456), 1_048_576),
-  } satisfies EntriesOf<InboxOptions<InboxTopics>>),
-  v.rawCheck(({ dataset, addIssue }) => {
-    const { topics } = dataset.value as { readonly topics?: unknown }
-    if (isObject('topics', topics) !== true) return
-    for (const [name, topic] of Object.entries(topics as object))
-      for (const message of topicProblems(name, topic)) addIssue({ message })
-  }),
-)
+export const inboxEntries = {
+  topics: v.optional(topicsOption),
+  windowMs: v.optional(durationMs({ max: TEN_YEARS_MS }), 604_800_000),
+  payloadLimitBytes: v.optional(count(1, 268_435_456), 1_048_576),
+} satisfies EntriesOf<InboxOptions<InboxTopics>>
 
-function topicProblems(name: string, topic: unknown): string[] {
-  const at = `topics[${JSON.stringify(name)}]`
-  if (isObject(at, topic) !== true) return [`${at} must be an object, got ${show(topic)}`]
-  const { schema, onPoison, ...unknown } = topic as Readonly<Record<string, unknown>>
-  return [
-    v.is(storedName(), name) || `${at} is not a valid name of a topic`,
-    ...Object.keys(unknown).map((key) => `unknown option ${at}.${key} (known: schema, onPoison)`),
-    schema === undefined || isSchema(`${at}.schema`, schema),
-    onPoison === undefined ||
-      onPoison === 'block' ||
-      onPoison === 'skip' ||
-      `${at}.onPoison must be "block" or "skip", got ${show(onPoison)}`,
-  ].filter((problem) => typeof problem === 'string')
-}
+const Options = v.object(inboxEntries)
 
 const HandleOptions = v.object({
   group: v.optional(storedName(150), 'default'),
@@ -147,19 +125,26 @@ const HandleOptions = v.object({
 } satisfies EntriesOf<HandleMessageOptions>)
 
 /** @throws CONFIG_INVALID with all problems */
-export function createInbox<const Topics extends InboxTopics = Record<never, never>>(
+export function createInbox<const Topics extends InboxTopics = InboxTopics>(
   store: Store,
   options: InboxOptions<Topics> = {},
 ): Inbox<Topics> {
   checkArguments('createInbox', isStore(store))
   const { topics, windowMs, payloadLimitBytes } = resolveOptions('createInbox', Options, options)
-  // Without a prototype, because a topic may be called "constructor".
-  const rules = { topics: Object.assign(Object.create(null), topics) as InboxTopics, payloadLimitBytes }
+  const rules = { topics: topics ?? new Map(), payloadLimitBytes }
 
-  function consumer<Name extends (keyof Topics & string) | (string & {})>(
-    given: ConsumerOptions<Topics, Name>,
-  ): Consumer {
-    return startConsumer(store, rules, windowMs, resolveConsumerOptions(given))
+  function consumer<Name extends keyof Topics & string>(given: ConsumerOptions<Topics, Name>): Consumer {
+    const resolved = resolveConsumerOptions(given)
+    if (topics !== undefined)
+      checkArguments(
+        'consumer',
+        ...resolved.topics.map(
+          (name) =>
+            topics.has(name) ||
+            `topic ${JSON.stringify(name)} is not declared (declared: ${[...topics.keys()].join(', ')})`,
+        ),
+      )
+    return startConsumer(store, rules, windowMs, resolved)
   }
 
   return {

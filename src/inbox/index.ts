@@ -9,5 +9,5 @@ export {
   type InboxOptions,
 } from './inbox.ts'
 export type { ConsumerRetry } from './next-step.ts'
-export type { InboxTopic, InboxTopics, PayloadOf, ReceivedMessage } from './received-message.ts'
+export type { PayloadOf, ReceivedMessage } from './received-message.ts'
 export { inboxTables } from './tables.ts'

@@ -2,28 +2,17 @@ import { createHash } from 'node:crypto'
 import type { Message } from '../broker/index.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { isName } from '../core/options.ts'
-import { checkSchema, type SchemaOutput, type StandardSchemaV1 } from '../core/standard-schema.ts'
+import { checkSchema, type SchemaOutput } from '../core/standard-schema.ts'
+import type { TopicOptions, Topics } from '../core/topics.ts'
 
 /** A message as handlers receive it. The payload is parsed, and is the output of the topic's schema if there is one. */
 export interface ReceivedMessage<Payload = unknown> extends Omit<Message, 'payload'> {
   readonly payload: Payload
 }
 
-export interface InboxTopic {
-  /** A schema of zod, valibot or arktype. A message that does not fit becomes a dead letter. */
-  readonly schema?: StandardSchemaV1
-  /**
-   * The treatment of later messages of a key while one keeps failing. With `block` (default) they wait, in order, until it
-   * succeeds or becomes a dead letter. With `skip` they are handled, and the failing one is retried outside the order.
-   */
-  readonly onPoison?: 'block' | 'skip'
-}
-
-export type InboxTopics = Readonly<Record<string, InboxTopic>>
-
 /** The type of the payload on topic `Name`: the output of its schema, or unknown. */
-export type PayloadOf<Topics extends InboxTopics, Name extends string> = Name extends keyof Topics
-  ? Topics[Name] extends { readonly schema: infer Schema }
+export type PayloadOf<T extends Topics, Name extends string> = Name extends keyof T
+  ? T[Name] extends { readonly schema: infer Schema }
     ? SchemaOutput<Schema>
     : unknown
   : unknown
@@ -34,7 +23,7 @@ export type PayloadOf<Topics extends InboxTopics, Name extends string> = Name ex
  */
 export async function receive(
   message: Message,
-  topic: InboxTopic | undefined,
+  topic: TopicOptions | undefined,
   limitBytes: number,
 ): Promise<ReceivedMessage> {
   const parsed = parse(message, limitBytes)

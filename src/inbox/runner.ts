@@ -43,7 +43,7 @@ export class Runner {
     if (work.retried !== undefined) return this.#runRetried(feed, work, work.retried)
     try {
       if (!(await this.#count(feed, work))) return { kind: 'alone' }
-      if (work.attempt > this.#options.retry.attemptsMax) {
+      if (work.attempt > this.#attemptsMax(work)) {
         throw new HoldfastError('MESSAGE_INVALID', {
           reason: `the process ended ${work.attempt} times while it handled this message`,
         })
@@ -194,23 +194,27 @@ export class Runner {
         const waitMs = this.#life.pauseMs(step.failures, retry)
         this.#life.log.warn('a handler failed; the message is retried', {
           ...nameOf(work),
-          attemptsMax: retry.attemptsMax,
+          attemptsMax: this.#attemptsMax(work),
           waitMs: Math.round(waitMs),
           error,
         })
         this.#totals.retries += 1
         work.attempt += 1
         work.counted = false
-        const skip = this.#rules.topics[work.message.topic]?.onPoison === 'skip'
+        const skip = this.#rules.topics.get(work.message.topic)?.onFailure === 'skip'
         return { kind: skip ? 'aside' : 'wait', waitMs }
       }
     }
   }
 
+  #attemptsMax({ message }: Work): number {
+    return this.#rules.topics.get(message.topic)?.attemptsMax ?? this.#options.retry.attemptsMax
+  }
+
   #stepAfter(work: Work, error: unknown): NextStep {
     work.storeFailures = isStoreFailure(error) ? work.storeFailures + 1 : 0
     const { attempt, storeFailures } = work
-    return nextStep({ error, attempt, storeFailures }, this.#options.retry.attemptsMax)
+    return nextStep({ error, attempt, storeFailures }, this.#attemptsMax(work))
   }
 
   /** If the dead letter cannot be stored, the message stays with the broker and is handled again. */
@@ -225,7 +229,7 @@ export class Runner {
           group,
           lease: feed.lease,
           partitions: broker.partitions,
-          attempts: Math.min(work.attempt, retry.attemptsMax),
+          attempts: Math.min(work.attempt, this.#attemptsMax(work)),
           error,
         })
       })
@@ -249,7 +253,7 @@ export class Runner {
         error: second,
         handlerError: error,
       })
-      const failures = step.kind === 'dead-letter' ? retry.attemptsMax : step.failures
+      const failures = step.kind === 'dead-letter' ? this.#attemptsMax(work) : step.failures
       return { kind: 'wait', waitMs: this.#life.pauseMs(failures, retry) }
     }
   }

@@ -1,3 +1,4 @@
+export type { TopicName, TopicOptions, Topics } from '../core/topics.ts'
 export type { ListenClient, OpenListenClient } from '../store/listener.ts'
 export { describeError, type NewDeadLetter, putDeadLetter } from './dead-letter.ts'
 export {
@@ -8,7 +9,7 @@ export {
   deadLetters,
 } from './dead-letters.ts'
 export type { RelayFigures } from './figures.ts'
-export type { OutboundMessage, PayloadOf, TopicName, TopicOptions, Topics } from './message.ts'
+export type { OutboundMessage, PayloadOf } from './message.ts'
 export { createOutbox, type Outbox, type OutboxFigures, type Published } from './outbox.ts'
 export type { OutboxOptions } from './outbox-options.ts'
 export type { Relay } from './relay.ts'

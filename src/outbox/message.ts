@@ -4,27 +4,9 @@ import { HoldfastError } from '../core/errors.ts'
 import { encodeJson } from '../core/json.ts'
 import { type Check, isName, show } from '../core/options.ts'
 import { checkSchema, type SchemaInput, type StandardSchemaV1 } from '../core/standard-schema.ts'
+import type { Topics } from '../core/topics.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
 import { PARTITIONS } from './tables.ts'
-
-export interface TopicOptions {
-  /** A Standard Schema (zod, valibot, arktype) that checks the payload. It describes the payload as it is published. */
-  readonly schema?: StandardSchemaV1
-  /**
-   * What happens to later messages of a key while one of its messages fails. `block` (default): they wait, which keeps the
-   * order. `skip`: they overtake it.
-   */
-  readonly onFailure?: 'block' | 'skip'
-  /**
-   * `publish` (default): messages of concurrent transactions have no order. `commit`: publishing locks the key until
-   * COMMIT, so that the messages of a key are published in the order of the commits.
-   */
-  readonly order?: 'publish' | 'commit'
-  /** Attempts before a message becomes a dead letter. Default: the relay's `retry.attemptsMax`. */
-  readonly attemptsMax?: number
-}
-
-export type Topics = Readonly<Record<string, TopicOptions>>
 
 /** The payload of a topic: the input of its schema, or any JSON value. */
 export type PayloadOf<T extends Topics, Name extends string> = Name extends keyof T
@@ -32,9 +14,6 @@ export type PayloadOf<T extends Topics, Name extends string> = Name extends keyo
     ? SchemaInput<S>
     : unknown
   : unknown
-
-/** A declared topic, which editors suggest, or any other name. */
-export type TopicName<T extends Topics> = (keyof T & string) | (string & {})
 
 export interface OutboundMessage<Name extends string = string, Payload = unknown> {
   readonly topic: Name
@@ -95,9 +74,7 @@ function checkEnvelope(options: ResolvedOutboxOptions, message: OutboundMessage)
   }
   problems.push(isName('topic', topic))
   if (options.otherTopics === 'refuse' && isName('topic', topic) === true && !options.topics.has(topic)) {
-    problems.push(
-      `topic ${JSON.stringify(topic)} is not declared; add it to createOutbox, or pass otherTopics: 'allow'`,
-    )
+    problems.push(`topic ${JSON.stringify(topic)} is not declared; add it to the topics of the outbox`)
   }
   if (key !== undefined && key !== null) problems.push(isName('key', key))
   if (id !== undefined) problems.push(isName('id', id))

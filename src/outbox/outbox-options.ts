@@ -8,11 +8,8 @@ import {
   oneOf,
   resolveOptions,
   storedName,
-  valueThat,
 } from '../core/option-schemas.ts'
-import { isSchema } from '../core/options.ts'
-import type { StandardSchemaV1 } from '../core/standard-schema.ts'
-import type { TopicOptions, Topics } from './message.ts'
+import { type TopicOptions, type Topics, topicsOption } from '../core/topics.ts'
 
 export interface OutboxOptions<T extends Topics = Topics> {
   readonly topics?: T | undefined
@@ -34,31 +31,16 @@ export interface OutboxOptions<T extends Topics = Topics> {
   readonly log?: Logger | undefined
 }
 
-const topicEntries = {
-  schema: v.optional(
-    valueThat<StandardSchemaV1>('a Standard Schema, such as one of zod, valibot or arktype', (value) => {
-      return isSchema('schema', value as StandardSchemaV1) === true
-    }),
-  ),
-  onFailure: v.optional(oneOf('block', 'skip')),
-  order: v.optional(oneOf('publish', 'commit')),
-  attemptsMax: v.optional(count(1, 1_000_000)),
-} satisfies EntriesOf<TopicOptions>
-
-const Topic = v.strictObject(topicEntries, ({ expected }) =>
-  expected === 'never'
-    ? `is not an option (known: ${Object.keys(topicEntries).join(', ')})`
-    : 'must be an object',
-)
-
-const Options = v.object({
-  topics: v.optional(v.record(storedName(), Topic, 'must be an object')),
+export const outboxEntries = {
+  topics: v.optional(topicsOption),
   otherTopics: v.optional(oneOf('allow', 'refuse')),
   name: v.optional(storedName(100), 'default'),
   payloadLimitBytes: v.optional(count(1, 268_435_456), 1_048_576),
   notify: v.optional(flag, false),
   log,
-} satisfies EntriesOf<OutboxOptions>)
+} satisfies EntriesOf<OutboxOptions>
+
+const Options = v.object(outboxEntries)
 
 /** @throws CONFIG_INVALID */
 export function resolveOutboxOptions(given: OutboxOptions) {
@@ -66,7 +48,7 @@ export function resolveOutboxOptions(given: OutboxOptions) {
   return {
     ...options,
     otherTopics: options.otherTopics ?? (topics === undefined ? 'allow' : 'refuse'),
-    topics: new Map<string, TopicOptions>(Object.entries((topics ?? {}) as Topics)),
+    topics: topics ?? new Map<string, TopicOptions>(),
   }
 }
 

@@ -1,19 +1,13 @@
 import { HoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import { checkArguments, isObject } from '../core/options.ts'
+import type { TopicName, Topics } from '../core/topics.ts'
 import { isStore } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'
 import type { Flush, SyncTransaction, Transaction } from '../store/transaction.ts'
 import { Announcer } from './announcements.ts'
 import { Rate } from './figures.ts'
-import {
-  checkMessage,
-  type OutboundMessage,
-  type OutboxRow,
-  type PayloadOf,
-  type TopicName,
-  type Topics,
-} from './message.ts'
+import { checkMessage, type OutboundMessage, type OutboxRow, type PayloadOf } from './message.ts'
 import { type OutboxOptions, type ResolvedOutboxOptions, resolveOutboxOptions } from './outbox-options.ts'
 import { OutboxRelay, type Relay } from './relay.ts'
 import type { RelayOptions } from './relay-options.ts'
@@ -106,8 +100,13 @@ export interface Outbox<T extends Topics = any> {
  */
 export function createOutbox<const T extends Topics = Topics>(
   store: Store,
-  options: OutboxOptions<T> = {},
-): Outbox<T> {
+  options: OutboxOptions<T> & { readonly otherTopics: 'allow' },
+): Outbox<T & Topics>
+export function createOutbox<const T extends Topics = Topics>(
+  store: Store,
+  options?: OutboxOptions<T>,
+): Outbox<T>
+export function createOutbox(store: Store, options: OutboxOptions = {}): Outbox {
   checkArguments('createOutbox', isStore(store), isObject('options', options))
   return new StoreOutbox(store, resolveOutboxOptions(options))
 }

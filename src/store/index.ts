@@ -12,6 +12,7 @@ export type {
 } from './engine.ts'
 export { isRetriable } from './is-retriable.ts'
 export {
+  diffMigrations,
   type Migration,
   type MigrationNames,
   type MigrationStep,

@@ -1,4 +1,6 @@
-import { HoldfastError } from '../core/errors.ts'
+import * as v from 'valibot'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
+import { abortSignal, resolveOptions } from '../core/option-schemas.ts'
 import { type Check, checkArguments, hasMethods, isCount, isList, isName, show } from '../core/options.ts'
 import { isStore, isTransaction } from './arguments.ts'
 import type { DialectName } from './dialect.ts'
@@ -40,6 +42,8 @@ export interface MigrationStep {
   readonly statements: readonly string[]
 }
 
+const MigrateOptions = v.object({ signal: v.optional(abortSignal) })
+
 /**
  * Brings the tables of each set to the newest revision, all in one transaction.
  *
@@ -47,8 +51,13 @@ export interface MigrationStep {
  * to create tables; nothing else in Holdfast does. Tables newer than this code are left alone when it can read them.
  * @throws SCHEMA_REVISION when the tables are newer than this code can read
  */
-export async function migrate(store: Store, sets: readonly TableSet[]): Promise<MigrationStep[]> {
+export async function migrate(
+  store: Store,
+  sets: readonly TableSet[],
+  options?: { readonly signal?: AbortSignal | undefined },
+): Promise<MigrationStep[]> {
   checkArguments('migrate', isStore(store), areTableSets(sets))
+  const { signal } = resolveOptions('migrate', MigrateOptions, options)
   return store.transaction(
     async (tx) => {
       await lockSchema(tx)
@@ -66,7 +75,7 @@ export async function migrate(store: Store, sets: readonly TableSet[]): Promise<
       return steps
     },
     // A snapshot taken before the lock was granted would not show what its former holder did.
-    { isolation: 'read-committed' },
+    { isolation: 'read-committed', ...(signal && { signal }) },
   )
 }
 
@@ -109,12 +118,42 @@ export function planMigration(
 /** Everything that `migrate` would run on an empty database, for `holdfast migrate --print`. */
 export function printMigrations(store: Store, sets: readonly TableSet[]): string[] {
   checkArguments('printMigrations', isStore(store), areTableSets(sets))
+  return [...revisionTable(store), ...[...new Set(sets)].flatMap((set) => upgradeStatements(store, set, 0))]
+}
+
+/**
+ * Returns the statements that have the effect of `migrate` on this database, including the rows of revisions. Returns
+ * none if the tables are up to date. Only reads. Run the statements in one transaction.
+ * @throws SCHEMA_REVISION if the tables are newer than this code can read
+ */
+export async function diffMigrations(store: Store, sets: readonly TableSet[]): Promise<string[]> {
+  checkArguments('diffMigrations', isStore(store), areTableSets(sets))
+  const statements: string[] = []
+  for (const set of new Set(sets)) {
+    const revision = await store
+      .transaction((tx) => readRevision(tx, set.capability), { readOnly: true })
+      .catch((error: unknown) => {
+        if (isHoldfastError(error, 'SCHEMA_REVISION')) return undefined // the table of revisions does not exist
+        throw error
+      })
+    if (revision === undefined) return printMigrations(store, sets)
+    assertReadable(set, revision.found, revision.readableFrom)
+    statements.push(...upgradeStatements(store, set, revision.found))
+  }
+  return statements
+}
+
+/** Returns SQL without parameters that brings `set` from revision `found` to the newest and records it. */
+function upgradeStatements(store: Store, set: TableSet, found: number): string[] {
+  const { revision, readableFrom } = newest(set)
+  if (found >= revision) return []
+  const table = printName(store, store.table('revision'))
+  const capability = `'${set.capability.replaceAll("'", "''")}'`
   return [
-    ...revisionTable(store),
-    ...sets.flatMap((set) => [
-      ...planMigration(store, set, 0).flatMap((step) => step.statements),
-      `insert into ${printName(store, store.table('revision'))} (capability, revision, readable_from) values ('${set.capability}', ${newest(set).revision}, ${newest(set).readableFrom})`,
-    ]),
+    ...planMigration(store, set, found).flatMap((step) => step.statements),
+    found === 0
+      ? `insert into ${table} (capability, revision, readable_from) values (${capability}, ${revision}, ${readableFrom})`
+      : `update ${table} set revision = ${revision}, readable_from = ${readableFrom} where capability = ${capability}`,
   ]
 }
 

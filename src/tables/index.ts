@@ -1,4 +1,5 @@
 import { queueTables } from '../broker/store-queue/tables.ts'
+import { checkArguments, isList, show } from '../core/options.ts'
 import { effectTables } from '../effects/tables.ts'
 import { fenceTables } from '../fence/tables.ts'
 import { idTables } from '../id/tables.ts'
@@ -32,7 +33,46 @@ export const allTables: readonly TableSet[] = [
   replicaTables,
 ]
 
-export { migrate, type TableSet } from '../store/migrations.ts'
+const outbox = [leaseTables, outboxTables, deadLetterTables]
+const inbox = [leaseTables, effectTables, deadLetterTables, inboxTables]
+
+/** The tables that each part reads or writes, including those of the parts that it builds on. */
+const TABLES_OF = {
+  outbox,
+  inbox,
+  queue: [queueTables, fenceTables],
+  saga: [leaseTables, effectTables, sagaTables],
+  participant: [effectTables],
+  'two-phase': [twoPhaseTables],
+  lock: [leaseTables, fenceTables, lockTables],
+  id: [leaseTables, idTables],
+  replica: [...outbox, ...inbox, replicaTables],
+  lease: [leaseTables],
+  effects: [effectTables],
+  fence: [fenceTables],
+  store: [storeTables],
+} satisfies Record<string, readonly TableSet[]>
+
+export type PartName = keyof typeof TABLES_OF
+
+export const partNames = Object.keys(TABLES_OF) as readonly PartName[]
+
+/**
+ * Returns the tables that these parts need: `migrate(store, tablesFor(['outbox', 'saga']))`.
+ * @throws CONFIG_INVALID for an unknown part
+ */
+export function tablesFor(parts: readonly PartName[]): TableSet[] {
+  checkArguments('tablesFor', isList('parts', parts))
+  checkArguments(
+    'tablesFor',
+    ...parts.map(
+      (part) => partNames.includes(part) || `${show(part)} is not a part (known: ${partNames.join(', ')})`,
+    ),
+  )
+  return allTables.filter((set) => parts.some((part) => TABLES_OF[part].includes(set)))
+}
+
+export { diffMigrations, migrate, type TableSet } from '../store/migrations.ts'
 export {
   deadLetterTables,
   effectTables,

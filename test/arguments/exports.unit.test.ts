@@ -68,7 +68,9 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   '.': {
     isHoldfastError: ANSWERS_ANYTHING,
     backgroundGroup: [must({ part: { start() {}, stop() {}, health() {} } })],
-    migrate: [STORE, must([outboxTables], 'an array')],
+    defineTopics: [must({ t: {} }, 'an empty object', 'a bare object')],
+    managedOutbox: [STORE, options()],
+    migrate: [STORE, must([outboxTables], 'an array'), options()],
     sql: [must(Object.assign(['select 1'], { raw: ['select 1'] }), 'an array'), anything()],
     'sql.ident': [text('t')],
     'sql.names': [must(['a'], 'an array')],
@@ -304,6 +306,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
       must({ dialect: store.dialect, begin: () => {}, adopt: () => {}, close: () => {} }),
       must({}, 'an empty object', 'a bare object'),
     ],
+    diffMigrations: [STORE, must([outboxTables], 'an array')],
     isRetriable: ANSWERS_ANYTHING,
     planMigration: [STORE, must(outboxTables), must(0)],
     printMigrations: [STORE, must([outboxTables], 'an array')],
@@ -312,6 +315,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     requireRevision: [TX, must(outboxTables)],
   },
   './store-queue': { storeQueue: [STORE, options()] },
+  './tables': { tablesFor: [must(['outbox'], 'an array')] },
   './testing': {
     armFailpointsFromEnv: [may('')],
     assertMergeLaws: [

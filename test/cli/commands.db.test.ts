@@ -139,6 +139,16 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
     expect((await holdfast(['status', ...argv, '--json'])).json().problems).toHaveLength(1)
   })
 
+  it('migrate --parts creates only those tables, and --diff prints the rest', async () => {
+    const argv = ['migrate', '--store', store, '--prefix', 'some_', '--parts']
+    await runScript(store, (await holdfast([...argv, 'lease', '--diff'])).out)
+    const { steps } = (await holdfast([...argv, 'outbox', '--json'])).json()
+    expect(steps).toMatchObject([{ capability: 'outbox' }, { capability: 'dead-letter' }])
+    await runScript(store, (await holdfast([...argv, 'outbox,inbox', '--diff'])).out)
+    expect((await holdfast([...argv, 'outbox,inbox', '--diff'])).out).toBe('-- nothing to migrate\n')
+    expect((await holdfast([...argv, 'outbx'])).code).toBe(64)
+  })
+
   it('migrate --print gives SQL that makes the same tables', async () => {
     const empty = await fresh()
     try {

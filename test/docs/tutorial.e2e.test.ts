@@ -1,7 +1,7 @@
 /**
  * Follows docs/tutorial/first-outbox.md as a reader does: saves each file, runs each line, and looks for what the page
- * says will be seen. Words after `sh` in a block's first line say how to run it: `background`, `fails`, `until` (again
- * until it succeeds), `kill FILE` (kills that process first), `server` (not needed here).
+ * says will be seen. Words after `sh` in a block's first line say how to run it: `background`, `fails`,
+ * `kill FILE` (kills that process first), `server` (not needed here).
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -24,6 +24,7 @@ interface Running {
 
 const folder = tempFolder('tutorial')
 const running = new Map<string, Running>()
+const everStarted: Running[] = []
 afterAll(async () => {
   for (const name of running.keys()) await stop(name, 'SIGKILL')
   folder.remove()
@@ -45,7 +46,6 @@ it('leads from an empty folder to a working outbox', async () => {
     for (const line of block.text.split('\n')) {
       if (/^(mkdir|npm) /.test(line)) continue
       if (how === 'background') await start(line)
-      else if (how === 'until') await until(async () => (await run(line)).code === 0, { what: line })
       else {
         const { code, output } = await run(line)
         expect(`${line}\n${code === 0 ? 'succeeds' : `fails: ${output}`}`).toMatch(
@@ -56,7 +56,10 @@ it('leads from an empty folder to a working outbox', async () => {
       }
     }
   }
-  const tickets = running.get('kitchen.ts')?.output.match(/cooking .*/g)
+  const tickets = everStarted
+    .map(({ output }) => output)
+    .join('')
+    .match(/cooking .*/g)
   expect(tickets).toEqual(
     ['soup for order-1', 'curry for order-2', 'bread for order-3', 'pie for order-4'].map(
       (t) => `cooking ${t}`,
@@ -71,14 +74,14 @@ function prepareFolder(): void {
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
   mkdirSync(folder.file('node_modules'))
   symlinkSync(root, folder.file('node_modules/holdfast'))
-  for (const name of ['libsql', 'tsx', 'pg']) {
+  for (const name of ['libsql', 'tsx', 'pg', 'zod']) {
     symlinkSync(join(root, 'node_modules', name), folder.file(`node_modules/${name}`))
   }
 }
 
-/** `cooking …` is what the kitchen prints; anything else is what the last command printed, ages aside. */
+/** `cooking …` and `the kitchen …` are what the kitchen prints; anything else is what the last command printed, ages aside. */
 async function expectToSee(text: string, lastOutput: string): Promise<void> {
-  if (text.startsWith('cooking')) {
+  if (/^(cooking|the kitchen)/.test(text)) {
     const kitchen = running.get('kitchen.ts')
     await until(() => kitchen?.output.includes(text), {
       what: `the kitchen to print "${text}"`,
@@ -114,6 +117,7 @@ async function start(line: string): Promise<void> {
     })
   }
   running.set(name, started)
+  everStarted.push(started)
 }
 
 /** Gives the exit code; null when the signal ended it, undefined when it was not there. */

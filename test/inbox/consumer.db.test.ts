@@ -214,7 +214,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       numbered(4, () => 'k'),
     )
     const seen: string[] = []
-    await using consumer = createInbox(store, { topics: { paid: { onPoison: 'skip' } } }).consumer({
+    await using consumer = createInbox(store, { topics: { paid: { onFailure: 'skip' } } }).consumer({
       broker,
       ...ledger,
       retry: { baseMs: 200, capMs: 200, attemptsMax: 3 },

@@ -182,7 +182,7 @@ describe('createInbox', () => {
   it.each([
     [{ windowMs: -1 }, 'windowMs'],
     [{ payloadLimitBytes: 0 }, 'payloadLimitBytes'],
-    [{ topics: { t: { onPoison: 'wait' } } }, 'onPoison'],
+    [{ topics: { t: { onFailure: 'wait' } } }, 'onFailure'],
     [{ topics: { t: { schema: {} } } }, 'schema'],
     [{ topics: { t: { colour: 1 } } }, 'colour'],
     [{ window: 1 }, 'window'],

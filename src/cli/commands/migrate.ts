@@ -1,8 +1,15 @@
 import { HoldfastError } from '../../core/errors.ts'
 import { type MigrationStep, migrate, planMigration, printMigrations, type Store } from '../../store/index.ts'
-import { allTables } from '../../tables/index.ts'
+import {
+  allTables,
+  diffMigrations,
+  type PartName,
+  partNames,
+  type TableSet,
+  tablesFor,
+} from '../../tables/index.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, flag, type Report } from '../command.ts'
+import { type Command, EXIT, flag, type Report, textValue } from '../command.ts'
 import { STORE_OPTIONS, unconnectedStore, withStore } from '../open-store.ts'
 import { printLoss, type Revision, readLosses, readRevisions } from '../revisions.ts'
 import { linesOf } from '../terminal-text.ts'
@@ -13,9 +20,16 @@ export const migrateCommand: Command = {
   description: [
     'Runs in one transaction, and may be run by many processes at once: one does the work.',
     'The role needs the right to create tables; nothing else in Holdfast does.',
+    `Parts: ${partNames.join(', ')}.`,
   ].join('\n'),
   options: {
     ...STORE_OPTIONS,
+    parts: {
+      type: 'string',
+      value: 'LIST',
+      summary: 'only the tables that these parts need, such as outbox,inbox; default: all',
+    },
+    diff: { type: 'boolean', summary: 'print the SQL that this database lacks, and change nothing' },
     print: { type: 'boolean', summary: 'print the SQL for an empty database; does not connect' },
     'dry-run': { type: 'boolean', summary: 'show what would be done to this database, and do nothing' },
   },
@@ -26,7 +40,7 @@ export const migrateCommand: Command = {
       does: 'the same on PostgreSQL, in a schema that exists',
     },
     {
-      line: 'holdfast migrate --store postgres:// --print > holdfast.sql',
+      line: 'holdfast migrate --store postgres://db/shop --parts outbox,inbox --diff > holdfast.sql',
       does: 'give the SQL to your own migration tool',
     },
   ],
@@ -35,13 +49,19 @@ export const migrateCommand: Command = {
     if (flag(given, 'print') && flag(given, 'dry-run')) {
       throw usageError('--print does not connect and --dry-run does: choose one')
     }
-    if (flag(given, 'print')) return printed(printMigrations(unconnectedStore(given), allTables))
+    const sets = setsOf(textValue(given, 'parts'))
+    if (flag(given, 'diff')) {
+      if (flag(given, 'print') || flag(given, 'dry-run'))
+        throw usageError('choose one of --diff, --print and --dry-run')
+      return withStore(given, ({ store }) => difference(store, sets), { anyRevision: true })
+    }
+    if (flag(given, 'print')) return printed(printMigrations(unconnectedStore(given), sets))
     const dryRun = flag(given, 'dry-run')
     return withStore(
       given,
       async ({ store, label }) => {
-        const steps = dryRun ? await planned(store) : await migrate(store, allTables)
-        const losses = await readLosses(store, allTables, await readRevisions(store, allTables))
+        const steps = dryRun ? await planned(store, sets) : await migrate(store, sets)
+        const losses = await readLosses(store, sets, await readRevisions(store, sets))
         const problems = losses.map(printLoss)
         const lines = steps.map(({ capability, revision }) => `  ${capability}: revision ${revision}`)
         const done =
@@ -59,7 +79,13 @@ export const migrateCommand: Command = {
             ...lines,
             ...problems.map((p) => `${p}; "holdfast doctor" says what to do`),
           ],
-          data: { store: label, dryRun, steps, problems },
+          data: {
+            store: label,
+            dryRun,
+            steps,
+            problems,
+            ...(dryRun && { statements: await diffMigrations(store, sets) }),
+          },
         }
       },
       { create: !dryRun, anyRevision: true },
@@ -67,10 +93,34 @@ export const migrateCommand: Command = {
   },
 }
 
+function setsOf(list: string | undefined): readonly TableSet[] {
+  if (list === undefined) return allTables
+  const parts = list.split(',').map((part) => part.trim() as PartName)
+  const unknown = parts.find((part) => !partNames.includes(part))
+  if (unknown !== undefined)
+    throw usageError(`"${unknown}" is not a part: choose from ${partNames.join(', ')}`)
+  return tablesFor(parts)
+}
+
+/** Reports dropped tables as SQL comments, because the revisions do not show them. */
+async function difference(store: Store, sets: readonly TableSet[]): Promise<Report> {
+  const statements = await diffMigrations(store, sets)
+  const problems = (await readLosses(store, sets, await readRevisions(store, sets))).map(printLoss)
+  return {
+    exitCode: problems.length === 0 ? EXIT.ok : EXIT.problem,
+    text: [
+      ...problems.map((problem) => `-- ${problem}; "holdfast doctor" says what to do`),
+      // Without BEGIN and COMMIT, which would end the transaction of the migration tool.
+      ...(statements.length === 0 ? ['-- nothing to migrate'] : statements.flatMap((s) => linesOf(`${s};`))),
+    ],
+    data: { statements, problems },
+  }
+}
+
 /** @throws SCHEMA_REVISION where `migrate` would */
-async function planned(store: Store): Promise<MigrationStep[]> {
-  const revisions = await readRevisions(store, allTables)
-  return allTables.flatMap((set, i) => {
+async function planned(store: Store, sets: readonly TableSet[]): Promise<MigrationStep[]> {
+  const revisions = await readRevisions(store, sets)
+  return sets.flatMap((set, i) => {
     const { capability, found, needed, state } = revisions[i] as Revision
     if (state === 'unreadable')
       throw new HoldfastError('SCHEMA_REVISION', { capability: capability, found, needed })

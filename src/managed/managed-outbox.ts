@@ -1,0 +1,210 @@
+/**
+ * An outbox together with its relay and its consumers.
+ *
+ * Without a broker, messages travel through a queue in the store. Relays of one outbox name share its messages, so this
+ * relay would take messages that another process has published for RabbitMQ. Consumers of one group share leases in the
+ * same way. Both names therefore end in `.local` without a broker: the publisher decides the route of a message, and
+ * both routes can run in one database. See docs/design/0022-managed-outbox.md.
+ */
+import * as v from 'valibot'
+import type { Broker } from '../broker/index.ts'
+import { storeQueue } from '../broker/store-queue/index.ts'
+import { aborted } from '../core/abort.ts'
+import { deferred } from '../core/deferred.ts'
+import { HoldfastError } from '../core/errors.ts'
+import { type Log, type Logger, withInfoAsDebug } from '../core/log.ts'
+import {
+  type EntriesOf,
+  flag,
+  objectWith,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../core/option-schemas.ts'
+import { type Check, checkArguments, isName, isObject } from '../core/options.ts'
+import type { TopicName, Topics } from '../core/topics.ts'
+import { type ConsumerWork, inboxEntries } from '../inbox/inbox.ts'
+import { type Consumer, type ConsumerBase, createInbox, type InboxOptions } from '../inbox/index.ts'
+import { createOutbox, type Outbox, type OutboxOptions, type RelayOptions } from '../outbox/index.ts'
+import { outboxEntries } from '../outbox/outbox-options.ts'
+import { isStore } from '../store/arguments.ts'
+import { migrate, type Store } from '../store/index.ts'
+import { type PartName, tablesFor } from '../tables/index.ts'
+import { type Background, background } from '../worker/background.ts'
+import { resolveDrainMs } from '../worker/drain.ts'
+import { type BackgroundGroup, backgroundGroup } from '../worker/group.ts'
+
+const LOCAL = '.local'
+/** Options of its parts that a managed outbox decides. */
+const SET_FOR_RELAY = ['broker', 'autostart', 'manual', 'signal'] as const
+const SET_FOR_CONSUMER = ['broker', 'autostart', 'group', 'signal'] as const
+
+type RelayTuning = Omit<RelayOptions, (typeof SET_FOR_RELAY)[number]>
+
+export interface ManagedOutboxOptions<T extends Topics = Topics>
+  extends Omit<OutboxOptions<T>, 'otherTopics'>,
+    Pick<InboxOptions<T>, 'windowMs'> {
+  /** With true, `start` creates the missing tables that this outbox uses. For development and tests. Default false. */
+  readonly createTables?: boolean | undefined
+  /** Carries the messages to other services. `stop` leaves it open. Default: a queue in the store. */
+  readonly broker?: Broker | undefined
+  readonly relay?: RelayTuning | undefined
+  /** Any common logger. Default: warnings and errors go to the console. */
+  readonly log?: Logger | undefined
+}
+
+export type ManagedConsumerOptions<T extends Topics, Name extends string> = Omit<
+  ConsumerBase,
+  (typeof SET_FOR_CONSUMER)[number]
+> &
+  ConsumerWork<T, Name>
+
+// biome-ignore lint/suspicious/noExplicitAny: without a type argument, an outbox of any topics is meant
+export interface ManagedOutbox<T extends Topics = any> extends Outbox<T>, BackgroundGroup {
+  /**
+   * Adds a consumer, before `start`. Each message takes effect once per `name`, however many processes run the consumer.
+   * The name is stored: a renamed consumer handles the retained messages again.
+   * @throws CONFIG_INVALID, also for a topic that is not declared
+   */
+  consumer<Name extends TopicName<T>>(name: string, options: ManagedConsumerOptions<T, Name>): Consumer
+
+  /** Starts to deliver and handle messages. Returns `ready`, which stays pending while the database is unavailable. */
+  start(): Promise<void>
+
+  /** @throws CONFIG_INVALID always, because a relay to another broker would take a part of the messages */
+  relay(options: never): never
+}
+
+const { otherTopics: _, ...sharedEntries } = outboxEntries
+
+const Options = v.object({
+  ...sharedEntries,
+  name: v.optional(storedName(100 - LOCAL.length), 'default'),
+  windowMs: inboxEntries.windowMs,
+  createTables: v.optional(flag, false),
+  broker: v.optional(objectWith<Broker>('a broker', 'publish', 'subscribe')),
+  relay: v.optional(
+    valueThat<RelayTuning>('an object', (relay) => isObject('relay', relay) === true),
+    {},
+  ),
+} satisfies EntriesOf<ManagedOutboxOptions>)
+
+/**
+ * Returns an outbox that delivers its messages and runs their consumers. Nothing runs before `start`. A process that only
+ * publishes does not need to call `start` if another process does.
+ * @throws CONFIG_INVALID
+ */
+export function managedOutbox<const T extends Topics = Topics>(
+  store: Store,
+  options: ManagedOutboxOptions<T> = {},
+): ManagedOutbox<T> {
+  checkArguments('managedOutbox', isStore(store), isObject('options', options))
+  const { name, notify, payloadLimitBytes, windowMs, createTables, relay, log } = resolveOptions(
+    'managedOutbox',
+    Options,
+    options,
+  )
+  checkArguments('managedOutbox', ...leavesOut('relay', relay, SET_FOR_RELAY))
+  const { topics } = options
+  const isLocal = options.broker === undefined
+  const suffix = isLocal ? LOCAL : ''
+  const broker = options.broker ?? storeQueue(store, { log })
+  const outbox = createOutbox(store, { name: name + suffix, topics, notify, payloadLimitBytes, log })
+  const inbox = createInbox(store, { topics, windowMs, payloadLimitBytes })
+
+  const used = new Set<PartName>(isLocal ? ['outbox', 'queue'] : ['outbox'])
+  const tables = createTables ? tableCreation(store, used, log) : undefined
+  const parts: Record<string, Background> = {
+    ...(tables && { tables }),
+    relay: outbox.relay({ ...relay, log: relay.log ?? log, broker, autostart: false }),
+  }
+  const ready = deferred<void>()
+  const done = deferred<void>()
+  let group = backgroundGroup(parts)
+  let isSealed = false
+
+  /** Fixes the set of parts, so that `ready` and `done` cover all of them. */
+  function seal(): void {
+    if (isSealed) return
+    isSealed = true
+    group.ready.then(ready.resolve, ready.reject)
+    group.done.catch(done.reject)
+  }
+
+  const managed: Omit<ManagedOutbox<T>, Exclude<keyof Outbox, 'relay'>> = {
+    ready: ready.promise,
+    done: done.promise,
+    health: () => group.health(),
+
+    consumer(name, given) {
+      checkArguments('outbox.consumer', isName('name', name), isObject('options', given))
+      const key = `consumer:${name}`
+      checkArguments(
+        'outbox.consumer',
+        !isSealed || 'add all consumers before outbox.start()',
+        !(key in parts) || `a consumer named ${JSON.stringify(name)} exists; choose another name`,
+        ...leavesOut('consumer', given, SET_FOR_CONSUMER),
+      )
+      const consumer = inbox.consumer({
+        ...given,
+        log: given.log ?? log,
+        broker,
+        group: name + suffix,
+        autostart: false,
+      })
+      used.add('inbox')
+      parts[key] = consumer
+      group = backgroundGroup(parts)
+      return consumer
+    },
+
+    start() {
+      seal()
+      if (tables === undefined) group.start()
+      else {
+        // The other parts wait, because they would warn of missing tables.
+        tables.start()
+        tables.ready.then(group.start, ready.reject)
+      }
+      return ready.promise
+    },
+
+    async stop(given = {}) {
+      resolveDrainMs('outbox.stop', given, 0)
+      seal()
+      try {
+        await group.stop(given)
+        if (isLocal) await broker.close()
+      } finally {
+        done.resolve()
+      }
+    },
+    [Symbol.asyncDispose]: () => managed.stop(),
+
+    relay() {
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: 'outbox.relay',
+        problems: ['a managed outbox runs its own relay; pass the broker to managedOutbox'],
+      })
+    },
+  }
+  return Object.assign(outbox, managed)
+}
+
+/** A background part, so that it waits for a late database and reports why. */
+function tableCreation(store: Store, used: ReadonlySet<PartName>, log: Log): Background {
+  return background(
+    { name: 'table creation', clock: store.clock, log: withInfoAsDebug(log), drainMs: 0, autostart: false },
+    async (life) => {
+      await migrate(store, tablesFor([...used]), { signal: life.stopping })
+      life.started()
+      await aborted(life.stopping)
+    },
+  )
+}
+
+function leavesOut(part: string, options: object, names: readonly string[]): Check[] {
+  return names.map(
+    (name) => !(name in options) || `the ${part} of a managed outbox does not accept "${name}"`,
+  )
+}

@@ -1,0 +1,19 @@
+import { allTables, diffMigrations, lockTables, migrate, partNames, tablesFor } from 'holdfast/tables'
+import { expect, it } from 'vitest'
+import { freshStore, storeKinds } from '../support/stores.ts'
+
+it.each(storeKinds)('returns the statements that upgrade one part and add another on %s', async (kind) => {
+  const older = { ...lockTables, migrations: lockTables.migrations.slice(0, 1) }
+  await using opened = await freshStore(kind, { tables: [older] })
+  const { store } = opened
+  const sets = tablesFor(['lock', 'outbox'])
+  const statements = await diffMigrations(store, sets)
+  expect(statements).toContainEqual(expect.stringMatching(/^update "holdfast_revision" .* = 'lock'$/))
+  for (const statement of statements) await store.execute(statement)
+  expect(await diffMigrations(store, sets)).toEqual([])
+  expect(await migrate(store, sets)).toEqual([])
+})
+
+it('reaches every table through a part', () => {
+  expect(tablesFor(partNames)).toEqual(allTables)
+})
