@@ -71,7 +71,9 @@ function flightOf(Query: PgQueryClass): FlightClass {
     constructor({ name, text, values }: PgStatement, companions: Companions) {
       // A config object would be copied property by property, descriptors and all.
       super(text, values)
-      this.name = name
+      // The empty name is the unnamed statement. A tracer that adds SQL comments replaces a query whose name is undefined
+      // with a plain copy, which would be sent without BEGIN and COMMIT.
+      this.name = name ?? ''
       this[COMPANIONS] = companions
     }
 
