@@ -33,6 +33,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   race: () => import('./race/bench.ts'),
   ids: () => import('./ids/bench.ts'),
   'id-index': () => import('./id-index/bench.ts'),
+  channels: () => import('./channels/bench.ts'),
   causality: () => import('./causality/bench.ts'),
 }
 

@@ -1,6 +1,8 @@
 // The parts have entries of their own: holdfast/outbox, holdfast/inbox, holdfast/version, holdfast/lease, …
 // Stores: holdfast/postgres, holdfast/sqlite. Brokers: holdfast/store-queue, holdfast/rabbitmq, holdfast/nats.
 
+// Subscribers of `node:diagnostics_channel` receive these.
+export type { ChannelCalls, ContextChange, TracedMessage } from './core/channel-calls.ts'
 // What every part takes or gives.
 export { type Clock, systemClock } from './core/clock.ts'
 // Errors: match `code`, read `outcome`.

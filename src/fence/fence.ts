@@ -1,3 +1,4 @@
+import { channels } from '../core/channels.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { checkArguments, checkOptions, isName, isObject, isToken } from '../core/options.ts'
 import { isTransaction } from '../store/arguments.ts'
@@ -51,6 +52,10 @@ export async function fence(
     return
   }
   const options = toPresent('fence', given)
+  await channels.fence.trace({ ...options }, () => presentOrThrow(tx, options))
+}
+
+async function presentOrThrow(tx: Transaction, options: FenceOptions): Promise<void> {
   const { resource, token } = options
   if (await present(tx, options)) return
   const [row] = await tx.query<{ token: string | number | bigint }>(

@@ -28,6 +28,7 @@ import {
 } from './consumer-options.ts'
 import { type Handled, handleMessage } from './handle.ts'
 import type { PayloadOf, ReceivedMessage } from './received-message.ts'
+import { traceHandling } from './trace-handling.ts'
 
 export interface InboxOptions<Topics extends InboxTopics> {
   /** The result of `defineTopics`. If it is given, a consumer of any other topic is refused. */
@@ -157,7 +158,8 @@ export function createInbox<const Topics extends InboxTopics = InboxTopics>(
       )
       const { group, lease } = resolveOptions('inbox.handle', HandleOptions, given)
       type Work = (message: ReceivedMessage) => ReturnType<typeof work>
-      return handleMessage(tx, message, work as Work, rules, { group, lease })
+      const call = { group, topic: message.topic, messages: [message], broker: undefined, attempt: undefined }
+      return traceHandling(call, () => handleMessage(tx, message, work as Work, rules, { group, lease }))
     },
     consumer,
     drainOnce: (given, drain) => drainConsumer(() => consumer(given), drain),

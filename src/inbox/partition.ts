@@ -1,6 +1,7 @@
 import { setMaxListeners } from 'node:events'
 import type { Subscription } from '../broker/index.ts'
 import { orAbort } from '../core/abort.ts'
+import { asOwnWork } from '../core/channels.ts'
 import { deferred } from '../core/deferred.ts'
 import { isHoldfastError, isPermanent } from '../core/errors.ts'
 import type { HeldLease } from '../lease/index.ts'
@@ -136,7 +137,7 @@ export class Partition implements LeasedPart {
     let subscription: Subscription | undefined
     try {
       subscription = await broker.subscribe({ topic, group, partition, prefetch, from }, (delivery) =>
-        scheduler.accept(feed, delivery),
+        asOwnWork(() => scheduler.accept(feed, delivery)),
       )
       this.#feed = feed
       onRead()

@@ -10,6 +10,7 @@ import { effectOf, type Handled, handleBatch, handleMessage, type InboxRules } f
 import { handlerTurns, waitForTurn } from './handler-turns.ts'
 import { isStoreFailure, type NextStep, nextStep } from './next-step.ts'
 import { deleteParked } from './parked-rows.ts'
+import { traceHandling } from './trace-handling.ts'
 import type { Ending, Feed, Retried, Work } from './work.ts'
 
 export interface Totals {
@@ -49,7 +50,7 @@ export class Runner {
         })
       }
       if (work.fault !== undefined) throw new HoldfastError('MESSAGE_INVALID', { reason: work.fault })
-      const handled = await this.#transaction(feed, async (tx) => {
+      const handled = await this.#attempt(feed, [work], async (tx) => {
         const result = await this.#handle(tx, feed, work)
         if (work.hasRow) await deleteAttempts(tx, effectOf(this.#options.group, work.message))
         if (work.isParked) await deleteParked(tx, feed.parking.place, [work.message.id])
@@ -69,7 +70,7 @@ export class Runner {
   async runBatch(feed: Feed, works: readonly Work[]): Promise<Ending> {
     const { group, batchHandler } = this.#options
     try {
-      const handled = await this.#transaction(feed, async (tx) => {
+      const handled = await this.#attempt(feed, works, async (tx) => {
         const count = await handleBatch(
           tx,
           works.map((work) => work.message),
@@ -264,7 +265,7 @@ export class Runner {
     try {
       if (!(await retried.begin())) return { kind: 'settled' }
       await failpoint('inbox.retry.begun')
-      const handled = await this.#transaction(feed, async (tx) => {
+      const handled = await this.#attempt(feed, [work], async (tx) => {
         if (!(await retried.claim(tx))) return { kind: 'duplicate' } as const
         return this.#handle(tx, feed, work)
       })
@@ -288,6 +289,18 @@ export class Runner {
       retried.ended()
     }
     return { kind: 'settled' }
+  }
+
+  /** The transaction in which the handler runs. */
+  #attempt<T extends Handled<unknown> | number>(
+    feed: Feed,
+    works: readonly Work[],
+    run: (tx: OwnTransaction) => Promise<T>,
+  ): Promise<T> {
+    const { group, broker } = this.#options
+    const messages = works.map((work) => work.message)
+    const call = { group, topic: feed.topic, messages, broker: broker.name, attempt: works[0]?.attempt }
+    return traceHandling(call, () => this.#transaction(feed, run))
   }
 
   #add({ kind }: Handled<unknown>): void {

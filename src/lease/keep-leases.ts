@@ -11,6 +11,7 @@
  */
 import * as v from 'valibot'
 import { aborted } from '../core/abort.ts'
+import { asApplicationWork } from '../core/channels.ts'
 import { isPermanent } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import type { Logger } from '../core/log.ts'
@@ -119,6 +120,12 @@ export function keepLeases(store: Store, options: KeepLeasesOptions): LeaseKeepe
   if (renewEveryMs * 2 > ttlMs)
     checkArguments('keepLeases', `renewEveryMs (${renewEveryMs}) must be at most half of ttlMs (${ttlMs})`)
   const owner = uniqueOwner(label)
+  const { onGained, onDrain, onLost } = given
+  const callbacks = {
+    onGained: (held: HeldLease) => asApplicationWork(() => onGained(held)),
+    onDrain: onDrain && ((held: HeldLease) => asApplicationWork(() => onDrain(held))),
+    onLost: onLost && ((held: HeldLease) => asApplicationWork(() => onLost(held))),
+  }
   let kept: KeptLeases | undefined
   const part = background(
     {
@@ -131,7 +138,7 @@ export function keepLeases(store: Store, options: KeepLeasesOptions): LeaseKeepe
       signal,
     },
     (life) => {
-      kept = new KeptLeases(life, store, { ...given, owner, renewEveryMs })
+      kept = new KeptLeases(life, store, { ...given, ...callbacks, owner, renewEveryMs })
       return kept.run()
     },
   )

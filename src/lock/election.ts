@@ -8,6 +8,7 @@
  */
 import * as v from 'valibot'
 import { aborted } from '../core/abort.ts'
+import { asApplicationWork, asOwnWork } from '../core/channels.ts'
 import { isPermanent } from '../core/errors.ts'
 import type { Log, Logger } from '../core/log.ts'
 import {
@@ -130,7 +131,7 @@ export function election(locks: Locks, name: string, options: ElectionOptions = 
       term?.resign()
       const endMs = clock.monotonic() + timeoutMs
       while (clock.monotonic() < endMs) {
-        const now = await leader()
+        const now = await asOwnWork(leader)
         if (now !== undefined && now.holder !== term?.holder) return now
         await clock.sleep(Math.min(lookEveryMs, 50))
       }
@@ -141,7 +142,7 @@ export function election(locks: Locks, name: string, options: ElectionOptions = 
   async function* observe(signal: AbortSignal | undefined) {
     let seen: Leader | undefined
     for (let first = true; !signal?.aborted; first = false) {
-      const now = await leader()
+      const now = await asOwnWork(leader)
       if (first || now?.token !== seen?.token || now?.holder !== seen?.holder) yield now
       seen = now
       await clock.sleep(lookEveryMs, signal).catch(() => {})
@@ -260,7 +261,10 @@ class Campaign implements Candidate {
       ]),
     )
     try {
-      await Promise.race([Promise.resolve(term).then(this.#parts.work), late])
+      await Promise.race([
+        Promise.resolve().then(() => asApplicationWork(() => this.#parts.work(term))),
+        late,
+      ])
     } catch (error) {
       // Node's own functions wrap the reason of a signal.
       const isAbort = signal.aborted && [error, (error as Error | undefined)?.cause].includes(signal.reason)

@@ -1,4 +1,5 @@
 import { backoffMs } from '../core/backoff.ts'
+import { asOwnWork } from '../core/channels.ts'
 import type { Clock } from '../core/clock.ts'
 import type { Log } from '../core/log.ts'
 import { type Alarm, after, within } from '../core/timer.ts'
@@ -59,7 +60,7 @@ export class LockKeeper {
     let nextMs = Number.POSITIVE_INFINITY
     for (const holding of [...this.#held]) {
       if (!holding.isHeld()) continue
-      if (nowMs >= holding.renewAtMs && !holding.renewing) void this.#renew(holding)
+      if (nowMs >= holding.renewAtMs && !holding.renewing) void asOwnWork(() => this.#renew(holding))
       nextMs = Math.min(nextMs, holding.dueAtMs)
     }
     if (nextMs < Number.POSITIVE_INFINITY) this.#set(nextMs)

@@ -1,3 +1,4 @@
+import { asOwnWork, channels } from '../core/channels.ts'
 import { isHoldfastError, type Outcome } from '../core/errors.ts'
 import { type Log, type Logger, toLog } from '../core/log.ts'
 import {
@@ -235,7 +236,7 @@ class LocksOn implements Locks {
     const { ttlMs = DEFAULT_TTL_MS, waitMs = DEFAULT_WAIT_MS, signal } = optionsOf('locks.acquire', options)
     checkOptions('locks.acquire', options, ACQUIRE_OPTIONS, [isName('name', name), ...this.#checks(options)])
     const request = this.#request(name, mode, limit, ttlMs)
-    const lock = await take(this.#taking, request, waitMs, signal, options[CONTACT])
+    const lock = await this.#take(request, waitMs, signal, options[CONTACT])
     if (lock === undefined) throw new LockNotAcquiredError(name, waitMs)
     return lock
   }
@@ -253,7 +254,20 @@ class LocksOn implements Locks {
       ['ttlMs', 'signal'],
       [isName('name', name), ...this.#checks(options)],
     )
-    return take(this.#taking, this.#request(name, mode, limit, ttlMs), 0, signal)
+    return this.#take(this.#request(name, mode, limit, ttlMs), 0, signal)
+  }
+
+  #take(
+    request: LockRequest,
+    waitMs: number,
+    signal: AbortSignal | undefined,
+    contact?: Contact,
+  ): Promise<HeldLock | undefined> {
+    const run = () => asOwnWork(() => take(this.#taking, request, waitMs, signal, contact))
+    // A candidate waits for as long as another one leads, which is not contention.
+    if (contact !== undefined) return run()
+    const call = { name: request.name, mode: request.mode, engine: this.engine.name }
+    return channels.lock.trace(call, run, (lock) => ({ acquired: lock !== undefined }))
   }
 
   #checks({ ttlMs = DEFAULT_TTL_MS, waitMs = DEFAULT_WAIT_MS }: AcquireLockOptions): Check[] {

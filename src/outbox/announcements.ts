@@ -4,6 +4,8 @@
  * The publisher announces after the COMMIT and outside of the transaction, because commits that notify wait for each
  * other. Announcements can be lost. Relays therefore keep polling, less often while they listen.
  */
+
+import { asOwnWork } from '../core/channels.ts'
 import { HoldfastError } from '../core/errors.ts'
 import type { Log } from '../core/log.ts'
 import type { Notify } from '../store/dialect.ts'
@@ -33,7 +35,7 @@ export class Announcer {
   announce(partitions: readonly number[] | undefined): void {
     if (partitions === undefined || this.#next === 'all') this.#next = 'all'
     else this.#next = new Set([...(this.#next ?? []), ...partitions])
-    if (!this.#isSending) void this.#send()
+    if (!this.#isSending) void asOwnWork(() => this.#send())
   }
 
   /** Never rejects. Logs the first failure of a series. */

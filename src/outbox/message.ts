@@ -111,7 +111,7 @@ function toRow(options: ResolvedOutboxOptions, message: OutboundMessage): Outbox
   }
 }
 
-function encodeHeaders(topic: string, headers: Readonly<Record<string, string>>): string | null {
+export function encodeHeaders(topic: string, headers: Readonly<Record<string, string>>): string | null {
   const subject = `headers of "${topic}"`
   if (typeof headers !== 'object' || headers === null || Array.isArray(headers)) {
     throw new HoldfastError('PAYLOAD_INVALID', {

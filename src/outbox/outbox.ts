@@ -6,6 +6,7 @@ import { isStore } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'
 import type { Flush, SyncTransaction, Transaction } from '../store/transaction.ts'
 import { Announcer } from './announcements.ts'
+import { createRow } from './create-row.ts'
 import { Rate } from './figures.ts'
 import { checkMessage, type OutboundMessage, type OutboxRow, type PayloadOf } from './message.ts'
 import { type OutboxOptions, type ResolvedOutboxOptions, resolveOutboxOptions } from './outbox-options.ts'
@@ -132,7 +133,7 @@ class StoreOutbox implements Outbox {
 
   async publish(tx: Transaction, message: OutboundMessage): Promise<Published> {
     this.#assertOwn(tx)
-    const checked = checkMessage(this.#options, message)
+    const checked = createRow(this.#options, message)
     const row = checked instanceof Promise ? await checked : checked
     tx.beforeCommit(this.#flush, row)
     return { id: row.id }
@@ -158,7 +159,7 @@ class StoreOutbox implements Outbox {
     }
     const messages = Array.isArray(given) ? (given as readonly OutboundMessage[]) : [given as OutboundMessage]
     const rows = messages.map((message) => {
-      const row = checkMessage(this.#options, message)
+      const row = createRow(this.#options, message)
       if (row instanceof Promise) {
         row.catch(() => {})
         throw new HoldfastError('CONFIG_INVALID', {

@@ -1,5 +1,6 @@
 import type { Message, PublishResult } from '../broker/broker.ts'
 import { orAbort } from '../core/abort.ts'
+import { channels } from '../core/channels.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import type { LogFields } from '../core/log.ts'
@@ -157,15 +158,19 @@ export class Publisher {
     }
     const batch: Message[] = rows.map(toMessage)
     const limitMs = REPLY_MS + (broker.timeoutMs ?? 0)
-    try {
+    const send = () => {
       // A broker that ignores the signal must not delay `stop`.
       const reply = orAbort(broker.publish(batch, { signal: route.signal, publisher }), route.signal)
-      return await within(store.clock, limitMs, reply, () => {
+      return within(store.clock, limitMs, reply, () => {
         const details = { broker: broker.name, reason: `no reply for ${limitMs} ms` }
         const error = new HoldfastError('BROKER_UNAVAILABLE', details, { outcome: 'unknown' })
         route.abandon(error)
         return error
       })
+    }
+    try {
+      const call = { outbox: outbox.name, broker: broker.name, messages: batch }
+      return await channels.relay.trace(call, send, (results) => results)
     } catch (error) {
       // Any other error may be the fault of one message.
       if (signal.aborted || (isHoldfastError(error) && error.outcome === 'not-applied')) throw error

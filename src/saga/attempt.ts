@@ -1,4 +1,5 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
+import { channels } from '../core/channels.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import { isNotApplied } from './policy.ts'
@@ -48,12 +49,12 @@ export interface Bounds {
  * @throws what `work` throws, or AbortedError
  */
 export async function attemptOnce<T>(
-  context: Omit<AttemptContext, 'signal'> & { readonly phase: Phase },
+  context: Omit<AttemptContext, 'signal'> & { readonly phase: Phase; readonly sagaName: string },
   { timeoutMs, abandonMs, signal }: Bounds,
   work: (context: AttemptContext) => T | Promise<T>,
 ): Promise<T> {
   signal.throwIfAborted()
-  const { phase, ...about } = context
+  const { phase, sagaName, ...about } = context
   const controller = new AbortController()
   let abandon: NodeJS.Timeout | undefined
   let reject!: (error: AbortedError) => void
@@ -75,10 +76,13 @@ export async function attemptOnce<T>(
   let running: Promise<T> | undefined
   try {
     await failpoint('saga.step.before')
-    running = inside.run({ saga: about.caller, key: about.key, drawn: 0 }, async () =>
-      work({ ...about, signal: controller.signal }),
-    )
-    const value = await Promise.race([running, abandoned])
+    const call = { saga: sagaName, id: about.saga, step: about.step, phase, attempt: about.attempt }
+    const value = await channels.sagaStep.trace(call, () => {
+      running = inside.run({ saga: about.caller, key: about.key, drawn: 0 }, async () =>
+        work({ ...about, signal: controller.signal }),
+      )
+      return Promise.race([running, abandoned])
+    })
     await failpoint('saga.step.after')
     return value
   } catch (error) {

@@ -35,7 +35,14 @@ export async function attempts<T>(
   const { env } = run
   const { position, step } = given
   const caller = given.caller ?? run.identity
-  const about = { saga: run.id, caller, step, phase, key: `${caller}/${nameOf(step, phase)}` }
+  const about = {
+    saga: run.id,
+    sagaName: run.row.name,
+    caller,
+    step,
+    phase,
+    key: `${caller}/${nameOf(step, phase)}`,
+  }
   let row = given
   const isForward = row.stage === STAGE.begun
   let unknown = isForward && row.outcome === 'failed'

@@ -123,7 +123,7 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
 
 /** An attempt that ignored its signal may take effect after its compensation. If it ends in this process, compensate again. */
 async function compensateAgain(
-  { env, id, identity }: SagaRun,
+  { env, id, identity, row: { name: sagaName } }: SagaRun,
   row: CallRow,
   { phase, undo, timeoutMs }: Reversal,
   running: Promise<unknown>,
@@ -138,7 +138,7 @@ async function compensateAgain(
   const key = `${caller}/${nameOf(step, phase)}`
   env.log.warn('a step ended after its compensation; compensating again', { saga: id, step })
   await attemptOnce(
-    { saga: id, step, caller, phase, key, epoch: env.guard.epoch, attempt: 1 },
+    { saga: id, sagaName, step, caller, phase, key, epoch: env.guard.epoch, attempt: 1 },
     { timeoutMs, abandonMs: env.abandonMs, signal: CALM },
     (context) => undo?.(context, result, row),
   ).catch((error: unknown) =>

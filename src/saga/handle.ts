@@ -1,5 +1,6 @@
 import * as v from 'valibot'
 import { throwIfAborted } from '../core/abort.ts'
+import { asOwnWork } from '../core/channels.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { abortSignal, resolveOptions, storedName, valueThat } from '../core/option-schemas.ts'
 import { checkArguments, isName } from '../core/options.ts'
@@ -92,7 +93,7 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
           const ended = await (signal === undefined ? local : Promise.race([local, aborted(signal)]))
           if (ended.state !== 'running') return settle<Output>(id, ended)
         }
-        const row = await read()
+        const row = await asOwnWork(read)
         if (row.ended || row.state === 'stuck') return settle<Output>(id, row)
         await store.clock.sleep(waitMs, signal)
       }

@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'
 import { type Backoff, backoffMs } from '../core/backoff.ts'
+import { channels } from '../core/channels.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import { runHooks } from './after-commit.ts'
@@ -20,11 +21,29 @@ const RETRY_BACKOFF: Backoff = { baseMs: 4, capMs: 250 }
  * Runs `work` in a transaction, and again in a new one as long as the database says that it may be retried.
  * @throws what `work` threw, COMMIT_UNKNOWN, AFTER_COMMIT_FAILED, TRANSACTION_TIMEOUT, CONFIG_INVALID
  */
-export async function runTransaction<T>(
+export function runTransaction<T>(
   ground: Ground,
   work: (tx: OwnScope, attempt: number) => Promise<T>,
   given: TransactionOptions,
   alone = false,
+): Promise<T> {
+  if (!channels.transaction.hasSubscribers) return runAttempts(ground, work, given, alone)
+  // The options are not checked yet.
+  const call = {
+    dialect: ground.engine.dialect.name,
+    isolation: given?.isolation,
+    readOnly: given?.readOnly === true,
+    attempts: 0,
+  }
+  return channels.transaction.trace(call, () => runAttempts(ground, work, given, alone, call))
+}
+
+async function runAttempts<T>(
+  ground: Ground,
+  work: (tx: OwnScope, attempt: number) => Promise<T>,
+  given: TransactionOptions,
+  alone: boolean,
+  call?: { attempts: number },
 ): Promise<T> {
   if (typeof work !== 'function')
     throw new HoldfastError('CONFIG_INVALID', {
@@ -38,6 +57,7 @@ export async function runTransaction<T>(
   const deadline = new Deadline(timeoutMs, timedOut, signal)
   try {
     for (let attempt = 1; ; attempt++) {
+      if (call !== undefined) call.attempts = attempt
       try {
         return await runOnce(ground, work, attempt, given, alone, deadline)
       } catch (error) {

@@ -1,3 +1,4 @@
+import { asOwnWork } from '../core/channels.ts'
 import { isPermanent } from '../core/errors.ts'
 import type { Log } from '../core/log.ts'
 import type { Store } from './store.ts'
@@ -21,7 +22,7 @@ export function witnessPruner(store: Store, windowMs: number, log: Log): () => v
     // Random, so that the processes of a service take turns.
     dueMs = nowMs + everyMs * (0.5 + clock.random())
     if (!due) return
-    pruneWitnesses(store, { olderThanMs: windowMs }).catch((error: unknown) => {
+    asOwnWork(() => pruneWitnesses(store, { olderThanMs: windowMs })).catch((error: unknown) => {
       if (!isPermanent(error)) log.warn('could not delete old witnesses; retrying later', { error })
     })
   }

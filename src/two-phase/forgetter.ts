@@ -1,3 +1,4 @@
+import { asOwnWork } from '../core/channels.ts'
 import type { Log } from '../core/log.ts'
 import { type Alarm, after } from '../core/timer.ts'
 import type { Store } from '../store/index.ts'
@@ -35,7 +36,7 @@ export class Forgetter {
     const ids = this.#ids.splice(0)
     if (ids.length > 0) {
       this.#flushing = this.#flushing.then(() =>
-        deleteDecisions(this.#store, ids).catch((error: unknown) => {
+        asOwnWork(() => deleteDecisions(this.#store, ids)).catch((error: unknown) => {
           this.#log.debug('could not delete finished decisions', { error })
         }),
       )

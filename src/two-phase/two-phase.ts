@@ -1,6 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'
 import { type Backoff, backoffMs } from '../core/backoff.ts'
+import { channels } from '../core/channels.ts'
 import { HoldfastError } from '../core/errors.ts'
 import {
   checkArguments,
@@ -180,16 +181,19 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
     for (let attempt = 1; ; attempt++) {
       const leftMs = Math.max(1, untilMs - clock.monotonic())
       try {
-        return await runTwoPhase(parts, (txs) => work(txs as unknown as TransactionsOf<Stores>), {
-          logStore: log,
-          identity: await identity(),
-          options,
-          isolation,
-          timeoutMs: leftMs,
-          attemptOf,
-          signal,
-          finished: (id) => forgetter.add(id),
-        })
+        const call = { name: options.name, participants: parts.map(({ name }) => name), attempt }
+        return await channels.twoPhase.trace(call, async () =>
+          runTwoPhase(parts, (txs) => work(txs as unknown as TransactionsOf<Stores>), {
+            logStore: log,
+            identity: await identity(),
+            options,
+            isolation,
+            timeoutMs: leftMs,
+            attemptOf,
+            signal,
+            finished: (id) => forgetter.add(id),
+          }),
+        )
       } catch (error) {
         if (attempt > retries || !mayRunAgain(error) || clock.monotonic() >= untilMs) throw error
         if (isLate(error)) opening = undefined // our clock has jumped, so it is compared anew

@@ -13,6 +13,7 @@
  */
 import { setMaxListeners } from 'node:events'
 import { type Backoff, backoffMs } from '../core/backoff.ts'
+import { asOwnWork } from '../core/channels.ts'
 import type { Clock } from '../core/clock.ts'
 import { deferred } from '../core/deferred.ts'
 import { isHoldfastError, isPermanent } from '../core/errors.ts'
@@ -146,7 +147,7 @@ class BackgroundPart implements Background {
   }
 
   start(): void {
-    if (!this.#stopping.signal.aborted) this.#running ??= this.#runUntilStopped()
+    if (!this.#stopping.signal.aborted) this.#running ??= asOwnWork(() => this.#runUntilStopped())
   }
 
   health(): Health {

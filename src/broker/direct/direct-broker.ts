@@ -1,5 +1,6 @@
 import * as v from 'valibot'
 import { orAbort } from '../../core/abort.ts'
+import { asApplicationWork } from '../../core/channels.ts'
 import { type Clock, systemClock } from '../../core/clock.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
 import {
@@ -58,7 +59,7 @@ export function directBroker(options: DirectBrokerOptions): Broker {
       return toRefusal(new HoldfastError('HANDLER_TIMEOUT', { timeoutMs }))
     const context = new CallContext(publishing)
     try {
-      const returned = handle(message, context)
+      const returned = asApplicationWork(() => handle(message, context), message)
       if (!isPromiseLike(returned)) return STORED
       const ended = Promise.resolve(returned)
       return within(clock, timeoutMs, ended, () => {

@@ -1,0 +1,50 @@
+import { sql } from 'holdfast'
+import { sqlite } from 'holdfast/sqlite'
+import { channels } from '../../src/core/channels.ts'
+import { atMost, median, type Sample, toRows } from '../lib/report.ts'
+import type { Bench } from '../main.ts'
+
+const TURNS = 200
+
+/** Compares a channel without subscribers with the cheapest transaction: one on a driver that does nothing. */
+export const bench: Bench = {
+  withoutServer: true,
+  async run({ rounds, scale }) {
+    const statement = { all: () => [{ journal_mode: 'wal' }], run: () => ({ changes: 1 }), reader: false }
+    const store = sqlite({
+      open: () => ({ prepare: () => statement, exec() {}, close() {}, inTransaction: false }),
+    })
+    const work = async (): Promise<void> => {}
+    const ways = {
+      'empty function': () => work(),
+      'empty function on a channel': () =>
+        channels.fence.trace({ resource: 'r', token: 1n, holder: 'h' }, () => work()),
+      'transaction without a database': () =>
+        store.transaction((tx) => tx.execute(sql`insert into t (v) values (${'x'})`)),
+    }
+    const calls = Math.ceil(500 * scale)
+    const samples: Sample[] = []
+    for (let round = 0; round < rounds; round++) {
+      const timed = Object.entries(ways).map(([system, way]) => ({ system, way, times: [] as number[] }))
+      // Short turns and their median, so that other work on the machine does not decide.
+      for (let turn = 0; turn < TURNS; turn++) {
+        for (const { way, times } of timed) {
+          const startMs = performance.now()
+          for (let i = 0; i < calls; i++) await way()
+          times.push(((performance.now() - startMs) * 1e6) / calls)
+        }
+      }
+      for (const { system, times } of timed)
+        samples.push({ metric: 'one call', system, unit: 'ns', value: median(times) })
+    }
+    await store.close()
+    const rows = toRows(samples)
+    const [bare, traced, transaction] = rows.map((row) => row.median) as [number, number, number]
+    const percent = (100 * (traced - bare)) / transaction
+    return {
+      bench: 'channels',
+      rows,
+      targets: [atMost('channel, in % of a transaction without a database', percent, 1)],
+    }
+  },
+}

@@ -1,0 +1,127 @@
+/**
+ * The channels of `node:diagnostics_channel`, through which all metrics and traces leave.
+ *
+ * Invariant: a call behaves the same with and without subscribers. A value stays a value, a synchronous error stays
+ * synchronous, and a rejection is unhandled exactly if the caller ignores it. Node's `tracePromise` turns values into
+ * promises, so `trace` publishes the events itself.
+ */
+import { channel } from 'node:diagnostics_channel'
+import type { ChannelCalls, ContextChange } from './channel-calls.ts'
+
+/**
+ * Holdfast's own subscribers put a function under this key to run the call in their context. `bindStore` cannot do that
+ * for OpenTelemetry, whose AsyncLocalStorage is private.
+ */
+export const AROUND = Symbol.for('holdfast.channels.around')
+
+interface Surrounded {
+  [AROUND]?: <T>(run: () => T) => T
+}
+
+/** The methods of Node's channel that are used here. */
+interface Channel {
+  readonly hasSubscribers: boolean
+  publish(message: object): void
+  runStores<T>(message: object, run: () => T): T
+}
+
+function open(name: string): Channel {
+  return channel(name) as unknown as Channel
+}
+
+class Tracing<Name extends keyof ChannelCalls> {
+  readonly #start: Channel
+  readonly #end: Channel
+  readonly #asyncStart: Channel
+  readonly #asyncEnd: Channel
+  readonly #error: Channel
+
+  constructor(name: Name) {
+    this.#start = open(`tracing:${name}:start`)
+    this.#end = open(`tracing:${name}:end`)
+    this.#asyncStart = open(`tracing:${name}:asyncStart`)
+    this.#asyncEnd = open(`tracing:${name}:asyncEnd`)
+    this.#error = open(`tracing:${name}:error`)
+  }
+
+  get hasSubscribers(): boolean {
+    return (
+      this.#start.hasSubscribers ||
+      this.#end.hasSubscribers ||
+      this.#asyncStart.hasSubscribers ||
+      this.#asyncEnd.hasSubscribers ||
+      this.#error.hasSubscribers
+    )
+  }
+
+  /** Calls `run` between the events of `call`. Subscribers see only what `resultOf` returns, not the value itself. */
+  trace<T>(
+    call: ChannelCalls[Name],
+    run: () => T,
+    resultOf?: (value: Awaited<T>) => ChannelCalls[Name]['result'],
+  ): T {
+    return this.hasSubscribers ? this.#trace(call, run, resultOf) : run()
+  }
+
+  #trace<T>(call: object, run: () => T, resultOf: ((value: Awaited<T>) => unknown) | undefined): T {
+    const succeed = (value: Awaited<T>): Awaited<T> => {
+      Object.assign(call, { result: resultOf?.(value) })
+      return value
+    }
+    const fail = (error: unknown): never => {
+      this.#error.publish(Object.assign(call, { error }))
+      throw error
+    }
+    const finish = (): void => {
+      this.#asyncStart.publish(call)
+      this.#asyncEnd.publish(call)
+    }
+    return this.#start.runStores(call, () => {
+      let value: T | undefined
+      try {
+        value = surround(call, run)
+        return (
+          value instanceof Promise ? value.then(succeed, fail).finally(finish) : succeed(value as Awaited<T>)
+        ) as T
+      } catch (error) {
+        return fail(error)
+      } finally {
+        this.#end.publish(call)
+        if (!(value instanceof Promise)) finish()
+      }
+    })
+  }
+}
+
+export const channels = {
+  transaction: new Tracing('holdfast:transaction'),
+  publish: new Tracing('holdfast:publish'),
+  relay: new Tracing('holdfast:relay'),
+  handle: new Tracing('holdfast:handle'),
+  sagaStep: new Tracing('holdfast:saga:step'),
+  lock: new Tracing('holdfast:lock'),
+  twoPhase: new Tracing('holdfast:two-phase'),
+  fence: new Tracing('holdfast:fence'),
+}
+
+export const CONTEXT_CHANNEL = 'holdfast:context'
+const contextChannel = open(CONTEXT_CHANNEL)
+
+/** Runs polling, renewal or cleanup. Tracers ignore it, and all that it starts. */
+export function asOwnWork<T>(run: () => T): T {
+  return changeContext({ owner: 'holdfast' }, run)
+}
+
+/** Runs a callback of the application from within Holdfast's own work, so that tracers see the callback. */
+export function asApplicationWork<T>(run: () => T, message?: ContextChange['message']): T {
+  return changeContext({ owner: 'application', message }, run)
+}
+
+function changeContext<T>(change: ContextChange, run: () => T): T {
+  return contextChannel.hasSubscribers ? contextChannel.runStores(change, () => surround(change, run)) : run()
+}
+
+function surround<T>(event: object, run: () => T): T {
+  const around = (event as Surrounded)[AROUND]
+  return around === undefined ? run() : around(run)
+}

@@ -1,0 +1,46 @@
+import { subscribe, unsubscribe } from 'node:diagnostics_channel'
+import type { ChannelCalls } from './channel-calls.ts'
+import { systemClock } from './clock.ts'
+
+type OnEnd = (seconds: number) => void
+
+/** Each observer is called at the start of a call, and returns the function that is called at its end. */
+export type Observers = {
+  readonly [Name in keyof ChannelCalls]?: (call: ChannelCalls[Name]) => OnEnd | undefined
+}
+
+/** Subscribes to tracing channels, and ignores calls that have started before. Returns the function that unsubscribes. */
+export function observe(observers: Observers, onError: (error: unknown) => void): () => void {
+  const stops = Object.entries(observers).flatMap(([name, observer]) => {
+    const running = new WeakMap<object, { readonly onEnd: OnEnd; readonly startMs: number }>()
+    const start = (call: object): void => {
+      const onEnd = observer(call as never)
+      if (onEnd !== undefined) running.set(call, { onEnd, startMs: systemClock.monotonic() })
+    }
+    const end = (call: object): void => {
+      const found = running.get(call)
+      found?.onEnd((systemClock.monotonic() - found.startMs) / 1_000)
+    }
+    return [listen(`tracing:${name}:start`, start, onError), listen(`tracing:${name}:asyncEnd`, end, onError)]
+  })
+  return () => {
+    for (const stop of stops) stop()
+  }
+}
+
+/** Passes errors of `listener` to `onError`, because Node would end the process. Returns the function that unsubscribes. */
+export function listen<Event>(
+  name: string,
+  listener: (event: Event) => void,
+  onError: (error: unknown) => void,
+): () => void {
+  const guarded = (event: unknown): void => {
+    try {
+      listener(event as Event)
+    } catch (error) {
+      onError(error)
+    }
+  }
+  subscribe(name, guarded)
+  return () => void unsubscribe(name, guarded)
+}
