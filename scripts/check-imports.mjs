@@ -33,6 +33,8 @@ const MAY_IMPORT = {
   saga: ['two-phase', 'participant', 'inbox', 'outbox', ...base],
   lock: base,
   replica: ['causality', 'version', 'inbox', 'outbox', ...base], // changes travel by outbox and inbox; If-Match is read once
+  metrics: ['worker', 'store', 'core'],
+  opentelemetry: ['metrics', 'store', 'core'],
   tables: [...capabilities, ...pure, ...base, 'store-queue'],
   managed: ['tables', 'inbox', 'outbox', 'store-queue', ...base], // an outbox with its relay and consumers
   server: [...capabilities, ...pure, ...base],
@@ -112,6 +114,7 @@ function whyNot(path, specifier) {
   if (!specifier.startsWith('.')) {
     if (specifier.startsWith('node:') || from === 'cli') return undefined
     if (specifier === 'croner' && path === 'src/saga/recurring.ts') return undefined // a dependency of the package
+    if (specifier === '@opentelemetry/api' && from === 'opentelemetry') return undefined // types only: check-exports loads the entry without it
     if (specifier === 'valibot') return undefined // declares options
     return 'a package is imported only by src/cli; the application passes its driver in'
   }

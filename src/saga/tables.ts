@@ -64,6 +64,7 @@ export const sagaTables: TableSet = {
         `create index ${index('saga_unfinished')} on ${table('saga')} (partition_name, held_epoch) where ended_at_ms is null`,
         `create index ${index('saga_flow_key')} on ${table('saga')} (name, flow_key) where flow_key is not null and held_epoch is not null`,
         `create index ${index('saga_queued')} on ${table('saga')} (name, started_at_ms) where queued = 1`,
+        `create index ${index('saga_stuck')} on ${table('saga')} (name) where state = 'stuck'`,
         `create index ${index('saga_ended')} on ${table('saga')} (ended_at_ms) where ended_at_ms is not null`,
         `create table ${table('saga_call')} (
   incarnation ${bigint} not null,

@@ -3,6 +3,7 @@
  * our errors, outcome `not-applied`, and before anything was done. A new export is in no row, and fails here.
  */
 import { readFileSync } from 'node:fs'
+import * as openTelemetry from '@opentelemetry/api'
 import { growCounter } from 'holdfast/causality'
 import { pairOperations } from 'holdfast/history'
 import { memoryCounter } from 'holdfast/id'
@@ -222,7 +223,9 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     ownership: [STORE, required({ name: 'o', partitions: 2, onGained: () => {} })],
     storeLocks: [STORE, options()],
   },
+  './metrics': { createMetrics: [STORE, options()] },
   './nats': { nats: [must({ jetstream: driver, headers: () => {} }), options()] },
+  './opentelemetry': { instrument: [must(openTelemetry), options()] },
   './outbox': {
     createOutbox: [STORE, options()],
     deadLetters: [STORE],

@@ -1,0 +1,100 @@
+import { type Observers, observe } from '../core/observe.ts'
+import { resolveOptions } from '../core/option-schemas.ts'
+import { checkArguments } from '../core/options.ts'
+import { isStore } from '../store/arguments.ts'
+import type { Store } from '../store/store.ts'
+import { DURATION_BUCKETS, latenciesOf, lockOutcomeOf, WAIT_BUCKETS } from './measures.ts'
+import { printFamily, Registry } from './prometheus.ts'
+import { GAUGES, type Gauge } from './sources.ts'
+import { type MetricsOptions, MetricsSchema, StoreGauges } from './store-gauges.ts'
+
+export type { MetricsOptions }
+
+export interface Metrics extends Disposable {
+  /** Returns Prometheus text. Never rejects: if the store fails or is late, `holdfast_store_up` is 0. */
+  (): Promise<string>
+  /** The value for the header Content-Type. */
+  readonly contentType: string
+  /** Stops counting. */
+  close(): void
+}
+
+/**
+ * Starts to count the work of this process, on any store. Gauges are read from `store` when the text is requested.
+ * @throws CONFIG_INVALID
+ */
+export function createMetrics(store: Store, given: MetricsOptions = {}): Metrics {
+  checkArguments('createMetrics', isStore(store))
+  const options = resolveOptions('createMetrics', MetricsSchema, given)
+  const gauges = new StoreGauges(store, options)
+  const registry = new Registry(options.seriesMax)
+  const close = observe(countInto(registry), (error) =>
+    options.log.warn('could not record a metric', { error }),
+  )
+
+  async function metrics(): Promise<string> {
+    const samples = await gauges.read()
+    const families = Object.values<Gauge>(GAUGES).map((gauge) => {
+      const name = gauge.name.replaceAll('.', '_') + (gauge.unit === 's' ? '_seconds' : '')
+      return printFamily(
+        { name, help: gauge.help, type: 'gauge' },
+        samples.filter((sample) => sample.gauge === gauge),
+      )
+    })
+    return families.join('') + registry.print()
+  }
+
+  return Object.assign(metrics, {
+    contentType: 'text/plain; version=0.0.4; charset=utf-8',
+    close,
+    [Symbol.dispose]: close,
+  })
+}
+
+/** Names of locks and steps are not labels, because they often contain ids. */
+function countInto(registry: Registry): Observers {
+  const relayed = registry.counter(
+    'holdfast_relay_attempts_total',
+    'Attempts to send a message to the broker.',
+  )
+  const attempts = registry.counter('holdfast_handler_attempts_total', 'Attempts to handle a message.')
+  const duration = registry.histogram(
+    'holdfast_handler_duration_seconds',
+    'Duration of an attempt of a handler.',
+    DURATION_BUCKETS,
+  )
+  const latency = registry.histogram(
+    'holdfast_message_latency_seconds',
+    'Time from publish to handled.',
+    WAIT_BUCKETS,
+  )
+  const steps = registry.histogram(
+    'holdfast_saga_step_duration_seconds',
+    'Duration of an attempt of a step.',
+    WAIT_BUCKETS,
+  )
+  const waits = registry.histogram(
+    'holdfast_lock_wait_seconds',
+    'Time until a lock was acquired or not.',
+    WAIT_BUCKETS,
+  )
+  return {
+    'holdfast:relay': (call) => () => {
+      for (const [i, { topic }] of call.messages.entries())
+        relayed({ outbox: call.outbox, topic, outcome: call.result?.[i]?.kind ?? 'failed' })
+    },
+    'holdfast:handle': (call) => (seconds) => {
+      const { topic, group, messages, result } = call
+      // Adds zeros too, because `rate` misses the first increase of a new series.
+      attempts({ topic, group, outcome: 'handled' }, result?.handled ?? 0)
+      attempts({ topic, group, outcome: 'duplicate' }, result?.duplicates ?? 0)
+      attempts({ topic, group, outcome: 'failed' }, result === undefined ? messages.length : 0)
+      if (result?.handled !== 0) duration({ topic, group }, seconds)
+      for (const value of latenciesOf(call)) latency({ topic, group }, value)
+    },
+    'holdfast:saga:step': (call) => (seconds) =>
+      steps({ saga: call.saga, phase: call.phase, outcome: 'error' in call ? 'failed' : 'done' }, seconds),
+    'holdfast:lock': (call) => (seconds) =>
+      waits({ engine: call.engine, mode: call.mode, outcome: lockOutcomeOf(call) }, seconds),
+  }
+}

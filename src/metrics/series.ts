@@ -1,0 +1,29 @@
+export type Labels = Readonly<Record<string, string>>
+
+/** The values of one metric by their labels. Labels beyond the first `max` share one series, `overflow="true"`. */
+export class SeriesSet<Value> {
+  readonly #series = new Map<string, { readonly labels: Labels; value: Value }>()
+  readonly #max: number
+  readonly #initial: () => Value
+
+  constructor(max: number, initial: () => Value) {
+    this.#max = max
+    this.#initial = initial
+  }
+
+  of(labels: Labels): { value: Value } {
+    const key = JSON.stringify(labels)
+    const known = this.#series.get(key)
+    if (known !== undefined) return known
+    if (this.#series.size >= this.#max && labels !== OVERFLOW) return this.of(OVERFLOW)
+    const series = { labels, value: this.#initial() }
+    this.#series.set(key, series)
+    return series
+  }
+
+  all(): { readonly labels: Labels; value: Value }[] {
+    return [...this.#series.values()]
+  }
+}
+
+const OVERFLOW: Labels = { overflow: 'true' }

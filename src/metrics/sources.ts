@@ -1,0 +1,128 @@
+/** The gauges that are read from the store, and their statements. */
+import { type Sql, sql } from '../store/sql.ts'
+import type { Store } from '../store/store.ts'
+
+export interface Gauge {
+  /** The name in OpenTelemetry. Prometheus has underscores, and the unit at the end. */
+  readonly name: string
+  readonly help: string
+  readonly unit?: 's'
+}
+
+export const GAUGES = {
+  up: { name: 'holdfast.store.up', help: '1 if all gauges could be read from the store.' },
+  truncated: {
+    name: 'holdfast.store.truncated',
+    help: '1 if a query has reached rowsMax, so that its gauges are lower bounds.',
+  },
+  outboxBacklog: { name: 'holdfast.outbox.backlog', help: 'Messages that the broker does not have yet.' },
+  outboxLag: { name: 'holdfast.outbox.lag', help: 'Age of the oldest message of the backlog.', unit: 's' },
+  queueBacklog: {
+    name: 'holdfast.queue.backlog',
+    help: 'Messages of the store queue that a group has not acknowledged.',
+  },
+  queueLag: { name: 'holdfast.queue.lag', help: 'Age of the oldest unacknowledged message.', unit: 's' },
+  parked: { name: 'holdfast.inbox.parked', help: 'Messages that wait for the retry of a handler.' },
+  deadLetters: { name: 'holdfast.dead_letters', help: 'Stored dead letters.' },
+  sagas: { name: 'holdfast.sagas', help: 'Sagas that have not ended.' },
+  endedSagas: {
+    name: 'holdfast.sagas_recently_ended',
+    help: 'Sagas that have ended in the last five minutes.',
+  },
+} satisfies Record<string, Gauge>
+
+export interface Source {
+  readonly name: string
+  /** The source is skipped if the store does not have these tables. */
+  readonly capability: string
+  readonly labels: readonly string[]
+  readonly count: Gauge
+  readonly age?: Gauge
+  /** Selects the labels, the `amount` that each row counts for, and `since_ms` if there is an `age`. */
+  rows(store: Store): Sql
+}
+
+const outbox = {
+  capability: 'outbox',
+  labels: ['outbox', 'state'],
+  count: GAUGES.outboxBacklog,
+  age: GAUGES.outboxLag,
+}
+const sagas = { capability: 'saga', labels: ['saga', 'state'], count: GAUGES.sagas }
+
+export const SOURCES: readonly Source[] = [
+  {
+    ...outbox,
+    name: 'outbox',
+    // In the order of the primary key, so that the limit cuts off the newest messages of a partition.
+    rows: (store) =>
+      sql`select name as outbox, 'ready' as state, 1 as amount, published_at_ms as since_ms from ${store.table('outbox')}
+        order by ${store.dialect.singleWriter ? sql`sequence` : sql`name, partition_no, sequence`}`,
+  },
+  {
+    ...outbox,
+    name: 'outbox_parked',
+    rows: (store) =>
+      sql`select name as outbox, 'parked' as state, 1 as amount, published_at_ms as since_ms from ${store.table('outbox_parked')}
+        order by partition_no, sequence`,
+  },
+  {
+    name: 'queue',
+    capability: 'queue',
+    labels: ['topic', 'group'],
+    count: GAUGES.queueBacklog,
+    age: GAUGES.queueLag,
+    rows: (store) =>
+      sql`select p.topic, c.group_name as ${sql.ident('group')}, p.next_offset - c.next_offset as amount,
+          (select appended_at_ms from ${store.table('queue_message')} where partition_id = p.id and log_offset = c.next_offset) as since_ms
+        from ${store.table('queue_cursor')} c join ${store.table('queue_partition')} p on p.id = c.partition_id`,
+  },
+  {
+    name: 'inbox_parked',
+    capability: 'inbox',
+    labels: ['topic', 'group'],
+    count: GAUGES.parked,
+    rows: (store) =>
+      sql`select topic, substr(scope, length('inbox/') + 1) as ${sql.ident('group')}, 1 as amount from ${store.table('inbox_parked')}`,
+  },
+  {
+    name: 'dead_letters',
+    capability: 'dead-letter',
+    labels: ['source'],
+    count: GAUGES.deadLetters,
+    rows: (store) => sql`select source, 1 as amount from ${store.table('dead_letter')}`,
+  },
+  {
+    ...sagas,
+    name: 'sagas',
+    rows: (store) => sagasWhere(store, sql`ended_at_ms is null and state <> 'stuck'`),
+  },
+  // A separate query, so that many running sagas cannot hide one that needs an operator.
+  { ...sagas, name: 'stuck_sagas', rows: (store) => sagasWhere(store, sql`state = 'stuck'`) },
+  {
+    ...sagas,
+    name: 'ended_sagas',
+    count: GAUGES.endedSagas,
+    // The subquery reads the clock once, so that the index can be used.
+    rows: (store) =>
+      sagasWhere(
+        store,
+        sql`ended_at_ms > (select ${store.dialect.nowMs} - 300000) order by ended_at_ms desc`,
+      ),
+  },
+]
+
+function sagasWhere(store: Store, condition: Sql): Sql {
+  return sql`select name as saga, state, 1 as amount from ${store.table('saga')} where ${condition}`
+}
+
+/** Groups at most `rowsMax` rows of the source by its labels. Takes no row locks. */
+export function summarize(store: Store, source: Source, rowsMax: number): Sql {
+  const labels = sql.join(
+    source.labels.map((label) => sql.ident(label)),
+    ', ',
+  )
+  const ageMs = source.age === undefined ? sql`0` : sql`coalesce(${store.dialect.nowMs} - min(since_ms), 0)`
+  return sql`select ${labels}, count(*) as row_count, sum(amount) as amount, ${ageMs} as age_ms
+    from (${source.rows(store)} limit ${rowsMax}) as limited group by ${labels}`
+}

@@ -1,0 +1,136 @@
+import * as v from 'valibot'
+import { orAbort } from '../core/abort.ts'
+import { asOwnWork } from '../core/channels.ts'
+import type { Logger } from '../core/log.ts'
+import { count, durationMs, type EntriesOf, log } from '../core/option-schemas.ts'
+import { after } from '../core/timer.ts'
+import { type Sql, sql } from '../store/sql.ts'
+import type { Store } from '../store/store.ts'
+import { FailureLines } from '../worker/failure-lines.ts'
+import { type Labels, SeriesSet } from './series.ts'
+import { GAUGES, type Gauge, SOURCES, type Source, summarize } from './sources.ts'
+
+export interface MetricsOptions {
+  /** Limit of all queries of one reading together. Default 2,000. */
+  readonly timeoutMs?: number | undefined
+  /** How long a reading of the store is reused. Default 5,000. */
+  readonly cacheMs?: number | undefined
+  /** Limit of the rows that one query counts. Default 10,000. */
+  readonly rowsMax?: number | undefined
+  /** Limit of the combinations of labels of one metric. Default 200. */
+  readonly seriesMax?: number | undefined
+  readonly log?: Logger | undefined
+}
+
+export const MetricsSchema = v.object({
+  timeoutMs: v.optional(durationMs(), 2_000),
+  cacheMs: v.optional(durationMs({ min: 0 }), 5_000),
+  rowsMax: v.optional(count(1, 100_000_000), 10_000),
+  seriesMax: v.optional(count(1, 100_000), 200),
+  log,
+} satisfies EntriesOf<MetricsOptions>)
+
+export interface Sample {
+  readonly gauge: Gauge
+  readonly labels: Labels
+  readonly value: number
+}
+
+type Row = Readonly<Record<string, unknown>>
+
+/** Reads the gauges of a store, on one connection at a time. */
+export class StoreGauges {
+  readonly #store: Store
+  readonly #options: v.InferOutput<typeof MetricsSchema>
+  readonly #lines = new FailureLines()
+  /** Outlives a reading, so that a backlog that was drained is reported as 0. */
+  readonly #series = new Map<Gauge, SeriesSet<number>>()
+  #reading: Promise<readonly Sample[]> | undefined
+  #expiresAtMs = 0
+
+  constructor(store: Store, options: v.InferOutput<typeof MetricsSchema>) {
+    this.#store = store
+    this.#options = options
+  }
+
+  /** Never rejects. Leaves out the gauges that could not be read. Concurrent calls share one reading. */
+  read(): Promise<readonly Sample[]> {
+    const { clock } = this.#store
+    if (this.#reading === undefined || clock.monotonic() >= this.#expiresAtMs) {
+      this.#expiresAtMs = Number.POSITIVE_INFINITY
+      this.#reading = asOwnWork(() => this.#read()).finally(() => {
+        this.#expiresAtMs = clock.monotonic() + this.#options.cacheMs
+      })
+    }
+    return this.#reading
+  }
+
+  async #read(): Promise<Sample[]> {
+    const store = this.#store
+    const { timeoutMs, rowsMax } = this.#options
+    const late = new AbortController()
+    const alarm = after(store.clock, timeoutMs, () =>
+      late.abort(new Error(`no reply within ${timeoutMs} ms`)),
+    )
+    try {
+      const tables = await this.#query(sql`select capability from ${store.table('revision')}`, late.signal)
+      if (tables === undefined) return [{ gauge: GAUGES.up, labels: {}, value: 0 }]
+      const results = new Map<Source, Row[] | undefined>()
+      for (const source of SOURCES)
+        if (tables.some(({ capability }) => capability === source.capability))
+          results.set(source, await this.#query(summarize(store, source, rowsMax), late.signal))
+      return this.#toSamples(results)
+    } finally {
+      alarm.cancel()
+    }
+  }
+
+  /** Returns undefined after a failure. */
+  async #query(statement: Sql, signal: AbortSignal): Promise<Row[] | undefined> {
+    const { timeoutMs, log } = this.#options
+    const options = { readOnly: true, isolation: 'read-committed', retries: 0, timeoutMs, signal } as const
+    try {
+      // The store cancels the statement, which takes seconds if the server is silent. The caller does not wait for that.
+      return await orAbort(
+        this.#store.transaction((tx) => tx.query<Row>(statement), options),
+        signal,
+      )
+    } catch (error) {
+      if (this.#lines.failed(this.#store.clock.monotonic()))
+        log.warn('could not read metrics from the store', { error })
+      return undefined
+    }
+  }
+
+  #toSamples(results: ReadonlyMap<Source, readonly Row[] | undefined>): Sample[] {
+    for (const set of this.#series.values()) for (const series of set.all()) series.value = 0
+    const samples: Sample[] = []
+    const unknown = new Set<Gauge | undefined>()
+    for (const [source, rows] of results) {
+      if (rows === undefined) {
+        unknown.add(source.count).add(source.age)
+        continue
+      }
+      for (const row of rows) this.#add(source, row)
+      const isTruncated = rows.reduce((sum, row) => sum + Number(row.row_count), 0) >= this.#options.rowsMax
+      samples.push({ gauge: GAUGES.truncated, labels: { query: source.name }, value: Number(isTruncated) })
+    }
+    for (const [gauge, set] of this.#series)
+      if (!unknown.has(gauge)) for (const series of set.all()) samples.push({ gauge, ...series })
+    return [{ gauge: GAUGES.up, labels: {}, value: Number(unknown.size === 0) }, ...samples]
+  }
+
+  #add(source: Source, row: Row): void {
+    const labels = Object.fromEntries(source.labels.map((name) => [name, String(row[name])]))
+    this.#seriesOf(source.count, labels).value += Number(row.amount)
+    if (source.age === undefined) return
+    const age = this.#seriesOf(source.age, labels)
+    age.value = Math.max(age.value, Number(row.age_ms) / 1_000)
+  }
+
+  #seriesOf(gauge: Gauge, labels: Labels): { value: number } {
+    const set = this.#series.get(gauge) ?? new SeriesSet(this.#options.seriesMax, () => 0)
+    this.#series.set(gauge, set)
+    return set.of(labels)
+  }
+}

@@ -1,0 +1,6 @@
+export {
+  type Instrumentation,
+  type InstrumentOptions,
+  instrument,
+  type OpenTelemetryApiLike,
+} from './instrument.ts'

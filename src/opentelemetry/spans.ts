@@ -1,0 +1,170 @@
+/**
+ * Turns calls into spans, and decides in which context each call runs.
+ *
+ * Holdfast's own work runs in one constant context, which has no span and no baggage and suppresses tracing. Handlers,
+ * steps and callbacks leave that context: they continue the trace of their message, or start from the root.
+ */
+import type { Attributes, Context, Link, Span } from '@opentelemetry/api'
+import type { ChannelCalls, ContextChange, TracedMessage } from '../core/channel-calls.ts'
+import { AROUND, CONTEXT_CHANNEL } from '../core/channels.ts'
+import { listen, type Observers, observe } from '../core/observe.ts'
+import { isError, messageOf, tame } from '../core/thrown.ts'
+import { lockOutcomeOf } from '../metrics/measures.ts'
+import { type Api, type Ending, endingOfSend, errorType, messaging, processing } from './conventions.ts'
+
+/** The key that `suppressTracing` of `@opentelemetry/core` sets. The API package has no function for it. */
+const SUPPRESS_TRACING = 'OpenTelemetry SDK Context Key SUPPRESS_TRACING'
+
+/** Returns the function that unsubscribes. */
+export function recordSpans(api: Api, onError: (error: unknown) => void): () => void {
+  const { context, trace, propagation, ROOT_CONTEXT, SpanKind, SpanStatusCode } = api
+  const tracer = trace.getTracer('holdfast')
+  const suppressed = api.createContextKey(SUPPRESS_TRACING)
+  const ownWork = ROOT_CONTEXT.setValue(suppressed, true)
+
+  const observers: Observers = {
+    'holdfast:publish': create,
+    'holdfast:relay': send,
+    'holdfast:handle': handle,
+    'holdfast:transaction'(call) {
+      if (context.active().getValue(suppressed)) return undefined
+      const span = enter(call, 'holdfast transaction', {
+        'holdfast.transaction.isolation': call.isolation,
+        'holdfast.transaction.read_only': call.readOnly,
+      })
+      return () => end(span, call, { 'holdfast.transaction.attempts': call.attempts })
+    },
+    'holdfast:saga:step'(call) {
+      const attributes = {
+        'holdfast.saga.name': call.saga,
+        'holdfast.saga.id': call.id,
+        'holdfast.saga.step': call.step,
+        'holdfast.saga.phase': call.phase,
+        'holdfast.attempt': call.attempt,
+      }
+      const span = enter(call, `saga ${call.saga} ${call.phase}`, attributes, ROOT_CONTEXT)
+      return () => end(span, call)
+    },
+    'holdfast:lock'(call) {
+      const span = enter(call, 'holdfast lock', {
+        'holdfast.lock.name': call.name,
+        'holdfast.lock.mode': call.mode,
+        'holdfast.lock.engine': call.engine,
+      })
+      return () => end(span, call, { 'holdfast.lock.outcome': lockOutcomeOf(call) })
+    },
+    'holdfast:two-phase'(call) {
+      const span = enter(call, 'holdfast two-phase', {
+        'holdfast.two_phase.name': call.name,
+        'holdfast.two_phase.participants': [...call.participants],
+        'holdfast.attempt': call.attempt,
+      })
+      return () => end(span, call)
+    },
+    'holdfast:fence'(call) {
+      const span = enter(call, 'holdfast fence', {
+        'holdfast.fence.resource': call.resource,
+        'holdfast.fence.token': String(call.token),
+      })
+      return () => end(span, call)
+    },
+  }
+  const stopCalls = observe(observers, onError)
+  const stopChanges = listen<ContextChange>(
+    CONTEXT_CHANNEL,
+    (change) => runIn(change, change.owner === 'holdfast' ? ownWork : contextOf(change.message)),
+    onError,
+  )
+  return () => {
+    stopCalls()
+    stopChanges()
+  }
+
+  function create(call: ChannelCalls['holdfast:publish']): () => void {
+    // Sagas publish from the journal's commit. Their messages start a trace.
+    const parent = context.active() === ownWork ? ROOT_CONTEXT : context.active()
+    const links = linksTo(contextOf(call))
+    const attributes = { ...messaging('create', call.topic), 'holdfast.outbox.name': call.outbox }
+    const span = tracer.startSpan(
+      `create ${call.topic}`,
+      { kind: SpanKind.PRODUCER, attributes, links },
+      parent,
+    )
+    // A context that the application has put into the headers stays as a whole.
+    if (links.length === 0) propagation.inject(trace.setSpan(parent, span), call.headers)
+    return () => end(span, call, { 'messaging.message.id': call.result?.id })
+  }
+
+  /** One span per message, because the messages of a batch belong to different traces. */
+  function send(call: ChannelCalls['holdfast:relay']): () => void {
+    const spans = call.messages.map((message) => {
+      const parent = contextOf(message)
+      const attributes = {
+        ...messaging('send', message.topic, call.broker),
+        'messaging.message.id': message.id,
+        'holdfast.outbox.name': call.outbox,
+      }
+      return tracer.startSpan(
+        `send ${message.topic}`,
+        { kind: SpanKind.CLIENT, attributes, links: linksTo(parent) },
+        parent,
+      )
+    })
+    return () => {
+      for (const [i, span] of spans.entries()) end(span, endingOfSend(call, i))
+    }
+  }
+
+  function handle(call: ChannelCalls['holdfast:handle']): () => void {
+    const { messages } = call
+    const single = messages.length === 1 ? messages[0] : undefined
+    // Only `inbox.handle` has a caller.
+    const ambient = call.broker === undefined ? context.active() : ROOT_CONTEXT
+    const parent = contextOf(single, ambient)
+    const links = [...messages.map((message) => contextOf(message)), ambient].flatMap(linksTo)
+    const attributes = {
+      ...processing(call),
+      ...(single
+        ? { 'messaging.message.id': single.id }
+        : { 'messaging.batch.message_count': messages.length }),
+      'holdfast.attempt': call.attempt,
+    }
+    const span = tracer.startSpan(
+      `process ${call.topic}`,
+      { kind: SpanKind.CONSUMER, attributes, links },
+      parent,
+    )
+    runIn(call, trace.setSpan(parent, span))
+    return () => end(span, call, { 'holdfast.duplicates': call.result?.duplicates })
+  }
+
+  /** Starts a span that is active during the call. */
+  function enter(call: object, name: string, attributes: Attributes, parent = context.active()): Span {
+    const span = tracer.startSpan(name, { attributes }, parent)
+    runIn(call, trace.setSpan(parent, span))
+    return span
+  }
+
+  function end(span: Span, ending: Ending, attributes: Attributes = {}): void {
+    span.setAttributes({ ...attributes, ...errorType(ending) })
+    if ('error' in ending) {
+      const error = tame(ending.error)
+      span.setStatus({ code: SpanStatusCode.ERROR, message: messageOf(error) })
+      if (isError(error)) span.recordException(error)
+    }
+    span.end()
+  }
+
+  function runIn(event: object, active: Context): void {
+    Object.assign(event, { [AROUND]: <T>(run: () => T): T => context.with(active, run) })
+  }
+
+  function contextOf(message: Pick<TracedMessage, 'headers'> | undefined, base = ROOT_CONTEXT): Context {
+    return propagation.extract(base, message?.headers ?? {})
+  }
+
+  function linksTo(other: Context): Link[] {
+    const found = trace.getSpanContext(other)
+    return found === undefined ? [] : [{ context: found }]
+  }
+}

@@ -1,0 +1,139 @@
+import { silentLog } from 'holdfast'
+import { createInbox } from 'holdfast/inbox'
+import { createLocks } from 'holdfast/lock'
+import { createMetrics } from 'holdfast/metrics'
+import { createOutbox, outboxTables } from 'holdfast/outbox'
+import { saga, sagaRunner } from 'holdfast/saga'
+import { storeQueue } from 'holdfast/store-queue'
+import { tcpProxy } from 'holdfast/testing'
+import { describe, expect, it, vi } from 'vitest'
+import { openStoreAt } from '../support/store-at.ts'
+import { freshStore, storeKinds } from '../support/stores.ts'
+
+const FRESH = { cacheMs: 0, timeoutMs: 120_000 }
+
+function parse(text: string): Record<string, number> {
+  return Object.fromEntries(
+    [...text.matchAll(/^holdfast_(.*) (\S+)$/gm)].map(([, name, value]) => [name, Number(value)]),
+  )
+}
+
+describe.each(storeKinds)('metrics on %s', (kind) => {
+  it('follows messages, sagas and locks', async () => {
+    await using db = await freshStore(kind)
+    const { store } = db
+    using metrics = createMetrics(store, FRESH)
+    const read = async () => parse(await metrics())
+    const outbox = createOutbox(store)
+    for (const payload of ['good', 'bad'])
+      await store.transaction((tx) => outbox.publish(tx, { topic: 't', payload }))
+    await store.execute('update holdfast_outbox set published_at_ms = published_at_ms - 61000')
+    const trip = saga('trip', (s) => s.step('book', () => 1))
+    await trip.start(store, undefined)
+    const before = await read()
+    expect(before).toMatchObject({
+      store_up: 1,
+      'outbox_backlog{outbox="default",state="ready"}': 2,
+      'sagas{saga="trip",state="running"}': 1,
+    })
+    expect(before['outbox_lag_seconds{outbox="default",state="ready"}']).toBeGreaterThan(60)
+
+    await using broker = storeQueue(store, { partitions: 2 })
+    await broker.declare({ topic: 't', group: 'absent' })
+    await using _relay = outbox.relay({ broker })
+    await using _runner = sagaRunner(store, { sagas: [trip] })
+    await using _consumer = createInbox(store).consumer({
+      broker,
+      topic: 't',
+      group: 'g',
+      retry: { attemptsMax: 2, baseMs: 1 },
+      async handler(_tx, { payload }) {
+        if (payload === 'bad') throw new Error('bad')
+      },
+    })
+    await using locks = createLocks(store)
+    await locks.acquire('a', { ttlMs: 120_000 })
+    await locks.tryAcquire('a')
+    const lock = `engine="${locks.engine.name}",mode="exclusive"`
+    await expect.poll(read).toMatchObject({
+      'outbox_backlog{outbox="default",state="ready"}': 0,
+      'queue_backlog{topic="t",group="absent"}': 2,
+      'relay_attempts_total{outbox="default",topic="t",outcome="stored"}': 2,
+      'handler_attempts_total{topic="t",group="g",outcome="handled"}': 1,
+      'handler_attempts_total{topic="t",group="g",outcome="failed"}': 2,
+      'handler_duration_seconds_count{topic="t",group="g"}': 3,
+      'message_latency_seconds_bucket{topic="t",group="g",le="60"}': 0,
+      'message_latency_seconds_bucket{topic="t",group="g",le="3600"}': 1,
+      'dead_letters{source="inbox/g"}': 1,
+      'sagas_recently_ended{saga="trip",state="completed"}': 1,
+      'saga_step_duration_seconds_count{saga="trip",phase="do",outcome="done"}': 1,
+      [`lock_wait_seconds_count{${lock},outcome="acquired"}`]: 1,
+      [`lock_wait_seconds_count{${lock},outcome="busy"}`]: 1,
+    })
+  })
+
+  it('limits series, escapes labels, and skips tables that do not exist', async () => {
+    await using db = await freshStore(kind, { tables: [outboxTables] })
+    using metrics = createMetrics(db.store, { ...FRESH, seriesMax: 1 })
+    for (const name of ['a"\\\n', 'b', 'c']) {
+      await db.store.transaction((tx) =>
+        createOutbox(db.store, { name }).publish(tx, { topic: 't', payload: 1 }),
+      )
+      await metrics()
+    }
+    expect(parse(await metrics())).toMatchObject({
+      store_up: 1,
+      'outbox_backlog{outbox="a\\"\\\\\\n",state="ready"}': 1,
+      'outbox_backlog{overflow="true"}': 2,
+    })
+  })
+
+  it('finds a stuck saga beyond the limit of rows, also if another query fails', async () => {
+    await using db = await freshStore(kind)
+    using metrics = createMetrics(db.store, { ...FRESH, rowsMax: 2 })
+    for (const id of 'abcd') await saga('s', async () => {}).start(db.store, undefined, { id })
+    await db.store.execute("update holdfast_saga set state = 'stuck' where id = 'd'")
+    await db.store.execute('drop table holdfast_outbox')
+    expect(parse(await metrics())).toMatchObject({
+      store_up: 0,
+      'store_truncated{query="sagas"}': 1,
+      'sagas{saga="s",state="running"}': 2,
+      'sagas{saga="s",state="stuck"}': 1,
+    })
+  })
+})
+
+it('shares one reading among scrapes', async () => {
+  await using db = await freshStore('sqlite', { tables: [] })
+  using metrics = createMetrics(db.store, { cacheMs: 600_000 })
+  const transaction = vi.spyOn(db.store, 'transaction')
+  await Promise.all([metrics(), metrics()])
+  await metrics()
+  expect(transaction).toHaveBeenCalledOnce()
+})
+
+it('returns the counters and no old gauges while the database is silent or gone', async () => {
+  await using db = await freshStore('postgres')
+  const url = new URL(db.at)
+  await using proxy = await tcpProxy({ target: { host: url.hostname, port: Number(url.port) } })
+  url.host = `${proxy.host}:${proxy.port}`
+  await using behind = openStoreAt(url.href)
+  const warn = vi.fn()
+  using metrics = createMetrics(behind.store, { cacheMs: 0, timeoutMs: 1_000, log: { ...silentLog, warn } })
+  await using locks = createLocks(db.store)
+  await locks.acquire('a')
+  await saga('s', async () => {}).start(db.store, undefined)
+  await expect.poll(metrics).toContain('holdfast_sagas{')
+  proxy.blackHole()
+  const silent = await metrics()
+  proxy.refuse()
+  proxy.cut()
+  for (const text of [silent, await metrics()]) {
+    expect(parse(text).store_up).toBe(0)
+    expect(text).toContain('holdfast_lock_wait_seconds_count{')
+    expect(text).not.toContain('holdfast_sagas{')
+  }
+  expect(warn).toHaveBeenCalled()
+  proxy.heal()
+  await expect.poll(async () => parse(await metrics()).store_up).toBe(1)
+})

@@ -1,0 +1,223 @@
+import { createRequire } from 'node:module'
+import * as api from '@opentelemetry/api'
+import { AsyncLocalStorageContextManager } from '@opentelemetry/context-async-hooks'
+import { W3CTraceContextPropagator } from '@opentelemetry/core'
+import { PgInstrumentation } from '@opentelemetry/instrumentation-pg'
+import { MeterProvider, MetricReader } from '@opentelemetry/sdk-metrics'
+import {
+  BasicTracerProvider,
+  InMemorySpanExporter,
+  type ReadableSpan,
+  SimpleSpanProcessor,
+} from '@opentelemetry/sdk-trace-base'
+import { backgroundGroup, type Store } from 'holdfast'
+import { directBroker } from 'holdfast/broker'
+import { fence } from 'holdfast/fence'
+import { createInbox } from 'holdfast/inbox'
+import { createLocks, election } from 'holdfast/lock'
+import { instrument } from 'holdfast/opentelemetry'
+import { createOutbox } from 'holdfast/outbox'
+import { postgres } from 'holdfast/postgres'
+import { saga, sagaRunner } from 'holdfast/saga'
+import { storeQueue } from 'holdfast/store-queue'
+import { createTwoPhase } from 'holdfast/two-phase'
+import { beforeEach, expect, it, onTestFinished, vi } from 'vitest'
+import { aborted } from '../../src/core/abort.ts'
+import { freshPool } from '../support/postgres.ts'
+import { freshStore } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
+
+class Reader extends MetricReader {
+  protected async onShutdown() {}
+  protected async onForceFlush() {}
+}
+
+const exporter = new InMemorySpanExporter()
+const processor = new SimpleSpanProcessor(exporter)
+const reader = new Reader()
+api.context.setGlobalContextManager(new AsyncLocalStorageContextManager().enable())
+api.propagation.setGlobalPropagator(new W3CTraceContextPropagator())
+api.trace.setGlobalTracerProvider(new BasicTracerProvider({ spanProcessors: [processor] }))
+api.metrics.setGlobalMeterProvider(new MeterProvider({ readers: [reader] }))
+const pgInstrumentation = new PgInstrumentation()
+// The instrumentation patches a module when it is required.
+for (const name of ['pg', 'pg-pool']) createRequire(import.meta.url)(name)
+
+let store: Store
+let database: string
+
+beforeEach(async () => {
+  const db = await freshStore('postgres')
+  store = db.store
+  database = new URL(db.at).pathname.slice(1)
+  const instrumentation = instrument(api, { store, timeoutMs: 120_000 })
+  exporter.reset()
+  return async () => {
+    instrumentation.close()
+    await db[Symbol.asyncDispose]()
+  }
+})
+
+/** Leaves out the statements that create and drop the databases of other tests. */
+const spans = () =>
+  exporter
+    .getFinishedSpans()
+    .filter(({ attributes }) => (attributes['db.namespace'] ?? database) === database)
+const labelOf = (span: ReadableSpan) => String(span.attributes['db.query.text'] ?? span.name)
+const all = (label: string) => spans().filter((span) => labelOf(span) === label)
+
+/** Waits until the span and its ancestors have ended, and returns their names. */
+function pathTo(label: string): Promise<string> {
+  const pathOf = (span: ReadableSpan | undefined): string => {
+    if (span === undefined) throw new Error('the span has not ended')
+    const parent = span.parentSpanContext?.spanId
+    if (parent === undefined) return labelOf(span)
+    return `${pathOf(spans().find((other) => other.spanContext().spanId === parent))} > ${labelOf(span)}`
+  }
+  return until(() => pathOf(all(label)[0]), { what: label })
+}
+
+function inSpan<T>(name: string, run: () => Promise<T>): Promise<T> {
+  return api.trace.getTracer('test').startActiveSpan(name, (span) => run().finally(() => span.end()))
+}
+
+function publish(headers: Record<string, string> = {}) {
+  return inSpan('request', () =>
+    store.transaction((tx) => createOutbox(store).publish(tx, { topic: 't', payload: 1, headers })),
+  )
+}
+
+const CREATED = 'request > holdfast transaction > create t'
+
+it('traces the work of the application and no polling, also if a request has started the parts', async () => {
+  await using broker = storeQueue(store, { partitions: 2 })
+  await using locks = createLocks(store)
+  const trip = saga('trip', (s) => s.transaction('book', store, (tx) => tx.execute('select 2')))
+  await using parts = await inSpan('starter', async () => {
+    await locks.acquire('held', { ttlMs: 3_000 })
+    return backgroundGroup({
+      relay: createOutbox(store).relay({ broker }),
+      consumer: createInbox(store).consumer({
+        broker,
+        topic: 't',
+        group: 'g',
+        retry: { baseMs: 1 },
+        async handler(tx, _message, { attempt }) {
+          if (attempt === 1) throw new RangeError('first attempt')
+          await tx.query('select 1')
+        },
+      }),
+      runner: sagaRunner(store, { sagas: [trip] }),
+      candidate: election(locks, 'e', { ttlMs: 3_000 }).run(({ signal }) => aborted(signal)),
+    })
+  })
+  const renew = vi.spyOn(locks.engine, 'renew')
+  const idle = async () => {
+    renew.mockClear()
+    await until(() => renew.mock.settledResults.filter(({ type }) => type === 'fulfilled').length >= 3)
+  }
+  await parts.ready
+  await idle()
+  expect(spans().map(labelOf)).toEqual(['holdfast lock', 'starter'])
+
+  await publish()
+  await inSpan('request', () => trip.run(store, undefined))
+  expect(await pathTo('send t')).toBe(`${CREATED} > send t`)
+  expect(await pathTo('select 1')).toBe(`${CREATED} > process t > holdfast transaction > select 1`)
+  expect(await pathTo('select 2')).toBe('saga trip do > holdfast transaction > select 2')
+  expect(
+    spans()
+      .filter((span) => !span.parentSpanContext)
+      .map(labelOf)
+      .sort(),
+  ).toEqual(['request', 'request', 'saga trip do', 'starter'])
+  expect(all('process t')).toMatchObject([
+    { status: { code: api.SpanStatusCode.ERROR }, attributes: { 'error.type': 'RangeError' } },
+    {
+      kind: api.SpanKind.CONSUMER,
+      attributes: { 'messaging.system': 'store-queue', 'messaging.consumer.group.name': 'g' },
+    },
+  ])
+
+  exporter.reset()
+  const { scopeMetrics } = (await reader.collect()).resourceMetrics
+  expect(scopeMetrics.flatMap(({ metrics }) => metrics.map(({ descriptor }) => descriptor.name))).toEqual(
+    expect.arrayContaining([
+      'messaging.client.sent.messages',
+      'messaging.process.duration',
+      'holdfast.message.latency',
+      'holdfast.saga.step.duration',
+      'holdfast.lock.wait',
+      'holdfast.queue.backlog',
+    ]),
+  )
+  await idle()
+  expect(spans().map(labelOf)).toEqual([])
+})
+
+it('traces the work of a leader and the handler of a direct broker', async () => {
+  await using locks = createLocks(store)
+  await using _parts = await inSpan('starter', async () =>
+    backgroundGroup({
+      candidate: election(locks, 'e').run(async () => void (await store.read('select 1'))),
+      relay: createOutbox(store).relay({ broker: directBroker({ handle: () => store.read('select 2') }) }),
+    }),
+  )
+  await publish()
+  expect(await pathTo('select 1')).toBe('holdfast transaction > select 1')
+  expect(await pathTo('select 2')).toBe(`${CREATED} > holdfast transaction > select 2`)
+})
+
+it('links a batch to the traces of its messages, and keeps a given traceparent', async () => {
+  await using broker = storeQueue(store, { partitions: 1 })
+  const given = 'ab'.repeat(16)
+  for (let i = 0; i < 4; i++) await publish({ traceparent: `00-${given}-${'cd'.repeat(8)}-01` })
+  await using relay = createOutbox(store).relay({ broker })
+  await relay.drainOnce()
+  await using _consumer = createInbox(store).consumer({
+    broker,
+    topic: 't',
+    group: 'g',
+    concurrency: 1,
+    batchHandler: async () => {},
+  })
+  const batch = await until(() => all('process t').find(({ links }) => links.length > 1))
+  expect(batch.parentSpanContext).toBeUndefined()
+  expect(batch.links.map(({ context }) => context.traceId)).toEqual(
+    Array(batch.attributes['messaging.batch.message_count']).fill(given),
+  )
+})
+
+it('traces two-phase commit, fences and inbox.handle under the active span', async () => {
+  await using twoPhase = createTwoPhase(store, { participants: { store } })
+  const message = { id: 'i', topic: 't', key: null, payload: '1', headers: {}, publishedAtMs: 0 }
+  await inSpan('request', () =>
+    twoPhase([store], ([tx]) =>
+      createInbox(store).handle(tx, message, () => fence(tx, { resource: 'r', token: 1n, holder: 'h' })),
+    ),
+  )
+  expect(await pathTo('holdfast fence')).toMatch(
+    /^request > holdfast two-phase > .*process t > holdfast fence$/,
+  )
+})
+
+it('runs a call although the SDK throws', async () => {
+  const onStart = vi.spyOn(processor, 'onStart').mockImplementationOnce(() => {
+    throw new Error('broken processor')
+  })
+  onTestFinished(() => onStart.mockRestore())
+  expect(await store.query('select 1 as n')).toEqual([{ n: 1 }])
+})
+
+it('rolls back if the instrumentation adds comments to statements', async () => {
+  pgInstrumentation.setConfig({ addSqlCommenterCommentToQueries: true })
+  onTestFinished(() => pgInstrumentation.setConfig({}))
+  await using db = await freshPool()
+  await db.pool.query('create table t (n integer)')
+  const failing = postgres(db.pool, { prepare: false }).transaction(async (tx) => {
+    await tx.execute('insert into t values (1)')
+    throw new Error('roll back')
+  })
+  await expect(failing).rejects.toThrow('roll back')
+  expect((await db.pool.query('select n from t')).rows).toEqual([])
+})
