@@ -1,3 +1,5 @@
+import { asOwnWork } from './channels.ts'
+
 /** One of this length may be `YOUNG_MS` late; a shorter one has its timer at once. */
 const LONG_MS = 1_000
 
@@ -24,7 +26,8 @@ export function armWhenOlder(one: Armable, ms: number): boolean {
   young.push(one)
   if (!sweeping) {
     sweeping = true
-    setTimeout(sweep, YOUNG_MS)
+    // The alarms of all callers inherit the context of this timer.
+    asOwnWork(() => setTimeout(sweep, YOUNG_MS))
   }
   return true
 }

@@ -23,6 +23,7 @@ import { storeQueue } from 'holdfast/store-queue'
 import { createTwoPhase } from 'holdfast/two-phase'
 import { beforeEach, expect, it, onTestFinished, vi } from 'vitest'
 import { aborted } from '../../src/core/abort.ts'
+import { after } from '../../src/core/timer.ts'
 import { freshPool } from '../support/postgres.ts'
 import { freshStore } from '../support/stores.ts'
 import { until } from '../support/wait.ts'
@@ -220,4 +221,11 @@ it('rolls back if the instrumentation adds comments to statements', async () => 
   })
   await expect(failing).rejects.toThrow('roll back')
   expect((await db.pool.query('select n from t')).rows).toEqual([])
+})
+
+it('does not fire a long alarm in the context of a request', async () => {
+  const active = await inSpan('request', () => {
+    return new Promise((resolve) => after(store.clock, 1_000, () => resolve(api.trace.getActiveSpan())))
+  })
+  expect(active).toBeUndefined()
 })
