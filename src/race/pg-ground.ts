@@ -141,12 +141,15 @@ async function databaseClock(control: RawClient): Promise<number> {
   return leastMs <= 0 && mostMs >= 0 ? 0 : mostMs
 }
 
-/** The user's own functions that may write, and views that sort their rows. */
+/**
+ * The user's own functions that may write, and views that sort their rows. CASE keeps the server from printing the definitions
+ * of all its own views, which takes as long as 30 schedules.
+ */
 async function findOwn(control: RawClient): Promise<{ name: string; kind: 'function' | 'view' }[]> {
   const { rows } = await control.query(`
     select lower(proname) as name, 'function' as kind from pg_catalog.pg_proc
     where oid >= 16384 and provolatile = 'v' and prorettype <> 'trigger'::regtype
-    union select lower(viewname), 'view' from pg_catalog.pg_views
-    where schemaname not in ('pg_catalog', 'information_schema') and definition ~* 'order by'`)
+    union select lower(relname), 'view' from pg_catalog.pg_class
+    where case when oid >= 16384 and relkind = 'v' then pg_catalog.pg_get_viewdef(oid) ~* 'order by' end`)
   return rows
 }
