@@ -19,9 +19,9 @@ export function watchOutsideTraffic(): () => void {
     if (task !== undefined && !isGoverned(this)) note(task, this)
     return Reflect.apply(write, this, args)
   } as typeof write
-  // Socket inherits it.
+  // Socket only inherits it, but `delete` would make V8 discard the optimized code of the driver after each search.
   return () => {
-    delete (Socket.prototype as Partial<Socket>).write
+    Socket.prototype.write = write
   }
 }
 
