@@ -38,6 +38,9 @@ const LASTING: ReadonlyMap<string, string> = new Map([
 /** Node's own resources have names in capitals, or these. */
 const NODES_OWN = /^([A-Z][A-Z0-9]*|PROMISE|Timeout|Immediate|TickObject|Microtask)$/
 
+/** Saves a call for each promise. Older versions of Node ignore the option. */
+const WITHOUT_PROMISES = { trackPromises: false }
+
 /** Notes what each task has under way, until it is disabled. */
 export function watchForeignWork(): { disable(): unknown } {
   const owners = new Map<number, Task>()
@@ -46,11 +49,20 @@ export function watchForeignWork(): { disable(): unknown } {
     if (!owners.has(id)) return
     owners.get(id)?.foreign.delete(id)
     owners.delete(id)
-    if (owners.size === 0) destroyed.disable()
+    if (owners.size > 0) return
+    calledBack.disable()
+    destroyed.disable()
   }
+  const own = (id: number, task: Task): void => {
+    owners.set(id, task)
+    calledBack.enable()
+  }
+  // While it is on, Node calls it after every continuation of a promise.
+  const calledBack = createHook({ after: finish })
   // While it is on, Node tracks the end of every promise, which costs more than all else here.
   const destroyed = createHook({ destroy: finish })
   const begun = createHook({
+    ...WITHOUT_PROMISES,
     init(id, type, trigger, resource: Any) {
       if (type === 'PROMISE' || type === 'TickObject') return
       const task = currentTask.getStore()
@@ -70,7 +82,7 @@ export function watchForeignWork(): { disable(): unknown } {
         else {
           // One for each question to the thread of a loader, closed by the answer.
           task.foreign.set(id, { began: beginning(`import() by task ${task.name}`), isUnderWay: () => true })
-          owners.set(id, task)
+          own(id, task)
           destroyed.enable()
         }
       }
@@ -82,20 +94,20 @@ export function watchForeignWork(): { disable(): unknown } {
           const answer = run.call(resource)
           if (Array.isArray(answer)) return answer
           note(() => true)
-          owners.set(id, task)
+          own(id, task)
           return answer
         }
       } else if (ONCE.test(type) || isNative(type, resource)) {
         note(() => true)
-        owners.set(id, task)
+        own(id, task)
         destroyed.enable()
       }
     },
-    after: finish,
   }).enable()
   return {
     disable() {
       begun.disable()
+      calledBack.disable()
       destroyed.disable()
     },
   }

@@ -69,7 +69,7 @@ export function interceptPg(pool: PoolLike, interception: Interception): () => P
     const task = currentTask.getStore()
     return task === undefined
       ? query.apply(this, args)
-      : askQuery({ ...interception, task, client: this, query }, args)
+      : askQuery({ interception, task, client: this, query }, args)
   }
   client.connect = function patchedConnect(this: Any, callback?: Any) {
     const task = currentTask.getStore()
@@ -134,7 +134,8 @@ function poolPrototype(pool: object): Any {
 }
 
 /** A call of `client.query` by a task. */
-interface Call extends Interception {
+interface Call {
+  readonly interception: Interception
   readonly task: Task
   readonly client: Any
   readonly query: Any
@@ -154,16 +155,20 @@ class Autocommit {
     this.#text = text
   }
 
-  async send(step: Step, perform: () => Promise<unknown>): Promise<unknown> {
-    const answer = await this.#send(step, perform)
-    sortUnordered(this.#text, answer, this.#call)
-    return answer
+  /** Not `async`, because each promise runs the async hooks, and every statement passes here. */
+  send(step: Step, perform: () => Promise<unknown>): Promise<unknown> {
+    const { client, interception } = this.#call
+    const isAlone =
+      transactionStatus(client) === 'I' && commitsItself(this.#text, interception.volatileFunctions)
+    const sent = isAlone ? this.#sendWithBegin(step, perform) : promiseOf(perform)
+    return sent.then((answer) => {
+      sortUnordered(this.#text, answer, interception)
+      return answer
+    })
   }
 
-  async #send(step: Step, perform: () => Promise<unknown>): Promise<unknown> {
-    const { client, query, volatileFunctions } = this.#call
-    const isAlone = transactionStatus(client) === 'I'
-    if (!isAlone || !commitsItself(this.#text, volatileFunctions)) return perform()
+  async #sendWithBegin(step: Step, perform: () => Promise<unknown>): Promise<unknown> {
+    const { client, query } = this.#call
     await query.call(client, 'begin')
     step.autocommit = true
     try {
@@ -179,9 +184,11 @@ class Autocommit {
   }
 
   /** The answer, once the COMMIT had its turn. */
-  async answer(answered: Promise<unknown>): Promise<unknown> {
-    const result = await answered
-    if (!this.#open) return result
+  answer(answered: Promise<unknown>): Promise<unknown> {
+    return answered.then((result) => (this.#open ? this.#commit(result) : result))
+  }
+
+  async #commit(result: unknown): Promise<unknown> {
     const { task, client, query } = this.#call
     const committed = task.ask({
       kind: 'statement',
@@ -206,10 +213,20 @@ class Autocommit {
   }
 }
 
+/** The driver throws immediately for some wrong arguments. */
+function promiseOf(perform: () => Promise<unknown>): Promise<unknown> {
+  try {
+    return Promise.resolve(perform())
+  } catch (error) {
+    return Promise.reject(error)
+  }
+}
+
 function askQuery(call: Call, args: Any[]): unknown {
-  const { task, client, query, treatment } = call
+  const { task, client, query, interception } = call
+  const { treatment } = interception
   const [config] = args
-  call.used(client)
+  interception.used(client)
   if (treatment !== undefined && strays(task, client)) treatment.strayed = true
   if (typeof config?.submit === 'function') return askSubmittable(call, args)
   const last = args.at(-1)
@@ -239,7 +256,11 @@ function rewritten(config: Any, text: string): unknown {
   return typeof config === 'string' ? text : { ...config, text, name: undefined }
 }
 
-function answered({ task, treatment }: Call, sent: Statement, answer: Promise<Any>): Promise<unknown> {
+function answered(
+  { task, interception: { treatment } }: Call,
+  sent: Statement,
+  answer: Promise<Any>,
+): Promise<unknown> {
   if (treatment === undefined) return answer
   return answer.then((result) =>
     Array.isArray(result) || result === undefined ? result : treatment.answered(task, sent, result),
@@ -290,7 +311,7 @@ function askSubmittable(call: Call, args: Any[]): unknown {
   return submittable
 }
 
-function treatSubmittable({ task, treatment }: Call, query: Any): void {
+function treatSubmittable({ task, interception: { treatment } }: Call, query: Any): void {
   if (treatment === undefined) return
   const [text, values] = [withoutComments(query.text ?? ''), query.values ?? []]
   const treated = treatment.rewrite(task, { text, values })

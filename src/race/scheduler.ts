@@ -280,7 +280,8 @@ export class Scheduler {
       if (op.kind === 'statement') {
         step.result = resultOf(answer.value)
         // COMMIT of a failed transaction rolls it back.
-        if (writesOrCommits(op.text) && step.result?.command !== 'ROLLBACK') task.refusal = undefined
+        if (task.refusal !== undefined && writesOrCommits(op.text) && step.result?.command !== 'ROLLBACK')
+          task.refusal = undefined
       }
       op.resolve(answer.value)
     }

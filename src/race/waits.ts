@@ -22,14 +22,15 @@ export interface Waits {
 }
 
 /** Whether the answer came within this time. No turn of the event loop is spent meanwhile. */
-export async function settledWithin(op: Op, ms: number): Promise<boolean> {
-  let timer: NodeJS.Timeout | undefined
-  const late = new Promise<void>((resolve) => {
-    timer = setTimeout(resolve, ms)
+export function settledWithin(op: Op, ms: number): Promise<boolean> {
+  return new Promise((resolve, reject) => {
+    const end = (): void => {
+      clearTimeout(timer)
+      resolve(op.answer !== undefined)
+    }
+    const timer = setTimeout(end, ms)
+    Promise.resolve(op.settled).then(end, reject)
   })
-  await Promise.race([op.settled, late])
-  clearTimeout(timer)
-  return op.answer !== undefined
 }
 
 /** No task stands in its way, so no schedule would end the wait. */
