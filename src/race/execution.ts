@@ -3,6 +3,7 @@ import { messageOf, tame } from '../core/thrown.ts'
 import { textOf } from './error-report.ts'
 import { type Footprint, footprintsOf } from './footprint.ts'
 import type { Ground } from './ground.ts'
+import { type IdPlaces, markIdPlaces } from './id-places.ts'
 import type { Snapshot } from './noise.ts'
 import type { Tables } from './outcome.ts'
 import { isAddition, type Race, type RaceDatabase, type ResolvedOptions } from './race.ts'
@@ -28,6 +29,8 @@ export interface RunOptions {
   readonly draw?: number
   /** Time that passes before each step, on all clocks. */
   readonly pauseMs?: number | undefined
+  /** The database generates ids that no other number resembles. */
+  readonly shiftsIds?: boolean | undefined
 }
 
 /** Far from the seeds that people choose. */
@@ -42,6 +45,7 @@ export class Execution {
   /** By how much the tasks' clock is ahead of the database's, and by how much this grows with each run. */
   aheadMs = 0
   stepMs = 0
+  idPlaces: IdPlaces = new Map()
   readonly #race: Race
   readonly #options: ExecutionOptions
   readonly #names: readonly string[]
@@ -74,7 +78,10 @@ export class Execution {
     }
   }
 
-  async #run(choose: Choose, { only, draw = 0, pauseMs = 0 }: RunOptions): Promise<Executed> {
+  async #run(
+    choose: Choose,
+    { only, draw = 0, pauseMs = 0, shiftsIds = false }: RunOptions,
+  ): Promise<Executed> {
     const { tasks, invariant } = this.#race.definition
     const { stallMs } = this.#options
     const seed = this.#options.seed + draw * OTHER_DRAW
@@ -92,7 +99,9 @@ export class Execution {
     const scheduler = new Scheduler({
       names: this.#names,
       bodies: Object.values(tasks).map((task, index) =>
-        only === undefined || only.includes(index) ? ground.body(index, task, seed) : () => undefined,
+        only === undefined || only.includes(index)
+          ? ground.body(index, task, seed, shiftsIds)
+          : () => undefined,
       ),
       random: (index) => seeded(seed * 31 + index),
       nowMs: () => ground.nowMs() + this.aheadMs,
@@ -105,18 +114,20 @@ export class Execution {
     await ground.settle()
     const toMs = Math.max(ground.nowMs(), run.endMs - this.aheadMs)
     const marked = await ground.read(this.#tables)
+    const snapshot: Snapshot = {
+      rows: marked.rows,
+      returned: run.results.map((result) =>
+        'value' in result ? { value: marked.value(plain(result.value)) } : undefined,
+      ),
+      errors: run.results.map((result) =>
+        'error' in result ? (marked.value(errorText(result.error)) as string) : undefined,
+      ),
+      period: { fromMs, toMs, aheadMs: this.aheadMs },
+      created: marked.created,
+    }
     return {
       run,
-      snapshot: {
-        rows: marked.rows,
-        returned: run.results.map((result) =>
-          'value' in result ? { value: marked.value(plain(result.value)) } : undefined,
-        ),
-        errors: run.results.map((result) =>
-          'error' in result ? (marked.value(errorText(result.error)) as string) : undefined,
-        ),
-        period: { fromMs, toMs, aheadMs: this.aheadMs },
-      },
+      snapshot: shiftsIds ? snapshot : markIdPlaces(snapshot, this.idPlaces),
       violated: invariant === undefined ? undefined : await violation(invariant, ground.db),
     }
   }

@@ -2,6 +2,7 @@
 import { differenceOf } from './difference.ts'
 import { learnDurations } from './durations.ts'
 import { Findings, kindOf } from './findings.ts'
+import { type IdPlaces, learnIdPlaces, markIdPlaces } from './id-places.ts'
 import { inOrder } from './in-order.ts'
 import { interruptionsOf, type Statement } from './interruptions.ts'
 import { Noise, outcomeOf, type Snapshot } from './noise.ts'
@@ -14,7 +15,7 @@ import type { Exploration } from './remedy/try-remedies.ts'
 import type { JudgedFinding, RaceFinding, RaceReport } from './report.ts'
 import { decodeSchedule, isSerialOrder } from './schedule.ts'
 import { interleavings, PreemptionSearch, type Prefix } from './search.ts'
-import { learnSerialRuns } from './serial-runs.ts'
+import { learnSerialRuns, type SerialRuns } from './serial-runs.ts'
 import type { Ran, Refused, Runner, SerialOutcome, TaskActivity, Unit } from './unit.ts'
 import { realNow } from './virtual.ts'
 
@@ -111,12 +112,14 @@ export class Explorer {
       },
     })
     if (isWrong) return true
+    const idPlaces = await this.#learnIdPlaces(all)
+    for (const one of all) one.runs = one.runs.map((run) => markIdPlaces(run, idPlaces))
     const durations = new Noise()
     let slowed = 0
     for (const { order, runs } of all) {
       const wasSlowed = await learnDurations(durations, runs, this.#steps, async (pauseMs) => {
         const { snapshot } = await this.#run({ kind: 'serial', order, draw: 0, pauseMs })
-        return snapshot as Snapshot
+        return markIdPlaces(snapshot as Snapshot, idPlaces)
       })
       if (wasSlowed) slowed += 1
       if (slowed === SLOWED_ORDERS) break
@@ -125,12 +128,26 @@ export class Explorer {
     this.#serialRuns = serial
     for (const { order, snapshot } of serial)
       this.#serial.set(order.join(), outcomeOf(snapshot, new Noise(noise)))
-    this.#runner.know({ noise, serial })
+    this.#runner.know({ noise, serial, idPlaces })
     if (firstRun === undefined) return false
     if (await this.#runner.expireCaches?.()) return this.#runSerially()
     const first = this.#runner.describeFirstRun?.(firstRun)
     if (first !== undefined) this.#keep(first)
     return first !== undefined
+  }
+
+  /** Runs each order that created rows once more, with shifted ids. These runs are not judged. */
+  async #learnIdPlaces(all: readonly SerialRuns[]): Promise<IdPlaces> {
+    const shifted: Snapshot[] = []
+    for (const { order, runs } of all) {
+      if (!runs.some(({ created }) => created?.size)) continue
+      const { snapshot } = await this.#run({ kind: 'serial', order, draw: 0, shiftsIds: true })
+      shifted.push(snapshot as Snapshot)
+    }
+    return learnIdPlaces(
+      shifted,
+      all.flatMap(({ runs }) => runs),
+    )
   }
 
   /** Evidence that the tasks did something that can be explored. */

@@ -1,4 +1,5 @@
 import type { Anomaly } from './anomaly.ts'
+import type { CreatedIds } from './id-places.ts'
 import type { Row, Tables } from './outcome.ts'
 import type { RaceDatabase } from './race.ts'
 import type { Relations } from './relations.ts'
@@ -7,6 +8,8 @@ import type { Waits } from './waits.ts'
 /** Rows and values in which generated ids are marked. */
 export interface Marked {
   readonly rows: readonly Row[]
+  /** Only for a database whose ids cannot be recognized by their values. */
+  readonly created?: CreatedIds | undefined
   value(value: unknown): unknown
 }
 
@@ -34,7 +37,7 @@ export interface Ground {
   /** What the scheduler asks of the database in one schedule. */
   waits(blockedAfterMs: number[]): Waits
   /** What runs as a task: its function as it is, or a call of it elsewhere, with random numbers of this seed. */
-  body(index: number, task: () => unknown, seed: number): () => unknown
+  body(index: number, task: () => unknown, seed: number, shiftsIds: boolean): () => unknown
   /** After the last step of a schedule, before the rows are read. */
   settle(): Promise<void>
   end(): Promise<void>

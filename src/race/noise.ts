@@ -14,6 +14,7 @@
  * A value that changes by the same amount from run to run is not noise but a trace of the runs before: nothing has restored it.
  */
 
+import type { CreatedIds } from './id-places.ts'
 import { distanceText, isSameDistance, type Period } from './instants.ts'
 import { fieldPath, jsonWithin, type Leaf, mapLeaves } from './leaves.ts'
 import { isMarked, mark, nameMarks } from './marks.ts'
@@ -26,6 +27,8 @@ export interface Snapshot {
   readonly returned: readonly ({ readonly value: unknown } | undefined)[]
   readonly errors: readonly (string | undefined)[]
   readonly period: Period
+  /** Only for a database whose ids cannot be recognized by their values. */
+  readonly created?: CreatedIds | undefined
 }
 
 /** `time`: an instant. `chance`: random, so equal values mean something. `measured`: of no meaning. */

@@ -4,6 +4,7 @@ import { type Anomaly, diagnose } from './anomaly.ts'
 import { learnDurations } from './durations.ts'
 import { type Executed, Execution, type ExecutionOptions } from './execution.ts'
 import type { Ground } from './ground.ts'
+import { markIdPlaces } from './id-places.ts'
 import type { Statement } from './interruptions.ts'
 import { learnNoise, Noise, outcomeOf, placeText, type Snapshot } from './noise.ts'
 import { SerialOracle } from './oracle.ts'
@@ -75,7 +76,9 @@ export class ScheduleRunner implements Runner {
     })
   }
 
-  know({ noise, serial }: Known): void {
+  know({ noise, serial, idPlaces }: Known): void {
+    this.#execution.idPlaces = idPlaces
+    this.#first &&= { ...this.#first, snapshot: markIdPlaces(this.#first.snapshot, idPlaces) }
     this.#noise = new Noise(noise)
     this.serial = serial
     this.#execution.readsClock = this.#noise.hasTime
@@ -98,6 +101,7 @@ export class ScheduleRunner implements Runner {
     const executed = await this.#execution.run(chooseOf(unit, this.#names), {
       draw: isSerial ? unit.draw : 0,
       pauseMs: isSerial ? unit.pauseMs : 0,
+      shiftsIds: isSerial && unit.shiftsIds,
     })
     this.#first ??= executed
     const { run, snapshot } = executed

@@ -10,7 +10,7 @@ export interface SerialRuns {
   readonly runs: readonly Snapshot[]
 }
 
-export interface Learned extends Known {
+export interface Learned extends Omit<Known, 'idPlaces'> {
   /** How the very first run differed from all later ones; undefined if it did not. */
   readonly firstRun: string | undefined
 }

@@ -1,5 +1,6 @@
 /** One schedule to run, and what came of it, as plain data: both may cross to another process. */
 import type { Footprint } from './footprint.ts'
+import type { IdPlaces } from './id-places.ts'
 import type { Statement } from './interruptions.ts'
 import type { NoiseData, Snapshot } from './noise.ts'
 import type { Outcome } from './outcome.ts'
@@ -16,6 +17,8 @@ export type Unit =
       readonly order: readonly number[]
       readonly draw: number
       readonly pauseMs?: number
+      /** The database generates ids that no other number resembles. */
+      readonly shiftsIds?: boolean | undefined
     }
   | { readonly kind: 'prefix' | 'replay'; readonly choices: readonly number[] }
   /** A prefix that may not be possible: the schedule then goes on without it. */
@@ -76,6 +79,7 @@ export interface SerialOutcome {
 /** What the serial orders have shown, by which all other runs are judged. */
 export interface Known {
   readonly noise: NoiseData
+  readonly idPlaces: IdPlaces
   readonly serial: readonly SerialOutcome[]
 }
 

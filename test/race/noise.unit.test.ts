@@ -6,7 +6,7 @@ import { mark } from '../../src/race/marks.ts'
 import { learnNoise, Noise, outcomeOf, type Snapshot } from '../../src/race/noise.ts'
 import type { Row } from '../../src/race/outcome.ts'
 import { learnSerialRuns } from '../../src/race/serial-runs.ts'
-import { markIds, refsByName } from '../../src/race/sqlite/generated-ids.ts'
+import { markIds } from '../../src/race/sqlite/generated-ids.ts'
 
 const NOON = Date.parse('2026-05-04T12:00:00Z')
 const DAY = 86_400_000
@@ -157,14 +157,14 @@ describe('serial orders', () => {
 
 describe('ids of SQLite', () => {
   const tables = [
-    { name: 'orders', own: ['id'], refs: [] },
-    { name: 'item', own: ['id'], refs: [{ column: 'order_id', table: 'orders' }] },
-    { name: 'room', own: [], refs: [] },
+    { name: 'orders', hasRowid: true, own: ['id'], refs: [] },
+    { name: 'item', hasRowid: true, own: ['id'], refs: [{ column: 'order_id', table: 'orders' }] },
+    { name: 'room', hasRowid: true, own: [], refs: [] },
   ]
   const order = (id: number, who: string): Row => ({ t: 'orders', r: { id, who } })
-  const at = (before: Row[], after: Row[], value?: unknown) => {
+  const at = (before: Row[], after: Row[]) => {
     const marked = markIds(tables, before, after)
-    return outcomeOf(run([...marked.rows], { values: [marked.value(value)] }), new Noise())
+    return outcomeOf(run([...marked.rows]), new Noise())
   }
 
   it('are known by their columns, and only if the tasks created them', () => {
@@ -172,25 +172,5 @@ describe('ids of SQLite', () => {
     expect(at([order(1, 'ann')], [order(1, 'ann')]).rows).toContain('"id":1')
     const room: Row = { t: 'room', r: { id: 7 } }
     expect(at([room], [room, order(7, 'ann')]).rows).toContain('room {"id":7}')
-  })
-
-  it('are renamed in returned values too', () => {
-    const both = [order(1, 'ann'), order(2, 'ben')]
-    const value = (id: number) => at([], both, { lastInsertRowid: id }).values
-    expect(value(1)).not.toEqual(value(2))
-    expect(value(1)).toEqual(at([], [order(4, 'ben'), order(5, 'ann')], { lastInsertRowid: 5 }).values)
-  })
-
-  it('are found in references without a foreign key by their names', () => {
-    expect(
-      refsByName(
-        ['order_id', 'category_id', 'userId', 'id', 'paid', 'note'],
-        ['public.orders', 'public.categories', 'public."User"'],
-      ),
-    ).toEqual([
-      { column: 'order_id', table: 'public.orders' },
-      { column: 'category_id', table: 'public.categories' },
-      { column: 'userId', table: 'public."User"' },
-    ])
   })
 })

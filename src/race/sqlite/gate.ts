@@ -4,6 +4,7 @@ import { inTransaction, type SqliteDatabaseLike } from '../../store/sqlite/sqlit
 import { reportError } from '../error-report.ts'
 import { currentTask } from '../task.ts'
 import { CONTINUE, type FromWorker, GIVE_UP, GO, isBusy, type TaskTreatment } from './protocol.ts'
+import { withShiftedRowids } from './shift-rowids.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: a driver's methods take many shapes, passed on as they came
 type Any = any
@@ -44,6 +45,7 @@ export class Gate {
   readonly #failed = new Map<() => unknown, SqliteDatabaseLike>()
   #inside = false
   #givenUp = false
+  #shiftsIds = false
 
   constructor(parts: GateParts, treatment: TaskTreatment) {
     this.#parts = parts
@@ -106,7 +108,8 @@ export class Gate {
   }
 
   /** A schedule begins. */
-  open(): void {
+  open(shiftsIds: boolean): void {
+    this.#shiftsIds = shiftsIds
     this.#givenUp = false
   }
 
@@ -210,7 +213,8 @@ export class Gate {
       const timeoutMs = busyTimeoutMs(db)
       if (timeoutMs > 0) this.#run(db, 'pragma busy_timeout = 0')
       try {
-        return { value: call.perform(), busy: false }
+        const value = this.#shiftsIds ? withShiftedRowids(db, text, call.perform) : call.perform()
+        return { value, busy: false }
       } catch (error) {
         const commits = /^\s*(commit|end)\b/i.test(text)
         return { error, busy: timeoutMs > 0 && isBusy(error) && (commits || !this.#begun.has(db)) }

@@ -37,7 +37,7 @@ export const GIVE_UP = 3
 
 /** From the scheduler while the worker is in no statement. */
 export type ToWorker =
-  | { readonly kind: 'run'; readonly seed: number }
+  | { readonly kind: 'run'; readonly seed: number; readonly shiftsIds: boolean }
   /** The timer at this place of the last report fires. */
   | { readonly kind: 'fire'; readonly at: number }
   /** Rolls back what the task left open. */

@@ -1,12 +1,11 @@
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
+import type { CreatedIds } from '../id-places.ts'
 import type { Row, Tables } from '../outcome.ts'
-import { refsByName } from './generated-ids.ts'
 
 interface Column {
   readonly name: string
   readonly type: string
   readonly pk: number
-  readonly dflt_value: string | null
 }
 
 /** Reads the schema: ordinary tables, and which of their columns the database fills by itself. */
@@ -29,37 +28,27 @@ export function findSqliteTables(db: SqliteDatabaseLike): Tables {
     ids: names.map((name) => {
       const keys = db.prepare('select "from" as "column", "table" from pragma_foreign_key_list(?)').all(name)
       const declared = keys as { column: string; table: string }[]
-      const others = (columns.get(name) ?? [])
-        .map((column) => column.name)
-        .filter(
-          (column) => !own.get(name)?.includes(column) && !declared.some((ref) => ref.column === column),
-        )
+      const hasRowid =
+        db.prepare(`select 1 from pragma_table_list(?) where schema = 'main' and not wr`).all(name).length > 0
       return {
         name,
+        hasRowid,
         own: own.get(name) ?? [],
-        refs: [
-          ...declared.filter(({ table }) => generating.includes(table)),
-          ...refsByName(others, generating),
-        ],
+        refs: declared.filter(({ table }) => generating.includes(table)),
       }
     }),
   }
 }
 
-/** The alias of the rowid, and defaults that are random. */
+/** The alias of the rowid. Random defaults are learned as noise. */
 function ownOf(columns: readonly Column[]): string[] {
   const keys = columns.filter(({ pk }) => pk > 0)
-  return columns
-    .filter(
-      ({ pk, type, dflt_value }) =>
-        (pk > 0 && keys.length === 1 && /^integer$/i.test(type)) || /random/i.test(dflt_value ?? ''),
-    )
-    .map(({ name }) => name)
+  return keys.filter(({ type }) => keys.length === 1 && /^integer$/i.test(type)).map(({ name }) => name)
 }
 
 export function readSqliteRows(db: SqliteDatabaseLike, tables: Tables): Row[] {
   return tables.ids.flatMap(({ name }) => {
-    const statement = db.prepare(`select * from "${name.replaceAll('"', '""')}"`)
+    const statement = db.prepare(`select * from ${quoted(name)}`)
     statement.safeIntegers?.(true)
     statement.setReadBigInts?.(true)
     return statement.all().map((row) => ({
@@ -69,6 +58,27 @@ export function readSqliteRows(db: SqliteDatabaseLike, tables: Tables): Row[] {
       ),
     }))
   })
+}
+
+/** Notes the rowids that exist. The returned function reads the rowids that were added since. */
+export function watchRowids(db: SqliteDatabaseLike, tables: Tables): () => CreatedIds {
+  const read = (name: string): string[] => {
+    const [row] = db.prepare(`select group_concat(_rowid_) as ids from ${quoted(name)}`).all()
+    return (row as { ids: string | null }).ids?.split(',') ?? []
+  }
+  const before = tables.ids
+    .filter(({ hasRowid }) => hasRowid)
+    .map(({ name }) => ({ name, old: new Set(read(name)) }))
+  return () =>
+    new Map(
+      before
+        .map(({ name, old }) => [name, new Set(read(name).filter((id) => !old.has(id)))] as const)
+        .filter(([, ids]) => ids.size > 0),
+    )
+}
+
+export function quoted(name: string): string {
+  return `"${name.replaceAll('"', '""')}"`
 }
 
 /** As JSON carries it. */

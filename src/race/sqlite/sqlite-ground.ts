@@ -2,6 +2,7 @@ import { HoldfastError } from '../../core/errors.ts'
 
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import type { Ground } from '../ground.ts'
+import type { CreatedIds } from '../id-places.ts'
 import type { Row } from '../outcome.ts'
 import type { Race, RaceDatabase } from '../race.ts'
 import type { Trial } from '../remedy/propose.ts'
@@ -11,8 +12,9 @@ import { ledTo } from '../workers/redirect-sqlite.ts'
 import { markIds } from './generated-ids.ts'
 import { fileOf, moduleOf, type SqliteHandle } from './handle.ts'
 import type { TaskTreatment } from './protocol.ts'
-import { findSqliteTables, readSqliteRows } from './rows.ts'
+import { findSqliteTables, readSqliteRows, watchRowids } from './rows.ts'
 import { sqliteRemedy } from './sqlite-remedy.ts'
+import { saveSequences } from './sqlite-sequences.ts'
 import { SqliteState } from './sqlite-state.ts'
 import { SqliteWaits } from './sqlite-waits.ts'
 import { TaskWorker } from './task-worker.ts'
@@ -64,18 +66,28 @@ export async function openSqliteGround(
   }
   /** What the set-up leaves: its ids are the same each time. */
   let before: readonly Row[] | undefined
+  let readCreated: (() => CreatedIds) | undefined
+  let restoreSequences: (() => void) | undefined
   return {
     db: database(handle),
     remedyFor: sqliteRemedy,
     nowMs: wallClock,
+    async beforeSetup() {
+      restoreSequences ??= saveSequences(handle)
+      restoreSequences()
+    },
     restoreRows: async () => state.restore(),
     findTables: async () => findSqliteTables(handle),
     async beforeTasks(tables) {
       before ??= readSqliteRows(handle, tables)
+      readCreated ??= watchRowids(handle, tables)
     },
-    read: async (tables) => markIds(tables.ids, before ?? [], readSqliteRows(handle, tables)),
+    read: async (tables) => ({
+      ...markIds(tables.ids, before ?? [], readSqliteRows(handle, tables)),
+      created: readCreated?.(),
+    }),
     waits: (blockedAfterMs) => new SqliteWaits({ names, workers, stallMs, blockedAfterMs }),
-    body: (index, _, seed) => () => (workers[index] as TaskWorker).run(seed),
+    body: (index, _, seed, shiftsIds) => () => (workers[index] as TaskWorker).run(seed, shiftsIds),
     settle: async () => void (await Promise.all(workers.map((worker) => worker.reset()))),
     end,
   }

@@ -1,5 +1,6 @@
 /** Restores the rows of a race on SQLite that has no `setup`, from copies in a temporary database. */
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
+import { quoted } from './rows.ts'
 
 interface SavedTable {
   /** Quoted, with its database. */
@@ -113,8 +114,4 @@ export class SqliteState {
 /** A copy has the rowid as an ordinary column. */
 function saved(columns: string): string {
   return columns.replace(/^rowid\b/, '"rowid"')
-}
-
-function quoted(name: string): string {
-  return `"${name.replaceAll('"', '""')}"`
 }

@@ -70,7 +70,7 @@ export class TaskWorker {
   }
 
   /** Runs the task in its thread, as the current task of this one. */
-  run(seed: number): Promise<unknown> {
+  run(seed: number, shiftsIds: boolean): Promise<unknown> {
     if (this.#failed !== undefined) throw this.#failed
     const task = currentTask.getStore() as Task
     this.#task = task
@@ -81,7 +81,7 @@ export class TaskWorker {
     const ended = new Promise((resolve, reject) => {
       this.#end = { resolve, reject }
     })
-    this.#tell(task, { kind: 'run', seed })
+    this.#tell(task, { kind: 'run', seed, shiftsIds })
     return ended
   }
 

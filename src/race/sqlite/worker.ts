@@ -75,7 +75,7 @@ async function serve(): Promise<void> {
       return
     }
     if (message.kind === 'run') {
-      gate.open()
+      gate.open(message.shiftsIds)
       task = new Task(start.task, start.index, seeded(message.seed * 31 + start.index), start.times[1] ?? 0)
       task.run(() => withBody(treated))
     } else {

@@ -51,10 +51,10 @@ export class WorkerPool implements Runner {
     }
   }
 
-  know({ noise: { kinds, constants }, serial }: Known): void {
+  know({ noise: { kinds, constants }, serial, idPlaces }: Known): void {
     // Plain data: private fields do not cross.
     for (const worker of this.#workers)
-      worker.tell({ kind: 'know', known: { noise: { kinds, constants }, serial } })
+      worker.tell({ kind: 'know', known: { noise: { kinds, constants }, serial, idPlaces } })
   }
 
   /** By one worker, which depends on what is left of the budget; the others have nothing left to do. */

@@ -46,7 +46,7 @@ const all: readonly Driver[] = [
   },
 ]
 
-function explore({ name, node, packages, exported, only, args = [] }: Driver): RaceReport[] {
+function explore({ name, node, packages, exported, only, args = [] }: Driver, races = 'five'): RaceReport[] {
   using folder = tempFolder('race-drivers')
   mkdirSync(folder.file('node_modules'))
   symlinkSync(root, folder.file('node_modules/holdfast'))
@@ -55,16 +55,16 @@ function explore({ name, node, packages, exported, only, args = [] }: Driver): R
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
   writeFileSync(folder.file('driver.mjs'), `export { ${exported} as Database } from '${name}'\n`)
   // As TypeScript too, which each thread has to be able to load.
-  const file = name === 'libsql' ? 'five.race.ts' : 'five.race.mjs'
+  const file = name === 'libsql' ? `${races}.race.ts` : `${races}.race.mjs`
   if (file.endsWith('.ts')) symlinkSync(join(root, 'node_modules/tsx'), folder.file('node_modules/tsx'))
-  copyFileSync(new URL('five.race.mjs', import.meta.url), folder.file(file))
+  copyFileSync(new URL(`${races}.race.mjs`, import.meta.url), folder.file(file))
   const { stdout, stderr } = spawnSync(
     nodeBinary(node),
     [join(root, 'dist/cli/main.js'), 'race', file, '--json', '--no-remedies', ...args],
     { cwd: folder.path, encoding: 'utf8', env: { ...environment, RACE_ONLY: only, NODE_NO_WARNINGS: '1' } },
   )
   expect(stderr).toBe('')
-  expect(existsSync(folder.file(args.length > 0 ? 'scratch.db' : 'bank.db'))).toBe(true)
+  expect(existsSync(folder.file(args.includes('--store') ? 'scratch.db' : 'bank.db'))).toBe(true)
   return JSON.parse(stdout).races
 }
 
@@ -94,3 +94,16 @@ describe.each(all)('$name on Node $node', (driver) => {
     }
   })
 })
+
+it.each(all.map((driver) => ({ ...driver, args: driver.args ? ['--workers', '2'] : [] })))(
+  'tells generated ids from other numbers, whatever their names: $name on Node $node $args',
+  (driver) => {
+    const reports = explore(driver, 'ids')
+    expect(reports).toHaveLength(13)
+    for (const { name, ok, finding, coverage } of reports) {
+      if (name.startsWith('race')) expect(finding?.preemptions, name).toBeGreaterThan(0)
+      else expect([finding?.difference, ok, coverage.exhaustive], name).toEqual([undefined, true, true])
+    }
+  },
+  INSTALL_MS + SEARCH_MS,
+)
