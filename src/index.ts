@@ -24,7 +24,9 @@ export { type MigrationStep, migrate, type TableSet } from './store/migrations.t
 export { Sql, type SqlValue, sql } from './store/sql.ts'
 export type { Store, TransactionOptions } from './store/store.ts'
 export type {
+  AnyTransaction,
   JoinedTransaction,
+  LibraryTransaction,
   LockRowsOptions,
   OwnTransaction,
   SyncTransaction,

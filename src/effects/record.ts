@@ -1,9 +1,10 @@
 import { HoldfastError } from '../core/errors.ts'
 import { type Check, checkArguments, checkOptions, isList, isObject, isToken } from '../core/options.ts'
-import { isTransaction } from '../store/arguments.ts'
+import { stepsIn } from '../store/call-in.ts'
 import { Sql, sql } from '../store/sql.ts'
+import { execute, query, type Steps } from '../store/steps.ts'
 import type { Store } from '../store/store.ts'
-import type { Transaction } from '../store/transaction.ts'
+import type { AnyTransaction, Transaction } from '../store/transaction.ts'
 import { type EffectKey, isEffectId, isEffectPhase, isEffectScope } from './effect-key.ts'
 
 export interface EffectOptions extends EffectKey {
@@ -44,15 +45,19 @@ export type Recorded = { readonly kind: 'first' } | ({ readonly kind: 'repeated'
  * Bounds: one statement; two when it was done before.
  * @throws STALE_EPOCH, outcome `not-applied`: let it end the transaction
  */
-export async function recordEffect(tx: Transaction, options: EffectOptions): Promise<Recorded> {
-  checkArguments('recordEffect', isTransaction(tx), isObject('options', options))
+export function recordEffect(tx: AnyTransaction, options: EffectOptions): Promise<Recorded> {
+  return stepsIn(tx, { subject: 'recordEffect', store: 'tables' }, (open) => recordOne(open, options))
+}
+
+export function* recordOne(tx: Transaction, options: EffectOptions): Steps<Recorded> {
+  checkArguments('recordEffect', isObject('options', options))
   const { id, lease } = options
   checkOptions('recordEffect', options, OPTION_NAMES, [isEffectId('id', id), ...effectChecks(options)])
   for (let tries = 1; tries <= 2; tries++) {
-    if ((await insertEffects(tx, options, [id])).length === 1) return { kind: 'first' }
-    const [found] = await findEffects(tx, options, [id])
+    if ((yield* insertEffects(tx, options, [id])).length === 1) return { kind: 'first' }
+    const [found] = yield* findEffects(tx, options, [id])
     if (found !== undefined) return { kind: 'repeated', ...found.stored }
-    if (lease !== undefined) await assertEpoch(tx, lease)
+    if (lease !== undefined) yield* assertEpoch(tx, lease)
     // Pruned between the two statements: it is free again.
   }
   throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
@@ -77,8 +82,12 @@ export interface RecordedEffects {
  * done before.
  * @throws STALE_EPOCH when the lease, or one of the effects, has a newer epoch
  */
-export async function recordEffects(tx: Transaction, options: EffectsOptions): Promise<RecordedEffects> {
-  checkArguments('recordEffects', isTransaction(tx), isObject('options', options))
+export function recordEffects(tx: AnyTransaction, options: EffectsOptions): Promise<RecordedEffects> {
+  return stepsIn(tx, { subject: 'recordEffects', store: 'tables' }, (open) => recordMany(open, options))
+}
+
+function* recordMany(tx: Transaction, options: EffectsOptions): Steps<RecordedEffects> {
+  checkArguments('recordEffects', isObject('options', options))
   const { ids, lease } = options
   checkArguments('recordEffects', isList('ids', ids))
   checkOptions(
@@ -95,12 +104,12 @@ export async function recordEffects(tx: Transaction, options: EffectsOptions): P
   const repeated = new Map<string, StoredEffect>()
   let open = ids
   for (let tries = 1; tries <= 2 && open.length > 0; tries++) {
-    for (const id of await insertEffects(tx, options, open)) first.add(id)
+    for (const id of yield* insertEffects(tx, options, open)) first.add(id)
     open = open.filter((id) => !first.has(id))
     if (open.length === 0) break
-    for (const { id, stored } of await findEffects(tx, options, open)) repeated.set(id, stored)
+    for (const { id, stored } of yield* findEffects(tx, options, open)) repeated.set(id, stored)
     open = open.filter((id) => !repeated.has(id))
-    if (open.length > 0 && lease !== undefined) await assertEpoch(tx, lease)
+    if (open.length > 0 && lease !== undefined) yield* assertEpoch(tx, lease)
     // Pruned between the two statements: they are free again.
   }
   if (open.length > 0)
@@ -124,11 +133,11 @@ const COLUMNS = ['scope', 'id', 'phase', 'epoch', 'recorded_at_ms']
  *
  * Two transactions that record several ids each take them in one order, and so cannot wait in a circle.
  */
-async function insertEffects(
+function* insertEffects(
   tx: Transaction,
   options: Omit<EffectOptions, 'id'>,
   ids: readonly string[],
-): Promise<string[]> {
+): Steps<string[]> {
   const { scope, phase = '', epoch, lease } = options
   const { dialect } = tx.store
   const table = tx.store.table('effect')
@@ -147,10 +156,11 @@ async function insertEffects(
   const id = many ? sql`wanted.id` : sql`${only}`
   const select = sql`select ${scope}, ${id}, ${phase}, ${epoch ?? lease?.epoch ?? 0n}, ${dialect.nowMs}${from} where 1 = 1`
   if (!many) {
-    const changed = await tx.execute(dialect.insertSelect(table, COLUMNS, select, { onConflict: 'ignore' }))
+    const changed = yield* execute(tx, dialect.insertSelect(table, COLUMNS, select, { onConflict: 'ignore' }))
     return changed === 1 ? [only] : []
   }
-  const rows = await tx.query<{ id: string }>(
+  const rows = yield* query<{ id: string }>(
+    tx,
     dialect.insertSelect(table, COLUMNS, select, { onConflict: 'ignore', returning: ['id'] }),
   )
   return rows.map((row) => row.id)
@@ -163,14 +173,15 @@ function heldLease({ store }: Transaction, lease: LeaseEpoch): Sql {
 }
 
 /** What is stored under these ids, once it is certain that the caller is not stale. */
-async function findEffects(
+function* findEffects(
   tx: Transaction,
   { scope, phase = '', epoch, lease }: Omit<EffectOptions, 'id'>,
   ids: readonly string[],
-): Promise<{ id: string; stored: StoredEffect }[]> {
+): Steps<{ id: string; stored: StoredEffect }[]> {
   const { store } = tx
   const leaseEpoch = lease ? currentEpoch(store, lease) : sql`null`
-  const rows = await tx.query<EffectRow>(
+  const rows = yield* query<EffectRow>(
+    tx,
     sql`select id, epoch, result, (${leaseEpoch}) as lease_epoch from ${store.table('effect')}
       where scope = ${scope} and phase = ${phase} and ${store.dialect.isOneOf(sql.ident('id'), 'text', ids)}`,
   )
@@ -197,8 +208,8 @@ interface EffectRow {
 
 type DatabaseInteger = string | number | bigint
 
-async function assertEpoch(tx: Transaction, lease: LeaseEpoch): Promise<void> {
-  const [row] = await tx.query<{ epoch: DatabaseInteger }>(currentEpoch(tx.store, lease))
+function* assertEpoch(tx: Transaction, lease: LeaseEpoch): Steps<void> {
+  const [row] = yield* query<{ epoch: DatabaseInteger }>(tx, currentEpoch(tx.store, lease))
   refuseStale(lease, row?.epoch ?? null)
 }
 

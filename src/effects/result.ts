@@ -1,9 +1,9 @@
 import { HoldfastError } from '../core/errors.ts'
 import { encodeJson } from '../core/json.ts'
 import { checkArguments, isFunction, isObject, isText } from '../core/options.ts'
-import { isTransaction } from '../store/arguments.ts'
+import { callIn } from '../store/call-in.ts'
 import { sql } from '../store/sql.ts'
-import type { Transaction } from '../store/transaction.ts'
+import type { AnyTransaction, Transaction } from '../store/transaction.ts'
 import { type EffectKey, isEffectId, isEffectPhase, isEffectScope } from './effect-key.ts'
 import { type EffectOptions, recordEffect } from './record.ts'
 
@@ -14,17 +14,18 @@ const RESULT_LIMIT_BYTES = 1_000_000
  * Stores what a repetition of the effect will be told. Only in the transaction that recorded it first.
  * @throws CONFIG_INVALID when no such effect is recorded
  */
-export async function storeEffectResult(
-  tx: Transaction,
+export function storeEffectResult(
+  tx: AnyTransaction,
   effect: EffectKey,
   result: string | null,
 ): Promise<void> {
-  checkArguments(
-    'storeEffectResult',
-    isTransaction(tx),
-    isObject('effect', effect),
-    result === null || isText('result', result),
+  return callIn(tx, { subject: 'storeEffectResult', store: 'tables' }, (open) =>
+    storeResult(open, effect, result),
   )
+}
+
+async function storeResult(tx: Transaction, effect: EffectKey, result: string | null): Promise<void> {
+  checkArguments('storeEffectResult', isObject('effect', effect), result === null || isText('result', result))
   const { scope, id, phase = '' } = effect
   checkArguments('storeEffectResult', isEffectScope(scope), isEffectId('id', id), isEffectPhase(phase))
   const changed = await tx.execute(
@@ -46,12 +47,22 @@ export async function storeEffectResult(
  * Shape: both ways the result has been through JSON (a Date becomes text, `undefined` becomes null).
  * @throws STALE_EPOCH; PAYLOAD_INVALID for a result that JSON cannot hold
  */
-export async function once<T>(
+export function once<T>(
+  tx: AnyTransaction,
+  effect: EffectOptions,
+  work: () => Promise<T>,
+): Promise<{ kind: 'first' | 'repeated'; result: T }> {
+  return callIn(tx, { subject: 'once', store: 'tables', hasCallback: true }, (open) =>
+    runOnce<T>(open, effect, work),
+  )
+}
+
+async function runOnce<T>(
   tx: Transaction,
   effect: EffectOptions,
   work: () => Promise<T>,
 ): Promise<{ kind: 'first' | 'repeated'; result: T }> {
-  checkArguments('once', isTransaction(tx), isObject('effect', effect), isFunction('work', work))
+  checkArguments('once', isObject('effect', effect), isFunction('work', work))
   const recorded = await recordEffect(tx, effect)
   if (recorded.kind === 'repeated') {
     return { kind: 'repeated', result: JSON.parse(recorded.result ?? 'null') as T }

@@ -1,9 +1,10 @@
 import { channels } from '../core/channels.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { checkArguments, checkOptions, isName, isObject, isToken } from '../core/options.ts'
-import { isTransaction } from '../store/arguments.ts'
+import { stepsIn } from '../store/call-in.ts'
 import { sql } from '../store/sql.ts'
-import type { Transaction } from '../store/transaction.ts'
+import { execute, query, runSteps, type Steps, wait } from '../store/steps.ts'
+import type { AnyTransaction, Transaction } from '../store/transaction.ts'
 
 export interface FenceOptions {
   /** What the token protects, in the words of whoever writes to it: `account/42`. */
@@ -36,11 +37,14 @@ export interface FencedLock {
  * stop a stale holder before the newer one has presented its token here.
  * @throws STALE_FENCE, outcome `not-applied`; let it end the transaction. CONFIG_INVALID
  */
-export async function fence(
-  tx: Transaction,
+export function fence(
+  tx: AnyTransaction,
   given: FenceOptions | FencedLock | readonly FencedLock[],
 ): Promise<void> {
-  checkArguments('fence', isTransaction(tx))
+  return stepsIn(tx, { subject: 'fence', store: 'tables' }, (open) => presentAll(open, given))
+}
+
+function* presentAll(tx: Transaction, given: FenceOptions | FencedLock | readonly FencedLock[]): Steps<void> {
   if (isList(given)) {
     checkArguments(
       'fence',
@@ -48,17 +52,18 @@ export async function fence(
       ...Array.from(given, (lock) => isObject('each lock', lock)),
     )
     // One order everywhere, so that two transactions with the same locks do not wait for each other in a circle.
-    for (const lock of [...given].sort((a, b) => (a.name < b.name ? -1 : 1))) await fence(tx, lock)
+    for (const lock of [...given].sort((a, b) => (a.name < b.name ? -1 : 1))) yield* presentAll(tx, lock)
     return
   }
   const options = toPresent('fence', given)
-  await channels.fence.trace({ ...options }, () => presentOrThrow(tx, options))
+  yield* wait(channels.fence.trace({ ...options }, () => runSteps(presentOrThrow(tx, options))))
 }
 
-async function presentOrThrow(tx: Transaction, options: FenceOptions): Promise<void> {
+function* presentOrThrow(tx: Transaction, options: FenceOptions): Steps<void> {
   const { resource, token } = options
-  if (await present(tx, options)) return
-  const [row] = await tx.query<{ token: string | number | bigint }>(
+  if (yield* present(tx, options)) return
+  const [row] = yield* query<{ token: string | number | bigint }>(
+    tx,
     sql`select token from ${tx.store.table('fence')} where resource = ${resource}`,
   )
   throw new HoldfastError('STALE_FENCE', { resource, presented: token, current: BigInt(row?.token ?? token) })
@@ -111,9 +116,10 @@ function ofLock(subject: string, { mode, name, token, holder }: FencedLock): Fen
  * zombie commit beside its successor. At stricter levels a row that changed since the snapshot fails with 40001.
  * @see PostgreSQL manual, INSERT, ON CONFLICT Clause
  */
-async function present(tx: Transaction, { resource, token, holder }: FenceOptions): Promise<boolean> {
+function* present(tx: Transaction, { resource, token, holder }: FenceOptions): Steps<boolean> {
   const table = tx.store.table('fence')
-  const changed = await tx.execute(
+  const changed = yield* execute(
+    tx,
     sql`insert into ${table} as present (resource, token, holder) values (${resource}, ${token}, ${holder})
       on conflict (resource) do update set token = excluded.token, holder = excluded.holder
       where present.token < excluded.token or (present.token = excluded.token and present.holder = excluded.holder)`,

@@ -34,20 +34,28 @@ export interface HandlerContext {
 }
 
 /** Runs in one transaction. Its writes and publishes through `tx` are committed together with the message, or not at all. */
-export type Handler<Payload> = (
-  tx: OwnTransaction,
+export type Handler<Payload, Tx = OwnTransaction> = (
+  tx: Tx,
   message: ReceivedMessage<Payload>,
   context: HandlerContext,
 ) => Promise<unknown>
 
 /** Handles several messages in one transaction. Messages of one key are in order. */
-export type BatchHandler<Payload> = (
-  tx: OwnTransaction,
+export type BatchHandler<Payload, Tx = OwnTransaction> = (
+  tx: Tx,
   messages: readonly ReceivedMessage<Payload>[],
   context: HandlerContext,
 ) => Promise<unknown>
 
-export interface ConsumerBase {
+/** Calls `work` in a new transaction of your library. Commits if `work` resolves, and rolls back if it rejects. */
+export type OpenTransaction<Tx> = (work: (tx: Tx) => Promise<unknown>) => PromiseLike<unknown>
+
+export interface ConsumerBase<Tx = OwnTransaction> {
+  /**
+   * Opens the transaction of each attempt with your library: `(work) => prisma.$transaction(work)`. The handler then
+   * receives that transaction. Annotate the handler's first parameter with its type. Default: `store.transaction`.
+   */
+  readonly transaction?: OpenTransaction<Tx> | undefined
   readonly broker: Broker
   /** Processes of one group share the messages. Each message takes effect once per group. */
   readonly group: string
@@ -78,11 +86,11 @@ export interface ConsumerBase {
 }
 
 /** The options of `inbox.consumer` without their type parameters. */
-export interface GivenConsumer extends ConsumerBase {
+export interface GivenConsumer extends ConsumerBase<unknown> {
   readonly topic?: string | undefined
   readonly topics?: readonly string[] | undefined
-  readonly handler?: Handler<never> | undefined
-  readonly batchHandler?: BatchHandler<never> | undefined
+  readonly handler?: Handler<never, never> | undefined
+  readonly batchHandler?: BatchHandler<never, never> | undefined
   readonly batch?: { readonly sizeMax?: number } | undefined
 }
 
@@ -101,9 +109,10 @@ const Options = v.pipe(
           new Set(topics).size === topics.length,
       ),
     ),
-    handler: v.optional(functionOf<Handler<unknown>>()),
-    batchHandler: v.optional(functionOf<BatchHandler<unknown>>()),
+    handler: v.optional(functionOf<Handler<unknown, unknown>>()),
+    batchHandler: v.optional(functionOf<BatchHandler<unknown, unknown>>()),
     batch: v.optional(v.object({ sizeMax: v.optional(count(1, 10_000)) })),
+    transaction: v.optional(functionOf<OpenTransaction<unknown>>()),
     broker: objectWith<Broker>('a broker', 'subscribe'),
     group: storedName(150),
     concurrency: v.optional(count(1, 10_000), 16),
@@ -134,12 +143,24 @@ const Options = v.pipe(
   }),
 )
 
-function contradictions({ topic, topics, handler, batchHandler, batch, group }: GivenConsumer): string[] {
+function contradictions({
+  topic,
+  topics,
+  handler,
+  batchHandler,
+  batch,
+  group,
+  transaction,
+  isolation,
+}: GivenConsumer): string[] {
   const names = Array.isArray(topics) ? topics : [topic]
   return [
     (topic === undefined) === (topics === undefined) && 'give either topic or topics',
     (handler === undefined) === (batchHandler === undefined) && 'give either handler or batchHandler',
     batch !== undefined && batchHandler === undefined && 'batch needs a batchHandler',
+    transaction !== undefined &&
+      isolation !== undefined &&
+      'set the isolation level inside the transaction option',
     // Both are in the scope of the leases, which has at most 200 characters.
     names.some((name) => typeof name === 'string' && name.length + String(group).length > 180) &&
       'group and topic must have at most 180 characters together',

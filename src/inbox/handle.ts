@@ -1,9 +1,11 @@
 import type { Message } from '../broker/index.ts'
 import { failpoint } from '../core/failpoint.ts'
 import type { TopicOptions } from '../core/topics.ts'
-import { recordEffect, recordEffects } from '../effects/index.ts'
+import { recordEffects } from '../effects/index.ts'
+import { recordOne } from '../effects/record.ts'
 import type { LeaseRef } from '../lease/index.ts'
 import type { Transaction } from '../store/index.ts'
+import { runSteps, type Steps, wait } from '../store/steps.ts'
 import { type ReceivedMessage, receive } from './received-message.ts'
 
 /** The result of `inbox.handle`. */
@@ -34,23 +36,23 @@ export interface HandleOptions {
  * Inserts the effect row before the work starts. A concurrent copy waits at its key until this transaction has ended, and
  * a process that has lost its lease is refused before it does anything.
  */
-export async function handleMessage<Tx extends Transaction, Result>(
+export function* handleMessage<Tx extends Transaction, Result>(
   tx: Tx,
   message: Message,
-  work: (message: ReceivedMessage) => Promise<Result>,
+  work: (message: ReceivedMessage) => Result | PromiseLike<Result>,
   rules: InboxRules,
   { group, lease, isRetried = false }: HandleOptions,
-): Promise<Handled<Result>> {
-  await failpoint('inbox.handle.begun')
+): Steps<Handled<Result>> {
+  yield* wait(failpoint('inbox.handle.begun'))
   if (!isRetried) {
     const effect = effectOf(group, message)
-    const { kind } = await recordEffect(tx, lease === undefined ? effect : { ...effect, lease })
+    const { kind } = yield* recordOne(tx, lease === undefined ? effect : { ...effect, lease })
     if (kind === 'repeated') return { kind: 'duplicate' }
   }
-  await failpoint('inbox.handle.recorded')
-  const received = await receive(message, rules.topics.get(message.topic), rules.payloadLimitBytes)
-  const result = await work(received)
-  await failpoint('inbox.handle.worked')
+  yield* wait(failpoint('inbox.handle.recorded'))
+  const received = yield* receive(message, rules.topics.get(message.topic), rules.payloadLimitBytes)
+  const result = yield* wait(work(received))
+  yield* wait(failpoint('inbox.handle.worked'))
   return { kind: 'handled', result }
 }
 
@@ -66,7 +68,9 @@ export async function handleBatch(
   const fresh = await recordNew(tx, messages, group, lease)
   await failpoint('inbox.handle.recorded')
   const received = await Promise.all(
-    fresh.map((message) => receive(message, rules.topics.get(message.topic), rules.payloadLimitBytes)),
+    fresh.map(async (message) =>
+      runSteps(receive(message, rules.topics.get(message.topic), rules.payloadLimitBytes)),
+    ),
   )
   if (received.length > 0) await work(received)
   await failpoint('inbox.handle.worked')

@@ -11,8 +11,11 @@ import {
 import { checkArguments, isFunction, isObject } from '../core/options.ts'
 import { type Topics as InboxTopics, topicsOption } from '../core/topics.ts'
 import type { LeaseRef } from '../lease/index.ts'
-import { isStore, isTransaction } from '../store/arguments.ts'
-import type { Store, Transaction } from '../store/index.ts'
+import { isStore } from '../store/arguments.ts'
+import { runSteps } from '../store/steps.ts'
+import { callIn } from '../store/call-in.ts'
+import type { OwnTransaction, Store } from '../store/index.ts'
+import type { AnyTransaction } from '../store/transaction.ts'
 import {
   type Consumer,
   type ConsumerFigures,
@@ -42,23 +45,26 @@ export interface InboxOptions<Topics extends InboxTopics> {
   readonly payloadLimitBytes?: number | undefined
 }
 
-export type ConsumerOptions<Topics extends InboxTopics, Name extends string> = ConsumerBase &
-  ConsumerWork<Topics, Name>
+export type ConsumerOptions<
+  Topics extends InboxTopics,
+  Name extends string,
+  Tx = OwnTransaction,
+> = ConsumerBase<Tx> & ConsumerWork<Topics, Name, Tx>
 
 /** The topics of a consumer and their handler. */
-export type ConsumerWork<Topics extends InboxTopics, Name extends string> = (
+export type ConsumerWork<Topics extends InboxTopics, Name extends string, Tx = OwnTransaction> = (
   | { readonly topic: Name; readonly topics?: undefined }
   /** Several topics with one handler. Messages of different topics have no order. */
   | { readonly topics: readonly Name[]; readonly topic?: undefined }
 ) &
   (
     | {
-        readonly handler: Handler<PayloadOf<Topics, Name>>
+        readonly handler: Handler<PayloadOf<Topics, Name>, Tx>
         readonly batchHandler?: undefined
         readonly batch?: undefined
       }
     | {
-        readonly batchHandler: BatchHandler<PayloadOf<Topics, Name>>
+        readonly batchHandler: BatchHandler<PayloadOf<Topics, Name>, Tx>
         /** Limit of messages in one transaction. Default 100. */
         readonly batch?: { readonly sizeMax?: number }
         readonly handler?: undefined
@@ -81,9 +87,9 @@ export interface Inbox<Topics extends InboxTopics = InboxTopics> {
    * @throws MESSAGE_INVALID if the payload does not fit; STALE_EPOCH if another holder has taken over `lease`
    */
   handle<Result, Name extends string>(
-    tx: Transaction,
+    tx: AnyTransaction,
     message: Message & { readonly topic: Name },
-    work: (message: ReceivedMessage<PayloadOf<Topics, Name>>) => Promise<Result>,
+    work: (message: ReceivedMessage<PayloadOf<Topics, Name>>) => Result | PromiseLike<Result>,
     options?: HandleMessageOptions,
   ): Promise<Handled<Result>>
 
@@ -97,15 +103,17 @@ export interface Inbox<Topics extends InboxTopics = InboxTopics> {
    * The consumer starts to work as soon as the store, its tables and the broker are available, and retries until then.
    * @throws CONFIG_INVALID with all problems
    */
-  consumer<Name extends keyof Topics & string>(options: ConsumerOptions<Topics, Name>): Consumer
+  consumer<Name extends keyof Topics & string, Tx = OwnTransaction>(
+    options: ConsumerOptions<Topics, Name, Tx>,
+  ): Consumer
 
   /**
    * Handles messages until none has arrived for `idleMs`, then stops. For serverless functions and cron jobs. Messages
    * that arrive later wait for the next call.
    * @throws DRAIN_TIMEOUT after `deadlineMs`; unfinished messages wait for the next call
    */
-  drainOnce<Name extends keyof Topics & string>(
-    options: ConsumerOptions<Topics, Name>,
+  drainOnce<Name extends keyof Topics & string, Tx = OwnTransaction>(
+    options: ConsumerOptions<Topics, Name, Tx>,
     drain?: DrainUntilIdleOptions,
   ): Promise<ConsumerFigures>
 }
@@ -134,7 +142,9 @@ export function createInbox<const Topics extends InboxTopics = InboxTopics>(
   const { topics, windowMs, payloadLimitBytes } = resolveOptions('createInbox', Options, options)
   const rules = { topics: topics ?? new Map(), payloadLimitBytes }
 
-  function consumer<Name extends keyof Topics & string>(given: ConsumerOptions<Topics, Name>): Consumer {
+  function consumer<Name extends keyof Topics & string, Tx = OwnTransaction>(
+    given: ConsumerOptions<Topics, Name, Tx>,
+  ): Consumer {
     const resolved = resolveConsumerOptions(given)
     if (topics !== undefined)
       checkArguments(
@@ -149,18 +159,14 @@ export function createInbox<const Topics extends InboxTopics = InboxTopics>(
   }
 
   return {
-    async handle(tx, message, work, given) {
-      checkArguments(
-        'inbox.handle',
-        isTransaction(tx),
-        isObject('message', message),
-        isFunction('the work', work),
-      )
-      const { group, lease } = resolveOptions('inbox.handle', HandleOptions, given)
-      type Work = (message: ReceivedMessage) => ReturnType<typeof work>
-      const call = { group, topic: message.topic, messages: [message], broker: undefined, attempt: undefined }
-      return traceHandling(call, () => handleMessage(tx, message, work as Work, rules, { group, lease }))
-    },
+    handle: (target, message, work, given) =>
+      callIn(target, { subject: 'inbox.handle', store, hasCallback: true }, (tx) => {
+        checkArguments('inbox.handle', isObject('message', message), isFunction('the work', work))
+        const { group, lease } = resolveOptions('inbox.handle', HandleOptions, given)
+        type Work = (message: ReceivedMessage) => ReturnType<typeof work>
+        const call = { group, topic: message.topic, messages: [message], broker: undefined, attempt: undefined }
+return traceHandling(call, () => runSteps(handleMessage(tx, message, work as Work, rules, { group, lease })))
+      }),
     consumer,
     drainOnce: (given, drain) => drainConsumer(() => consumer(given), drain),
   }

@@ -1,5 +1,11 @@
 export type { Consumer, ConsumerFigures, DrainUntilIdleOptions } from './consumer.ts'
-export type { BatchHandler, ConsumerBase, Handler, HandlerContext } from './consumer-options.ts'
+export type {
+  BatchHandler,
+  ConsumerBase,
+  Handler,
+  HandlerContext,
+  OpenTransaction,
+} from './consumer-options.ts'
 export type { Handled } from './handle.ts'
 export {
   type ConsumerOptions,

@@ -4,6 +4,7 @@ import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { isName } from '../core/options.ts'
 import { checkSchema, type SchemaOutput } from '../core/standard-schema.ts'
 import type { TopicOptions, Topics } from '../core/topics.ts'
+import { type Steps, wait } from '../store/steps.ts'
 
 /** A message as handlers receive it. The payload is parsed, and is the output of the topic's schema if there is one. */
 export interface ReceivedMessage<Payload = unknown> extends Omit<Message, 'payload'> {
@@ -21,15 +22,18 @@ export type PayloadOf<T extends Topics, Name extends string> = Name extends keyo
  * Parses the payload and checks it.
  * @throws MESSAGE_INVALID with the path of each field that does not fit, but never its value
  */
-export async function receive(
+export function* receive(
   message: Message,
   topic: TopicOptions | undefined,
   limitBytes: number,
-): Promise<ReceivedMessage> {
+): Steps<ReceivedMessage> {
   const parsed = parse(message, limitBytes)
   if (topic?.schema === undefined) return { ...message, payload: parsed }
   try {
-    return { ...message, payload: await checkSchema(`message of ${message.topic}`, topic.schema, parsed) }
+    return {
+      ...message,
+      payload: yield* wait(checkSchema(`message of ${message.topic}`, topic.schema, parsed)),
+    }
   } catch (error) {
     if (!isHoldfastError(error)) throw error
     throw new HoldfastError('MESSAGE_INVALID', { reason: error.message }, { cause: error })

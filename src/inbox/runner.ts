@@ -1,8 +1,10 @@
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
-import type { OwnTransaction, Store } from '../store/index.ts'
+import type { OwnTransaction, Store, Transaction } from '../store/index.ts'
+import { runSteps } from '../store/steps.ts'
 import type { Turnstile } from '../store/turnstile.ts'
 import type { Life } from '../worker/background.ts'
+import { type Attempt, inApplicationTransaction } from './application-transaction.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { countAttempt, deleteAttempts } from './crash-records.ts'
 import { storeDeadLetter } from './dead-letter.ts'
@@ -50,8 +52,8 @@ export class Runner {
         })
       }
       if (work.fault !== undefined) throw new HoldfastError('MESSAGE_INVALID', { reason: work.fault })
-      const handled = await this.#attempt(feed, [work], async (tx) => {
-        const result = await this.#handle(tx, feed, work)
+      const handled = await this.#attempt(feed, [work], async (tx, handle, signal) => {
+        const result = await this.#handle(tx, handle, signal, feed, work)
         if (work.hasRow) await deleteAttempts(tx, effectOf(this.#options.group, work.message))
         if (work.isParked) await deleteParked(tx, feed.parking.place, [work.message.id])
         return result
@@ -70,13 +72,13 @@ export class Runner {
   async runBatch(feed: Feed, works: readonly Work[]): Promise<Ending> {
     const { group, batchHandler } = this.#options
     try {
-      const handled = await this.#attempt(feed, works, async (tx) => {
+      const handled = await this.#attempt(feed, works, async (tx, handle, signal) => {
         const count = await handleBatch(
           tx,
           works.map((work) => work.message),
           async (messages) => {
             try {
-              await batchHandler?.(tx, messages, { signal: tx.signal, attempt: 1 })
+              await batchHandler?.(handle, messages, { signal, attempt: 1 })
             } catch (error) {
               throw ofHandler(error)
             }
@@ -112,16 +114,22 @@ export class Runner {
     }
   }
 
-  #handle(tx: OwnTransaction, feed: Feed, work: Work): Promise<Handled<unknown>> {
+  async #handle(
+    tx: Transaction,
+    handle: unknown,
+    signal: AbortSignal,
+    feed: Feed,
+    work: Work,
+  ): Promise<Handled<unknown>> {
     const { group, handler, batchHandler } = this.#options
-    const context = { signal: tx.signal, attempt: work.attempt }
-    return handleMessage(
+    const context = { signal, attempt: work.attempt }
+    const steps = handleMessage(
       tx,
       work.message,
       async (message) => {
         try {
-          if (handler !== undefined) await handler(tx, message, context)
-          else await batchHandler?.(tx, [message], context)
+          if (handler !== undefined) await handler(handle, message, context)
+          else await batchHandler?.(handle, [message], context)
         } catch (error) {
           throw ofHandler(error)
         }
@@ -129,6 +137,24 @@ export class Runner {
       this.#rules,
       { group, lease: feed.lease, isRetried: work.retried !== undefined },
     )
+    return runSteps(steps)
+  }
+
+  /** Runs the transaction in which the handler is called. */
+  async #handlerTransaction<T>(feed: Feed, run: Attempt<T>): Promise<T> {
+    const { transaction, handlerTimeoutMs: timeoutMs } = this.#options
+    if (transaction === undefined) return this.#transaction(feed, (tx) => run(tx, tx, tx.signal))
+    const leave = this.#turns.tryEnter() ?? (await waitForTurn(this.#turns, feed.signal))
+    try {
+      const result = await inApplicationTransaction(this.#store, transaction, run, {
+        timeoutMs,
+        signal: feed.signal,
+      })
+      if (feed.handling.failures > 0) feed.handling.succeeded()
+      return result
+    } finally {
+      leave()
+    }
   }
 
   /** Logs an error of an `afterCommit` hook instead of throwing it, because the transaction is committed. */
@@ -265,9 +291,9 @@ export class Runner {
     try {
       if (!(await retried.begin())) return { kind: 'settled' }
       await failpoint('inbox.retry.begun')
-      const handled = await this.#attempt(feed, [work], async (tx) => {
+      const handled = await this.#attempt(feed, [work], async (tx, handle, signal) => {
         if (!(await retried.claim(tx))) return { kind: 'duplicate' } as const
-        return this.#handle(tx, feed, work)
+        return this.#handle(tx, handle, signal, feed, work)
       })
       this.#add(handled)
       await failpoint('inbox.retry.committed')
@@ -291,16 +317,16 @@ export class Runner {
     return { kind: 'settled' }
   }
 
-  /** The transaction in which the handler runs. */
+  /** Runs one attempt and traces it. */
   #attempt<T extends Handled<unknown> | number>(
     feed: Feed,
     works: readonly Work[],
-    run: (tx: OwnTransaction) => Promise<T>,
+    run: Attempt<T>,
   ): Promise<T> {
     const { group, broker } = this.#options
     const messages = works.map((work) => work.message)
     const call = { group, topic: feed.topic, messages, broker: broker.name, attempt: works[0]?.attempt }
-    return traceHandling(call, () => this.#transaction(feed, run))
+    return traceHandling(call, () => this.#handlerTransaction(feed, run))
   }
 
   #add({ kind }: Handled<unknown>): void {

@@ -1,6 +1,6 @@
 import type { Delivery, Message } from '../broker/index.ts'
 import type { LeaseEpoch } from '../effects/index.ts'
-import type { OwnTransaction } from '../store/index.ts'
+import type { Transaction } from '../store/index.ts'
 import type { Activity } from '../worker/background.ts'
 import type { Parking } from './parking.ts'
 
@@ -50,7 +50,7 @@ export interface Retried {
   /** Called right before the handler. Returns false if the request no longer exists. */
   begin(): Promise<boolean>
   /** Called in the handling transaction, instead of the insert of the effect row. Returns false if the letter is gone. */
-  claim(tx: OwnTransaction): Promise<boolean>
+  claim(tx: Transaction): Promise<boolean>
   /** The handler failed. */
   failed(error: unknown): Promise<void>
   /** The attempt ended for another reason: the lease was lost, the consumer stops, or the store failed. */

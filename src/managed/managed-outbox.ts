@@ -28,7 +28,7 @@ import { type Consumer, type ConsumerBase, createInbox, type InboxOptions } from
 import { createOutbox, type Outbox, type OutboxOptions, type RelayOptions } from '../outbox/index.ts'
 import { outboxEntries } from '../outbox/outbox-options.ts'
 import { isStore } from '../store/arguments.ts'
-import { migrate, type Store } from '../store/index.ts'
+import { migrate, type OwnTransaction, type Store } from '../store/index.ts'
 import { type PartName, tablesFor } from '../tables/index.ts'
 import { type Background, background } from '../worker/background.ts'
 import { resolveDrainMs } from '../worker/drain.ts'
@@ -53,11 +53,11 @@ export interface ManagedOutboxOptions<T extends Topics = Topics>
   readonly log?: Logger | undefined
 }
 
-export type ManagedConsumerOptions<T extends Topics, Name extends string> = Omit<
-  ConsumerBase,
+export type ManagedConsumerOptions<T extends Topics, Name extends string, Tx = OwnTransaction> = Omit<
+  ConsumerBase<Tx>,
   (typeof SET_FOR_CONSUMER)[number]
 > &
-  ConsumerWork<T, Name>
+  ConsumerWork<T, Name, Tx>
 
 // biome-ignore lint/suspicious/noExplicitAny: without a type argument, an outbox of any topics is meant
 export interface ManagedOutbox<T extends Topics = any> extends Outbox<T>, BackgroundGroup {
@@ -66,7 +66,10 @@ export interface ManagedOutbox<T extends Topics = any> extends Outbox<T>, Backgr
    * The name is stored: a renamed consumer handles the retained messages again.
    * @throws CONFIG_INVALID, also for a topic that is not declared
    */
-  consumer<Name extends TopicName<T>>(name: string, options: ManagedConsumerOptions<T, Name>): Consumer
+  consumer<Name extends TopicName<T>, Tx = OwnTransaction>(
+    name: string,
+    options: ManagedConsumerOptions<T, Name, Tx>,
+  ): Consumer
 
   /** Starts to deliver and handle messages. Returns `ready`, which stays pending while the database is unavailable. */
   start(): Promise<void>

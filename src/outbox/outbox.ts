@@ -3,8 +3,12 @@ import { failpoint } from '../core/failpoint.ts'
 import { checkArguments, isObject } from '../core/options.ts'
 import type { TopicName, Topics } from '../core/topics.ts'
 import { isStore } from '../store/arguments.ts'
+import { stepsIn, wakeAfter } from '../store/call-in.ts'
+import { JoinedScope } from '../store/scope.ts'
+import type { Sql } from '../store/sql.ts'
+import { execute, query, runSteps, type Steps, wait } from '../store/steps.ts'
 import type { Store } from '../store/store.ts'
-import type { Flush, SyncTransaction, Transaction } from '../store/transaction.ts'
+import type { AnyTransaction, Flush, SyncTransaction, Transaction } from '../store/transaction.ts'
 import { Announcer } from './announcements.ts'
 import { createRow } from './create-row.ts'
 import { Rate } from './figures.ts'
@@ -45,14 +49,15 @@ export interface Outbox<T extends Topics = any> {
   readonly name: string
 
   /**
-   * Checks a message and queues it. One statement inserts all messages of the transaction directly before COMMIT.
+   * Checks a message and adds it to the transaction. In Holdfast's transaction, one statement inserts all messages directly
+   * before COMMIT. In your library's transaction, the call inserts the message, and throws synchronously if it is invalid.
    *
    * Guarantee: if the transaction commits, the broker receives the message at least once. If it does not, never.
    * Order: docs/explanation/ordering.md. If a schema is asynchronous, await each call to keep the order of the calls.
    * @throws PAYLOAD_INVALID with the path of each invalid field; CONFIG_INVALID. Nothing was queued then.
    */
   publish<Name extends TopicName<T>>(
-    tx: Transaction,
+    tx: AnyTransaction,
     message: OutboundMessage<Name, PayloadOf<T, Name>>,
   ): Promise<Published>
 
@@ -67,8 +72,7 @@ export interface Outbox<T extends Topics = any> {
   ): Promise<void>
 
   /**
-   * Publishes in a synchronous SQLite transaction. Inserts immediately. Call `committed()` after the COMMIT; otherwise the
-   * relay finds the messages by polling.
+   * Publishes in a synchronous SQLite transaction. Inserts immediately.
    * @throws PAYLOAD_INVALID; CONFIG_INVALID, also if the schema of the topic is asynchronous; UNSUPPORTED in `store.transaction`
    */
   publishSync<Name extends TopicName<T>>(
@@ -81,8 +85,8 @@ export interface Outbox<T extends Topics = any> {
   ): Published[]
 
   /**
-   * Wakes the relays of this process, and with `notify` those of other processes. Call it after a COMMIT that Holdfast
-   * does not see.
+   * Wakes the relays of this process, and with `notify` those of other processes. `publish` does this by itself.
+   * Call it after a COMMIT on another connection, such as COMMIT PREPARED.
    */
   committed(): void
 
@@ -131,11 +135,17 @@ class StoreOutbox implements Outbox {
     this.#announcer = options.notify ? new Announcer(store, options.name, options.log) : undefined
   }
 
-  async publish(tx: Transaction, message: OutboundMessage): Promise<Published> {
+  publish(tx: AnyTransaction, message: OutboundMessage): Promise<Published> {
+    return stepsIn(tx, { subject: 'outbox.publish', store: this.#store }, (open) =>
+      this.#publish(open, message),
+    )
+  }
+
+  *#publish(tx: Transaction, message: OutboundMessage): Steps<Published> {
     this.#assertOwn(tx)
-    const checked = createRow(this.#options, message)
-    const row = checked instanceof Promise ? await checked : checked
-    tx.beforeCommit(this.#flush, row)
+    const row = yield* wait(createRow(this.#options, message))
+    if (tx instanceof JoinedScope && !tx.batches) yield* this.#write(tx, [row])
+    else tx.beforeCommit(this.#flush, row)
     return { id: row.id }
   }
 
@@ -172,7 +182,7 @@ class StoreOutbox implements Outbox {
     const { ready, later } = byTime(rows)
     if (ready.length > 0) tx.executeSync(insertMessages(this.#store, this.name, ready))
     if (later.length > 0) tx.executeSync(insertLater(this.#store, this.name, later))
-    this.#published.add(rows.length)
+    this.#wakeAfter(tx, rows)
     const published = rows.map(({ id }) => ({ id }))
     return Array.isArray(given) ? published : (published[0] as Published)
   }
@@ -216,27 +226,33 @@ class StoreOutbox implements Outbox {
   }
 
   /** One function per outbox, because the transaction groups the queued messages by this function. */
-  readonly #flush: Flush<OutboxRow> = async (tx, rows) => {
+  readonly #flush: Flush<OutboxRow> = async (tx, rows) => runSteps(this.#write(tx, rows));
+
+  /** In Holdfast's transaction, returns the last statement instead of running it. */
+  *#write(tx: Transaction, rows: readonly OutboxRow[]): Steps<Sql | undefined> {
     const { dialect } = tx.store
     const { ready, later } = byTime(rows)
     const lockIds = new Set(ready.flatMap((row) => (row.lockId === undefined ? [] : [row.lockId])))
     // Before the database assigns the sequence numbers, so that the next writer of the key gets its number after this COMMIT.
-    if (lockIds.size > 0 && dialect.lockIds !== undefined) await tx.query(dialect.lockIds([...lockIds]))
+    if (lockIds.size > 0 && dialect.lockIds !== undefined) yield* query(tx, dialect.lockIds([...lockIds]))
     const insertReady = ready.length > 0 ? insertMessages(tx.store, this.name, ready) : undefined
     const insertDelayed = later.length > 0 ? insertLater(tx.store, this.name, later) : undefined
-    if (insertReady !== undefined && insertDelayed !== undefined) await tx.execute(insertDelayed)
-    if (tx.joined) {
-      this.#published.add(rows.length)
-    } else {
-      expectAtRelays(tx.store, this.name, ready)
-      const partitions = later.length > 0 ? undefined : ready.map((row) => row.partition)
-      tx.afterCommit(() => {
-        this.#published.add(rows.length)
-        this.#wake(partitions)
-      })
-    }
-    await failpoint('outbox.publish.flushed')
-    return insertReady ?? insertDelayed
+    if (insertReady !== undefined && insertDelayed !== undefined) yield* execute(tx, insertDelayed)
+    const last = (insertReady ?? insertDelayed) as Sql
+    if (tx.joined) yield* execute(tx, last)
+    else expectAtRelays(tx.store, this.name, ready)
+    this.#wakeAfter(tx, rows)
+    yield* wait(failpoint('outbox.publish.flushed'))
+    return tx.joined ? undefined : last
+  }
+
+  #wakeAfter(tx: Transaction | SyncTransaction, rows: readonly OutboxRow[]): void {
+    const count = rows.length
+    const partitions = rows.some((row) => row.delayMs > 0) ? undefined : rows.map((row) => row.partition)
+    wakeAfter(tx, () => {
+      this.#published.add(count)
+      this.#wake(partitions)
+    })
   }
 
   #wake(partitions: readonly number[] | undefined): void {

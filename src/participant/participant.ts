@@ -10,8 +10,10 @@ import {
   show,
 } from '../core/options.ts'
 import { pruneEffects } from '../effects/index.ts'
-import { isStore, isTransaction } from '../store/arguments.ts'
+import { isStore } from '../store/arguments.ts'
+import { callIn } from '../store/call-in.ts'
 import type { OwnTransaction, Store, Transaction, TransactionOptions } from '../store/index.ts'
+import type { AnyTransaction } from '../store/transaction.ts'
 import type { StepRefusedError } from './errors.ts'
 import { findRows, forgetRows, keyOf, passGate } from './gate.ts'
 import { storeResults } from './results.ts'
@@ -52,7 +54,7 @@ export interface Participant {
   readonly windowMs: number
 
   /**
-   * Runs `work` in the transaction that you have open (Holdfast's or a joined one), unless the call was run before.
+   * Runs `work` in the transaction that you have open (Holdfast's or your library's), unless the call was run before.
    *
    * Guarantee: of all calls with the same saga, step and phase, one committed transaction holds the writes of `work`. A
    * repetition gets the stored result; a forward step that comes after its undo is refused; so is an older epoch once a
@@ -64,7 +66,7 @@ export interface Participant {
    * before; PAYLOAD_INVALID for a result that JSON cannot hold
    */
   run<Result>(
-    tx: Transaction,
+    tx: AnyTransaction,
     call: StepCall,
     work: (context: StepContext) => Promise<Result>,
   ): Promise<StepOutcome<Result>>
@@ -84,7 +86,7 @@ export interface Participant {
    * are refused. Waits for a call of the saga that is under way.
    * @throws STALE_EPOCH when a newer one was seen
    */
-  advance(tx: Transaction, call: StepCall): Promise<void>
+  advance(tx: AnyTransaction, call: StepCall): Promise<void>
 
   /** Forgets what is older than the window, in bounded batches. Gives the number of rows removed. */
   prune(options?: { readonly signal?: AbortSignal }): Promise<number>
@@ -106,18 +108,32 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
   )
   const scope = `participant/${name}`
 
-  async function advance(tx: Transaction, call: StepCall): Promise<void> {
-    checkArguments('participant.advance', isTransaction(tx), isObject('call', call))
+  function advance(tx: AnyTransaction, call: StepCall): Promise<void> {
+    return callIn(tx, { subject: 'participant.advance', store }, (open) => advanceIn(open, call))
+  }
+
+  async function advanceIn(tx: Transaction, call: StepCall): Promise<void> {
+    checkArguments('participant.advance', isObject('call', call))
     checkOptions('participant.advance', call, ['saga', 'step', 'phase', 'epoch'], stepChecks(call))
     await passGate(tx, scope, call, [])
   }
 
-  async function run<Result>(
+  function run<Result>(
+    tx: AnyTransaction,
+    call: StepCall,
+    work: (context: StepContext) => Promise<Result>,
+  ): Promise<StepOutcome<Result>> {
+    return callIn(tx, { subject: 'participant.run', store, hasCallback: true }, (open) =>
+      runIn<Result>(open, call, work),
+    )
+  }
+
+  async function runIn<Result>(
     tx: Transaction,
     call: StepCall,
     work: (context: StepContext) => Promise<Result>,
   ): Promise<StepOutcome<Result>> {
-    checkArguments('participant.run', isTransaction(tx), isObject('call', call), isFunction('the work', work))
+    checkArguments('participant.run', isObject('call', call), isFunction('the work', work))
     checkOptions('participant.run', call, ['saga', 'step', 'phase', 'epoch'], stepChecks(call))
     await failpoint('participant.begun')
     const { verdict, inserted } = await enter(tx, call, rowsOf(call.phase))
@@ -175,7 +191,7 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
     try {
       return await store.transaction(
         (tx) =>
-          run(tx, call, (context) => {
+          runIn(tx, call, (context) => {
             // The barrier's reply can arrive after an abort, when the caller has already compensated the step.
             given.signal?.throwIfAborted()
             return work(tx, context)

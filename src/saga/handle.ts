@@ -4,10 +4,11 @@ import { asOwnWork } from '../core/channels.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { abortSignal, resolveOptions, storedName, valueThat } from '../core/option-schemas.ts'
 import { checkArguments, isName } from '../core/options.ts'
-import { isStore, isTransaction } from '../store/arguments.ts'
+import { isStore } from '../store/arguments.ts'
+import { callIn, wakeAfter } from '../store/call-in.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import type { Transaction } from '../store/transaction.ts'
+import type { AnyTransaction, Transaction } from '../store/transaction.ts'
 import type { ErrorRecord } from './errors.ts'
 import { type Ended, runnersOf } from './local.ts'
 import type { SagaState } from './rows.ts'
@@ -27,7 +28,7 @@ export interface SagaHandle<Output = unknown> {
   /**
    * Asks the saga to go back. One that is past its pivot, or has ended, goes on as it is. False when it has ended.
    */
-  cancel(options?: { readonly tx?: Transaction }): Promise<boolean>
+  cancel(options?: { readonly tx?: AnyTransaction }): Promise<boolean>
   /**
    * Sends a signal, which `s.receive(name)` gives to the saga's code; kept until it asks. With an `id`, a repetition
    * counts once. False when the saga has ended.
@@ -35,11 +36,11 @@ export interface SagaHandle<Output = unknown> {
   signal(
     name: string,
     payload?: unknown,
-    options?: { readonly id?: string; readonly tx?: Transaction },
+    options?: { readonly id?: string; readonly tx?: AnyTransaction },
   ): Promise<boolean>
 }
 
-const transaction = v.optional(valueThat<Transaction>('a transaction', (tx) => isTransaction(tx) === true))
+const transaction = v.optional(valueThat<AnyTransaction>('a transaction', (tx) => Object(tx) === tx))
 const ResultOptions = v.object({ signal: v.optional(abortSignal) })
 const CancelOptions = v.object({ tx: transaction })
 const SignalOptions = v.object({ id: v.optional(storedName(400)), tx: transaction })
@@ -63,23 +64,26 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
   }
 
   /** In the caller's transaction, or in one of its own; the saga's runner is told when that is known to be committed. */
-  async function change(
-    tx: Transaction | undefined,
-    work: (tx: Transaction) => Promise<boolean>,
+  function change(
+    subject: string,
+    given: AnyTransaction | undefined,
+    prepare: () => (tx: Transaction) => Promise<boolean>,
   ): Promise<boolean> {
-    if (tx !== undefined) {
+    async function apply(tx: Transaction, work = prepare()): Promise<boolean> {
       const changed = await work(tx)
-      if (!tx.joined) tx.afterCommit(poke)
+      if (
+        !changed &&
+        (await tx.query(sql`select 1 from ${store.table('saga')} where id = ${id}`)).length === 0
+      )
+        throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
+      wakeAfter(tx, poke)
       return changed
     }
-    const changed = await store.transaction(work)
-    poke()
-    return changed
-  }
-
-  async function assertKnown(changed: boolean): Promise<boolean> {
-    if (!changed) await read()
-    return changed
+    async function alone(): Promise<boolean> {
+      const work = prepare()
+      return store.transaction((tx) => apply(tx, work))
+    }
+    return given === undefined ? alone() : callIn(given, { subject, store }, apply)
   }
 
   return {
@@ -99,17 +103,19 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
       }
     },
     state: async () => (await read()).state,
-    async cancel(options = {}) {
-      const { tx } = resolveOptions('saga.cancel', CancelOptions, options)
-      return assertKnown(await change(tx, (t) => requestCancel(t, id)))
-    },
-    async signal(name, payload, options = {}) {
-      const { id: signalId, tx } = resolveOptions('saga.signal', SignalOptions, options)
-      checkArguments('saga.signal', isName('the name', name, 600))
-      const text = encodeValue(`signal "${name}"`, payload)
-      const signal = { sagaId: id, name, payload: text, ...(signalId !== undefined && { id: signalId }) }
-      return assertKnown(await change(tx, (t) => insertSignal(t, signal)))
-    },
+    cancel: (options = {}) =>
+      change('saga.cancel', options?.tx, () => {
+        resolveOptions('saga.cancel', CancelOptions, options)
+        return (tx) => requestCancel(tx, id)
+      }),
+    signal: (name, payload, options = {}) =>
+      change('saga.signal', options?.tx, () => {
+        const { id: signalId } = resolveOptions('saga.signal', SignalOptions, options)
+        checkArguments('saga.signal', isName('the name', name, 600))
+        const text = encodeValue(`signal "${name}"`, payload)
+        const signal = { sagaId: id, name, payload: text, ...(signalId !== undefined && { id: signalId }) }
+        return (tx) => insertSignal(tx, signal)
+      }),
   }
 }
 

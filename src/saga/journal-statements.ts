@@ -1,6 +1,6 @@
-/** The statements of the journal. Each writes the rows of many sagas under the epochs of their partitions. */
 import type { Dialect, InsertColumn } from '../store/dialect.ts'
 import { Sql, type SqlPart, type SqlValue, sql } from '../store/sql.ts'
+import { query, type Steps } from '../store/steps.ts'
 import type { Store } from '../store/store.ts'
 import type { SyncTransaction, Transaction, TransactionBase } from '../store/transaction.ts'
 import { ownedLeases } from './owned-leases.ts'
@@ -147,6 +147,12 @@ export async function insertSagas(
 ): Promise<ReadonlyMap<string, number>> {
   const rows = await tx.query<{ id: string; started_at_ms: unknown }>(startStatement(tx.store, sagas))
   return new Map(rows.map((row) => [row.id, Number(row.started_at_ms)]))
+}
+
+/** Returns the time of the start, or undefined if the id exists. */
+export function* insertSaga(tx: Transaction, saga: NewSaga): Steps<number | undefined> {
+  const [row] = yield* query<{ started_at_ms: unknown }>(tx, startStatement(tx.store, [saga]))
+  return row && Number(row.started_at_ms)
 }
 
 export function insertSagaSync(tx: SyncTransaction, saga: NewSaga): boolean {

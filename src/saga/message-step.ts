@@ -3,8 +3,8 @@ import type { Message } from '../broker/index.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { checkArguments, checkOptions, hasMethods, isName, isObject } from '../core/options.ts'
 import type { OutboundMessage, Outbox } from '../outbox/index.ts'
-import { isTransaction } from '../store/arguments.ts'
-import type { Transaction } from '../store/transaction.ts'
+import { callIn } from '../store/call-in.ts'
+import type { AnyTransaction, Transaction } from '../store/transaction.ts'
 import type { Phase } from './attempt.ts'
 import type { Call } from './calls/place.ts'
 import type { MessageCall } from './context.ts'
@@ -56,15 +56,25 @@ function shortened(name: string): string {
  * Publishes the reply to a saga's message, in the transaction that did what it asked for. `message` is the one received;
  * one that does not come from a saga is a ConfigError.
  */
-export async function replyToSaga(
-  tx: Transaction,
+export function replyToSaga(
+  tx: AnyTransaction,
+  outbox: Outbox,
+  message: Pick<Message, 'headers'>,
+  reply: { readonly topic: string; readonly payload: unknown },
+): Promise<void> {
+  return callIn(tx, { subject: 'replyToSaga', store: 'dialect' }, () =>
+    publishReply(tx, outbox, message, reply),
+  )
+}
+
+async function publishReply(
+  tx: AnyTransaction,
   outbox: Outbox,
   message: Pick<Message, 'headers'>,
   reply: { readonly topic: string; readonly payload: unknown },
 ): Promise<void> {
   checkArguments(
     'replyToSaga',
-    isTransaction(tx),
     hasMethods('outbox', outbox, 'what createOutbox gives', 'publish'),
     isObject('message', message),
     isObject('reply', reply),
@@ -94,11 +104,18 @@ export async function replyToSaga(
  * Delivers a reply to its saga in the consumer's transaction. Returns false if the saga has ended or does not exist here. A reply that
  * is delivered twice counts once.
  */
-export async function deliverReply(
+export function deliverReply(
+  tx: AnyTransaction,
+  message: Pick<Message, 'headers' | 'id'> & { readonly payload: unknown },
+): Promise<boolean> {
+  return callIn(tx, { subject: 'deliverReply', store: 'tables' }, (open) => insertReply(open, message))
+}
+
+async function insertReply(
   tx: Transaction,
   message: Pick<Message, 'headers' | 'id'> & { readonly payload: unknown },
 ): Promise<boolean> {
-  checkArguments('deliverReply', isTransaction(tx), isObject('message', message))
+  checkArguments('deliverReply', isObject('message', message))
   checkArguments(
     'deliverReply',
     isObject('message.headers', message.headers),

@@ -10,12 +10,14 @@ import {
 } from '../core/option-schemas.ts'
 import { checkArguments, hasMethods, isFunction, isName, isObject } from '../core/options.ts'
 import type { StandardSchemaV1 } from '../core/standard-schema.ts'
-import { isStore, isStoreOrTransaction } from '../store/arguments.ts'
+import { isStore } from '../store/arguments.ts'
+import { stepsIn } from '../store/call-in.ts'
+import { wait } from '../store/steps.ts'
 import type { Store } from '../store/store.ts'
-import type { SyncTransaction, Transaction } from '../store/transaction.ts'
+import type { AnyTransaction, SyncTransaction } from '../store/transaction.ts'
 import type { SagaContext } from './context.ts'
 import { type SagaHandle, sagaHandle } from './handle.ts'
-import { prepareStart, type StartOptions, startAlone, startIn, startSync } from './start.ts'
+import { prepareStart, type StartOptions, startAlone, startSteps, startSync } from './start.ts'
 import { standardSchema } from './value.ts'
 
 export interface SagaOptions<Input> {
@@ -73,10 +75,9 @@ export interface Saga<Input, Output> {
    * `undefined` as a whole; no bigint, no Date, no class instance, nothing that contains itself, at most 1 MiB.
    * @throws PAYLOAD_INVALID, CONFIG_INVALID before anything was written; SAGA_ID_TAKEN
    */
-  start(target: Transaction | Store, input: Input, options?: StartOptions): Promise<SagaHandle<Output>>
+  start(target: AnyTransaction | Store, input: Input, options?: StartOptions): Promise<SagaHandle<Output>>
   /**
-   * `start` in a synchronous SQLite transaction, at once: the saga exists when that commits. A runner finds it at its next
-   * poll.
+   * `start` in a synchronous SQLite transaction, at once: the saga exists when that commits.
    * @throws CONFIG_INVALID for a schema that checks asynchronously
    */
   startSync(tx: SyncTransaction, input: Input, options?: StartOptions): SagaHandle<Output>
@@ -105,13 +106,13 @@ export function saga<Input = undefined, Output = void>(
     options,
     isLimited: concurrency !== undefined || concurrencyPerKey !== undefined || rate !== undefined,
     code,
-    async start(target, input, startOptions = {}) {
-      checkArguments(subject, isStoreOrTransaction(target), isObject('options', startOptions))
-      const store = isTransaction(target) ? target.store : target
-      const row = await prepareStart(definition as Saga<unknown, unknown>, input, startOptions)
-      if (isTransaction(target)) await startIn(target, row)
-      else await startAlone(target, row)
-      return sagaHandle<Output>(store, row.id)
+    start(target, input, startOptions = {}) {
+      if (isStore(target) === true) return startOn(target as Store, input, startOptions)
+      return stepsIn(target as AnyTransaction, { subject, store: 'database' }, function* (tx) {
+        const row = yield* wait(prepare(input, startOptions))
+        yield* startSteps(tx, row)
+        return sagaHandle<Output>(tx.store, row.id)
+      })
     },
     startSync(tx, input, startOptions = {}) {
       checkArguments(
@@ -138,10 +139,21 @@ export function saga<Input = undefined, Output = void>(
     get: (store, id) => sagaHandle<Output>(store, id),
   }
   return Object.freeze(definition)
-}
 
-function isTransaction(target: Transaction | Store): target is Transaction {
-  return 'joined' in target
+  function prepare(input: Input, startOptions: StartOptions) {
+    checkArguments(subject, isObject('options', startOptions))
+    return prepareStart(definition as Saga<unknown, unknown>, input, startOptions)
+  }
+
+  async function startOn(
+    store: Store,
+    input: Input,
+    startOptions: StartOptions,
+  ): Promise<SagaHandle<Output>> {
+    const row = await prepare(input, startOptions)
+    await startAlone(store, row)
+    return sagaHandle<Output>(store, row.id)
+  }
 }
 
 function resolveSagaOptions(name: string, code: unknown, given: SagaOptions<unknown>): ResolvedSagaOptions {

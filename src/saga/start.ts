@@ -6,10 +6,12 @@ import { backoffMs } from '../core/backoff.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { ageMs, count, type EntriesOf, resolveOptions, storedName } from '../core/option-schemas.ts'
 import { checkSchema } from '../core/standard-schema.ts'
+import { wakeAfter } from '../store/call-in.ts'
 import { sql } from '../store/sql.ts'
+import { query, runSteps, type Steps } from '../store/steps.ts'
 import type { Store } from '../store/store.ts'
 import type { SyncTransaction, Transaction } from '../store/transaction.ts'
-import { type Guard, insertSagaSync, insertSagas } from './journal-statements.ts'
+import { type Guard, insertSaga, insertSagaSync } from './journal-statements.ts'
 import { runnersOf } from './local.ts'
 import { ownedLeases } from './owned-leases.ts'
 import { ID_MAX, incarnationOfChild, isReady, type NewSaga, newIncarnation, PARTITIONS } from './rows.ts'
@@ -102,20 +104,33 @@ export function prepareStart<Input>(
  * right after the commit. If the commit does not happen here, the runner finds the row and releases it.
  */
 export async function startIn(tx: Transaction, row: NewSaga): Promise<void> {
+  await runSteps(startSteps(tx, row))
+}
+
+export function* startSteps(tx: Transaction, row: NewSaga): Steps<void> {
   const guard = tx.joined ? undefined : roomFor(tx.store, row)
   const saga = guard === undefined ? row : { ...row, partition: guard.partition, heldEpoch: guard.epoch }
-  const startedAtMs = (await insertSagas(tx, [saga])).get(saga.id)
+  const startedAtMs = yield* insertSaga(tx, saga)
   if (startedAtMs === undefined) {
-    await assertSame(tx, saga)
+    const [found] = yield* query<Existing>(tx, existing(tx.store, saga.id))
+    judgeSame(saga, found)
     return
   }
-  if (!tx.joined)
+  if (tx.joined) pokeAfter(tx, saga.id)
+  else
     tx.afterCommit(() => {
       for (const runner of runnersOf(tx.store)) runner.offer({ ...saga, startedAtMs }, guard)
     })
 }
 
+function pokeAfter(tx: Transaction | SyncTransaction, id: string): void {
+  wakeAfter(tx, () => {
+    for (const runner of runnersOf(tx.store)) runner.poke(id)
+  })
+}
+
 export function startSync(tx: SyncTransaction, row: NewSaga): void {
+  pokeAfter(tx, row.id)
   if (insertSagaSync(tx, row)) return
   const [found] = tx.querySync<Existing>(existing(tx.store, row.id))
   judgeSame(row, found)
@@ -187,11 +202,6 @@ interface Existing {
 
 function existing(store: Store, id: string) {
   return sql`select name, input_hash from ${store.table('saga')} where id = ${id}`
-}
-
-async function assertSame(tx: Transaction, row: NewSaga): Promise<void> {
-  const [found] = await tx.query<Existing>(existing(tx.store, row.id))
-  judgeSame(row, found)
 }
 
 /** Starting the same saga again is allowed. Starting another one with its id is not. */

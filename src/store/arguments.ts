@@ -11,7 +11,7 @@ const STORE = 'a store, which postgres(pool) or sqlite({ open }) makes'
 export function isTransaction(tx: unknown): Check {
   const given = tx as { query?: unknown; store?: unknown } | null | undefined
   return (
-    (typeof given?.query === 'function' && typeof given.store === 'object') ||
+    (typeof given?.query === 'function' && typeof given.store === 'object' && 'joined' in given) ||
     `tx must be the transaction that store.transaction or store.join gives to its callback, got ${show(tx)}`
   )
 }

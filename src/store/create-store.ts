@@ -5,12 +5,15 @@ import { type Logger, toLog } from '../core/log.ts'
 import { clock, type EntriesOf, log, storedName, valueThat } from '../core/option-schemas.ts'
 import { checkArguments, hasMethods, isFunction, isObject } from '../core/options.ts'
 import { autocommit } from './autocommit.ts'
+import { ENGINE, joinIn, requireTransaction } from './call-in.ts'
 import type { Engine } from './engine.ts'
+import { findTransaction } from './libraries/find.ts'
 import { noTransactionToLockIn, refuseLoneLock } from './lock-clause.ts'
+import { addOpenStore } from './open-stores.ts'
 import type { Ground } from './open-transaction.ts'
 import { preparedTransactions } from './prepared-transactions.ts'
 import { runTransaction } from './run-transaction.ts'
-import { JoinedScope, SyncScope } from './scope.ts'
+import { SyncScope } from './scope.ts'
 import { compileSql, Sql, sql } from './sql.ts'
 import type { Store } from './store.ts'
 import { DEFAULTS, READ_ONLY } from './transaction-options.ts'
@@ -78,7 +81,8 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
     },
   }
   const tables = new Map<string, Sql>()
-  const store: Store = {
+  const store: Store & { [ENGINE]: Engine } = {
+    [ENGINE]: engine,
     dialect: engine.dialect,
     clock,
     table(name) {
@@ -107,24 +111,24 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
     },
     lockRows: () => Promise.reject(noTransactionToLockIn()),
 
-    async join(handle, work) {
-      checkArguments('join', isFunction('the callback', work))
-      const scope = new JoinedScope(store, engine.adopt(handle))
+    join(handle, work) {
+      let isSync = false
       try {
-        const result = await work(scope)
-        const last = await scope.flush()
-        if (last !== undefined) await scope.runLast(last)
-        return result
-      } finally {
-        scope.end()
-        // A statement that still waits for its turn would otherwise be sent after the user's ROLLBACK, and stand.
-        if (scope.busy) await scope.quiet()
+        checkArguments('join', isFunction('the callback', work))
+        const options = { subject: 'join', store, hasCallback: true }
+        return joinIn(handle as object, requireTransaction('join', handle), options, (tx) => {
+          isSync = tx.isSync
+          return isSync ? work(tx) : (async () => work(tx))()
+        })
+      } catch (error) {
+        if (isSync) throw error
+        return Promise.reject(error)
       }
     },
 
     joinSync(handle, work) {
       checkArguments('joinSync', isFunction('the callback', work))
-      const scope = new SyncScope(store, engine.adoptSync(handle))
+      const scope = new SyncScope(store, engine.adoptSync(findTransaction(handle)?.client))
       try {
         const result = work(scope)
         if (result instanceof Promise) {
@@ -142,11 +146,17 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
 
     resolve: (error) => resolveWitness(store, error, witnessWindowMs),
     prepared: engine.prepared && preparedTransactions(ground, engine.prepared),
-    close: () => engine.close(),
-    [Symbol.asyncDispose]: () => engine.close(),
+    close,
+    [Symbol.asyncDispose]: close,
   }
   const pruneOldWitnesses = witnessPruner(store, witnessWindowMs, toLog(options.log))
+  const removeStore = addOpenStore(store)
   return store
+
+  function close(): Promise<void> {
+    removeStore()
+    return engine.close()
+  }
 
   function textOf(statement: Sql | string): string {
     if (typeof statement === 'string') return statement

@@ -1,7 +1,10 @@
 import type { Deadline } from './deadline.ts'
 import type { Dialect, Isolation, LockStrength, LockWait } from './dialect.ts'
+import type { Link } from './libraries/link.ts'
+import type { Loan } from './loan.ts'
 import type { PreparedEnd, PreparedEngine } from './prepared.ts'
 import type { Sql, SqlValue } from './sql.ts'
+import type { StatementPromise } from './statement-promise.ts'
 import type { Row } from './transaction.ts'
 
 /**
@@ -17,9 +20,10 @@ export interface Engine {
   begin(options: BeginOptions): Session | Promise<Session>
   /** How many transactions wait for a connection, or for their turn to write. */
   readonly waiting: number
-  /** Lends an open transaction of the user's own library. Throws CONFIG_INVALID for an unknown shape. */
-  adopt(handle: unknown): Statements
-  adoptSync(handle: unknown): SyncStatements
+  /** Runs statements in a library's transaction, which `send` reaches. */
+  adopt(send: Link['send']): Statements
+  /** Joins the open transaction of a synchronous connection. */
+  adoptSync(connection: unknown): SyncMembership
   /** Undefined where the database has no prepared transactions; sessions then lack `prepare` too. */
   readonly prepared?: PreparedEngine
   close(): Promise<void>
@@ -59,6 +63,18 @@ export interface SyncStatements {
   runSync(statement: Statement): StatementResult
 }
 
+/** The place of one call in a library's transaction. */
+export interface Membership extends Partial<SyncStatements> {
+  readonly statements: Statements
+  /** Reports that the call continues asynchronously. The transaction must not commit without it. */
+  hold(promise: StatementPromise<unknown>): void
+  /** Reports that the call has succeeded, or has thrown synchronously. */
+  leave(): void
+  afterCommit(hook: () => void): void
+}
+
+export type SyncMembership = Membership & SyncStatements
+
 /** One open transaction on one connection. */
 export interface Session extends Statements {
   /**
@@ -73,6 +89,10 @@ export interface Session extends Statements {
    */
   commitWith?(last: Statement): Promise<StatementResult>
   rollback(): Promise<void>
+  /** Returns the object for `tx.client`. */
+  lend?(loan: Loan): object
+  /** The translated error of the last statement of `tx.client`, if it has failed. */
+  readonly lentFailure?: unknown
   /**
    * Ends the work and keeps it, neither committed nor rolled back, under `gid`, which is plain text. False when the
    * transaction touched nothing, so that there is nothing to keep.

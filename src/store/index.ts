@@ -36,8 +36,10 @@ export { type CompiledSql, compileSql, Sql, type SqlValue, sql } from './sql.ts'
 export type { Store, TransactionOptions } from './store.ts'
 export { storeTables } from './tables.ts'
 export type {
+  AnyTransaction,
   Flush,
   JoinedTransaction,
+  LibraryTransaction,
   LockRowsOptions,
   OwnTransaction,
   Row,

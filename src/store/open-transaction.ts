@@ -1,6 +1,7 @@
 import { isHoldfastError } from '../core/errors.ts'
 import type { Deadline } from './deadline.ts'
 import type { Engine, Session } from './engine.ts'
+import { isRetriable } from './is-retriable.ts'
 import { OwnScope } from './scope.ts'
 import type { Store, TransactionOptions } from './store.ts'
 import { isLateReply, within } from './within.ts'
@@ -46,7 +47,11 @@ export async function openTransaction<T>(
     deadline.throwIfFired()
     scope.end()
     return { session, scope, result }
-  } catch (error) {
+  } catch (thrown) {
+    // Libraries wrap the driver's errors in their own, which would hide that a retry helps.
+    const { lentFailure } = session
+    const isOfStore = isRetriable(lentFailure) || isHoldfastError(lentFailure, 'STORE_UNAVAILABLE')
+    const error = isOfStore && !deadline.fired ? lentFailure : thrown
     scope.end()
     await undo(session, scope, error)
     throw error

@@ -8,6 +8,7 @@ import { runHooks } from './after-commit.ts'
 import { Deadline } from './deadline.ts'
 import type { Session, Statement, StatementResult } from './engine.ts'
 import { isRetriable } from './is-retriable.ts'
+import { NOT_BEGUN } from './loan.ts'
 import { type Ground, openTransaction, UNDO_WAIT_MS } from './open-transaction.ts'
 import type { OwnScope } from './scope.ts'
 import type { TransactionOptions } from './store.ts'
@@ -55,12 +56,21 @@ async function runAttempts<T>(
   const timedOut = () =>
     new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs, waiting: ground.engine.waiting })
   const deadline = new Deadline(timeoutMs, timedOut, signal)
+  let run = work
   try {
     for (let attempt = 1; ; attempt++) {
       if (call !== undefined) call.attempts = attempt
       try {
-        return await runOnce(ground, work, attempt, given, alone, deadline)
+        return await runOnce(ground, run, attempt, given, alone, deadline)
       } catch (error) {
+        if (
+          attempt <= retries &&
+          isHoldfastError(error, 'TRANSACTION_STATE') &&
+          error.details.reason === NOT_BEGUN
+        ) {
+          run = (tx, number) => tx.query('select 1').then(() => work(tx, number))
+          continue
+        }
         if (attempt > retries || !mayRunAgain(error) || deadline.fired) throw error
         const { clock } = ground.store
         await clock.sleep(backoffMs(attempt, RETRY_BACKOFF, clock), deadline.signal)

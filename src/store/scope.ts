@@ -1,6 +1,7 @@
 import { HoldfastError } from '../core/errors.ts'
 import type { Deadline } from './deadline.ts'
-import type { Session, Statement, Statements, SyncStatements } from './engine.ts'
+import type { Membership, Session, Statement, StatementResult, Statements, SyncMembership } from './engine.ts'
+import { Loan, loans } from './loan.ts'
 import { lockRequest } from './lock-request.ts'
 import type { Sql, SqlValue } from './sql.ts'
 import { StatementPromise } from './statement-promise.ts'
@@ -28,12 +29,14 @@ import type {
  */
 type State = 'open' | 'nested' | 'doomed' | 'ended'
 
-abstract class Scope implements TransactionBase {
+export abstract class Scope implements TransactionBase {
   readonly store: Store
   readonly #statements: Statements
   #state: State = 'open'
   readonly #inFlight = new Set<StatementPromise<unknown>>()
   readonly #failed: StatementPromise<unknown>[] = []
+  /** Public functions in flight, such as `publish` with an asynchronous schema. */
+  #calls: Set<StatementPromise<unknown>> | undefined
   /** Made when something is queued: most transactions queue nothing. */
   #flushes: Map<Flush<unknown>, unknown[]> | undefined
   #doom: unknown
@@ -66,6 +69,41 @@ abstract class Scope implements TransactionBase {
     )
   }
 
+  /** Runs a statement of `tx.client`. */
+  statement<T>(send: () => Promise<T>): Promise<T> {
+    return this.#start(send, (result) => result)
+  }
+
+  /** Runs a public function, so that the transaction waits for it and fails if it fails unnoticed. */
+  track<T>(call: () => T | Promise<T>, throwsSynchronously: boolean): Promise<T> {
+    let running: T | Promise<T>
+    try {
+      running = call()
+    } catch (error) {
+      if (throwsSynchronously) throw error
+      running = Promise.reject(error)
+    }
+    if (!(running instanceof Promise) || this.#state === 'ended') return Promise.resolve(running)
+    const held = StatementPromise.of(running)
+    const calls = this.#calls ?? new Set()
+    this.#calls = calls.add(held)
+    const done = (): void => {
+      calls.delete(held)
+      if (held.failure !== undefined) this.#failed.push(held)
+    }
+    running.then(done, done)
+    return held
+  }
+
+  /** True if nothing is in flight, has failed or is queued. */
+  get isFinished(): boolean {
+    return this.#isSettled && this.#flushes === undefined
+  }
+
+  get #isSettled(): boolean {
+    return this.#inFlight.size === 0 && this.#failed.length === 0 && !this.#calls?.size
+  }
+
   beforeCommit<Item>(flush: Flush<Item>, item: Item): void {
     this.assertOpen()
     this.#flushes ??= new Map()
@@ -79,8 +117,8 @@ abstract class Scope implements TransactionBase {
    * statement, which the caller runs or sends together with COMMIT.
    */
   async flush(): Promise<Statement | undefined> {
-    if (this.#inFlight.size > 0 || this.#failed.length > 0) await this.settleInFlight()
-    else this.assertOpen()
+    if (!this.#isSettled) await this.settleInFlight()
+    else this.assertComplete()
     let last: Sql | undefined
     while (this.#flushes !== undefined) {
       const flushes = this.#flushes
@@ -114,7 +152,8 @@ abstract class Scope implements TransactionBase {
     if (this.#state === 'open' || this.#state === 'nested') this.#state = nested ? 'nested' : 'open'
   }
 
-  protected doom(cause: unknown): void {
+  doom(cause: unknown): void {
+    if (this.#state === 'ended') return
     this.#state = 'doomed'
     this.#doom = cause
   }
@@ -131,12 +170,27 @@ abstract class Scope implements TransactionBase {
 
   /** Waits for statements that nobody awaited; one that failed without anybody looking fails the transaction. */
   async settleInFlight(): Promise<void> {
-    await this.quiet()
+    do {
+      await this.#settleCalls()
+      await this.quiet()
+    } while (this.#calls?.size)
     for (const { observed, failure } of this.#failed) if (!observed) throw failure?.error
+    this.assertComplete()
+  }
+
+  /** The work has returned without these calls, so it cannot have handled their errors. */
+  async #settleCalls(): Promise<void> {
+    if (!this.#calls?.size) return
+    for (const call of [...this.#calls]) await call
+    // A function that was not awaited may follow its first call with a second one.
+    await new Promise(setImmediate)
+  }
+
+  protected assertComplete(): void {
     this.assertOpen()
   }
 
-  protected assertOpen(): void {
+  assertOpen(): void {
     switch (this.#state) {
       case 'open':
         return
@@ -191,6 +245,7 @@ export class OwnScope extends Scope implements OwnTransaction {
   readonly #deadline: Deadline
   readonly #depth: number
   #inner: OwnScope | undefined
+  #client: object | undefined
 
   constructor(store: Store, session: Session, attempt: number, deadline: Deadline, depth = 0) {
     super(store, session)
@@ -202,6 +257,25 @@ export class OwnScope extends Scope implements OwnTransaction {
 
   get signal(): AbortSignal {
     return this.#deadline.signal
+  }
+
+  get client(): object {
+    if (this.#client !== undefined) return this.#client
+    this.assertOpen()
+    const loan = new Loan(this)
+    this.#client = this.#session.lend?.(loan)
+    if (this.#client === undefined)
+      throw new HoldfastError('UNSUPPORTED', { reason: 'this store has no tx.client' })
+    loans.set(this.#client, loan)
+    return this.#client
+  }
+
+  protected override assertComplete(): void {
+    super.assertComplete()
+    if (this.#client === undefined || !loans.get(this.#client)?.hasBegun) return
+    throw new HoldfastError('TRANSACTION_STATE', {
+      reason: 'a transaction on tx.client is still open; await it',
+    })
   }
 
   /** True when a statement that commits itself is on its way, so that a missing answer says nothing. */
@@ -275,7 +349,26 @@ export class OwnScope extends Scope implements OwnTransaction {
 
 export class JoinedScope extends Scope implements JoinedTransaction {
   readonly joined = true
+  readonly membership: Membership
+  /** False if the scope ends with one call, or cannot wait, so that queueing a write gains nothing. */
+  readonly batches: boolean
   #never: AbortSignal | undefined
+
+  constructor(store: Store, membership: Membership, hasCallback: boolean) {
+    super(store, membership.statements)
+    this.membership = membership
+    this.batches = hasCallback && !this.isSync
+  }
+
+  get isSync(): boolean {
+    return this.membership.runSync !== undefined
+  }
+
+  /** Returns undefined, and runs nothing, if the driver is asynchronous. */
+  tryRunSync(statement: Sql): StatementResult | undefined {
+    this.assertOpen()
+    return this.membership.runSync?.(toStatement(this.store, statement, undefined))
+  }
 
   /** Not in the type: for who writes JavaScript. */
   transaction(): never {
@@ -302,12 +395,12 @@ export class JoinedScope extends Scope implements JoinedTransaction {
 export class SyncScope implements SyncTransaction {
   readonly joined = 'sync'
   readonly store: Store
-  readonly #statements: SyncStatements
+  readonly membership: SyncMembership
   #ended = false
 
-  constructor(store: Store, statements: SyncStatements) {
+  constructor(store: Store, membership: SyncMembership) {
     this.store = store
-    this.#statements = statements
+    this.membership = membership
   }
 
   querySync<R extends object = Row>(statement: Sql | string, values?: readonly SqlValue[]): R[] {
@@ -327,6 +420,6 @@ export class SyncScope implements SyncTransaction {
       throw new HoldfastError('TRANSACTION_STATE', {
         reason: 'the transaction is over; its `tx` cannot be used any more',
       })
-    return this.#statements.runSync(toStatement(this.store, statement, values))
+    return this.membership.runSync(toStatement(this.store, statement, values))
   }
 }

@@ -10,6 +10,20 @@ export class StatementPromise<T> extends Promise<T> {
     return Promise
   }
 
+  /** Follows `promise`. A failure is not an unhandled rejection, because the transaction reports it. */
+  static of<T>(promise: Promise<T>): StatementPromise<T> {
+    const held = new StatementPromise<T>((resolve, reject) => {
+      promise.then(resolve, (error) => {
+        held.failure = { error }
+        void held.settled()
+        reject(error)
+        if (held.observed) held.whenFailureIsSeen?.()
+      })
+    })
+    return held
+  }
+
+  whenFailureIsSeen: (() => void) | undefined
   /** True once somebody awaited it or added a handler. */
   observed = false
   /** What it rejected with; undefined while it runs and when it fulfilled. */
@@ -21,6 +35,7 @@ export class StatementPromise<T> extends Promise<T> {
     rejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
   ): Promise<A | B> {
     this.observed = true
+    if (this.failure !== undefined) this.whenFailureIsSeen?.()
     return super.then(fulfilled, rejected)
   }
 

@@ -86,8 +86,8 @@ export interface Store extends AsyncDisposable {
   lockRows(...lock: Parameters<TransactionBase['lockRows']>): Promise<never>
 
   /**
-   * Lends the open transaction of your own library (a `pg` client, Kysely's or Drizzle's `tx`, an SQLite handle) to
-   * Holdfast for the length of `work`. What was published is written when `work` ends; your library commits.
+   * Runs `work` in the open transaction of your own library, which commits it. Most functions take that transaction
+   * directly. Use `join` for `tx.query` and `tx.lockRows`, or to name the store if the process has several.
    * @throws CONFIG_INVALID when the handle is of no known shape, or shows that no transaction is open
    */
   join<T>(handle: unknown, work: (tx: JoinedTransaction) => Promise<T>): Promise<T>

@@ -61,6 +61,13 @@ export interface OwnTransaction extends TransactionBase {
   /** 1 on the first run of the work function, then one more for each retry. */
   readonly attempt: number
 
+  /**
+   * The driver's connection, through which your own library writes in this transaction: docs/how-to/your-library.md.
+   * A transaction on it is a savepoint. Releasing or closing it does nothing. It refuses statements after the end.
+   */
+  // biome-ignore lint/suspicious/noExplicitAny: the type depends on the driver, and each library declares its own
+  readonly client: any
+
   /** A nested transaction, which is a savepoint: what it did vanishes when `work` throws, and the outer one goes on. */
   transaction<T>(work: (tx: OwnTransaction) => Promise<T>): Promise<T>
 
@@ -74,6 +81,21 @@ export interface JoinedTransaction extends TransactionBase {
 }
 
 export type Transaction = OwnTransaction | JoinedTransaction
+
+/** The object that a library passes to the callback of its transaction. Holdfast checks at run time that it is open. */
+export type LibraryTransaction =
+  | { readonly escapeIdentifier: unknown } // pg
+  | { readonly isTransaction: unknown } // Kysely
+  | { readonly rollback: unknown } // Drizzle, Knex, Sequelize
+  | { readonly $with: unknown } // Drizzle on tx.client
+  | { readonly withRepository: unknown } // TypeORM's EntityManager
+  | { readonly startTransaction: unknown } // TypeORM's QueryRunner
+  | { readonly getTransactionContext: unknown } // MikroORM
+  | { readonly $queryRawUnsafe: unknown } // Prisma
+  | { readonly prepare: unknown; readonly exec: unknown } // SQLite drivers
+
+/** An open transaction of Holdfast or of your own library. */
+export type AnyTransaction = Transaction | LibraryTransaction
 
 /** The user's own open transaction in a synchronous driver (node:sqlite, better-sqlite3, Drizzle over them). */
 export interface SyncTransaction {

@@ -2,10 +2,11 @@ import { isDeepStrictEqual } from 'node:util'
 import { type Backoff, backoffMs } from '../core/backoff.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { checkArguments, checkOptions, isCount, isFunction, isObject } from '../core/options.ts'
-import { isStoreOrTransaction } from '../store/arguments.ts'
+import { isStore } from '../store/arguments.ts'
+import { callIn } from '../store/call-in.ts'
 import type { SqlValue } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import type { Row, Transaction } from '../store/transaction.ts'
+import type { AnyTransaction, Row, Transaction } from '../store/transaction.ts'
 import {
   type Changes,
   checkRow,
@@ -85,19 +86,29 @@ const BACKOFF: Backoff = { baseMs: 2, capMs: 100 }
  * several times, so it must do nothing but decide; an empty object (or undefined) means that nothing is left to write.
  * @throws VERSION_CONFLICT after `attemptsMax` attempts; ROW_NOT_FOUND; errors of `merge`
  */
-export async function mergeVersioned<R extends object = Row>(
-  on: Store | Transaction,
+export function mergeVersioned<R extends object = Row>(
+  on: Store | AnyTransaction,
   table: string,
   key: Key,
   merge: (current: R, attempt: number) => Changes | undefined | Promise<Changes | undefined>,
   options: MergeOptions = {},
 ): Promise<Versioned<R>> {
-  checkArguments(
-    'mergeVersioned',
-    isStoreOrTransaction(on),
-    isFunction('merge', merge),
-    isObject('options', options),
+  if (isStore(on) === true) return mergeIn(on as Store, table, key, merge, options)
+  return callIn(
+    on as AnyTransaction,
+    { subject: 'mergeVersioned', store: 'dialect', hasCallback: true },
+    (open) => mergeIn<R>(open, table, key, merge, options),
   )
+}
+
+async function mergeIn<R extends object = Row>(
+  on: Store | Transaction,
+  table: string,
+  key: Key,
+  merge: (current: R, attempt: number) => Changes | undefined | Promise<Changes | undefined>,
+  options: MergeOptions,
+): Promise<Versioned<R>> {
+  checkArguments('mergeVersioned', isFunction('merge', merge), isObject('options', options))
   checkRow('mergeVersioned', table, key)
   const { attemptsMax = 10, signal, ...versionOptions } = options
   checkOptions(

@@ -1,8 +1,9 @@
 import { HoldfastError } from '../core/errors.ts'
 import { checkArguments, checkOptions, isName, isObject, optionsOf, show } from '../core/options.ts'
-import { isTransaction } from '../store/arguments.ts'
+import { stepsIn } from '../store/call-in.ts'
 import { type Sql, type SqlValue, sql } from '../store/sql.ts'
-import type { Row, Transaction } from '../store/transaction.ts'
+import { execute, query, type Steps } from '../store/steps.ts'
+import type { AnyTransaction, Row, Transaction } from '../store/transaction.ts'
 import { equalTo } from '../store/where.ts'
 
 /** A `bigint` for a counter, the database's own text for a timestamp. */
@@ -34,16 +35,27 @@ export interface Versioned<R extends object = Row> {
  * Reads one row with its version, without locking it. Undefined when no row has that key.
  * @throws CONFIG_INVALID when the key fits several rows, or the column is not there
  */
-export async function readVersioned<R extends object = Row>(
-  tx: Transaction,
+export function readVersioned<R extends object = Row>(
+  tx: AnyTransaction,
   table: string,
   key: Key,
   options: VersionOptions = {},
 ): Promise<Versioned<R> | undefined> {
-  checkArguments('readVersioned', isTransaction(tx))
+  return stepsIn(tx, { subject: 'readVersioned', store: 'dialect' }, (open) =>
+    read<R>(open, table, key, options),
+  )
+}
+
+function* read<R extends object = Row>(
+  tx: Transaction,
+  table: string,
+  key: Key,
+  options: VersionOptions,
+): Steps<Versioned<R> | undefined> {
   checkRow('readVersioned', table, key)
   const { column, kind } = resolveVersionOptions(options)
-  const rows = await tx.query<Row>(
+  const rows = yield* query<Row>(
+    tx,
     kind === 'counter'
       ? sql`select * from ${nameOf(table)} where ${equalTo(key)}`
       : sql`select *, cast(${sql.ident(column)} as text) as ${sql.ident(TEXT)} from ${nameOf(table)} where ${equalTo(key)}`,
@@ -64,15 +76,28 @@ export async function readVersioned<R extends object = Row>(
  * `store.transaction` retries.
  * @throws VERSION_CONFLICT with the version the row has now; CONFIG_INVALID when the key fits several rows
  */
-export async function updateVersioned(
-  tx: Transaction,
+export function updateVersioned(
+  tx: AnyTransaction,
   table: string,
   key: Key,
   expected: Version,
   changes: Changes,
   options: VersionOptions = {},
 ): Promise<Version> {
-  checkArguments('updateVersioned', isTransaction(tx), isObject('changes', changes))
+  return stepsIn(tx, { subject: 'updateVersioned', store: 'dialect' }, (open) =>
+    update(open, table, key, expected, changes, options),
+  )
+}
+
+function* update(
+  tx: Transaction,
+  table: string,
+  key: Key,
+  expected: Version,
+  changes: Changes,
+  options: VersionOptions,
+): Steps<Version> {
+  checkArguments('updateVersioned', isObject('changes', changes))
   checkRow('updateVersioned', table, key)
   const { column, kind } = resolveVersionOptions(options)
   checkExpected(expected, kind)
@@ -87,17 +112,13 @@ export async function updateVersioned(
   const assignments = [...Object.entries(changes), [column, next] as const].map(
     ([name, value]) => sql`${sql.ident(name)} = ${value}`,
   )
-  const changed = await tx.execute(
+  const changed = yield* execute(
+    tx,
     sql`update ${nameOf(table)} set ${sql.join(assignments)} where ${equalTo(key)} and ${sql.ident(column)} = ${expected}`,
   )
   if (changed === 1 && kind === 'counter') return next
   if (changed > 1) throw severalRows(table, changed)
-  const now = await readVersioned(
-    tx,
-    table,
-    changed === 1 ? { ...key, ...changedKey(key, changes) } : key,
-    options,
-  )
+  const now = yield* read(tx, table, changed === 1 ? { ...key, ...changedKey(key, changes) } : key, options)
   if (changed === 1 && now !== undefined) return now.version // as the database writes it
   throw new HoldfastError('VERSION_CONFLICT', { table, expected, actual: now?.version })
 }

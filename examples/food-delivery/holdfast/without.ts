@@ -45,6 +45,9 @@ export function eachStatementAlone(tx: OwnTransaction, breaks: () => void): OwnT
     store: tx.store,
     signal: tx.signal,
     attempt: tx.attempt,
+    get client() {
+      return tx.client
+    },
     query: alone(tx.query.bind(tx)) as OwnTransaction['query'],
     execute: alone(tx.execute.bind(tx)) as OwnTransaction['execute'],
     lockRows: alone(tx.lockRows.bind(tx)) as OwnTransaction['lockRows'],

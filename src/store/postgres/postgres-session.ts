@@ -1,10 +1,12 @@
 import { HoldfastError } from '../../core/errors.ts'
 import type { BeginOptions, Session, Statement, StatementResult } from '../engine.ts'
+import type { Loan } from '../loan.ts'
 import type { PreparedEnd } from '../prepared.ts'
 import { cancelStatement } from './postgres-cancel.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import type { Phase } from './postgres-errors.ts'
 import { sendTogether } from './postgres-flight.ts'
+import { LentClient } from './postgres-lent-client.ts'
 import { endPrepared } from './postgres-prepared.ts'
 import {
   type PgStatement,
@@ -28,6 +30,7 @@ export class PostgresSession extends PostgresStatements implements Session {
   #begun = false
   #stale = false
   #mayStand = false
+  lentFailure: unknown
 
   /** `leave` gives the turn at the pool to the next one. */
   constructor(
@@ -59,6 +62,30 @@ export class PostgresSession extends PostgresStatements implements Session {
     if (together === undefined) await this.#client.query(this.#beginText)
     this.#begun = true
     return together ?? this.#client.query(statement)
+  }
+
+  lend(loan: Loan): object {
+    return new LentClient(loan, this.#client, async (config, values) => {
+      try {
+        const [, result] = await Promise.all([
+          this.#begun || this.inTurn(() => this.#beginAlone()),
+          this.inTurn(async () => {
+            if (!this.#begun) throw new HoldfastError('TRANSACTION_ABORTED', undefined)
+            return this.#client.query(config, values)
+          }),
+        ])
+        if ([result].flat()[0]?.command !== 'ROLLBACK') this.lentFailure = undefined
+        return result
+      } catch (error) {
+        this.lentFailure ??= this.translate(error, 'statement')
+        throw error
+      }
+    })
+  }
+
+  async #beginAlone(): Promise<void> {
+    if (!this.#begun) await this.#client.query(this.#beginText)
+    this.#begun = true
   }
 
   get mayStand(): boolean {

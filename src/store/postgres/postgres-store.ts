@@ -4,12 +4,12 @@ import { type EntriesOf, flag, resolveOptions } from '../../core/option-schemas.
 import { checkArguments } from '../../core/options.ts'
 import { createStore, type StoreOptions, storeEntries } from '../create-store.ts'
 import type { BeginOptions, Engine, Session, Statements } from '../engine.ts'
-import { drizzleClient, isKysely, noTransaction, runOnKysely } from '../join.ts'
+import type { Link } from '../libraries/link.ts'
 import { poolOfStore } from '../pool-of.ts'
 import type { PreparedEngine } from '../prepared.ts'
 import type { Store } from '../store.ts'
 import { Turnstile } from '../turnstile.ts'
-import type { PgClientLike, PgPoolLike } from './postgres-client.ts'
+import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { postgresDialect } from './postgres-dialect.ts'
 import { translatePostgresError } from './postgres-errors.ts'
 import { postgresPrepared } from './postgres-prepared.ts'
@@ -99,30 +99,8 @@ class PostgresEngine implements Engine {
     return (this.#turns?.waiting ?? 0) + (this.#pool.waitingCount ?? 0)
   }
 
-  adopt(handle: unknown): Statements {
-    if (isKysely(handle)) {
-      if (!handle.isTransaction) throw noTransaction('Kysely')
-      return new PostgresStatements({ ...this.#options, prepare: false }, async ({ text, values }) => {
-        const { rows, changes } = await runOnKysely(handle, text, values)
-        return { rows, rowCount: changes, command: '' }
-      })
-    }
-    const client = (drizzleClient(handle) ?? handle) as PgClientLike
-    if (typeof client?.query !== 'function') {
-      throw new HoldfastError('CONFIG_INVALID', {
-        subject: 'join',
-        problems: ['the handle is neither a pg client nor a transaction of Kysely or Drizzle'],
-      })
-    }
-    if (isPool(client) || client.getTransactionStatus?.() === 'I') throw noTransaction('pg')
-    if (client.getTransactionStatus !== undefined)
-      return new PostgresStatements(this.#options, (statement) => client.query(statement))
-    let checked: Promise<void> | undefined
-    return new PostgresStatements(this.#options, async (statement) => {
-      checked ??= probeTransaction(client)
-      await checked
-      return client.query(statement)
-    })
+  adopt(send: Link['send']): Statements {
+    return new PostgresStatements(this.#options, (statement) => send(statement) as Promise<PgResultLike>)
   }
 
   adoptSync(): never {
@@ -133,18 +111,4 @@ class PostgresEngine implements Engine {
   async close(): Promise<void> {
     this.#closed = true
   }
-}
-
-/** Before pg 8.18 the driver does not tell whether a transaction is open; SAVEPOINT is refused outside of one. */
-async function probeTransaction(client: PgClientLike): Promise<void> {
-  try {
-    await client.query('savepoint holdfast_probe')
-    await client.query('release savepoint holdfast_probe')
-  } catch (error) {
-    throw (error as { code?: string }).code === '25P01' ? noTransaction('pg') : error
-  }
-}
-
-function isPool(handle: object): boolean {
-  return 'totalCount' in handle
 }

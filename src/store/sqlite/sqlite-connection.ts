@@ -1,6 +1,6 @@
 import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
 import type { Statement, StatementResult } from '../engine.ts'
-import { ownWords } from '../own-words.ts'
+import { returnsRows } from '../libraries/control.ts'
 import type { SqlValue } from '../sql.ts'
 import type { Row } from '../transaction.ts'
 import type { SqliteDatabaseLike, SqliteStatementLike } from './sqlite-client.ts'
@@ -85,11 +85,7 @@ function givesRows(statement: SqliteStatementLike, text: string): boolean {
   if (statement.reader !== undefined) return statement.reader
   if (statement.columns !== undefined) return statement.columns().length > 0
   // node:sqlite before Node 22.16 does not tell.
-  const bare = ownWords(text, 'sqlite').trimStart()
-  if (/\breturning\b/i.test(bare)) return true
-  if (/^with\b/i.test(bare))
-    return !/\b(?:insert\s+(?:or|into)|replace\s+into|update|delete\s+from)\b/i.test(bare)
-  return /^(?:select|values|pragma|explain)\b/i.test(bare)
+  return returnsRows(text, 'sqlite')
 }
 
 /** libsql takes a lone object, also null and a blob (which ends the process), for named parameters: hence a list. */
@@ -126,7 +122,7 @@ function refuse(position: number, message: string): never {
 }
 
 /** Integers come back as `number` where that is exact and as `bigint` beyond; driver extras beside the columns go. */
-function fromSqlite(row: unknown): Row {
+export function fromSqlite(row: unknown): Row {
   const plain: Row = {}
   for (const [column, value] of Object.entries(row as Row)) {
     if (typeof value === 'bigint' && isSafe(value)) plain[column] = Number(value)

@@ -1,6 +1,9 @@
 import type { Clock } from '../../core/clock.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
-import type { BeginOptions, Engine, Session, Statements, SyncStatements } from '../engine.ts'
+import { checkArguments } from '../../core/options.ts'
+import type { BeginOptions, Engine, Session, Statements, SyncMembership } from '../engine.ts'
+import { isSyncSqlite } from '../libraries/drivers.ts'
+import type { Link } from '../libraries/link.ts'
 import { Turnstile } from '../turnstile.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
 import { SqliteConnection } from './sqlite-connection.ts'
@@ -49,12 +52,17 @@ export class SqliteEngine implements Engine {
     return this.writers.waiting + this.readers.waiting
   }
 
-  adopt(handle: unknown): Statements {
-    return adoptSqlite(handle, this.options.prefix)
+  adopt(send: Link['send']): Statements {
+    return adoptSqlite(send, this.options.prefix)
   }
 
-  adoptSync(handle: unknown): SyncStatements {
-    return adoptSqliteSync(handle, this.options.prefix)
+  adoptSync(handle: unknown): SyncMembership {
+    checkArguments(
+      'joinSync',
+      isSyncSqlite(handle) ||
+        'the handle must be a synchronous SQLite connection, or a transaction of Drizzle on one',
+    )
+    return adoptSqliteSync(handle as SqliteDatabaseLike, this.options.prefix)
   }
 
   /** The connection that writes, if it is open. */

@@ -1,73 +1,107 @@
 import { HoldfastError } from '../../core/errors.ts'
-import type { LockRequest, Statement, StatementResult, Statements, SyncStatements } from '../engine.ts'
-import { drizzleClient, isKysely, noTransaction, runOnKysely } from '../join.ts'
-import type { Row } from '../transaction.ts'
+import type { Statement, StatementResult, Statements, SyncMembership } from '../engine.ts'
+import { outlived } from '../libraries/gate.ts'
+import { type Link, noTransaction } from '../libraries/link.ts'
+import { loans } from '../loan.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
-import { SqliteConnection, toSqlite } from './sqlite-connection.ts'
+import { fromSqlite, SqliteConnection, toSqlite } from './sqlite-connection.ts'
 import { translateSqliteError } from './sqlite-errors.ts'
 import { toLockStatement } from './sqlite-lock.ts'
 
-/** The open transaction of a driver's handle, of Kysely or of Drizzle. */
-export function adoptSqlite(handle: unknown, prefix: string): Statements {
-  if (isKysely(handle)) {
-    if (!handle.isTransaction) throw noTransaction('Kysely')
-    return new JoinedKysely(handle, prefix)
-  }
-  return new JoinedHandle(adoptHandle(handle, prefix))
-}
-
-export function adoptSqliteSync(handle: unknown, prefix: string): SyncStatements {
-  const connection = adoptHandle(handle, prefix)
-  return { runSync: (statement) => connection.run(statement) }
-}
-
-function adoptHandle(handle: unknown, prefix: string): SqliteConnection {
-  const db = (drizzleClient(handle) ?? handle) as SqliteDatabaseLike
-  if (typeof db?.prepare !== 'function' || typeof db.exec !== 'function') {
-    throw new HoldfastError('CONFIG_INVALID', {
-      subject: 'join',
-      problems: ['the handle is neither an SQLite connection nor a transaction of Kysely or Drizzle'],
-    })
-  }
-  if (!inTransaction(db)) throw noTransaction('SQLite')
-  return new SqliteConnection(db, prefix)
-}
-
-class JoinedHandle implements Statements {
-  readonly #connection: SqliteConnection
-
-  constructor(connection: SqliteConnection) {
-    this.#connection = connection
-  }
-
-  async run(statement: Statement): Promise<StatementResult> {
-    return this.#connection.run(statement)
-  }
-
-  async lockRows(request: LockRequest): Promise<Row[]> {
-    return (await this.run(toLockStatement(request))).rows
-  }
-}
-
-class JoinedKysely implements Statements {
-  readonly #transaction: Parameters<typeof runOnKysely>[0]
-  readonly #prefix: string
-
-  constructor(transaction: Parameters<typeof runOnKysely>[0], prefix: string) {
-    this.#transaction = transaction
-    this.#prefix = prefix
-  }
-
-  async run({ text, values }: Statement): Promise<StatementResult> {
+export function adoptSqlite(send: Link['send'], prefix: string): Statements {
+  return statementsOf(async ({ text, values }) => {
     try {
-      const { rows, changes } = await runOnKysely(this.#transaction, text, values.map(toSqlite))
-      return { rows: rows as Row[], changes }
+      const { rows, rowCount } = await send({ text, values: values.map(toSqlite) })
+      return { rows: rows.map(fromSqlite), changes: rowCount ?? 0 }
     } catch (error) {
-      throw translateSqliteError(error, this.#prefix)
+      throw translateSqliteError(error, prefix)
     }
+  })
+}
+
+function statementsOf(run: Statements['run']): Statements {
+  return { run, lockRows: async (request) => (await run(toLockStatement(request))).rows }
+}
+
+const connections = new WeakMap<object, { prefix: string; connection: SqliteConnection }>()
+let lastMarker = 0
+
+/**
+ * Registers one call in the transaction of a synchronous connection.
+ *
+ * Most calls finish before they return. A call that has to wait leaves a marker: a row of a temporary table that violates a
+ * deferred foreign key. SQLite refuses COMMIT while the marker exists, and a rollback removes it, which ends the call.
+ */
+export function adoptSqliteSync(db: SqliteDatabaseLike, prefix: string): SyncMembership {
+  if (!inTransaction(db)) throw noTransaction('SQLite')
+  const known = connections.get(db)
+  const connection = known?.prefix === prefix ? known.connection : new SqliteConnection(db, prefix)
+  if (connection !== known?.connection) connections.set(db, { prefix, connection })
+  const read = (text: string, ...values: number[]) => connection.run({ text, values, prepare: true }).rows
+  let marker: number | undefined
+
+  const isMarked = (id: number): boolean =>
+    read("select 1 from sqlite_temp_master where name = 'holdfast_call'").length > 0 &&
+    read('select 1 from temp.holdfast_call where id = ?', id).length > 0
+
+  function runSync(statement: Statement): StatementResult {
+    if (!inTransaction(db) || (marker !== undefined && !isMarked(marker))) throw outlived()
+    return connection.run(statement)
   }
 
-  async lockRows(request: LockRequest): Promise<Row[]> {
-    return (await this.run(toLockStatement(request))).rows
+  function leave(): void {
+    if (marker !== undefined && isOpen(db) && isMarked(marker))
+      read('delete from temp.holdfast_call where id = ?', marker)
   }
+
+  return {
+    statements: statementsOf(async (statement) => runSync(statement)),
+    runSync,
+    hold(promise) {
+      if (read('select foreign_keys from pragma_foreign_keys')[0]?.foreign_keys !== 1) {
+        throw new HoldfastError('UNSUPPORTED', {
+          reason: 'an asynchronous call on a synchronous SQLite connection needs "pragma foreign_keys = on"',
+        })
+      }
+      db.exec(
+        'create temp table if not exists holdfast_call (id integer primary key, unfinished integer references holdfast_call deferrable initially deferred)',
+      )
+      marker = ++lastMarker
+      read('insert into temp.holdfast_call values (?, 0)', marker)
+      promise.whenFailureIsSeen = leave
+    },
+    leave,
+    afterCommit(hook) {
+      const owner = loans.get(db)?.owner
+      if (owner === undefined) afterEnd(db, hook)
+      else owner.afterCommit(hook)
+    },
+  }
+}
+
+/** Some drivers throw, or end the process, if a closed connection is asked for its transaction. */
+function isOpen(db: SqliteDatabaseLike): boolean {
+  const { open, isOpen } = db as { open?: unknown; isOpen?: boolean }
+  return open !== false && isOpen !== false && inTransaction(db)
+}
+
+const END_POLL_MS = 5
+/** After this many polls the hooks run anyway. A connection may be in another transaction at each poll. */
+const END_POLLS_MAX = 200
+const waiting = new WeakMap<object, (() => void)[]>()
+
+/** The drivers do not report COMMIT. A synchronous transaction has ended by the next microtask. */
+function afterEnd(db: SqliteDatabaseLike, hook: () => void): void {
+  const hooks = waiting.get(db) ?? []
+  if (hooks.push(hook) > 1) return
+  waiting.set(db, hooks)
+  const poll = (polls: number): void => {
+    if (polls < END_POLLS_MAX && isOpen(db)) {
+      setTimeout(poll, END_POLL_MS, polls + 1).unref()
+      return
+    }
+    waiting.delete(db)
+    for (const each of hooks) each()
+  }
+  void Promise.resolve(0).then(poll)
 }

@@ -1,11 +1,13 @@
 import { HoldfastError } from '../../core/errors.ts'
 import { expiryOf } from '../deadline.ts'
 import type { BeginOptions, LockRequest, Session, Statement, StatementResult } from '../engine.ts'
+import { type Loan, NOT_BEGUN } from '../loan.ts'
 import type { Row } from '../transaction.ts'
 import { inTransaction } from './sqlite-client.ts'
 import type { SqliteConnection } from './sqlite-connection.ts'
 import type { SqliteEngine } from './sqlite-engine.ts'
 import { isBusy, isFull, translateSqliteError } from './sqlite-errors.ts'
+import { lendSqlite } from './sqlite-lent-client.ts'
 import { toLockStatement } from './sqlite-lock.ts'
 
 /** An open transaction: the connection it is on, and how to give that back. */
@@ -61,6 +63,12 @@ export class SqliteSession implements Session {
           )
     }
     return this.#runOpen(statement).rows
+  }
+
+  lend(loan: Loan): object {
+    this.#readyAtOnce()
+    if (this.#open === undefined) throw new HoldfastError('TRANSACTION_STATE', { reason: NOT_BEGUN })
+    return lendSqlite(this.#open.connection.db, loan)
   }
 
   commit(): void | Promise<void> {

@@ -1,0 +1,89 @@
+import { orAbort } from '../core/abort.ts'
+import { HoldfastError } from '../core/errors.ts'
+import { joinIn, requireTransaction } from '../store/call-in.ts'
+import { Deadline } from '../store/deadline.ts'
+import type { Store, Transaction } from '../store/index.ts'
+import { Turnstile } from '../store/turnstile.ts'
+import type { OpenTransaction } from './consumer-options.ts'
+import { waitForTurn } from './handler-turns.ts'
+
+/** One attempt: Holdfast writes through `tx`, and the handler receives `handle`. Both are the same transaction. */
+export type Attempt<T> = (tx: Transaction, handle: unknown, signal: AbortSignal) => Promise<T>
+
+const subject = 'the transaction option of a consumer'
+const sqliteWriters = new WeakMap<Store, Turnstile>()
+
+/**
+ * Runs an attempt in a transaction that the application opens. Resolves only if that transaction has committed, because the
+ * message is acknowledged next.
+ */
+export async function inApplicationTransaction<T>(
+  store: Store,
+  open: OpenTransaction<unknown>,
+  attempt: Attempt<T>,
+  { timeoutMs, signal: stopping }: { readonly timeoutMs: number; readonly signal: AbortSignal },
+): Promise<T> {
+  const leave = await writersTurn(store, stopping)
+  const deadline = new Deadline(
+    timeoutMs,
+    () => new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs }),
+    stopping,
+  )
+  const { signal } = deadline
+  let running: Promise<T> | undefined
+  let isCommitted = false
+
+  async function work(handle: unknown): Promise<T> {
+    signal.throwIfAborted()
+    const found = requireTransaction(subject, handle)
+    return joinIn(handle as object, found, { subject, store, hasCallback: true }, async (tx) => {
+      const result = await orAbort(attempt(tx, handle, signal), signal)
+      // Fails if the handler has caught the error of a statement. PostgreSQL would turn COMMIT into ROLLBACK silently.
+      await tx.query('select 1')
+      isCommitted = tx.isSync // a synchronous driver does not report COMMIT
+      tx.membership.afterCommit(() => {
+        isCommitted = true
+      })
+      return result
+    })
+  }
+
+  async function run(): Promise<void> {
+    try {
+      await open((handle) => {
+        running = work(handle)
+        running.catch(() => {}) // reported below
+        return running
+      })
+    } catch (cause) {
+      if (running !== undefined) throw cause
+      throw new HoldfastError(
+        'STORE_UNAVAILABLE',
+        { reason: `${subject} could not begin a transaction` },
+        { cause },
+      )
+    } finally {
+      leave?.()
+    }
+  }
+
+  try {
+    await orAbort(run(), signal)
+    const result = await running
+    if (isCommitted) return result as T
+    throw new HoldfastError('CONFIG_INVALID', {
+      subject,
+      problems: ['the transaction was not committed; call work in a new transaction, and return its promise'],
+    })
+  } finally {
+    deadline.clear()
+  }
+}
+
+/** Libraries share one SQLite connection among transactions, or block the process while they wait for the write lock. */
+async function writersTurn(store: Store, signal: AbortSignal): Promise<(() => void) | undefined> {
+  if (!store.dialect.singleWriter) return undefined
+  const turns = sqliteWriters.get(store) ?? new Turnstile(1)
+  sqliteWriters.set(store, turns)
+  return turns.tryEnter() ?? waitForTurn(turns, signal)
+}

@@ -1,0 +1,137 @@
+import { HoldfastError } from '../core/errors.ts'
+import { show } from '../core/options.ts'
+import { isTransaction } from './arguments.ts'
+import type { Engine } from './engine.ts'
+import { findTransaction } from './libraries/find.ts'
+import type { Found } from './libraries/link.ts'
+import { enterGate } from './libraries/membership.ts'
+import { loans } from './loan.ts'
+import { onlyStore, type StoreNeed } from './open-stores.ts'
+import { JoinedScope, Scope, SyncScope } from './scope.ts'
+import { StatementPromise } from './statement-promise.ts'
+import { runSteps, type Steps } from './steps.ts'
+import type { Store } from './store.ts'
+import type { AnyTransaction, SyncTransaction, Transaction } from './transaction.ts'
+
+/** The property of a store that holds its engine. */
+export const ENGINE = Symbol('engine')
+
+export interface CallOptions {
+  /** The name of the function, for errors. */
+  readonly subject: string
+  readonly store: Store | StoreNeed
+  /** The call runs application code, which may use the same transaction. */
+  readonly hasCallback?: boolean
+}
+
+type Body<Tx, T> = (tx: Tx) => T | Promise<T>
+
+/**
+ * Runs one public function in Holdfast's transaction or in that of a library.
+ *
+ * Guarantee: the transaction does not commit before the call has finished, or if it has failed unnoticed. In a library's
+ * transaction, an error before the first wait is thrown synchronously.
+ */
+export function callIn<T>(
+  given: AnyTransaction,
+  options: CallOptions,
+  body: Body<Transaction, T>,
+): Promise<T> {
+  if (given instanceof Scope) {
+    const run = () => body(given as Transaction)
+    return given.track(run, given instanceof JoinedScope && given.isSync)
+  }
+  if (isTransaction(given) === true) return (async () => body(given as Transaction))()
+  const found = requireTransaction(options.subject, given)
+  const loan = loans.get(found.client)
+  if (loan === undefined) return joinIn(given, found, options, body)
+  const { owner } = loan
+  // Queued writes would survive the rollback of a library's savepoint, so they are sent immediately there.
+  const joined = () => joinIn(given, found, { ...options, store: owner.store }, body)
+  return owner.track(loan.hasSavepoint ? joined : () => body(owner), true)
+}
+
+/** `callIn` for a function that also works in a synchronous transaction. */
+export function stepsIn<T>(
+  given: AnyTransaction,
+  options: CallOptions,
+  steps: (tx: Transaction) => Steps<T>,
+): Promise<T> {
+  return callIn(given, options, (tx) => runSteps(steps(tx)))
+}
+
+/** Runs `wake` after the COMMIT. In a library's transaction it may also run if the writes were rolled back. */
+export function wakeAfter(tx: Transaction | SyncTransaction, wake: () => void): void {
+  if (tx instanceof JoinedScope || tx instanceof SyncScope) tx.membership.afterCommit(wake)
+  else if (!tx.joined) tx.afterCommit(wake)
+}
+
+/** @throws CONFIG_INVALID; UNSUPPORTED */
+export function requireTransaction(subject: string, given: unknown): Found {
+  const found = findTransaction(given)
+  if (found !== undefined) return found
+  throw new HoldfastError('CONFIG_INVALID', {
+    subject,
+    problems: [
+      `tx must be the transaction that Holdfast, pg, Kysely, Drizzle, TypeORM, Knex, MikroORM, Sequelize, Prisma or an SQLite driver has open, got ${show(given)}`,
+    ],
+  })
+}
+
+/** The store of the running call with a callback. Calls inside the callback use the same one. */
+const enclosing = new WeakMap<object, Store>()
+
+export function joinIn<T>(
+  handle: object,
+  found: Found,
+  options: CallOptions,
+  body: Body<JoinedScope, T>,
+): Promise<T> {
+  const { subject, store: wanted, hasCallback = false } = options
+  const store =
+    typeof wanted === 'object' ? wanted : (enclosing.get(handle) ?? onlyStore(subject, found.dialect, wanted))
+  if (store.dialect.name !== found.dialect) {
+    const problems = [`the transaction is on ${found.dialect}, but the store is on ${store.dialect.name}`]
+    throw new HoldfastError('CONFIG_INVALID', { subject, problems })
+  }
+  const engine = (store as Store & { [ENGINE]: Engine })[ENGINE]
+  const membership =
+    found.link === undefined ? engine.adoptSync(found.client) : enterGate(engine, found.link(), hasCallback)
+  const scope = new JoinedScope(store, membership, hasCallback)
+  const encloses = hasCallback && typeof wanted === 'object' && !enclosing.has(handle)
+  if (encloses) enclosing.set(handle, store)
+
+  function end(): void {
+    scope.end()
+    if (encloses) enclosing.delete(handle)
+  }
+
+  async function finish(running: T | Promise<T>): Promise<T> {
+    try {
+      const result = await running
+      const last = scope.isFinished ? undefined : await scope.flush()
+      if (last !== undefined) await scope.runLast(last)
+      membership.leave()
+      return result
+    } finally {
+      end()
+      if (scope.busy) await scope.quiet()
+    }
+  }
+
+  try {
+    const running = body(scope)
+    if (typeof (running as Promise<T> | undefined)?.then !== 'function' && scope.isFinished) {
+      end()
+      membership.leave()
+      return Promise.resolve(running)
+    }
+    const promise = StatementPromise.of(finish(running))
+    membership.hold(promise)
+    return promise
+  } catch (error) {
+    end()
+    membership.leave()
+    throw error
+  }
+}

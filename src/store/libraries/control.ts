@@ -1,0 +1,48 @@
+import type { DialectName } from '../dialect.ts'
+import { ownWords } from '../own-words.ts'
+
+/** A statement that begins or ends a transaction or a savepoint. */
+export interface Control {
+  readonly kind: 'begin' | 'commit' | 'rollback' | 'savepoint' | 'release' | 'rollback-to'
+  /** The name of the savepoint. */
+  readonly name?: string | undefined
+  /** The text continues, and may begin or end another transaction. */
+  readonly hasMore?: boolean
+}
+
+const KINDS: readonly (readonly [Control['kind'], RegExp])[] = [
+  ['begin', /^\s*(?:begin|start\s+transaction)\b/i],
+  ['commit', /^\s*(?:commit(?!\s+prepared)|end|prepare\s+transaction)\b/i],
+  ['rollback-to', /^\s*rollback(?:\s+(?:work|transaction))?\s+to\b(?:\s+savepoint\b)?\W*([\w-]*)/i],
+  ['rollback', /^\s*(?:rollback(?!\s+prepared)|abort)\b/i],
+  ['savepoint', /^\s*savepoint\b\W*([\w-]*)/i],
+  ['release', /^\s*release\b(?:\s+savepoint\b)?\W*([\w-]*)/i],
+]
+const CANDIDATE = /^\s*(?:begin|start|commit|end|prepare|rollback|abort|savepoint|release|--|\/\*)|;\s*\S/i
+const WITH_BODY = /^\s*create\b[^;]*\b(?:trigger|function|procedure)\b/i
+
+/** Returns the first control statement of a text, or undefined if it has none. */
+export function controlOf(text: unknown, dialect: DialectName): Control | undefined {
+  if (typeof text !== 'string' || !CANDIDATE.test(text)) return undefined
+  const bare = /--|\/\*|;\s*\S/.test(text) ? ownWords(text, dialect) : text
+  if (WITH_BODY.test(bare)) return undefined
+  const statements = bare.split(';').filter((statement) => statement.trim() !== '')
+  const hasMore = statements.length > 1 || /\band\s+chain\b/i.test(bare)
+  for (const statement of statements) {
+    for (const [kind, pattern] of KINDS) {
+      const match = pattern.exec(statement)
+      if (match !== null) return { kind, name: match[1]?.toLowerCase(), hasMore }
+    }
+  }
+  return undefined
+}
+
+/** Decides from the text, for drivers that have one method for rows and another for counts. */
+export function returnsRows(text: string, dialect: DialectName): boolean {
+  if (/^insert\b/.test(text) && !/returning/i.test(text)) return false
+  const bare = ownWords(text, dialect).trimStart()
+  if (/\breturning\b/i.test(bare)) return true
+  if (/^with\b/i.test(bare))
+    return !/\b(?:insert\s+(?:or|into)|replace\s+into|(?<!(?:for|key)\s+)update|delete\s+from)\b/i.test(bare)
+  return /^(?:select|values|pragma|explain|show)\b/i.test(bare)
+}

@@ -1,0 +1,160 @@
+/** One function per library. `test/libraries` checks the fields that they read with the oldest and the newest version. */
+import type { DialectName } from '../dialect.ts'
+import { loans } from '../loan.ts'
+import { isPg, isSyncSqlite, ofDriver, sendToSqlite } from './drivers.ts'
+import type { Gate } from './gate.ts'
+import { type Found, type Link, noTransaction, unsupportedDriver } from './link.ts'
+import { ofPrisma } from './prisma.ts'
+import { type Foreign, watch } from './watch.ts'
+
+/**
+ * Returns the transaction behind an object of a library, or undefined if the object belongs to no known library.
+ * @throws CONFIG_INVALID if the object has no open transaction; UNSUPPORTED for an unknown driver
+ */
+export function findTransaction(handle: Foreign): Found | undefined {
+  if (Object(handle) !== handle) return undefined
+  // Prisma comes first, because its models are properties with any name.
+  if (typeof handle.$queryRawUnsafe === 'function') return ofPrisma(handle)
+  if (isPg(handle)) return ofDriver('pg', handle)
+  if (isSyncSqlite(handle)) return ofDriver('SQLite', handle)
+  if (typeof handle.getExecutor === 'function') return ofKysely(handle)
+  if (typeof handle.getTransactionContext === 'function') return ofMikroOrm(handle)
+  if (typeof handle.startTransaction === 'function') return ofTypeOrm(handle)
+  if (typeof handle.getRepository === 'function') return ofTypeOrm(handle.queryRunner)
+  if (typeof handle.client?.acquireConnection === 'function') return ofKnex(handle)
+  if (handle.session?.dialect !== undefined) return ofDrizzle(handle)
+  if (typeof (handle.sequelize ?? handle).getDialect === 'function') return ofSequelize(handle)
+  if ('totalCount' in handle) throw noTransaction('pg')
+  return undefined
+}
+
+function dialectOf(library: string, name: string): DialectName {
+  if (/^(?:postgres|pg$)/i.test(name)) return 'postgres'
+  if (/sqlite/i.test(name)) return 'sqlite'
+  throw unsupportedDriver(library)
+}
+
+function ofMikroOrm(em: Foreign): Found {
+  const found = findTransaction(em.getTransactionContext())
+  if (found === undefined) throw noTransaction('MikroORM')
+  return found
+}
+
+function ofTypeOrm(runner: Foreign): Found {
+  const library = 'TypeORM'
+  if (loans.has(runner?.databaseConnection)) return ofDriver(library, runner.databaseConnection)
+  if (!runner?.isTransactionActive || runner.isReleased) throw noTransaction(library)
+  const dialect = dialectOf(library, runner.driver.options.type)
+  if (dialect === 'postgres') return ofDriver(library, runner.databaseConnection)
+  const { gate } = watch(runner, 'query', dialect)
+  const send: Link['send'] = (statement) => sendToSqlite(runner.driver.databaseConnection, statement)
+  return { dialect, link: () => ({ library, gate, send }) }
+}
+
+function ofSequelize({ connection, finished, parent, sequelize }: Foreign): Found {
+  const library = 'Sequelize'
+  if (connection === undefined || finished) throw noTransaction(library)
+  if (parent) return ofSequelize(parent)
+  const dialect = dialectOf(library, sequelize.getDialect())
+  if (dialect === 'postgres') return ofDriver(library, connection)
+  const { gate } = watch(connection, 'all', dialect)
+  return {
+    dialect,
+    link: () => ({ library, gate, send: (statement) => sendToSqlite(connection, statement) }),
+  }
+}
+
+function ofKnex(trx: Foreign): Found {
+  const library = 'Knex'
+  if (!trx.isTransaction) throw noTransaction(library)
+  const dialect = dialectOf(library, trx.client.driverName)
+  // Each nested transaction has its own client.
+  const gateOf = ({ client, parentTransaction: parent }: Foreign): Gate =>
+    watch(client, '_query', dialect, { at: 1, shared: parent && gateOf(parent) }).gate
+  const gate = gateOf(trx)
+  if (trx.isCompleted() && !(gate.isHolding && !trx.parentTransaction)) throw noTransaction(library)
+  const send: Link['send'] = async (statement) => {
+    const connection = await trx.client.acquireConnection()
+    if (gate.state === 'idle' || (trx.isCompleted() && !gate.isHolding)) throw noTransaction(library)
+    return dialect === 'postgres' ? connection.query(statement) : sendToSqlite(connection, statement)
+  }
+  return { dialect, link: () => ({ library, gate, send }) }
+}
+
+const drizzleClasses = new WeakSet<object>()
+const endedDrizzle = new WeakSet<object>()
+
+function ofDrizzle(tx: Foreign): Found {
+  const { client } = tx.session
+  const isTransaction = typeof tx.rollback === 'function'
+  if (isTransaction ? endedDrizzle.has(tx) : !loans.has(client)) throw noTransaction('Drizzle')
+  const found = ofDriver('Drizzle', client)
+  if (isTransaction && found.dialect === 'postgres') noteEnds(Object.getPrototypeOf(tx))
+  return found
+}
+
+/** A Drizzle transaction does not record its end, and keeps its client after the pool has lent it to the next transaction. */
+function noteEnds(prototype: Foreign): void {
+  if (drizzleClasses.has(prototype)) return
+  drizzleClasses.add(prototype)
+  const { execute } = prototype
+  prototype.execute = function (this: Foreign, ...given: Foreign[]) {
+    const text = given[0]?.queryChunks?.[0]?.value?.[0]
+    const savepoint = `savepoint sp${this.nestedIndex}`
+    const result = execute.apply(this, given)
+    if (text === 'rollback' || text === `rollback to ${savepoint}`) endedDrizzle.add(this)
+    if (text !== 'commit' && text !== `release ${savepoint}`) return result
+    return result.finally(() => endedDrizzle.add(this))
+  }
+}
+
+const kyselyLinks = new WeakMap<object, Link>()
+
+function ofKysely(trx: Foreign): Found {
+  const library = 'Kysely'
+  if (!trx.isTransaction) throw noTransaction(library)
+  const executor = trx.getExecutor()
+  const { adapter } = executor
+  if (!adapter.supportsReturning) throw unsupportedDriver(library)
+  const dialect =
+    adapter.supportsTransactionalDdl && !/sqlite/i.test(adapter.constructor.name) ? 'postgres' : 'sqlite'
+
+  /** Kysely throws synchronously if the transaction has ended. */
+  function withConnection<T>(use: (connection: Foreign) => T): Promise<T> {
+    try {
+      return executor.provideConnection(async (connection: Foreign) => use(connection))
+    } catch {
+      throw noTransaction(library)
+    }
+  }
+
+  function linkTo(connection: Foreign): Link {
+    const { gate, direct } = watch(connection, 'executeQuery', dialect)
+    return {
+      library,
+      gate,
+      get isUncertain() {
+        return dialect === 'postgres' && gate.state === 'unknown'
+      },
+      // Bypasses the plugins, because one that renames columns would hide ours.
+      async send({ text, values }) {
+        const query = { kind: 'RawNode', sqlFragments: [text], parameters: [] }
+        const { rows = [], numAffectedRows } = await direct({
+          sql: text,
+          parameters: values,
+          query,
+          queryId: { queryId: 'holdfast' },
+        })
+        return { rows, rowCount: Number(numAffectedRows ?? rows.length) }
+      },
+    }
+  }
+
+  function link(): Link | Promise<Link> {
+    // The connection arrives synchronously, unless a statement of the application is running.
+    const arrived = withConnection((connection) => kyselyLinks.set(trx, linkTo(connection)))
+    arrived.catch(() => {})
+    return kyselyLinks.get(trx) ?? arrived.then(link, () => Promise.reject(noTransaction(library)))
+  }
+  return { dialect, link }
+}

@@ -1,0 +1,167 @@
+/**
+ * Ties Holdfast's calls to the transaction of a library in which they began.
+ *
+ * Without `await`, the library's COMMIT or ROLLBACK overtakes a call. The rest of the call would then run outside a
+ * transaction, or in the next one on that connection. So the library's control statements pass through a gate:
+ *
+ * - COMMIT waits for the calls in flight. If one of them fails, or has failed unnoticed, it rolls back and rejects.
+ * - ROLLBACK ends the calls. A statement is checked when it is sent, so none follows the ROLLBACK.
+ * - RELEASE waits for the calls that began inside the savepoint, and ROLLBACK TO ends them.
+ * - SAVEPOINT waits too, or its rollback would remove the writes of an earlier call. It does not wait for calls that run
+ *   application code, because that code may be the sender.
+ *
+ * If every call is awaited, no statement waits.
+ */
+import { systemClock } from '../../core/clock.ts'
+import { HoldfastError } from '../../core/errors.ts'
+import { within } from '../../core/timer.ts'
+import type { StatementPromise } from '../statement-promise.ts'
+import type { Control } from './control.ts'
+
+/** Ends the wait of a COMMIT that was sent from inside the call for which it waits. */
+const WAIT_MAX_MS = 30_000
+
+export interface Call {
+  readonly hasCallback: boolean
+  /** Savepoints that began after the call. */
+  savepoints?: Set<string | undefined>
+  promise?: StatementPromise<unknown>
+  /** The application tried to commit before the call had finished, so it has not waited for the result. */
+  isLate?: boolean
+}
+
+export class Gate {
+  /** Follows from the control statements that have passed. */
+  state: 'unknown' | 'open' | 'idle' = 'unknown'
+  /** Calls in flight, and failed calls. */
+  readonly calls = new Set<Call>()
+  #hooks: (() => void)[] = []
+  #held: Promise<unknown> | undefined
+  #tail: Promise<unknown> | undefined
+  #hasRolledBack = false
+
+  /** True while a statement of the library waits for calls. */
+  get isHolding(): boolean {
+    return this.#held !== undefined
+  }
+
+  afterCommit(hook: () => void): void {
+    this.#hooks.push(hook)
+  }
+
+  /** Sends the statements of all calls one at a time, in order. */
+  send<T>(call: Call, send: () => Promise<T>): Promise<T> {
+    const checked = () => (this.calls.has(call) ? send() : Promise.reject(outlived()))
+    const sent = this.#tail === undefined ? checked() : this.#tail.then(checked)
+    const done = (): void => {
+      if (this.#tail === tail) this.#tail = undefined
+    }
+    const tail = sent.then(done, done)
+    this.#tail = tail
+    return sent
+  }
+
+  /** Returns true if the library's statement can go to the driver unchanged. Otherwise call `pass`. */
+  tryPass(control: Control | undefined): boolean {
+    if (control === undefined) return this.#held === undefined || this.#hasCallback()
+    if (this.#held !== undefined || this.#hasRolledBack || this.calls.size + this.#hooks.length > 0)
+      return false
+    this.#note(control)
+    return true
+  }
+
+  pass(
+    control: Control | undefined,
+    send: () => Promise<unknown>,
+    rollBack: () => Promise<unknown>,
+  ): Promise<unknown> {
+    const kind = control?.kind
+    if (this.#held !== undefined && (kind === 'begin' || !this.#hasCallback()))
+      return this.#held.then(() => this.pass(control, send, rollBack))
+    if (control === undefined) return send()
+    if (this.#awaitedBy(control).length === 0) return this.#forward(control, send, rollBack)
+    const previous = this.#held
+    const passed = within(systemClock, WAIT_MAX_MS, this.#settle(control), outlived).then(
+      () => this.#forward(control, send, rollBack),
+      (error) => (kind === 'commit' ? this.#refuse(error, rollBack) : Promise.reject(error)),
+    )
+    const done = (): void => {
+      if (this.#held === held) this.#held = undefined
+    }
+    const held: Promise<unknown> = Promise.allSettled([previous, passed]).then(done)
+    this.#held = held
+    return passed
+  }
+
+  #hasCallback(): boolean {
+    return [...this.calls].some((call) => call.hasCallback && call.promise?.failure === undefined)
+  }
+
+  #awaitedBy({ kind, name }: Control): Call[] {
+    return [...this.calls].filter(
+      ({ promise, savepoints, hasCallback }) =>
+        promise?.failure === undefined &&
+        (kind === 'commit' ||
+          (kind === 'release' && !savepoints?.has(name)) ||
+          (kind === 'savepoint' && !hasCallback)),
+    )
+  }
+
+  async #settle(control: Control): Promise<void> {
+    for (let calls = this.#awaitedBy(control); calls.length > 0; calls = this.#awaitedBy(control)) {
+      for (const call of calls) call.isLate ||= control.kind !== 'savepoint'
+      await Promise.all(calls.map((call) => call.promise?.settled()))
+      // A function that was not awaited may follow its first call with a second one.
+      await new Promise(setImmediate)
+      if (this.state === 'idle') throw outlived()
+    }
+  }
+
+  async #forward(
+    control: Control,
+    send: () => Promise<unknown>,
+    rollBack: () => Promise<unknown>,
+  ): Promise<unknown> {
+    // SQLite rejects a second ROLLBACK, and that error would hide the reason for the first.
+    const isRepeated = this.#hasRolledBack && control.kind === 'rollback'
+    const hooks = control.kind === 'commit' ? this.#hooks : []
+    if (control.kind === 'commit') {
+      for (const { promise, isLate } of this.calls)
+        if (promise?.failure && (isLate || !promise.observed))
+          return this.#refuse(promise.failure.error, rollBack)
+    }
+    this.#note(control)
+    const result = await (isRepeated ? send().catch(() => {}) : send())
+    // After a failed statement PostgreSQL answers COMMIT with ROLLBACK, without an error.
+    if ((result as { command?: string } | undefined)?.command !== 'ROLLBACK') for (const hook of hooks) hook()
+    return result
+  }
+
+  async #refuse(error: unknown, rollBack: () => Promise<unknown>): Promise<never> {
+    this.#note({ kind: 'rollback' })
+    this.#hasRolledBack = true
+    await rollBack().catch(() => {}) // it fails if the transaction has ended already
+    throw error
+  }
+
+  #note({ kind, name, hasMore }: Control): void {
+    this.#hasRolledBack = false
+    if (kind === 'begin') this.state = 'open'
+    if (kind === 'commit' || kind === 'rollback') {
+      this.state = 'idle'
+      this.calls.clear()
+      this.#hooks = []
+    }
+    if (hasMore) this.state = 'unknown'
+    for (const call of this.calls) {
+      if (kind === 'savepoint') call.savepoints = (call.savepoints ?? new Set()).add(name)
+      if (kind === 'rollback-to' && !call.savepoints?.has(name)) this.calls.delete(call)
+    }
+  }
+}
+
+export function outlived(): HoldfastError<'TRANSACTION_STATE'> {
+  return new HoldfastError('TRANSACTION_STATE', {
+    reason: 'the transaction ended before the call had finished; await the call inside the transaction',
+  })
+}

@@ -1,0 +1,62 @@
+import type { Engine, Membership } from '../engine.ts'
+import { loans } from '../loan.ts'
+import type { StatementPromise } from '../statement-promise.ts'
+import type { Call } from './gate.ts'
+import { type Link, noTransaction } from './link.ts'
+
+/** Registers one call at the gate of a library's transaction. */
+export function enterGate(engine: Engine, linking: Link | Promise<Link>, hasCallback: boolean): Membership {
+  const call: Call = { hasCallback }
+  let link: Link | undefined
+  let hasLeft = false
+
+  function enter(found: Link): void {
+    if (found.gate.state === 'idle') throw noTransaction(found.library)
+    link = found
+    if (!hasLeft) found.gate.calls.add(call)
+  }
+
+  const entered = linking instanceof Promise ? linking.then(enter) : void enter(linking)
+  entered?.catch(() => {}) // the first statement reports it
+
+  const send: Link['send'] = async (statement) => {
+    if (link === undefined) await entered
+    const open = link as Link
+    const { gate } = open
+    // Each call queues both turns together, so that the calls keep their order.
+    const probed =
+      open.isUncertain && gate.state === 'unknown' ? gate.send(call, () => probe(open)) : undefined
+    if (probed === undefined) return gate.send(call, () => open.send(statement))
+    const sent = gate.send(call, () =>
+      gate.state === 'open'
+        ? open.send(statement)
+        : probed.then(() => Promise.reject(noTransaction(open.library))),
+    )
+    return (await Promise.all([probed, sent]))[1]
+  }
+
+  return {
+    statements: engine.adopt(send),
+    hold(promise: StatementPromise<unknown>) {
+      call.promise = promise
+    },
+    leave() {
+      hasLeft = true
+      link?.gate.calls.delete(call)
+    },
+    afterCommit(hook) {
+      ;(loans.get(link?.client)?.owner ?? link?.gate)?.afterCommit(hook)
+    },
+  }
+}
+
+/** PostgreSQL refuses SAVEPOINT outside a transaction. A connection needs this once, because the gate then sees each BEGIN. */
+async function probe({ gate, send, library }: Link): Promise<void> {
+  if (gate.state !== 'unknown') return
+  try {
+    await send({ text: 'savepoint holdfast_probe; release savepoint holdfast_probe', values: [] })
+    if (gate.state === 'unknown') gate.state = 'open'
+  } catch (error) {
+    throw (error as { code?: string }).code === '25P01' ? noTransaction(library) : error
+  }
+}

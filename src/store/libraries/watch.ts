@@ -1,0 +1,75 @@
+import { COMPANIONS } from '../../core/companions.ts'
+import type { DialectName } from '../dialect.ts'
+import { controlOf } from './control.ts'
+import { Gate } from './gate.ts'
+
+// biome-ignore lint/suspicious/noExplicitAny: Holdfast imports no library, and reads fields that their types do not declare
+export type Foreign = any
+
+export interface Watched {
+  readonly gate: Gate
+  /** Calls the method without the gate. */
+  readonly direct: (...given: unknown[]) => Foreign
+}
+
+const watched = new WeakMap<object, Watched & { readonly wrapper: unknown }>()
+
+/**
+ * Passes the statements of one method of one object through a gate. The method returns a promise, or takes a callback last.
+ * Its argument number `at` is the text, or an object with `text` or `sql`.
+ */
+export function watch(
+  target: Foreign,
+  method: string,
+  dialect: DialectName,
+  { at = 0, shared }: { at?: number; shared?: Gate | undefined } = {},
+): Watched {
+  const known = watched.get(target)
+  if (known !== undefined && known.wrapper === target[method]) return known
+  const gate = shared ?? known?.gate ?? new Gate()
+  // The application has replaced the method, so the gate may have missed statements.
+  if (known !== undefined) gate.state = 'unknown'
+  const own = Object.hasOwn(target, method) ? target[method] : undefined
+  // Reads the prototype each time, because instrumentation may change it later.
+  const direct = (...given: unknown[]) => (own ?? Object.getPrototypeOf(target)[method]).apply(target, given)
+
+  function wrapper(...given: Foreign[]): unknown {
+    if (watched.get(target)?.wrapper !== wrapper) return direct(...given)
+    const statement = given[at]
+    if (typeof statement?.submit === 'function') {
+      if (statement[COMPANIONS] !== undefined) gate.state = 'unknown'
+      return direct(...given)
+    }
+    const control = controlOf(statement?.text ?? statement?.sql ?? statement, dialect)
+    if (gate.tryPass(control)) return direct(...given)
+    const callback = typeof given.at(-1) === 'function' ? given.pop() : undefined
+    let receiver: unknown
+    const send = async (values: unknown[]): Promise<unknown> => {
+      if (callback === undefined) return direct(...values)
+      return new Promise((resolve, reject) => {
+        direct(...values, function (this: unknown, error: unknown, result: unknown) {
+          receiver = this
+          if (error) reject(error)
+          else resolve(result)
+        })
+      })
+    }
+    const passed = gate.pass(
+      control,
+      () => send(given),
+      () =>
+        send(given.with(at, statement.sql === undefined ? 'rollback' : { ...statement, sql: 'rollback' })),
+    )
+    if (callback === undefined) return passed
+    passed.then(
+      (result) => callback.call(receiver, null, result),
+      (error) => callback.call(receiver, error),
+    )
+    return undefined
+  }
+
+  const made = { gate, direct, wrapper }
+  watched.set(target, made)
+  target[method] = wrapper
+  return made
+}

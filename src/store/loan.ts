@@ -1,0 +1,54 @@
+import { HoldfastError } from '../core/errors.ts'
+import { controlOf } from './libraries/control.ts'
+import type { OwnScope } from './scope.ts'
+import { refuseTransactionControl } from './transaction-control.ts'
+
+/** The loan behind each `tx.client`. */
+export const loans = new WeakMap<object, Loan>()
+
+/** The reason of the error that makes `store.transaction` run the work again, with BEGIN sent first. */
+export const NOT_BEGUN =
+  'tx.client needs the write lock of SQLite; await a statement first, such as tx.query("select 1")'
+
+const PLAIN =
+  /^\s*(?:begin|start|commit|end|rollback|abort)(?:\s+(?:deferred|immediate|exclusive))?(?:\s+(?:work|transaction))?[\s;]*$/i
+const SAVEPOINT = 'savepoint holdfast_client'
+
+/** The use of Holdfast's transaction by a library, through `tx.client`. A transaction of the library becomes a savepoint. */
+export class Loan {
+  readonly owner: OwnScope
+  /** The library has sent BEGIN, and neither COMMIT nor ROLLBACK since. */
+  hasBegun = false
+  #hasOwnSavepoints = false
+
+  constructor(owner: OwnScope) {
+    this.owner = owner
+  }
+
+  get hasSavepoint(): boolean {
+    return this.hasBegun || this.#hasOwnSavepoints
+  }
+
+  /** Returns the text that replaces BEGIN, COMMIT or ROLLBACK, or undefined for other statements. @throws UNSUPPORTED */
+  replace(text: string): string | undefined {
+    const control = controlOf(text, this.owner.store.dialect.name)
+    if (control === undefined) return undefined
+    const { kind, name, hasMore } = control
+    if (name !== undefined) {
+      if (hasMore) refuseTransactionControl(text, this.owner.store.dialect.name)
+      this.#hasOwnSavepoints = true
+      return undefined
+    }
+    if (!PLAIN.test(text) || this.hasBegun === (kind === 'begin')) {
+      const error = new HoldfastError('UNSUPPORTED', {
+        reason:
+          'a transaction on tx.client is a savepoint: it needs its own BEGIN, cannot have options, and cannot overlap with another one',
+      })
+      this.owner.doom(error)
+      throw error
+    }
+    this.hasBegun = kind === 'begin'
+    if (kind === 'begin') return SAVEPOINT
+    return kind === 'commit' ? `release ${SAVEPOINT}` : `rollback to ${SAVEPOINT}; release ${SAVEPOINT}`
+  }
+}

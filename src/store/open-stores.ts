@@ -1,0 +1,42 @@
+import { HoldfastError } from '../core/errors.ts'
+import type { DialectName } from './dialect.ts'
+import { poolOfStore } from './pool-of.ts'
+import { compileSql } from './sql.ts'
+import type { Store } from './store.ts'
+
+/** The part of a store on which a function depends. Stores that agree in this part are interchangeable. */
+export type StoreNeed = 'dialect' | 'tables' | 'database'
+
+const open = new Set<WeakRef<Store>>()
+const collected = new FinalizationRegistry<WeakRef<Store>>((ref) => open.delete(ref))
+
+/** Returns the function that removes the store. */
+export function addOpenStore(store: Store): () => void {
+  const ref = new WeakRef(store)
+  open.add(ref)
+  collected.register(store, ref)
+  return () => void open.delete(ref)
+}
+
+/** Returns the store for a function that receives only a library's transaction. Never guesses. @throws CONFIG_INVALID */
+export function onlyStore(subject: string, dialect: DialectName, need: StoreNeed): Store {
+  const [first, ...others] = [...open]
+    .flatMap((ref) => ref.deref() ?? [])
+    .filter((store) => store.dialect.name === dialect)
+  if (first !== undefined && others.every((other) => agree(first, other, need))) return first
+  throw new HoldfastError('CONFIG_INVALID', {
+    subject,
+    problems: [
+      first === undefined
+        ? `this process has no open ${dialect} store; create one first`
+        : 'this process has several stores; name one with store.join(transaction, (tx) => …), and pass that tx',
+    ],
+  })
+}
+
+function agree(a: Store, b: Store, need: StoreNeed): boolean {
+  if (need === 'dialect') return true
+  const tables = (store: Store) => compileSql(store.table('fence'), store.dialect).text
+  const database = (store: Store) => poolOfStore.get(store) ?? store
+  return tables(a) === tables(b) && (need === 'tables' || database(a) === database(b))
+}

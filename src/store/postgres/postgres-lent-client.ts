@@ -1,0 +1,68 @@
+import { EventEmitter } from 'node:events'
+import { HoldfastError } from '../../core/errors.ts'
+import type { Foreign } from '../libraries/watch.ts'
+import type { Loan } from '../loan.ts'
+
+type Send = (config: unknown, values?: unknown) => Promise<unknown>
+
+/**
+ * `tx.client` on PostgreSQL: a `pg` client, and a pool of this one client. Results and errors are those of the driver.
+ * Statements wait in the transaction's queue, so they follow its BEGIN and never reach the connection after its end.
+ */
+export class LentClient extends EventEmitter {
+  readonly readyForQuery = true
+  readonly #loan: Loan
+  readonly #client: Foreign
+  readonly #send: Send
+
+  constructor(loan: Loan, client: Foreign, send: Send) {
+    super()
+    this.#loan = loan
+    this.#client = client
+    this.#send = send
+  }
+
+  query(config: Foreign, ...rest: Foreign[]): Promise<unknown> | undefined {
+    if (typeof config?.submit === 'function')
+      throw new HoldfastError('UNSUPPORTED', {
+        reason: 'tx.client cannot run streams; use DECLARE and FETCH',
+      })
+    const callback = typeof rest.at(-1) === 'function' ? rest.pop() : config?.callback
+    const sent = this.#loan.owner.statement(() => {
+      const replaced = this.#loan.replace(config?.text ?? config)
+      if (replaced === undefined)
+        return this.#send(config?.callback ? { ...config, callback: undefined } : config, rest[0])
+      return this.#send(replaced).then(
+        (result) => (Array.isArray(result) ? result[0] : result),
+        (error) => {
+          this.#loan.hasBegun = true // the library's ROLLBACK follows
+          throw error
+        },
+      )
+    })
+    if (callback === undefined) return sent
+    sent.then((result) => callback(null, result), callback)
+    return undefined
+  }
+
+  getTransactionStatus(): string {
+    return 'T'
+  }
+
+  escapeIdentifier(text: string): string {
+    return this.#client.escapeIdentifier(text)
+  }
+
+  escapeLiteral(text: string): string {
+    return this.#client.escapeLiteral(text)
+  }
+
+  async connect(): Promise<this> {
+    return this
+  }
+
+  /** Does nothing, like `end`: Holdfast owns the connection. */
+  release(): void {}
+
+  async end(): Promise<void> {}
+}

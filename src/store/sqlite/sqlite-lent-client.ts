@@ -1,0 +1,66 @@
+import { HoldfastError } from '../../core/errors.ts'
+import { controlOf } from '../libraries/control.ts'
+import type { Foreign } from '../libraries/watch.ts'
+import type { Loan } from '../loan.ts'
+import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
+
+/** Returns `tx.client` on SQLite: the driver's connection, whose methods and statements work only during the transaction. */
+export function lendSqlite(db: SqliteDatabaseLike, loan: Loan): object {
+  function checked<T>(use: () => T): T {
+    loan.owner.assertOpen()
+    if (!inTransaction(db)) throw new HoldfastError('TRANSACTION_ABORTED', undefined)
+    try {
+      return use()
+    } catch (error) {
+      // Some errors make SQLite roll back. Later statements would commit by themselves.
+      if (!inTransaction(db)) loan.owner.doom(error)
+      throw error
+    }
+  }
+
+  function guard(target: Foreign, replaced: Foreign = {}): object {
+    const proxy: object = new Proxy(target, {
+      get(_, name) {
+        if (Object.hasOwn(replaced, name)) return replaced[name]
+        const value = target[name]
+        if (typeof value !== 'function' || name === 'constructor') return value
+        return (...given: unknown[]) => {
+          const result = checked(() => value.apply(target, given))
+          return result === target ? proxy : result
+        }
+      },
+    })
+    return proxy
+  }
+
+  function exec(text: string) {
+    checked(() => db.exec(loan.replace(text) ?? text))
+    return { changes: 0, lastInsertRowid: 0 }
+  }
+
+  function prepare(text: string): object {
+    if (controlOf(text, 'sqlite') === undefined) return guard(checked(() => db.prepare(text)))
+    return { reader: false, run: () => exec(text) }
+  }
+
+  function transaction(work: (...given: unknown[]) => unknown) {
+    function run(this: unknown, ...given: unknown[]): unknown {
+      exec('savepoint holdfast_function')
+      try {
+        const result = work.apply(this, given)
+        if (!(result instanceof Promise)) return result
+        throw new HoldfastError('UNSUPPORTED', {
+          reason: 'the function of an SQLite transaction must be synchronous',
+        })
+      } catch (error) {
+        exec('rollback to holdfast_function')
+        throw error
+      } finally {
+        exec('release holdfast_function')
+      }
+    }
+    return Object.assign(run, { deferred: run, immediate: run, exclusive: run })
+  }
+
+  return guard(db, { exec, prepare, transaction, close() {}, inTransaction: true })
+}

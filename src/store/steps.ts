@@ -1,0 +1,38 @@
+/**
+ * Code that runs in synchronous and in asynchronous transactions.
+ *
+ * The callback of a synchronous SQLite transaction cannot await, so a call must finish, or throw, before it returns. Such a
+ * call is a generator in which `yield* wait(x)` replaces `await x`. It pauses only if `x` is a promise.
+ */
+import { JoinedScope } from './scope.ts'
+import type { Sql } from './sql.ts'
+import type { Row, Transaction } from './transaction.ts'
+
+export type Steps<T> = Generator<PromiseLike<unknown>, T, unknown>
+
+/** Returns a promise only if a step had to wait. Throws synchronously until then. */
+export function runSteps<T>(steps: Steps<T>): T | Promise<T> {
+  const next = (step: IteratorResult<PromiseLike<unknown>, T>): T | Promise<T> =>
+    step.done
+      ? step.value
+      : (step.value instanceof Promise ? step.value : Promise.resolve(step.value)).then(
+          (value) => next(steps.next(value)),
+          (error) => next(steps.throw(error)),
+        )
+  return next(steps.next())
+}
+
+export function* wait<T>(value: T | PromiseLike<T>): Steps<T> {
+  const isPromise = typeof (value as PromiseLike<T> | undefined)?.then === 'function'
+  return (isPromise ? yield value as PromiseLike<T> : value) as T
+}
+
+export function* query<R extends object = Row>(tx: Transaction, statement: Sql): Steps<R[]> {
+  const result = tx instanceof JoinedScope ? tx.tryRunSync(statement) : undefined
+  return (result?.rows ?? (yield tx.query(statement))) as R[]
+}
+
+export function* execute(tx: Transaction, statement: Sql): Steps<number> {
+  const result = tx instanceof JoinedScope ? tx.tryRunSync(statement) : undefined
+  return (result?.changes ?? (yield tx.execute(statement))) as number
+}
