@@ -8,7 +8,7 @@ import { enterGate } from './libraries/membership.ts'
 import { loans } from './loan.ts'
 import { onlyStore, type StoreNeed } from './open-stores.ts'
 import { JoinedScope, Scope, SyncScope } from './scope.ts'
-import { StatementPromise } from './statement-promise.ts'
+import { finished, StatementPromise, unwrap } from './statement-promise.ts'
 import { runSteps, type Steps } from './steps.ts'
 import type { Store } from './store.ts'
 import type { AnyTransaction, SyncTransaction, Transaction } from './transaction.ts'
@@ -120,11 +120,11 @@ export function joinIn<T>(
   }
 
   try {
-    const running = body(scope)
+    const running = unwrap(body(scope))
     if (typeof (running as Promise<T> | undefined)?.then !== 'function' && scope.isFinished) {
       end()
       membership.leave()
-      return Promise.resolve(running)
+      return finished(running as T)
     }
     const promise = StatementPromise.of(finish(running))
     membership.hold(promise)

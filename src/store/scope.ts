@@ -4,7 +4,7 @@ import type { Membership, Session, Statement, StatementResult, Statements, SyncM
 import { Loan, loans } from './loan.ts'
 import { lockRequest } from './lock-request.ts'
 import type { Sql, SqlValue } from './sql.ts'
-import { StatementPromise } from './statement-promise.ts'
+import { finished, StatementPromise, unwrap } from './statement-promise.ts'
 import type { Store } from './store.ts'
 import { toStatement } from './to-statement.ts'
 import type {
@@ -78,7 +78,8 @@ export abstract class Scope implements TransactionBase {
   track<T>(call: () => T | Promise<T>, throwsSynchronously: boolean): Promise<T> {
     let running: T | Promise<T>
     try {
-      running = call()
+      running = unwrap(call())
+      if (throwsSynchronously && !(running instanceof Promise)) return finished(running)
     } catch (error) {
       if (throwsSynchronously) throw error
       running = Promise.reject(error)

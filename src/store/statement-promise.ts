@@ -45,4 +45,18 @@ export class StatementPromise<T> extends Promise<T> {
   }
 }
 
+const results = new WeakMap<object, unknown>()
+
+/** Returns the promise of a call that has finished synchronously. An enclosing call need not wait for it. */
+export function finished<T>(result: T): Promise<T> {
+  const promise = Promise.resolve(result)
+  results.set(promise, result)
+  return promise
+}
+
+/** Returns the result of a promise of `finished`, and any other value unchanged. */
+export function unwrap<V>(value: V): V | Awaited<V> {
+  return results.has(value as object) ? (results.get(value as object) as Awaited<V>) : value
+}
+
 function nothing(): void {}

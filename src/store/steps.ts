@@ -4,8 +4,10 @@
  * The callback of a synchronous SQLite transaction cannot await, so a call must finish, or throw, before it returns. Such a
  * call is a generator in which `yield* wait(x)` replaces `await x`. It pauses only if `x` is a promise.
  */
+
 import { JoinedScope } from './scope.ts'
 import type { Sql } from './sql.ts'
+import { unwrap } from './statement-promise.ts'
 import type { Row, Transaction } from './transaction.ts'
 
 export type Steps<T> = Generator<PromiseLike<unknown>, T, unknown>
@@ -22,7 +24,8 @@ export function runSteps<T>(steps: Steps<T>): T | Promise<T> {
   return next(steps.next())
 }
 
-export function* wait<T>(value: T | PromiseLike<T>): Steps<T> {
+export function* wait<T>(given: T | PromiseLike<T>): Steps<T> {
+  const value = unwrap(given)
   const isPromise = typeof (value as PromiseLike<T> | undefined)?.then === 'function'
   return (isPromise ? yield value as PromiseLike<T> : value) as T
 }

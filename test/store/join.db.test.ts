@@ -180,12 +180,12 @@ describe('join on PostgreSQL', () => {
 
   it('a client of an older pg, which does not tell its state, is asked', async () => {
     const client = await database.pool.connect()
-    const old = { query: client.query.bind(client) }
+    const old = { query: client.query.bind(client), escapeIdentifier: client.escapeIdentifier }
     const failed = store.join(old, publish)
     await expect(failed).rejects.toThrow(/no transaction is open on the pg handle/)
-    await client.query('begin')
+    await old.query('begin')
     await store.join(old, publish)
-    await client.query('commit')
+    await old.query('commit')
     client.release()
     expect(await stored()).toEqual([0, 3])
   })

@@ -1,3 +1,4 @@
+import type { Transaction } from 'holdfast'
 import type { Participant, StepCall, StepContext } from 'holdfast/participant'
 
 /** The mechanisms of which one may be taken out, to see what it was there for. */
@@ -30,7 +31,10 @@ function forgetful(participant: Participant): Participant {
   })
   return {
     ...participant,
-    run: async (tx, call, work) => ({ kind: 'done', result: await work(contextOf(call, tx.signal)) }),
+    run: async (tx, call, work) => ({
+      kind: 'done',
+      result: await work(contextOf(call, (tx as Transaction).signal)),
+    }),
     transaction: (call, work, options) =>
       participant.store.transaction(
         async (tx) => ({ kind: 'done', result: await work(tx, contextOf(call, tx.signal)) }),

@@ -35,25 +35,11 @@ export function ofDriver(library: string, client: Foreign): Found {
   }
 }
 
-/** Runs a statement on a connection of `better-sqlite3` or `sqlite3`. */
+/** Runs a statement on a connection of `better-sqlite3`. */
 export async function sendToSqlite(db: Foreign, { text, values }: DriverStatement): Promise<DriverResult> {
-  if (isSyncSqlite(db)) {
-    if (db.inTransaction === false) throw noTransaction('SQLite')
-    const statement = db.prepare(text)
-    if (!returnsRows(text, 'sqlite')) return { rows: [], rowCount: statement.run(values).changes }
-    const rows = statement.safeIntegers(true).all(values)
-    return { rows, rowCount: rows.length }
-  }
-  // sqlite3 cannot bind a bigint. An integer column converts the text exactly.
-  const bound = values.map((value) => {
-    if (typeof value !== 'bigint') return value
-    return Number.isSafeInteger(Number(value)) ? Number(value) : String(value)
-  })
-  const method = Object.getPrototypeOf(db)[returnsRows(text, 'sqlite') ? 'all' : 'run']
-  return new Promise((resolve, reject) => {
-    method.call(db, text, bound, function (this: Foreign, error: unknown, rows?: unknown[]) {
-      if (error) reject(error)
-      else resolve({ rows: rows ?? [], rowCount: rows?.length ?? this.changes })
-    })
-  })
+  if (!db.inTransaction) throw noTransaction('SQLite')
+  const statement = db.prepare(text)
+  if (!returnsRows(text, 'sqlite')) return { rows: [], rowCount: statement.run(values).changes }
+  const rows = statement.safeIntegers(true).all(values)
+  return { rows, rowCount: rows.length }
 }

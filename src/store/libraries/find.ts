@@ -30,7 +30,8 @@ export function findTransaction(handle: Foreign): Found | undefined {
 
 function dialectOf(library: string, name: string): DialectName {
   if (/^(?:postgres|pg$)/i.test(name)) return 'postgres'
-  if (/sqlite/i.test(name)) return 'sqlite'
+  // The store cannot use `sqlite3`, and two copies of SQLite in one process do not see each other's locks.
+  if (name === 'better-sqlite3') return 'sqlite'
   throw unsupportedDriver(library)
 }
 
@@ -51,34 +52,45 @@ function ofTypeOrm(runner: Foreign): Found {
   return { dialect, link: () => ({ library, gate, send }) }
 }
 
-function ofSequelize({ connection, finished, parent, sequelize }: Foreign): Found {
+function ofSequelize({ id, connection, finished, parent }: Foreign): Found {
   const library = 'Sequelize'
-  if (connection === undefined || finished) throw noTransaction(library)
-  if (parent) return ofSequelize(parent)
-  const dialect = dialectOf(library, sequelize.getDialect())
-  if (dialect === 'postgres') return ofDriver(library, connection)
-  const { gate } = watch(connection, 'all', dialect)
-  return {
-    dialect,
-    link: () => ({ library, gate, send: (statement) => sendToSqlite(connection, statement) }),
-  }
+  if (connection === undefined) throw noTransaction(library)
+  // Sequelize counts a transaction as finished while its COMMIT waits at the gate.
+  if (finished && !(connection.uuid === id && watch(connection, 'query', 'postgres').gate.isHolding))
+    throw noTransaction(library)
+  return parent ? ofSequelize(parent) : ofDriver(library, connection)
 }
 
 function ofKnex(trx: Foreign): Found {
   const library = 'Knex'
   if (!trx.isTransaction) throw noTransaction(library)
   const dialect = dialectOf(library, trx.client.driverName)
-  // Each nested transaction has its own client.
   const gateOf = ({ client, parentTransaction: parent }: Foreign): Gate =>
-    watch(client, '_query', dialect, { at: 1, shared: parent && gateOf(parent) }).gate
+    watchKnex(client, dialect, parent && gateOf(parent))
   const gate = gateOf(trx)
-  if (trx.isCompleted() && !(gate.isHolding && !trx.parentTransaction)) throw noTransaction(library)
+  // Knex counts a transaction as completed while its COMMIT waits at the gate.
+  if (trx.isCompleted() && !gate.isHolding) throw noTransaction(library)
   const send: Link['send'] = async (statement) => {
     const connection = await trx.client.acquireConnection()
     if (gate.state === 'idle' || (trx.isCompleted() && !gate.isHolding)) throw noTransaction(library)
     return dialect === 'postgres' ? connection.query(statement) : sendToSqlite(connection, statement)
   }
   return { dialect, link: () => ({ library, gate, send }) }
+}
+
+/** Each nested transaction of Knex has its own client, which sends its SAVEPOINT. All share one gate. */
+function watchKnex(client: Foreign, dialect: DialectName, shared: Gate | undefined): Gate {
+  const { gate } = watch(client, '_query', dialect, { at: 1, shared })
+  client.transaction = (...given: unknown[]) => {
+    const nested = Object.getPrototypeOf(client).transaction.apply(client, given)
+    const { savepoint } = nested
+    nested.savepoint = (connection: unknown) => {
+      watchKnex(nested.trxClient, dialect, gate)
+      return savepoint.call(nested, connection)
+    }
+    return nested
+  }
+  return gate
 }
 
 const drizzleClasses = new WeakSet<object>()

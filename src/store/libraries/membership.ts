@@ -1,3 +1,4 @@
+import { isHoldfastError } from '../../core/errors.ts'
 import type { Engine, Membership } from '../engine.ts'
 import { loans } from '../loan.ts'
 import type { StatementPromise } from '../statement-promise.ts'
@@ -35,8 +36,17 @@ export function enterGate(engine: Engine, linking: Link | Promise<Link>, hasCall
     return (await Promise.all([probed, sent]))[1]
   }
 
+  /** If no transaction was open, no COMMIT reports the failure. It must not fail the next transaction either. */
+  function failed(error: unknown): never {
+    if (isHoldfastError(error, 'CONFIG_INVALID') && link?.gate.state !== 'open') {
+      link?.gate.calls.delete(call)
+      if (call.promise?.observed === false) void call.promise.then() // an unhandled rejection
+    }
+    throw error
+  }
+
   return {
-    statements: engine.adopt(send),
+    statements: engine.adopt((statement) => send(statement).catch(failed)),
     hold(promise: StatementPromise<unknown>) {
       call.promise = promise
     },

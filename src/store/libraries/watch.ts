@@ -43,12 +43,10 @@ export function watch(
     const control = controlOf(statement?.text ?? statement?.sql ?? statement, dialect)
     if (gate.tryPass(control)) return direct(...given)
     const callback = typeof given.at(-1) === 'function' ? given.pop() : undefined
-    let receiver: unknown
     const send = async (values: unknown[]): Promise<unknown> => {
       if (callback === undefined) return direct(...values)
       return new Promise((resolve, reject) => {
-        direct(...values, function (this: unknown, error: unknown, result: unknown) {
-          receiver = this
+        direct(...values, (error: unknown, result: unknown) => {
           if (error) reject(error)
           else resolve(result)
         })
@@ -62,8 +60,8 @@ export function watch(
     )
     if (callback === undefined) return passed
     passed.then(
-      (result) => callback.call(receiver, null, result),
-      (error) => callback.call(receiver, error),
+      (result) => callback(null, result),
+      (error) => callback(error),
     )
     return undefined
   }

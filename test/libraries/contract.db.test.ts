@@ -1,0 +1,362 @@
+/** `npm test` runs this with the libraries among the development dependencies, and `npm run test:libraries` with all. */
+import { randomUUID } from 'node:crypto'
+import { setImmediate as nextTurn } from 'node:timers/promises'
+import { migrate, type Store, silentLog } from 'holdfast'
+import { once } from 'holdfast/effects'
+import { fence } from 'holdfast/fence'
+import { createInbox } from 'holdfast/inbox'
+import { createOutbox } from 'holdfast/outbox'
+import { createParticipant } from 'holdfast/participant'
+import { saga } from 'holdfast/saga'
+import { sqlite } from 'holdfast/sqlite'
+import { storeQueue } from 'holdfast/store-queue'
+import { allTables } from 'holdfast/tables'
+import { mergeVersioned, readVersioned, updateVersioned } from 'holdfast/version'
+import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { addRelay } from '../../src/outbox/wake.ts'
+import type { Foreign } from '../../src/store/libraries/watch.ts'
+import { tempFolder } from '../support/files.ts'
+import { freshStore, storeKinds } from '../support/stores.ts'
+import { type Library, libraries, loader } from './libraries.ts'
+
+type Name = keyof typeof libraries
+const versions = process.env.HOLDFAST_TEST_LIBRARIES?.split(',') ?? ['root']
+
+function namesOf(version: string, kind: string): Name[] {
+  if (version === 'root') return kind === 'sqlite' ? [] : ['pg', 'kysely', 'drizzle', 'typeorm', 'knex']
+  return kind === 'sqlite'
+    ? ['kysely', 'typeorm', 'knex', 'mikroOrm', 'prisma']
+    : (Object.keys(libraries) as Name[])
+}
+
+const undo = new Error('undo')
+const event = { topic: 'plain', key: 'k', payload: 1 } as const
+const message = { id: 'm', topic: 'plain', key: null, payload: '1', headers: {}, publishedAtMs: 0 }
+const token = (token: bigint) => ({ resource: 'r', token, holder: 'h' })
+const trip = saga('trip', async () => {})
+
+describe.each(versions.flatMap((version) => storeKinds.map((kind) => [version, kind] as const)))(
+  '%s versions on %s',
+  (version, kind) => {
+    const load = loader(version)
+    let store: Store
+    let at: string
+    let close: () => PromiseLike<void>
+    /** The schema of the topic `slow` waits for this. */
+    let pause: () => Promise<unknown>
+    const validate = (value: unknown) =>
+      pause().then(() => (value === 'bad' ? { issues: [{ message: 'bad' }] } : { value }))
+    const outbox = () =>
+      createOutbox(store, {
+        topics: {
+          plain: {},
+          slow: { order: 'commit', schema: { '~standard': { version: 1, vendor: 'test', validate } } },
+        },
+      })
+    const slowly = (tx: Foreign, payload = 'good') =>
+      outbox().publish(tx, { topic: 'slow', key: 'k', payload })
+    const openSqlite = () => new (load(version === 'root' ? 'libsql' : 'better-sqlite3'))(at)
+    const count = async (table: string) => (await store.read(`select 1 from ${table}`)).length
+    const stored = async () => [await count('item'), await count('holdfast_outbox')]
+    const TABLES = [
+      'item',
+      'holdfast_outbox',
+      'holdfast_outbox_later',
+      'holdfast_saga',
+      'holdfast_fence',
+      'holdfast_effect',
+    ]
+
+    beforeAll(async () => {
+      if (kind === 'postgres') {
+        const opened = await freshStore(kind)
+        ;({ store, at } = opened)
+        close = () => opened[Symbol.asyncDispose]()
+      } else {
+        const folder = tempFolder('libraries')
+        at = folder.file('db')
+        store = sqlite({ open: openSqlite, synchronous: 'normal' })
+        close = () => store.close().then(() => folder.remove())
+        await migrate(store, allTables)
+      }
+      await store.execute('create table item (id integer primary key, note text, version bigint default 1)')
+    })
+    afterAll(() => close())
+    beforeEach(() =>
+      store.transaction(async (tx) => {
+        pause = nextTurn
+        for (const table of TABLES) await tx.execute(`delete from ${table}`)
+      }),
+    )
+
+    describe.each<Name | 'holdfast'>(['holdfast', ...namesOf(version, kind)])('%s', (name) => {
+      let db: Library
+      beforeAll(async () => {
+        db = name === 'holdfast' ? own(store) : await libraries[name](load, at)
+      })
+      afterAll(() => db.close())
+      const withItem = (work: (tx: Foreign) => unknown) =>
+        db.transaction(async (tx) => {
+          await db.insert(tx, 1)
+          await work(tx)
+        })
+
+      it('rolls back and commits every function together with the rows of the application', async () => {
+        async function everything(tx: Foreign): Promise<void> {
+          await outbox().publish(tx, event)
+          await outbox().publish(tx, { ...event, deliverAfterMs: 5 })
+          const started = await trip.start(tx, undefined)
+          expect(await started.signal('go', 1, { tx })).toBe(true)
+          expect(await started.cancel({ tx })).toBe(true)
+          await fence(tx, token(2n))
+          await expect(fence(tx, token(1n))).rejects.toMatchObject({ code: 'STALE_FENCE' })
+          expect(await updateVersioned(tx, 'item', { id: 1 }, 1n, { note: 'a' })).toBe(2n)
+          await expect(updateVersioned(tx, 'item', { id: 1 }, 1n, { note: 'b' })).rejects.toMatchObject({
+            code: 'VERSION_CONFLICT',
+          })
+          await mergeVersioned(tx, 'item', { id: 1 }, () => ({ note: 'c' }))
+          expect(await readVersioned(tx, 'item', { id: 1 })).toMatchObject({
+            version: 3n,
+            row: { note: 'c' },
+          })
+          const handle = () => createInbox(store).handle(tx, message, () => db.nested(tx, slowly))
+          expect([(await handle()).kind, (await handle()).kind]).toEqual(['handled', 'duplicate'])
+          const step = { saga: 's', step: 'a', phase: 'do', epoch: 1n } as const
+          for (const n of [1, 2]) {
+            expect((await once(tx, { scope: 's', id: 'i' }, async () => n)).result).toBe(1)
+            expect((await createParticipant(store).run(tx, step, async () => n)).kind).toBe(
+              n === 1 ? 'done' : 'repeated',
+            )
+          }
+        }
+        await expect(withItem((tx) => everything(tx).then(() => Promise.reject(undo)))).rejects.toBe(undo)
+        expect(await Promise.all(TABLES.map(count))).toEqual([0, 0, 0, 0, 0, 0])
+        await withItem(everything)
+        expect(await Promise.all(TABLES.slice(0, 5).map(count))).toEqual([1, 2, 1, 1, 1])
+      })
+
+      it('follows nested transactions, and wakes the relay after the outermost COMMIT', async () => {
+        let wakes = 0
+        const remove = addRelay(store, 'default', { expect() {}, wake: () => ++wakes > 0 })
+        await withItem(async (tx) => {
+          await db.nested(tx, (inner) => outbox().publish(inner, event))
+          await expect(db.nested(tx, (inner) => slowly(inner).then(() => Promise.reject(undo)))).rejects.toBe(
+            undo,
+          )
+          expect(wakes).toBe(0)
+        }).finally(remove)
+        expect(wakes).toBeGreaterThan(0)
+        expect(await stored()).toEqual([1, 1])
+      })
+
+      it('commits calls that were not awaited', async () => {
+        await withItem((tx) => {
+          void slowly(tx).then(() => outbox().publish(tx, event))
+          void trip.start(tx, undefined)
+        })
+        expect([...(await stored()), await count('holdfast_saga')]).toEqual([1, 2, 1])
+      })
+
+      it.each<[string, (tx: Foreign) => unknown]>([
+        ['payload', (tx) => outbox().publish(tx, { ...event, payload: 1n })],
+        ['slow', (tx) => slowly(tx, 'bad')],
+        ['input', (tx) => trip.start(tx, 1n as never)],
+        ['version', (tx) => updateVersioned(tx, 'item', { id: 1 }, 7n, { note: 'a' })],
+        ['token', (tx) => [fence(tx, token(2n)), fence(tx, token(1n))]],
+        ['undo', (tx) => createInbox(store).handle(tx, message, () => Promise.reject(undo))],
+      ])('rolls back if a call that was not awaited fails: %s', async (text, call) => {
+        // Drizzle wraps the error of its COMMIT.
+        await expect(
+          withItem((tx) => void call(tx)).catch((error) => Promise.reject(error.cause ?? error)),
+        ).rejects.toThrow(text)
+        await db.transaction(async () => {})
+        expect(await stored()).toEqual([0, 0])
+      })
+
+      it('keeps a call that outlives its transaction out of the next one', async () => {
+        let resume = (_?: unknown) => {}
+        let late: unknown
+        pause = () =>
+          new Promise((resolve) => {
+            resume = resolve
+          })
+        const first = withItem((tx) => {
+          late = slowly(tx)
+          throw undo
+        })
+        await expect(first).rejects.toBe(undo)
+        await withItem(async () => {
+          resume()
+          await expect(late).rejects.toMatchObject({ code: 'TRANSACTION_STATE' })
+        })
+        expect(await stored()).toEqual([1, 0])
+      })
+
+      it('refuses the root object and a finished transaction', async () => {
+        const refuses = (tx: Foreign) =>
+          expect(async () => outbox().publish(tx, event)).rejects.toThrow(
+            name === 'holdfast' ? /is over|must be/ : /no transaction is open/,
+          )
+        let finished: unknown
+        await withItem((tx) => {
+          finished = tx
+        })
+        await refuses(db.root)
+        await refuses(finished)
+        if (!db.reusesHandle) await db.transaction(() => refuses(finished))
+        expect(await stored()).toEqual([1, 0])
+      })
+
+      if (name === 'holdfast') return
+
+      if (kind === 'postgres' ? name !== 'prisma' : name === 'kysely' || name === 'knex')
+        it('writes through tx.client', async () => {
+          const write = (end: () => unknown) =>
+            store.transaction(async (tx) => {
+              await db.adopt?.(tx.client, async (wrapped) => db.insert(wrapped, 1))
+              await outbox().publish(tx, event)
+              await end()
+            })
+          await expect(write(() => Promise.reject(undo))).rejects.toBe(undo)
+          expect(await stored()).toEqual([0, 0])
+          await write(() => {})
+          expect(await stored()).toEqual([1, 1])
+        })
+
+      it('handles a message once in the transaction of the application', async () => {
+        await using broker = storeQueue(store, { partitions: 1, log: silentLog })
+        const topic = randomUUID()
+        await broker.publish([{ ...message, topic }], { signal: new AbortController().signal })
+        await using consumer = createInbox(store).consumer({
+          broker,
+          topic,
+          group: 'g',
+          log: silentLog,
+          retry: { baseMs: 1, capMs: 1 },
+          transaction: (work) => db.transaction(work),
+          async handler(tx: Foreign, _, { attempt }) {
+            await db.insert(tx, attempt)
+            await outbox().publish(tx, event)
+            if (attempt === 2 && kind === 'postgres') await db.raw(tx, 'select 1 / 0').catch(() => {})
+            else if (attempt < 3) throw undo
+          },
+        })
+        await expect.poll(() => consumer.figures().handled + consumer.figures().deadLetters).toBe(1)
+        expect(await store.read('select id from item')).toEqual([{ id: 3 }])
+        expect(await stored()).toEqual([1, 1])
+      })
+    })
+
+    describe('tx.client', () => {
+      const run = async (client: Foreign, ...texts: string[]) => {
+        for (const text of texts)
+          await (kind === 'postgres' ? client.query(text) : client.prepare(text).run())
+      }
+      const insert = (id: number) => `insert into item (id) values (${id})`
+
+      it('turns transactions into savepoints, ignores release, and refuses use after the end', async () => {
+        const client = await store.transaction(async ({ client }) => {
+          await run(client, 'begin', insert(1), 'commit', 'begin', insert(2))
+          await outbox().publish(client, event)
+          await run(client, 'rollback')
+          client[kind === 'postgres' ? 'release' : 'close']()
+          await outbox().publish(client, event)
+          expect(await stored()).toEqual([0, 0])
+          return client
+        })
+        await expect(run(client, insert(3))).rejects.toMatchObject({ code: 'TRANSACTION_STATE' })
+        expect(await stored()).toEqual([1, 1])
+      })
+
+      const failing = kind === 'postgres' ? insert(1) : 'insert or rollback into item (id) values (1)'
+      it.each([['commit'], ['select 1; commit'], ['begin'], ['begin', 'begin'], [failing]])(
+        'does not commit after %s',
+        async (...texts) => {
+          const ended = store.transaction((tx) => run(tx.client, insert(1), ...texts).catch(() => {}))
+          await expect(ended).rejects.toMatchObject({ outcome: 'not-applied' })
+          expect(await stored()).toEqual([0, 0])
+        },
+      )
+
+      it('works as the first statement of concurrent transactions', async () => {
+        await Promise.all([1, 2, 3].map((id) => store.transaction((tx) => run(tx.client, insert(id)))))
+        expect(await stored()).toEqual([3, 0])
+      })
+
+      if (kind === 'postgres')
+        it('retries a serialization failure that a library has wrapped', async () => {
+          const attempts = store.transaction(async (tx) => {
+            if (tx.attempt === 1)
+              await run(tx.client, "do $$ begin raise sqlstate '40001'; end $$").catch(() =>
+                Promise.reject(undo),
+              )
+            return tx.attempt
+          })
+          expect(await attempts).toBe(2)
+        })
+    })
+
+    if (kind === 'sqlite')
+      describe.each(version === 'root' ? ['driver'] : ['driver', 'drizzle'])('synchronous %s', (name) => {
+        let db: Foreign
+        beforeAll(() => {
+          db = openSqlite()
+        })
+        afterAll(() => void db.close())
+        function withItem(work: (tx: Foreign) => unknown): void {
+          const run = (tx: Foreign): void => {
+            db.exec('insert into item (id) values (1)')
+            work(tx)
+          }
+          if (name === 'driver') db.transaction(run)(db)
+          else load('drizzle-orm/better-sqlite3').drizzle(db).transaction(run)
+        }
+
+        it('finishes or throws before each call returns', async () => {
+          const everything = (expected: bigint) => (tx: Foreign) => {
+            void createInbox(store).handle(tx, message, () => void outbox().publish(tx, event))
+            void trip.start(tx, undefined)
+            void fence(tx, token(1n))
+            void updateVersioned(tx, 'item', { id: 1 }, expected, { note: 'a' })
+          }
+          expect(() => withItem(everything(7n))).toThrow(/version/)
+          expect(await Promise.all(TABLES.map(count))).toEqual([0, 0, 0, 0, 0, 0])
+          withItem(everything(1n))
+          expect(await Promise.all(TABLES.map(count))).toEqual([1, 1, 0, 1, 1, 1])
+        })
+
+        it('does not commit without a call that has to wait, and keeps it out of the next transaction', async () => {
+          let late: unknown
+          expect(() =>
+            withItem((tx) => {
+              late = slowly(tx)
+            }),
+          ).toThrow(/FOREIGN KEY/)
+          db.exec('begin')
+          await expect(late).rejects.toMatchObject({ code: 'TRANSACTION_STATE' })
+          await expect(slowly(db, 'bad')).rejects.toThrow('slow')
+          await slowly(db)
+          db.exec('commit')
+          expect(await stored()).toEqual([0, 1])
+        })
+
+        it('does not guess among several stores', async () => {
+          await using _other = sqlite({ open: openSqlite, prefix: 'other_' })
+          expect(() => withItem((tx) => fence(tx, token(1n)))).toThrow(/several stores/)
+          withItem((tx) => store.join(tx, (joined) => fence(joined, token(1n))))
+          expect(await count('holdfast_fence')).toBe(1)
+        })
+      })
+  },
+)
+
+function own(store: Store): Library {
+  return {
+    root: store,
+    transaction: (work) => store.transaction(work),
+    nested: (tx, work) => tx.transaction(work),
+    insert: (tx, id) => tx.execute(`insert into item (id) values (${id})`),
+    raw: (tx, text, values) => tx.execute(text, values),
+    close: async () => {},
+  }
+}
