@@ -24,6 +24,7 @@ export interface BenchOptions {
 const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   outbox: () => import('./outbox/bench.ts'),
   transactions: () => import('./transactions/bench.ts'),
+  libraries: () => import('./libraries/bench.ts'),
   inbox: () => import('./inbox/bench.ts'),
   locks: () => import('./locks/bench.ts'),
   saga: () => import('./saga/bench.ts'),
