@@ -85,5 +85,7 @@ async function writersTurn(store: Store, signal: AbortSignal): Promise<(() => vo
   if (!store.dialect.singleWriter) return undefined
   const turns = sqliteWriters.get(store) ?? new Turnstile(1)
   sqliteWriters.set(store, turns)
-  return turns.tryEnter() ?? waitForTurn(turns, signal)
+  const leave = turns.tryEnter() ?? (await waitForTurn(turns, signal))
+  await new Promise(setImmediate) // lets the store's running transaction release the write lock
+  return leave
 }

@@ -62,8 +62,11 @@ export function stepsIn<T>(
 
 /** Runs `wake` after the COMMIT. In a library's transaction it may also run if the writes were rolled back. */
 export function wakeAfter(tx: Transaction | SyncTransaction, wake: () => void): void {
-  if (tx instanceof JoinedScope || tx instanceof SyncScope) tx.membership.afterCommit(wake)
-  else if (!tx.joined) tx.afterCommit(wake)
+  if (tx instanceof JoinedScope || tx instanceof SyncScope) {
+    // A synchronous driver blocks the process while it waits for SQLite's write lock. The woken part gets its own turn of
+    // the event loop, so that it does not hold the lock when the application begins its next transaction.
+    tx.membership.afterCommit(tx.store.dialect.singleWriter ? () => void setImmediate(wake) : wake)
+  } else if (!tx.joined) tx.afterCommit(wake)
 }
 
 /** @throws CONFIG_INVALID; UNSUPPORTED */

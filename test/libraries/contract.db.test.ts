@@ -136,6 +136,7 @@ describe.each(versions.flatMap((version) => storeKinds.map((kind) => [version, k
       })
 
       it('follows nested transactions, and wakes the relay after the outermost COMMIT', async () => {
+        await nextTurn()
         let wakes = 0
         const remove = addRelay(store, 'default', { expect() {}, wake: () => ++wakes > 0 })
         await withItem(async (tx) => {
@@ -143,8 +144,11 @@ describe.each(versions.flatMap((version) => storeKinds.map((kind) => [version, k
           await expect(db.nested(tx, (inner) => slowly(inner).then(() => Promise.reject(undo)))).rejects.toBe(
             undo,
           )
+          await nextTurn()
           expect(wakes).toBe(0)
-        }).finally(remove)
+        })
+        await nextTurn()
+        remove()
         expect(wakes).toBeGreaterThan(0)
         expect(await stored()).toEqual([1, 1])
       })
