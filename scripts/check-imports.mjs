@@ -81,6 +81,7 @@ const TIMING_FOLDERS = ['core', 'worker', 'race', 'testing']
 const TIMING_FILES = {
   'src/store/run-transaction.ts': 'retries one transaction',
   'src/store/deadline.ts': 'limits one transaction',
+  'src/store/sqlite/sqlite-join.ts': 'waits for the end of one transaction',
   'src/store/listener.ts': 'reopens the connection for notifications',
   'src/version/merge.ts': 'retries one update',
   'src/lock/take.ts': 'retries one acquire',

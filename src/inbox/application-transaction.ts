@@ -19,7 +19,7 @@ const sqliteWriters = new WeakMap<Store, Turnstile>()
  */
 export async function inApplicationTransaction<T>(
   store: Store,
-  open: OpenTransaction<unknown>,
+  open: OpenTransaction,
   attempt: Attempt<T>,
   { timeoutMs, signal: stopping }: { readonly timeoutMs: number; readonly signal: AbortSignal },
 ): Promise<T> {

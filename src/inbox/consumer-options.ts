@@ -48,14 +48,14 @@ export type BatchHandler<Payload, Tx = OwnTransaction> = (
 ) => Promise<unknown>
 
 /** Calls `work` in a new transaction of your library. Commits if `work` resolves, and rolls back if it rejects. */
-export type OpenTransaction<Tx> = (work: (tx: Tx) => Promise<unknown>) => PromiseLike<unknown>
+export type OpenTransaction = (work: (tx: unknown) => Promise<unknown>) => PromiseLike<unknown>
 
-export interface ConsumerBase<Tx = OwnTransaction> {
+export interface ConsumerBase {
   /**
    * Opens the transaction of each attempt with your library: `(work) => prisma.$transaction(work)`. The handler then
    * receives that transaction. Annotate the handler's first parameter with its type. Default: `store.transaction`.
    */
-  readonly transaction?: OpenTransaction<Tx> | undefined
+  readonly transaction?: OpenTransaction | undefined
   readonly broker: Broker
   /** Processes of one group share the messages. Each message takes effect once per group. */
   readonly group: string
@@ -86,7 +86,7 @@ export interface ConsumerBase<Tx = OwnTransaction> {
 }
 
 /** The options of `inbox.consumer` without their type parameters. */
-export interface GivenConsumer extends ConsumerBase<unknown> {
+export interface GivenConsumer extends ConsumerBase {
   readonly topic?: string | undefined
   readonly topics?: readonly string[] | undefined
   readonly handler?: Handler<never, never> | undefined
@@ -112,7 +112,7 @@ const Options = v.pipe(
     handler: v.optional(functionOf<Handler<unknown, unknown>>()),
     batchHandler: v.optional(functionOf<BatchHandler<unknown, unknown>>()),
     batch: v.optional(v.object({ sizeMax: v.optional(count(1, 10_000)) })),
-    transaction: v.optional(functionOf<OpenTransaction<unknown>>()),
+    transaction: v.optional(functionOf<OpenTransaction>()),
     broker: objectWith<Broker>('a broker', 'subscribe'),
     group: storedName(150),
     concurrency: v.optional(count(1, 10_000), 16),

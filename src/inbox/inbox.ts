@@ -12,9 +12,9 @@ import { checkArguments, isFunction, isObject } from '../core/options.ts'
 import { type Topics as InboxTopics, topicsOption } from '../core/topics.ts'
 import type { LeaseRef } from '../lease/index.ts'
 import { isStore } from '../store/arguments.ts'
-import { runSteps } from '../store/steps.ts'
 import { callIn } from '../store/call-in.ts'
 import type { OwnTransaction, Store } from '../store/index.ts'
+import { runSteps } from '../store/steps.ts'
 import type { AnyTransaction } from '../store/transaction.ts'
 import {
   type Consumer,
@@ -49,7 +49,7 @@ export type ConsumerOptions<
   Topics extends InboxTopics,
   Name extends string,
   Tx = OwnTransaction,
-> = ConsumerBase<Tx> & ConsumerWork<Topics, Name, Tx>
+> = ConsumerBase & ConsumerWork<Topics, Name, Tx>
 
 /** The topics of a consumer and their handler. */
 export type ConsumerWork<Topics extends InboxTopics, Name extends string, Tx = OwnTransaction> = (
@@ -164,8 +164,16 @@ export function createInbox<const Topics extends InboxTopics = InboxTopics>(
         checkArguments('inbox.handle', isObject('message', message), isFunction('the work', work))
         const { group, lease } = resolveOptions('inbox.handle', HandleOptions, given)
         type Work = (message: ReceivedMessage) => ReturnType<typeof work>
-        const call = { group, topic: message.topic, messages: [message], broker: undefined, attempt: undefined }
-return traceHandling(call, () => runSteps(handleMessage(tx, message, work as Work, rules, { group, lease })))
+        const call = {
+          group,
+          topic: message.topic,
+          messages: [message],
+          broker: undefined,
+          attempt: undefined,
+        }
+        return traceHandling(call, () =>
+          runSteps(handleMessage(tx, message, work as Work, rules, { group, lease })),
+        )
       }),
     consumer,
     drainOnce: (given, drain) => drainConsumer(() => consumer(given), drain),

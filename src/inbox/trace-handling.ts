@@ -3,10 +3,10 @@ import { channels } from '../core/channels.ts'
 import type { Handled } from './handle.ts'
 
 /** Runs one attempt on `holdfast:handle`. For a batch, `run` returns the number of new messages. */
-export function traceHandling<T extends Handled<unknown> | number>(
+export function traceHandling<T extends Handled<unknown> | Promise<Handled<unknown> | number>>(
   call: ChannelCalls['holdfast:handle'],
-  run: () => Promise<T>,
-): Promise<T> {
+  run: () => T,
+): T {
   return channels.handle.trace(call, run, (result: Handled<unknown> | number) => {
     const handled = typeof result === 'number' ? result : Number(result.kind === 'handled')
     return { handled, duplicates: call.messages.length - handled }

@@ -54,7 +54,7 @@ export interface ManagedOutboxOptions<T extends Topics = Topics>
 }
 
 export type ManagedConsumerOptions<T extends Topics, Name extends string, Tx = OwnTransaction> = Omit<
-  ConsumerBase<Tx>,
+  ConsumerBase,
   (typeof SET_FOR_CONSUMER)[number]
 > &
   ConsumerWork<T, Name, Tx>

@@ -42,7 +42,8 @@ export function callIn<T>(
     return given.track(run, given instanceof JoinedScope && given.isSync)
   }
   if (isTransaction(given) === true) return (async () => body(given as Transaction))()
-  const found = requireTransaction(options.subject, given)
+  const found = findTransaction(given)
+  if (found === undefined) return Promise.reject(unknownTransaction(options.subject, given))
   const loan = loans.get(found.client)
   if (loan === undefined) return joinIn(given, found, options, body)
   const { owner } = loan
@@ -73,7 +74,11 @@ export function wakeAfter(tx: Transaction | SyncTransaction, wake: () => void): 
 export function requireTransaction(subject: string, given: unknown): Found {
   const found = findTransaction(given)
   if (found !== undefined) return found
-  throw new HoldfastError('CONFIG_INVALID', {
+  throw unknownTransaction(subject, given)
+}
+
+function unknownTransaction(subject: string, given: unknown): HoldfastError<'CONFIG_INVALID'> {
+  return new HoldfastError('CONFIG_INVALID', {
     subject,
     problems: [
       `tx must be the transaction that Holdfast, pg, Kysely, Drizzle, TypeORM, Knex, MikroORM, Sequelize, Prisma or an SQLite driver has open, got ${show(given)}`,
