@@ -81,7 +81,7 @@ function unknownTransaction(subject: string, given: unknown): HoldfastError<'CON
   return new HoldfastError('CONFIG_INVALID', {
     subject,
     problems: [
-      `tx must be the transaction that Holdfast, pg, Kysely, Drizzle, TypeORM, Knex, MikroORM, Sequelize, Prisma or an SQLite driver has open, got ${show(given)}`,
+      `the first argument must be the transaction that Holdfast, pg, Kysely, Drizzle, TypeORM, Knex, MikroORM, Sequelize, Prisma or an SQLite driver has open, got ${show(given)}`,
     ],
   })
 }
