@@ -16,7 +16,14 @@ import { checkMessage, type OutboundMessage, type OutboxRow, type PayloadOf } fr
 import { type OutboxOptions, type ResolvedOutboxOptions, resolveOutboxOptions } from './outbox-options.ts'
 import { OutboxRelay, type Relay } from './relay.ts'
 import type { RelayOptions } from './relay-options.ts'
-import { countDeadLetters, countLater, insertLater, insertMessages, readBacklog } from './statements.ts'
+import {
+  countDeadLetters,
+  countLater,
+  insertLater,
+  insertMessages,
+  insertOne,
+  readBacklog,
+} from './statements.ts'
 import { sourceOf } from './tables.ts'
 import { expectAtRelays, wakeRelays } from './wake.ts'
 
@@ -144,8 +151,12 @@ class StoreOutbox implements Outbox {
   *#publish(tx: Transaction, message: OutboundMessage): Steps<Published> {
     this.#assertOwn(tx)
     const row = yield* wait(createRow(this.#options, message))
-    if (tx instanceof JoinedScope && !tx.batches) yield* this.#write(tx, [row])
-    else tx.beforeCommit(this.#flush, row)
+    if (!(tx instanceof JoinedScope) || tx.batches) tx.beforeCommit(this.#flush, row)
+    else if (tx.store.dialect.name === 'postgres' && row.delayMs === 0 && row.lockId === undefined) {
+      yield tx.runLast(insertOne(tx.store, this.name, row))
+      this.#wakeAfter(tx, [row])
+      yield* wait(failpoint('outbox.publish.flushed'))
+    } else yield* this.#write(tx, [row])
     return { id: row.id }
   }
 

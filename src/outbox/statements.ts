@@ -1,6 +1,8 @@
 /** The statements of the outbox, one per function. Those of the relay are in `relay-statements.ts`. */
+
 import type { InsertColumn } from '../store/dialect.ts'
-import { type Sql, sql } from '../store/sql.ts'
+import type { Statement } from '../store/engine.ts'
+import { compileSql, type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { OutboxRow } from './message.ts'
 
@@ -17,6 +19,21 @@ export const MESSAGE_COLUMNS: readonly InsertColumn[] = [
 /** Appends messages in the order of `rows`. The database assigns their numbers. */
 export function insertMessages(store: Store, name: string, rows: readonly OutboxRow[]): Sql {
   return store.dialect.insertRows(store.table('outbox'), MESSAGE_COLUMNS, rows.map(toValues(name)))
+}
+
+const textsOfOne = new WeakMap<Store, string>()
+
+/** Appends one message. Builds the text once, and without casts, because some libraries cannot prepare it. */
+export function insertOne(store: Store, name: string, row: OutboxRow): Statement {
+  const values = toValues(name)(row)
+  let text = textsOfOne.get(store)
+  if (text === undefined) {
+    const parameters = sql.join(values.map((value) => sql`${value}`))
+    const insert = sql`insert into ${store.table('outbox')} (${sql.names(MESSAGE_COLUMNS)}) values (${parameters})`
+    text = compileSql(insert, store.dialect).text
+    textsOfOne.set(store, text)
+  }
+  return { text, values, prepare: true }
 }
 
 /** Stores delayed messages. The due time is on the store's clock. */
