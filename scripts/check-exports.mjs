@@ -2,7 +2,16 @@
  * Checks the built package as a stranger meets it: copied where no driver is installed, every entry is imported and
  * required there. Also: the paths of tsconfig.json lead each entry to the source that was built, and typesVersions to its types.
  */
-import { cpSync, existsSync, mkdirSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs'
+import {
+  cpSync,
+  existsSync,
+  mkdirSync,
+  mkdtempSync,
+  readFileSync,
+  rmSync,
+  symlinkSync,
+  writeFileSync,
+} from 'node:fs'
 import { tmpdir } from 'node:os'
 import { join } from 'node:path'
 import { root, run } from './tool.mjs'
@@ -52,6 +61,13 @@ try {
     cpSync(join(root, 'node_modules', dependency), join(away, 'node_modules', dependency), {
       recursive: true,
     })
+  // Only holdfast/nestjs imports a peer dependency, so only its folder can see it.
+  mkdirSync(join(installed, 'dist/nestjs/node_modules'), { recursive: true })
+  symlinkSync(
+    join(root, 'node_modules/@nestjs'),
+    join(installed, 'dist/nestjs/node_modules/@nestjs'),
+    'junction',
+  )
   const report = `(entry, names, error) => {
     if (error === undefined && names.length === 0) error = new Error('exports nothing')
     if (error === undefined) return

@@ -38,6 +38,7 @@ const MAY_IMPORT = {
   tables: [...capabilities, ...pure, ...base, 'store-queue'],
   managed: ['tables', 'inbox', 'outbox', 'store-queue', ...base], // an outbox with its relay and consumers
   server: [...capabilities, ...pure, ...base],
+  nestjs: ['managed', 'inbox', ...base],
   race: ['history', 'dialect', 'store', 'core'], // a SQLite handle as the store has it
   testing: [...capabilities, ...pure, ...base, 'dialect', 'broker-kind', 'store-queue', 'race', 'index'],
   index: [...capabilities, ...pure, ...base, 'race', 'managed'],
@@ -116,6 +117,7 @@ function whyNot(path, specifier) {
     if (specifier.startsWith('node:') || from === 'cli') return undefined
     if (specifier === 'croner' && path === 'src/saga/recurring.ts') return undefined // a dependency of the package
     if (specifier === '@opentelemetry/api' && from === 'opentelemetry') return undefined // types only: check-exports loads the entry without it
+    if (from === 'nestjs' && specifier.startsWith('@nestjs/')) return undefined // injects by the framework's classes
     if (specifier === 'valibot') return undefined // declares options
     return 'a package is imported only by src/cli; the application passes its driver in'
   }

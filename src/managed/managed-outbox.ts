@@ -80,7 +80,7 @@ export interface ManagedOutbox<T extends Topics = any> extends Outbox<T>, Backgr
 
 const { otherTopics: _, ...sharedEntries } = outboxEntries
 
-const Options = v.object({
+export const managedEntries = {
   ...sharedEntries,
   name: v.optional(storedName(100 - LOCAL.length), 'default'),
   windowMs: inboxEntries.windowMs,
@@ -90,7 +90,9 @@ const Options = v.object({
     valueThat<RelayTuning>('an object', (relay) => isObject('relay', relay) === true),
     {},
   ),
-} satisfies EntriesOf<ManagedOutboxOptions>)
+} satisfies EntriesOf<ManagedOutboxOptions>
+
+const Options = v.object(managedEntries)
 
 /**
  * Returns an outbox that delivers its messages and runs their consumers. Nothing runs before `start`. A process that only

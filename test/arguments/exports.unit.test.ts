@@ -226,6 +226,13 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   './metrics': { createMetrics: [STORE, options()] },
   './nats': { nats: [must({ jetstream: driver, headers: () => {} }), options()] },
   './opentelemetry': { instrument: [must(openTelemetry), options()] },
+  './nestjs': {
+    Consume: [text('billing'), must({ topic: 't' }, 'an empty object', 'a bare object')],
+    HoldfastHealthIndicator: new Not('the module creates it'),
+    HoldfastModule: NOTHING,
+    HoldfastOutbox: NOTHING,
+    HoldfastStore: NOTHING,
+  },
   './outbox': {
     createOutbox: [STORE, options()],
     deadLetters: [STORE],

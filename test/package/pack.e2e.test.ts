@@ -109,7 +109,8 @@ it.each([
   ['nodenext', 'nodenext'],
   ['esnext', 'bundler'],
 ])('has types with the module system %s and the resolution %s', (module, resolution) => {
-  const entries = Object.keys(exports).filter((entry) => entry !== './package.json')
+  // holdfast/nestjs needs NestJS. test/apps compiles and runs it as CommonJS.
+  const entries = Object.keys(exports).filter((entry) => entry !== './package.json' && entry !== './nestjs')
   const lines = entries.map((entry, i) => `import * as m${i} from 'holdfast${entry.slice(1)}'`)
   const used = `export const count: number = [${entries.map((_, i) => `typeof m${i}`).join(', ')}].length
 const wrong: string = m0.sql\`select 1\`

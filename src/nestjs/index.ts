@@ -1,0 +1,5 @@
+export { Consume, type ConsumeDecorator, type ConsumeOptions, type MessageOf } from './consume.ts'
+export { HoldfastHealthIndicator, type IndicatorResult } from './health-indicator.ts'
+export { HoldfastModule } from './module.ts'
+export type { HoldfastModuleAsyncOptions, HoldfastModuleOptions } from './module-options.ts'
+export { HoldfastOutbox, HoldfastStore } from './tokens.ts'

@@ -1,0 +1,50 @@
+import type { FactoryProvider, ModuleMetadata } from '@nestjs/common'
+import * as v from 'valibot'
+import {
+  durationMs,
+  type EntriesOf,
+  flag,
+  functionOf,
+  objectWith,
+  valueThat,
+} from '../core/option-schemas.ts'
+import { isObject } from '../core/options.ts'
+import { type ManagedOutboxOptions, managedEntries } from '../managed/managed-outbox.ts'
+import type { Store } from '../store/index.ts'
+import type { ConsumerTuning } from './consume.ts'
+
+/** The options of `managedOutbox`, and these. `log` defaults to the logger of NestJS. */
+export interface HoldfastModuleOptions extends ManagedOutboxOptions {
+  readonly store: Store
+  /** Defaults for each `@Consume`. Unlike a decorator, they can use injected providers, as `transaction` must. */
+  readonly consumers?: ConsumerTuning | undefined
+  /** With false, the process only publishes until it calls `outbox.start()`. Default true. */
+  readonly autostart?: boolean | undefined
+  /** How long the shutdown waits for the work in flight of each part. Default 5,000. */
+  readonly drainMs?: number | undefined
+  /** Closes the store, the broker and their connections. Runs after the HTTP server has closed. */
+  readonly onShutdown?: (() => unknown) | undefined
+}
+
+export interface HoldfastModuleAsyncOptions {
+  readonly imports?: ModuleMetadata['imports']
+  readonly inject?: FactoryProvider['inject']
+  readonly useFactory: FactoryProvider<HoldfastModuleOptions>['useFactory']
+}
+
+export const ModuleOptions = v.object({
+  ...managedEntries,
+  store: objectWith<Store>('a store', 'transaction', 'table'),
+  consumers: v.optional(
+    valueThat<ConsumerTuning>('an object', (value) => isObject('consumers', value) === true),
+  ),
+  autostart: v.optional(flag, true),
+  drainMs: v.optional(durationMs({ min: 0 }), 5_000),
+  onShutdown: v.optional(functionOf<() => unknown>()),
+} satisfies EntriesOf<HoldfastModuleOptions>)
+
+export const AsyncOptions = v.object({
+  imports: v.optional(valueThat<NonNullable<ModuleMetadata['imports']>>('an array', Array.isArray), []),
+  inject: v.optional(valueThat<NonNullable<FactoryProvider['inject']>>('an array', Array.isArray), []),
+  useFactory: functionOf<HoldfastModuleAsyncOptions['useFactory']>(),
+} satisfies EntriesOf<HoldfastModuleAsyncOptions>)
