@@ -1,0 +1,17 @@
+import { once } from 'node:events'
+import { app, outbox } from './app.js'
+import { config } from './config.js'
+import { disconnect } from './database.js'
+
+// Not awaited, so that the probes can report a database that is late or not migrated.
+void outbox.start()
+const server = app.listen(config.PORT, config.HOST)
+await once(server, 'listening')
+console.log(`listening on ${config.HOST}:${config.PORT}`)
+
+const signal = await new Promise((resolve) => process.once('SIGTERM', resolve).once('SIGINT', resolve))
+console.log(`stopping after ${signal}`)
+// Clients keep their connection after the last response, which would delay `close`.
+setInterval(() => server.closeIdleConnections(), 100).unref()
+await Promise.all([once(server.close(), 'close'), outbox.stop({ drainMs: 5_000 })])
+await disconnect()

@@ -1,0 +1,18 @@
+import { migrate, tablesFor } from 'holdfast/tables'
+import { DataSource } from 'typeorm'
+import { connect, database } from './connections'
+
+async function main() {
+  const dataSource = await new DataSource(database).initialize()
+  await dataSource.runMigrations()
+
+  const { store, broker, close } = connect(dataSource)
+  // A queue of RabbitMQ receives only the messages that are published after it was declared.
+  await broker?.declare({ topic: 'order.placed', group: 'billing' })
+  await migrate(store, tablesFor(broker ? ['outbox', 'inbox'] : ['outbox', 'inbox', 'queue']))
+
+  await close()
+  await dataSource.destroy()
+}
+
+void main()

@@ -1,0 +1,51 @@
+import { execFile } from 'node:child_process'
+import { rmSync } from 'node:fs'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { promisify } from 'node:util'
+
+export const APPS = ['nestjs-typeorm', 'fastify-drizzle', 'express-prisma'] as const
+export type App = (typeof APPS)[number]
+
+const root = fileURLToPath(new URL('../..', import.meta.url))
+
+export function folderOf(app: App): string {
+  return join(root, 'examples/apps', app)
+}
+
+/** Packs the built package into `folder` and returns the file. A link would load a second NestJS from this repository. */
+export async function pack(folder: string): Promise<string> {
+  return join(folder, await npm(root, ['pack', '--silent', '--ignore-scripts', '--pack-destination', folder]))
+}
+
+/** Installs the dependencies of an application and the packed Holdfast, and compiles the application. */
+export async function install(app: App, tarball: string): Promise<void> {
+  const folder = folderOf(app)
+  rmSync(join(folder, 'node_modules/holdfast'), { recursive: true, force: true }) // each build has the same version
+  await npm(folder, [
+    'install',
+    '--no-save',
+    '--ignore-scripts',
+    '--prefer-offline',
+    '--no-audit',
+    '--no-fund',
+    tarball,
+  ])
+  // `prisma generate` does not use the schema engine, but downloads it unless this variable names a file.
+  await npm(folder, ['run', 'build'], {
+    PRISMA_SCHEMA_ENGINE_BINARY: process.execPath,
+    CHECKPOINT_DISABLE: '1',
+  })
+}
+
+export async function npm(
+  cwd: string,
+  args: readonly string[],
+  env: NodeJS.ProcessEnv = {},
+): Promise<string> {
+  const options = { cwd, env: { ...process.env, ...env }, shell: process.platform === 'win32' }
+  const { stdout } = await promisify(execFile)('npm', args, options).catch((error) => {
+    throw new Error(`npm ${args.join(' ')} failed in ${cwd}\n${error.stdout}\n${error.stderr}`)
+  })
+  return stdout.trim()
+}

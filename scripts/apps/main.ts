@@ -1,0 +1,48 @@
+/** Installs, migrates and starts an example application on temporary servers. Ctrl-C stops and deletes the servers. */
+import { spawn } from 'node:child_process'
+import { startPostgres } from '../../test/support/postgres-server.ts'
+import { openRunFolder } from '../../test/support/run-folder.ts'
+import { rabbitmqServer, stopSharedServers } from '../../test/support/servers.ts'
+import { APPS, folderOf, install, npm, pack } from './install.ts'
+
+const app = APPS.find((name) => name.startsWith(`${process.argv[2]}-`))
+if (app === undefined) {
+  console.error('Usage: npm run example:nestjs | example:fastify | example:express')
+  process.exit(64)
+}
+
+const folder = openRunFolder()
+process.once('exit', () => {
+  stopSharedServers(folder.path)
+  folder.remove()
+})
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.once(signal, () => process.exit(0))
+
+console.log(`Installing and compiling examples/apps/${app}`)
+await install(app, await pack(folder.path))
+
+const postgres = await startPostgres()
+process.prependOnceListener('exit', postgres.killSync)
+const rabbitmq = app === 'nestjs-typeorm' ? await rabbitmqServer() : undefined
+if (rabbitmq && 'missing' in rabbitmq) console.log(`Using a queue in PostgreSQL: ${rabbitmq.missing}`)
+
+// Replaces the addresses of the shell, which may be those of servers with real data.
+const env = {
+  ...process.env,
+  DATABASE_URL: postgres.url,
+  AMQP_URL: rabbitmq && 'url' in rabbitmq ? rabbitmq.url : undefined,
+  HOST: '127.0.0.1',
+  PORT: process.env.PORT ?? '3000',
+}
+await npm(folderOf(app), ['run', 'migrate'], env)
+
+const url = `http://${env.HOST}:${env.PORT}`
+console.log(`
+The database is ${postgres.url}. Ctrl-C deletes it. In another terminal:
+
+  curl ${url}/orders -H 'content-type: application/json' -d '{"amountCents":1200}'
+  curl ${url}/invoices
+`)
+const child = spawn(process.execPath, ['dist/main.js'], { cwd: folderOf(app), env, stdio: 'inherit' })
+process.prependOnceListener('exit', () => child.kill('SIGKILL'))
+child.once('exit', (code) => process.exit(code ?? 1))
