@@ -1,6 +1,6 @@
 import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
-import { defineConfig } from 'vitest/config'
+import { defaultExclude, defineConfig } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
 
 /** `holdfast/x` means the source while testing. The list of entries is the one of package.json. */
@@ -45,6 +45,7 @@ export const systems = {
     name: 'systems',
     server: { deps: { inline: ['drizzle-orm'] } },
     include: ['test/**/*.{db,fault,e2e}.test.ts'],
+    exclude: [...defaultExclude, 'test/python/**'],
     globalSetup: 'test/support/global-setup.ts',
   },
 }

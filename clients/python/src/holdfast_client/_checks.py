@@ -1,0 +1,47 @@
+"""Checks of arguments. Each one returns True, or the problem as text."""
+
+from __future__ import annotations
+
+import re
+from collections.abc import Collection
+
+from .errors import HoldfastError
+
+INT64_MAX = 2**63 - 1
+TEN_YEARS_MS = 315_576_000_000
+UNSTORABLE = re.compile(r"[\x00\ud800-\udfff]")
+
+
+def check(subject: str, *results: bool | str) -> None:
+    """Raises CONFIG_INVALID with all problems."""
+    problems = [result for result in results if isinstance(result, str)]
+    if problems:
+        raise invalid(subject, *problems)
+
+
+def invalid(subject: str, *problems: str) -> HoldfastError:
+    details = {"subject": subject, "problems": list(problems)}
+    return HoldfastError("CONFIG_INVALID", f"{subject}: {'; '.join(problems)}", details=details)
+
+
+def is_name(name: str, value: object, length_max: int = 200) -> bool | str:
+    """Counts UTF-16 code units, so that both languages accept the same names."""
+    if not isinstance(value, str) or not value:
+        return f"{name} must be a non-empty string"
+    if UNSTORABLE.search(value):
+        return f"{name} must not contain a NUL character or a surrogate"
+    length = len(value.encode("utf-16-le")) // 2
+    return length <= length_max or f"{name} must have at most {length_max} characters, got {length}"
+
+
+def is_count(name: str, value: object, low: int = 0, high: int = INT64_MAX) -> bool | str:
+    return (type(value) is int and low <= value <= high) or f"{name} must be an int from {low} to {high}"
+
+
+def is_one_of(name: str, value: object, words: Collection[str]) -> bool | str:
+    return (isinstance(value, str) and value in words) or f"{name} must be one of {', '.join(words)}"
+
+
+def plain(text: str) -> str:
+    """Returns the value of a `str` enum. Formatting and some drivers would use its name instead."""
+    return str.__str__(text)

@@ -1,0 +1,71 @@
+"""Translates the errors of drivers. The server's text stays in the cause, because it may quote rows."""
+
+from __future__ import annotations
+
+from .errors import HoldfastError
+
+_MESSAGES = {
+    "SERIALIZATION_FAILURE": "a concurrent transaction changed the same data; retry the transaction",
+    "DEADLOCK": "deadlock with another transaction; retry the transaction",
+    "STORE_BUSY": "another transaction holds the SQLite file",
+    "LOCK_TIMEOUT": "a lock was not granted within the lock timeout of the server",
+    "TRANSACTION_TIMEOUT": "the database ended the statement because a timeout of the server passed",
+    "TRANSACTION_ABORTED": "an earlier statement failed and its error was caught; roll back",
+    "TRANSACTION_STATE": "the transaction has ended",
+    "CONSTRAINT_VIOLATED": "row violates a constraint",
+    "STORE_UNAVAILABLE": "the database is unavailable, or the connection is closed",
+    "SCHEMA_REVISION": 'a table of Holdfast does not exist; run "holdfast migrate", or pass `tables`',
+    "STATEMENT_FAILED": "the database rejected the statement",
+}
+
+# By SQLSTATE, or by its class of two characters.
+_POSTGRES = {
+    "40001": "SERIALIZATION_FAILURE",
+    "40P01": "DEADLOCK",
+    "55P03": "LOCK_TIMEOUT",
+    "57014": "TRANSACTION_TIMEOUT",
+    "25P02": "TRANSACTION_ABORTED",
+    "23": "CONSTRAINT_VIOLATED",
+    **dict.fromkeys(["25P01", "3B001"], "TRANSACTION_STATE"),
+    **dict.fromkeys(["42P01", "3F000"], "SCHEMA_REVISION"),
+    **dict.fromkeys(["08", "28", "53", "57", "58", "25P03", "25P04", "40003"], "STORE_UNAVAILABLE"),
+}
+
+# By the start of the message, because sqlite3 has no result codes before Python 3.11.
+_SQLITE = {
+    "STORE_BUSY": ("database is locked", "database table is locked"),
+    "SCHEMA_REVISION": ("no such table",),
+    "TRANSACTION_STATE": ("no such savepoint",),
+    "STORE_UNAVAILABLE": ("disk I/O", "database or disk", "database disk", "Cannot operate on a closed"),
+}
+
+
+def store_error(code: str) -> HoldfastError:
+    return HoldfastError(code, _MESSAGES[code])
+
+
+def is_from(value: object, *packages: str) -> bool:
+    """Recognizes the objects of a package without importing it."""
+    return any(kind.__module__.partition(".")[0] in packages for kind in value.__class__.__mro__)
+
+
+def code_of(error: BaseException) -> str | None:
+    """Returns None for an error that is not from the database."""
+    if isinstance(error, HoldfastError):
+        return error.code
+    if is_from(error, "django", "sqlalchemy") and error.__cause__ is not None:
+        return code_of(error.__cause__)
+    kind = type(error).__name__
+    if is_from(error, "sqlite3"):
+        other = "CONSTRAINT_VIOLATED" if kind == "IntegrityError" else "STATEMENT_FAILED"
+        return next((code for code, starts in _SQLITE.items() if str(error).startswith(starts)), other)
+    if not is_from(error, "psycopg", "psycopg2"):
+        return None
+    state = getattr(error, "sqlstate", None) or getattr(error, "pgcode", None)
+    if state is not None:
+        return _POSTGRES.get(state) or _POSTGRES.get(state[:2], "STATEMENT_FAILED")
+    return "STORE_UNAVAILABLE" if kind in ("OperationalError", "InterfaceError") else "STATEMENT_FAILED"
+
+
+def is_retriable(error: BaseException) -> bool:
+    return code_of(error) in ("SERIALIZATION_FAILURE", "DEADLOCK", "STORE_BUSY")

@@ -1,0 +1,60 @@
+"""JSON that Python and JavaScript read as the same value."""
+
+from __future__ import annotations
+
+import json
+import math
+import re
+from collections.abc import Iterator
+
+from ._checks import UNSTORABLE
+from .errors import HoldfastError
+
+
+def encode_json(subject: str, value: object, limit_bytes: int) -> str:
+    """Raises PAYLOAD_INVALID, with the path, for a value that JSON would lose or change."""
+    try:
+        issue = next(_issues(value, "$"), None)
+        if issue is not None:
+            raise payload_invalid(subject, *issue)
+        text = json.dumps(value, ensure_ascii=False, separators=(",", ":"))
+    except RecursionError:
+        raise payload_invalid(subject, "$", "the value contains itself or is nested too deeply") from None
+    size = len(text.encode())
+    if size > limit_bytes:
+        raise payload_invalid(subject, "$", f"{size} bytes as JSON, the limit is {limit_bytes}")
+    return text
+
+
+def payload_invalid(subject: str, path: str, message: str) -> HoldfastError:
+    return HoldfastError(
+        "PAYLOAD_INVALID",
+        f"{subject}: {message}" if path == "$" else f"{subject}: {path}: {message}",
+        details={"subject": subject, "issues": [{"path": path, "message": message}]},
+    )
+
+
+def _issues(value: object, path: str) -> Iterator[tuple[str, str]]:
+    if isinstance(value, str):
+        if UNSTORABLE.search(value):
+            yield path, "text contains a NUL character or a surrogate"
+    elif isinstance(value, int):
+        if abs(value) >= 2**53:
+            yield path, "JavaScript rounds integers beyond 2^53 - 1; send it as a string"
+    elif isinstance(value, float):
+        if not math.isfinite(value):
+            yield path, f"{value} has no JSON form"
+    elif isinstance(value, (list, tuple)):
+        for index, item in enumerate(value):
+            yield from _issues(item, f"{path}[{index}]")
+    elif isinstance(value, dict):
+        for name, member in value.items():
+            if not isinstance(name, str):
+                yield path, "the keys of a dict must be strings"
+                continue
+            is_word = re.fullmatch(r"[A-Za-z_$][\w$]*", name, re.ASCII)
+            member_path = f"{path}.{name}" if is_word else f"{path}[{json.dumps(name)}]"
+            yield from _issues(name, member_path)
+            yield from _issues(member, member_path)
+    elif value is not None:
+        yield path, f"an instance of {type(value).__name__} has no JSON form; convert it first"

@@ -1,0 +1,42 @@
+"""Refuses the writes of a lock's former holder."""
+
+from __future__ import annotations
+
+from ._checks import check, is_count, is_name
+from ._layers import layer_of
+from .errors import HoldfastError
+from .tables import DEFAULT_TABLES, Tables
+
+
+def check_fence(
+    cursor: object, resource: str, token: int, holder: str, *, tables: Tables = DEFAULT_TABLES
+) -> None:
+    """Presents the fencing token of an exclusive lock. Call it before the writes of your transaction.
+
+    Raises STALE_FENCE if the resource has accepted a higher token, or this token from another holder: a token
+    can recur after the lock's store was restored. Let the error end the transaction.
+    """
+    check(
+        "check_fence", is_name("resource", resource, 500), is_count("token", token), is_name("holder", holder)
+    )
+    db = layer_of(cursor, tables).join("check_fence")
+    table = db.table("fence")
+    # An equal token is written too, so that the next holder waits for this transaction.
+    accepted = db.run(
+        f"insert into {table} as present (resource, token, holder) values (?, ?, ?)"
+        " on conflict (resource) do update set token = excluded.token, holder = excluded.holder"
+        " where present.token < excluded.token"
+        " or (present.token = excluded.token and present.holder = excluded.holder)",
+        resource,
+        token,
+        holder,
+    )
+    if accepted.changed == 1:
+        return
+    [(current,)] = db.run(f"select token from {table} where resource = ?", resource).rows
+    reason = "belongs to another holder" if current == token else f"is stale; {current} has been accepted"
+    raise HoldfastError(
+        "STALE_FENCE",
+        f'fencing token {token} of "{resource}" {reason}',
+        details={"resource": resource, "presented": token, "current": current},
+    )

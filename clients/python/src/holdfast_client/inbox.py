@@ -1,0 +1,82 @@
+"""Handles a message once, however often the broker delivers it."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Mapping
+from dataclasses import dataclass, field
+from typing import Any, Generic, Literal, TypeVar
+
+from ._checks import check, is_name
+from ._layers import finished, layer_of
+from ._prune import prune_effects
+from .tables import DEFAULT_TABLES, Tables
+
+T = TypeVar("T")
+
+
+@dataclass(frozen=True)
+class Message:
+    """A delivered message. `id` and `topic` identify it. The other fields reach the work unchanged."""
+
+    id: str
+    topic: str
+    payload: Any = None
+    key: str | None = None
+    headers: Mapping[str, str] = field(default_factory=dict)
+
+
+@dataclass(frozen=True)
+class Handled(Generic[T]):
+    """`result` is the value that the work returned, or None for a duplicate."""
+
+    kind: Literal["handled", "duplicate"]
+    result: T | None = None
+
+
+def handle(
+    cursor: object,
+    message: Message,
+    work: Callable[[Message], T],
+    *,
+    group: str = "default",
+    tables: Tables = DEFAULT_TABLES,
+) -> Handled[T]:
+    """Runs `work(message)` in your open transaction, unless `group` has handled the message.
+
+    If `work` raises, its writes and the effect row are rolled back, even if you catch the error.
+    Acknowledge the message after you have committed.
+    """
+    check("handle", isinstance(message, Message) or "message must be a Message")
+    check("handle", is_name("id", message.id, 400), is_name("topic", message.topic, 160))
+    scope = _scope_of(group)
+    layer = layer_of(cursor, tables)
+    db = layer.join("handle")
+    with layer.savepoint(db):
+        # A concurrent copy waits at the primary key until this transaction has ended.
+        inserted = db.run(
+            f"insert into {db.table('effect')} (scope, id, phase, epoch, recorded_at_ms)"
+            f" values (?, ?, ?, 0, {db.now_ms}) on conflict do nothing",
+            scope,
+            message.id,
+            message.topic,
+        )
+        if inserted.changed == 0:
+            return Handled("duplicate")
+        return Handled("handled", finished(work(message)))
+
+
+def prune_handled(
+    cursor: object,
+    *,
+    group: str = "default",
+    window_ms: int = 7 * 86_400_000,
+    limit: int = 1_000,
+    tables: Tables = DEFAULT_TABLES,
+) -> int:
+    """Deletes the effect rows older than the window, of up to `limit` ids. Commit and repeat until 0."""
+    return prune_effects(cursor, tables, _scope_of(group), window_ms, limit)
+
+
+def _scope_of(group: str) -> str:
+    check("inbox", is_name("group", group, 150))
+    return "inbox/" + group

@@ -1,0 +1,89 @@
+"""Writes messages into the tables that Holdfast's relay reads."""
+
+from __future__ import annotations
+
+import hashlib
+import struct
+import uuid
+from collections.abc import Mapping
+from typing import Literal
+
+from ._checks import TEN_YEARS_MS, check, is_count, is_name, is_one_of
+from ._drivers import Postgres
+from ._json import encode_json, payload_invalid
+from ._layers import layer_of
+from .tables import DEFAULT_TABLES, Tables
+
+_PARTITIONS = 16
+_HEADERS_LIMIT_BYTES = 16_384
+_COLUMNS = "name, partition_no, message_id, topic, message_key, payload, headers"
+_MARKS = "?, ?, ?, ?, ?, ?, ?"
+
+
+def publish(
+    cursor: object,
+    topic: str,
+    payload: object,
+    *,
+    key: str | None = None,
+    id: str | None = None,
+    headers: Mapping[str, str] | None = None,
+    deliver_after_ms: int = 0,
+    order: Literal["publish", "commit"] = "publish",
+    outbox: str = "default",
+    payload_limit_bytes: int = 1_048_576,
+    tables: Tables = DEFAULT_TABLES,
+) -> str:
+    """Saves a message in your open transaction and returns its id.
+
+    If the transaction commits, the broker receives the message at least once. Otherwise it never does.
+    Messages with the same `key` keep their order, except delayed ones. `order="commit"` locks the key until
+    COMMIT. For a `managedOutbox` without a broker, pass `outbox="default.local"`.
+    Raises PAYLOAD_INVALID or CONFIG_INVALID before it writes.
+    """
+    message_id = str(uuid.uuid4()) if id is None else id
+    check(
+        "publish",
+        is_name("topic", topic),
+        key is None or is_name("key", key),
+        is_name("id", message_id),
+        is_count("deliver_after_ms", deliver_after_ms, 0, TEN_YEARS_MS),
+        is_one_of("order", order, ("publish", "commit")),
+        is_name("outbox", outbox, 100),
+        is_count("payload_limit_bytes", payload_limit_bytes, 1, 268_435_456),
+    )
+    text = encode_json(f'payload of "{topic}"', payload, payload_limit_bytes)
+    row = (outbox, _partition_of(key or message_id), message_id, topic, key, text, _headers(topic, headers))
+    db = layer_of(cursor, tables).join("publish")
+    if deliver_after_ms > 0:
+        into = f"{db.table('outbox_later')} ({_COLUMNS}, due_at_ms)"
+        db.run(f"insert into {into} values ({_MARKS}, {db.now_ms} + ?)", *row, deliver_after_ms)
+        return message_id
+    if order == "commit" and key is not None and isinstance(db, Postgres):
+        # Before the insert, so that the next writer of the key gets its number after this COMMIT.
+        db.run("select pg_advisory_xact_lock(?)", _lock_id_of(outbox, key))
+    db.run(f"insert into {db.table('outbox')} ({_COLUMNS}) values ({_MARKS})", *row)
+    return message_id
+
+
+def _headers(topic: str, headers: Mapping[str, str] | None) -> str | None:
+    if headers is None:
+        return None
+    subject = f'headers of "{topic}"'
+    if not isinstance(headers, Mapping) or not all(isinstance(value, str) for value in headers.values()):
+        raise payload_invalid(subject, "$", "must be a mapping of strings")
+    return encode_json(subject, dict(headers), _HEADERS_LIMIT_BYTES) if headers else None
+
+
+def _partition_of(key: str) -> int:
+    """`partitionOf` of TypeScript: FNV-1a over UTF-16 code units, then a multiplicative mix."""
+    value = 0x811C9DC5
+    for (unit,) in struct.iter_unpack("<H", key.encode("utf-16-le")):
+        value = ((value ^ unit) * 0x01000193) & 0xFFFFFFFF
+    value = ((value ^ (value >> 15)) * 0x2C1B3C6D) & 0xFFFFFFFF
+    return (value ^ (value >> 13)) % _PARTITIONS
+
+
+def _lock_id_of(outbox: str, key: str) -> int:
+    digest = hashlib.sha256("\0".join(["holdfast/outbox", outbox, key]).encode()).digest()
+    return int.from_bytes(digest[:8], "big", signed=True)

@@ -1,0 +1,22 @@
+import { readdirSync } from 'node:fs'
+import { expect, it } from 'vitest'
+import { tempFolder } from '../support/files.ts'
+import { runPython } from './python.ts'
+
+it('passes pytest', async () => {
+  expect(await runPython('-m', 'pytest', '--quiet', '--tb=short')).not.toContain('skipped')
+})
+
+it.each(['mypy', 'ruff check', 'ruff format --check'])('passes %s', async (command) => {
+  await runPython('-m', ...command.split(' '))
+})
+
+it('builds a typed wheel that imports with the standard library alone', async () => {
+  using folder = tempFolder('wheel')
+  await runPython('-m', 'hatchling', 'build', '--target', 'wheel', '--directory', folder.path)
+  const [name = ''] = readdirSync(folder.path)
+  expect(name).toMatch(/^holdfast_client-.*-py3-none-any\.whl$/)
+  expect(await runPython('-m', 'zipfile', '--list', folder.file(name))).toContain('holdfast_client/py.typed')
+  const code = 'import sys; sys.path.append(sys.argv[1]); from holdfast_client import publish, Participant'
+  await runPython('-I', '-S', '-c', code, folder.file(name))
+})
