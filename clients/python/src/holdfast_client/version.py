@@ -153,7 +153,8 @@ class _Column:
         rows = self._db.run(
             "with recursive chain (id, modifier) as ("
             " select atttypid, atttypmod from pg_attribute where attrelid = ?::regclass and attname = ?"
-            " union all select typbasetype, typtypmod from chain join pg_type on oid = id where typtype = 'd')"
+            " union all select typbasetype, typtypmod"
+            " from chain join pg_type on oid = id where typtype = 'd')"
             # 80 is INSTEAD OF UPDATE. Such a trigger does not check the version again after a wait.
             " select typname, modifier,"
             " exists (select from pg_trigger where tgrelid = ?::regclass and tgtype & 80 = 80)"
