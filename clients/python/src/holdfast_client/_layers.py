@@ -168,6 +168,7 @@ class _SqlAlchemy(Layer):
     @contextmanager
     def _savepoint(self, db: Driver) -> Iterator[None]:
         with self._given.begin_nested() as nested:
+            self.driver()  # a Session sends SAVEPOINT only when it is asked for its connection
             try:
                 yield
             finally:
