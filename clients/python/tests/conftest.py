@@ -1,0 +1,112 @@
+"""Real databases with the tables of `holdfast migrate`. Run the tests with `npm run test:python`."""
+
+import os
+import sqlite3
+import subprocess
+import uuid
+from contextlib import closing, contextmanager
+from pathlib import Path
+from urllib.parse import urlsplit
+
+import django
+import psycopg
+import psycopg2.extras
+import pytest
+import sqlalchemy.orm
+from django.conf import settings
+from django.db import connections, transaction
+from support import STACKS
+
+CLI = Path(__file__).parents[3] / "dist/cli/main.js"
+
+
+@pytest.fixture(scope="session")
+def places(tmp_path_factory):
+    server = urlsplit(os.environ["HOLDFAST_TEST_POSTGRES_URL"])
+    name = f"t_{uuid.uuid4().hex}"
+    url = server._replace(path=f"/{name}").geturl()
+    file = str(tmp_path_factory.mktemp("sqlite") / "test.db")
+    postgres = {"NAME": name, "HOST": server.hostname, "PORT": server.port, "USER": server.username}
+    settings.configure(
+        DATABASES={
+            "default": {},
+            "sqlite3": {"ENGINE": "django.db.backends.sqlite3", "NAME": file},
+            "psycopg": {"ENGINE": "django.db.backends.postgresql", "PASSWORD": server.password, **postgres},
+        }
+    )
+    django.setup()
+    with psycopg.connect(server.geturl(), autocommit=True) as admin:
+        admin.execute(f"create database {name}")
+        for store in (url, f"sqlite:{file}"):
+            subprocess.run(["node", CLI, "migrate", "--store", store], check=True)
+        yield {"sqlite3": file, "psycopg": url, "psycopg2": url}
+        admin.execute(f"drop database {name} with (force)")
+
+
+@pytest.fixture(params=STACKS)
+def stack(request, places):
+    layer, driver = request.param.split("-")
+    stack = Stack(layer, driver, places[driver])
+    with closing(stack.observer):
+        for table in ("outbox", "effect", "fence"):
+            stack.sql(f"delete from holdfast_{table}")
+        stack.sql("drop table if exists item" + ("" if driver == "sqlite3" else " cascade"))
+        stack.sql("create table item (id integer primary key, n integer default 0, version bigint default 1)")
+        yield stack
+
+
+class Stack:
+    """A data layer on a driver, used as an application uses it."""
+
+    def __init__(self, layer, driver, place):
+        self.layer, self.driver, self.place = layer, driver, place
+        is_file = driver == "sqlite3"
+        self.observer = (
+            sqlite3.connect(place, isolation_level=None)
+            if is_file
+            else psycopg.connect(place, autocommit=True)
+        )
+
+    def sql(self, text):
+        """Runs on another connection, which sees only committed rows."""
+        cursor = self.observer.execute(text)
+        return cursor.fetchall() if cursor.description else None
+
+    def counts(self, *tables):
+        return [self.sql(f"select count(*) from {table}")[0][0] for table in tables]
+
+    def insert(self, cursor, id):
+        text = f"insert into item (id) values ({id})"
+        cursor.execute(text if self.layer in ("plain", "django") else sqlalchemy.text(text))
+
+    @contextmanager
+    def connect(self, autocommit=False):
+        if self.layer == "django":
+            opened = connections[self.driver]
+        elif self.layer != "plain":
+            url = f"sqlite:///{self.place}"
+            if self.driver != "sqlite3":
+                url = urlsplit(self.place)._replace(scheme=f"postgresql+{self.driver}").geturl()
+            options = {"isolation_level": "AUTOCOMMIT"} if autocommit else {}
+            engine = sqlalchemy.create_engine(url, poolclass=sqlalchemy.NullPool, **options)
+            opened = sqlalchemy.orm.Session(engine) if self.layer == "session" else engine.connect()
+        elif self.driver == "sqlite3":
+            opened = sqlite3.connect(self.place, timeout=60, isolation_level=None if autocommit else "")
+            opened.row_factory = lambda cursor, row: {"row": row}
+        elif self.driver == "psycopg":
+            opened = psycopg.connect(self.place, autocommit=autocommit, row_factory=psycopg.rows.dict_row)
+        else:
+            opened = psycopg2.connect(self.place, cursor_factory=psycopg2.extras.RealDictCursor)
+            opened.autocommit = autocommit
+        with closing(opened):
+            yield opened
+
+    @contextmanager
+    def transaction(self):
+        with self.connect() as connection:
+            if self.layer == "django":
+                with transaction.atomic(using=self.driver):
+                    yield connection.cursor()
+            else:
+                yield connection.cursor() if self.layer == "plain" else connection
+                connection.commit()

@@ -1,0 +1,253 @@
+/** Python and TypeScript on one database. TypeScript's behavior is the expected value wherever possible. */
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { createInterface } from 'node:readline'
+import { fileURLToPath } from 'node:url'
+import { managedOutbox, migrate, type Store, type Transaction } from 'holdfast'
+import { fence } from 'holdfast/fence'
+import { createInbox } from 'holdfast/inbox'
+import { createOutbox } from 'holdfast/outbox'
+import { createParticipant, STEP_PHASES, StepRefusedError } from 'holdfast/participant'
+import { postgres } from 'holdfast/postgres'
+import { allTables } from 'holdfast/tables'
+import { readVersioned, updateVersioned } from 'holdfast/version'
+import { beforeAll, describe, expect, it } from 'vitest'
+import { freshPool } from '../support/postgres.ts'
+import { freshStore, storeKinds } from '../support/stores.ts'
+import { python } from './python.ts'
+
+describe.each(storeKinds)('on %s', (kind) => {
+  let store: Store
+  let peer: ReturnType<typeof startPeer>
+  beforeAll(async () => {
+    const opened = await freshStore(kind)
+    store = opened.store
+    peer = startPeer(opened.at)
+    return async () => {
+      await peer[Symbol.asyncDispose]()
+      await opened[Symbol.asyncDispose]()
+    }
+  })
+
+  async function expectSameError(
+    code: string,
+    expression: string,
+    work: (tx: Transaction) => Promise<unknown>,
+  ) {
+    const expected = await store.transaction(work).catch(comparable)
+    expect(expected).toMatchObject({ code })
+    expect(await peer.commit(expression).catch(comparable)).toEqual(expected)
+  }
+
+  it('stores the same rows in the same partitions', async () => {
+    const keys = ['a', 'é', 'e\u0301', '漢', '😀', '\uffff', "%s?'\\"].flatMap((text) =>
+      [1, 2, 3, 7, 20, 33].map((n) => text.repeat(n) + n),
+    )
+    const messages = [...keys, null, null, '😀'.repeat(100)].map((key, n) => ({
+      topic: 'tópico',
+      id: `😀${n}`,
+      key,
+      payload: { key, list: [0.1, -5, 2 ** 53 - 1, true, null, '\n"\u2028\u001f'] },
+      headers: n % 2 === 0 ? {} : { é: '漢' },
+    }))
+    const outbox = createOutbox(store, { name: 'ts' })
+    await store.transaction((tx) => Promise.all(messages.map((message) => outbox.publish(tx, message))))
+    await peer.commit('[publish(db, outbox="py", **m) for m in messages]', { messages })
+    const rowsOf = (name: string) =>
+      store.query(`select partition_no, message_id, topic, message_key, payload, headers
+        from holdfast_outbox where name = '${name}' order by sequence`)
+    expect(await rowsOf('py')).toHaveLength(messages.length)
+    expect(await rowsOf('py')).toEqual(await rowsOf('ts'))
+  })
+
+  it('delivers to a managed outbox under its .local name, in order and after the delay', async () => {
+    const outbox = managedOutbox(store, {})
+    const seen: unknown[] = []
+    outbox.consumer('kitchen', { topic: 't', handler: async (_tx, { payload }) => void seen.push(payload) })
+    const publish =
+      'publish(db, "t", n, key="😀", id=f"m{n}", outbox="default.local", deliver_after_ms=delay)'
+    await outbox.start()
+    try {
+      await peer.commit('publish(db, "t", "for a broker")')
+      await peer.commit(publish, { n: -1, delay: 315_576_000_000 })
+      for (let n = 0; n < 20; n += 2) {
+        await peer.commit(publish, { n, delay: 0 })
+        await store.transaction((tx) => outbox.publish(tx, { topic: 't', key: '😀', payload: n + 1 }))
+      }
+      await peer.commit(publish, { n: 20, delay: 100 })
+      await expect.poll(() => seen.length).toBe(21)
+    } finally {
+      await outbox.stop()
+    }
+    expect(seen).toEqual([...Array(21).keys()])
+    const [later] = await store.query('select due_at_ms - published_at_ms as ms from holdfast_outbox_later')
+    expect(Number(later?.ms)).toBeCloseTo(315_576_000_000, -4)
+    expect(await peer.commit('handle(db, Message("m0", "t"), str, group="kitchen.local").kind')).toBe(
+      'duplicate',
+    )
+  })
+
+  it.each([
+    [{ topic: '' }, 'CONFIG_INVALID'],
+    [{ key: '' }, 'CONFIG_INVALID'],
+    [{ key: '😀'.repeat(101) }, 'CONFIG_INVALID'],
+    [{ id: '\ud800' }, 'CONFIG_INVALID'],
+    [{ payload: { 'a\0': 1 } }, 'PAYLOAD_INVALID'],
+    [{ payload: ['\udc00'] }, 'PAYLOAD_INVALID'],
+    [{ payload: 'é'.repeat(524_288) }, 'PAYLOAD_INVALID'],
+    [{ headers: { a: 1 as never } }, 'PAYLOAD_INVALID'],
+    [{ headers: { a: 'x'.repeat(16_377) } }, 'PAYLOAD_INVALID'],
+  ])('refuses the invalid message %#', async (fields, code) => {
+    const message = { topic: 't', payload: 1, ...fields }
+    await expect(createOutbox(store).check(store, message)).rejects.toMatchObject({ code })
+    await expect(peer.commit('publish(db, **message)', { message })).rejects.toMatchObject({ code })
+  })
+
+  it('drops a message that Python has handled', async () => {
+    expect(await peer.commit('handle(db, Message("é", "t"), str).kind')).toBe('handled')
+    const message = { id: 'é', topic: 't', key: null, payload: '1', headers: {}, publishedAtMs: 0 }
+    const handled = await store.transaction((tx) => createInbox(store).handle(tx, message, async () => {}))
+    expect(handled.kind).toBe('duplicate')
+  })
+
+  it('shares fences', async () => {
+    const high = 2n ** 63n - 1n
+    await store.transaction((tx) => fence(tx, { resource: 'é', token: 1n, holder: 'a' }))
+    await peer.commit('check_fence(db, "é", 1, "a")')
+    await peer.commit(`check_fence(db, "é", ${high}, "b")`)
+    for (const token of [high - 1n, high])
+      await expectSameError('STALE_FENCE', `check_fence(db, "é", ${token}, "a")`, (tx) =>
+        fence(tx, { resource: 'é', token, holder: 'a' }),
+      )
+  })
+
+  it('shares counters and timestamps as versions', async () => {
+    await store.execute('create table item (id integer, n integer, version bigint, at timestamptz)')
+    await store.execute("insert into item values (1, 0, 1, '2020-01-01 00:00:00')")
+    expect(await peer.commit('update_versioned(db, "item", {"id": 1}, 1, {"n": 1})')).toBe(2)
+    for (const id of [1, 2])
+      await expectSameError(
+        'VERSION_CONFLICT',
+        `update_versioned(db, "item", {"id": ${id}}, 1, {"n": 2})`,
+        (tx) => updateVersioned(tx, 'item', { id }, 1n, { n: 2 }),
+      )
+    const options = { column: 'at', kind: 'timestamp' } as const
+    let version = (await store.transaction((tx) => readVersioned(tx, 'item', { id: 1 }, options)))?.version
+    for (let n = 0; n < 3; n++) {
+      const next = await peer.commit(
+        'update_versioned(db, "item", {"id": 1}, version, {"n": 3}, **options)',
+        { version, options },
+      )
+      expect(next).not.toBe(version)
+      version = await store.transaction((tx) =>
+        updateVersioned(tx, 'item', { id: 1 }, String(next), { n }, options),
+      )
+    }
+  })
+
+  it('answers every sequence of three phases alike, whichever language takes a call', async () => {
+    const participant = createParticipant(store)
+    const sequences = STEP_PHASES.flatMap((a) =>
+      STEP_PHASES.flatMap((b) => STEP_PHASES.map((c) => [a, b, c])),
+    )
+    const variants = [
+      { first: 'result', epochs: [1, 1, 2], inPython: [true, false, true] },
+      { first: 'refuse', epochs: [1, 1, 1], inPython: [true, false, true] },
+      { first: 'refuse', epochs: [1, 2, 2], inPython: [false, true, true] },
+      { first: 'nothing', epochs: [1, 3, 2], inPython: [false, true, true] },
+    ]
+    for (const phases of sequences)
+      for (const [variant, { first, epochs, inPython }] of variants.entries())
+        for (const [n, phase] of phases.entries()) {
+          const saga = `${phases} ${variant}`
+          const call = { saga, phase, epoch: epochs[n] ?? 0, behavior: n === 0 ? first : 'result' }
+          const ours = (through: typeof participant) =>
+            through
+              .transaction(
+                { saga, step: 'a/é', phase, epoch: BigInt(call.epoch) },
+                async (_tx, { forward = null }) => {
+                  if (call.behavior === 'refuse') throw new StepRefusedError('no', { details: { é: 1 } })
+                  return call.behavior === 'result' ? { forward, text: '!漢😀' } : undefined
+                },
+              )
+              .then(({ kind, result = null }) => ({ kind, result }))
+          const expected = await ours(createParticipant(store, { name: 'alone' })).catch(comparable)
+          const mixed = inPython[n] ? peer.run('step(**call)', { call }) : ours(participant)
+          expect(await mixed.catch(comparable), `call ${n} of ${saga}`).toEqual(expected)
+        }
+    const rowsOf = (name: string) =>
+      store.query(`select id, phase, epoch, result from holdfast_effect
+        where scope = 'participant/${name}' order by id, phase`)
+    expect(await rowsOf('default')).toEqual(await rowsOf('alone'))
+  })
+})
+
+it("makes TypeScript wait for Python's commit: order 'commit', fences and row locks", async () => {
+  await using opened = await freshStore('postgres')
+  await using peer = startPeer(opened.at)
+  const { store } = opened
+  const outbox = createOutbox(store, { topics: { t: { order: 'commit' } } })
+  const pairs: Record<string, (tx: Transaction) => Promise<unknown>> = {
+    'check_fence(db, "r", 1, "a")': (tx) => fence(tx, { resource: 'r', token: 2n, holder: 'b' }),
+    'lock_rows(db, "holdfast_fence", {"resource": "r"})': (tx) =>
+      tx.lockRows('holdfast_fence', { resource: 'r' }),
+  }
+  for (const key of ['a', 'b', 'c', 'é', '😀'])
+    pairs[`publish(db, "t", 1, key="${key}", order="commit")`] = (tx) =>
+      outbox.publish(tx, { topic: 't', key, payload: 2 })
+  const waiting =
+    "select 1 from pg_stat_activity where datname = current_database() and wait_event_type = 'Lock'"
+  for (const [expression, work] of Object.entries(pairs)) {
+    await peer.run(expression)
+    const second = store.transaction(work)
+    await expect.poll(() => store.query(waiting), { message: expression }).toHaveLength(1)
+    await peer.run('db.commit()')
+    await second
+  }
+})
+
+it('finds the tables by prefix and schema', async () => {
+  await using database = await freshPool()
+  await using peer = startPeer(database.url)
+  const tables = { prefix: 'É%s?"_', schema: 'My.schema' }
+  await database.pool.query('create schema "My.schema"')
+  const store = postgres(database.pool, tables)
+  await migrate(store, allTables)
+  for (const call of [
+    'publish(db, "t", 1, tables=Tables(**tables))',
+    'publish(db, "t", 1, deliver_after_ms=1, tables=Tables(**tables))',
+    'handle(db, Message("m", "t"), str, tables=Tables(**tables))',
+    'check_fence(db, "r", 1, "h", tables=Tables(**tables))',
+    'Participant(tables=Tables(**tables)).run(db, StepCall("s", "a", "do", 1), str)',
+  ]) {
+    await expect(peer.commit(call, { tables: {} })).rejects.toMatchObject({ code: 'SCHEMA_REVISION' })
+    await peer.commit(call, { tables })
+  }
+  expect(await createOutbox(store).figures()).toMatchObject({ backlog: 1, later: 1 })
+  await store.close()
+})
+
+function comparable({ code, outcome, message, reason, repeated, details }: StepRefusedError) {
+  return { code, outcome, message, ...(code === 'STEP_REFUSED' && { reason, repeated, details }) }
+}
+
+function startPeer(at: string) {
+  const script = fileURLToPath(new URL('peer.py', import.meta.url))
+  const child = spawn(python, [script, at], { stdio: ['pipe', 'pipe', 'inherit'] })
+  const closed = once(child, 'close')
+  const lines = createInterface(child.stdout)[Symbol.asyncIterator]()
+  async function run(expression: string, given = {}): Promise<unknown> {
+    child.stdin.write(`${JSON.stringify([expression, given])}\n`)
+    const { value, error } = JSON.parse((await lines.next()).value)
+    if (error !== undefined) throw error
+    return value
+  }
+  return {
+    run,
+    commit: (expression: string, given = {}) => run(`(${expression}, db.commit())[0]`, given),
+    async [Symbol.asyncDispose]() {
+      child.kill()
+      await closed
+    },
+  }
+}
