@@ -261,3 +261,18 @@ def test_refuses_a_payload_that_would_change(value):
 @pytest.mark.parametrize("error", [HoldfastError("A", "b", outcome="unknown"), StepRefusedError("no")])
 def test_errors_survive_pickle(error):
     assert vars(pickle.loads(pickle.dumps(error))) == vars(error)
+
+
+@on("plain-sqlite3")
+def test_reports_that_more_than_the_work_was_rolled_back(stack):
+    def work(_):
+        cursor.execute("insert into item (id) values (1), (2) returning id")  # unread rows prevent RELEASE
+        raise KeyError
+
+    with stack.connect() as connection:
+        cursor = connection.cursor()
+        with raises("TRANSACTION_ABORTED"):
+            as_message(cursor, work)
+        cursor.close()
+        connection.commit()
+    assert stack.counts(*TABLES) == [0, 0, 0, 0]

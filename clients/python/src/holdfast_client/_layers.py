@@ -106,6 +106,9 @@ class Layer:
                 _roll_back(db)  # a part of the block must not commit
                 if failure.code == "TRANSACTION_STATE":
                     raise _ended_by_work() from error
+                if failure.code != "STORE_UNAVAILABLE":
+                    message = "the work could not be rolled back alone, so the transaction was rolled back"
+                    raise HoldfastError("TRANSACTION_ABORTED", message) from error
             raise
 
 
