@@ -1,5 +1,5 @@
 /** Builds dist: the library, then the examples, which resolve `holdfast/x` to what was just built. */
-import { chmodSync, existsSync, rmSync } from 'node:fs'
+import { chmodSync, copyFileSync, existsSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
 import { filesUnder, root, run } from './tool.mjs'
 
@@ -11,6 +11,12 @@ for (const project of projects) {
   const status = run('tsc', ['-p', project])
   if (status !== 0) process.exit(status)
 }
+
+// Both packages ship the same IDL file.
+copyFileSync(
+  join(root, 'clients/python/src/holdfast_client/holdfast.thrift'),
+  join(root, 'dist/holdfast.thrift'),
+)
 
 const main = join(root, 'dist/cli/main.js')
 if (existsSync(main)) chmodSync(main, 0o755)

@@ -25,7 +25,8 @@ const MAY_IMPORT = {
   lease: ['worker', ...contracts],
   effects: contracts,
   fence: contracts,
-  participant: base,
+  thrift: ['core'], // the wire format
+  participant: ['thrift', ...base],
   version: base,
   outbox: base,
   inbox: ['outbox', ...base],
@@ -37,7 +38,7 @@ const MAY_IMPORT = {
   opentelemetry: ['metrics', 'store', 'core'],
   tables: [...capabilities, ...pure, ...base, 'store-queue'],
   managed: ['tables', 'inbox', 'outbox', 'store-queue', ...base], // an outbox with its relay and consumers
-  server: [...capabilities, ...pure, ...base],
+  server: ['thrift', ...capabilities, ...pure, ...base],
   nestjs: ['managed', 'inbox', ...base],
   race: ['history', 'dialect', 'store', 'core'], // a SQLite handle as the store has it
   testing: [...capabilities, ...pure, ...base, 'dialect', 'broker-kind', 'store-queue', 'race', 'index'],

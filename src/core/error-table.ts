@@ -514,6 +514,33 @@ const sagas = {
   },
 } as const satisfies Record<string, ErrorKind>
 
+const thrift = {
+  THRIFT_MALFORMED: {
+    outcome: 'not-applied',
+    message: (d: { reason: string }) => `cannot read the Thrift message: ${d.reason}`,
+    cause: 'A message is too large, or does not follow `holdfast.thrift`.',
+    remedy: 'Use the framed transport and the binary protocol, and send less than `limitBytes`.',
+  },
+  UNAUTHORIZED: {
+    outcome: 'not-applied',
+    message: () => 'the token is missing or wrong',
+    cause: 'A Thrift client did not present the token of the server.',
+    remedy: 'Pass the token to the client, which calls `authenticate` on each connection.',
+  },
+  SERVER_UNAVAILABLE: {
+    outcome: 'unknown',
+    message: (d: { reason: string }) => `the server could not complete the call: ${d.reason}`,
+    cause: 'The Thrift server is stopping, has reached a limit or did not reply in time.',
+    remedy: 'Retry. Use the same id for a saga or a signal.',
+  },
+  SERVER_FAILED: {
+    outcome: 'unknown',
+    message: () => 'the call failed; the log of the server has the cause',
+    cause: 'The Thrift server met an error that it does not show to clients.',
+    remedy: 'Read the log of the server.',
+  },
+} satisfies Record<string, ErrorKind>
+
 /** All codes by section of `docs/reference/errors.md`, which `npm run errors-page` generates. */
 export const ERROR_SECTIONS = {
   General: general,
@@ -523,6 +550,7 @@ export const ERROR_SECTIONS = {
   'Leases, effects, fences': ownership,
   'Outbox, inbox, brokers': messages,
   Sagas: sagas,
+  Thrift: thrift,
 } as const
 
 export const ERRORS = {
@@ -533,6 +561,7 @@ export const ERRORS = {
   ...ownership,
   ...messages,
   ...sagas,
+  ...thrift,
 } as const
 
 export type ErrorCode = keyof typeof ERRORS

@@ -1,3 +1,4 @@
+export type { ThriftClientTls } from '../thrift/client-connection.ts'
 export type { ConformanceCheck } from './conformance/checks.ts'
 export { conformanceChecks } from './conformance/checks.ts'
 export { ConformanceClient } from './conformance/client.ts'
@@ -24,3 +25,4 @@ export {
   type StepOutcome,
 } from './participant.ts'
 export { STEP_PHASES, type StepCall, type StepPhase } from './step.ts'
+export { type CallThriftStepOptions, callThriftStep } from './thrift/call-thrift-step.ts'

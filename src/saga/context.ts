@@ -1,6 +1,7 @@
 /** What the code of a saga is given: the types, and the promises that go with each call. */
 import type { StandardSchemaV1 } from '../core/standard-schema.ts'
 import type { Outbox } from '../outbox/index.ts'
+import type { ThriftClientTls } from '../participant/index.ts'
 import type { Store } from '../store/store.ts'
 import type { OwnTransaction } from '../store/transaction.ts'
 import type { RunOptions, TransactionsOf, TwoPhase } from '../two-phase/index.ts'
@@ -79,6 +80,13 @@ export interface HttpCall<Result> {
   readonly undoRetry?: RetryPolicy
   readonly timeoutMs?: number
   readonly fetch?: typeof fetch
+}
+
+/** `url` is `thrift://HOST:PORT/ACTION`, or `thrifts://…` for TLS. */
+export interface ThriftCall<Result> extends Omit<HttpCall<Result>, 'headers' | 'fetch'> {
+  /** The participant's token. The journal does not store it. */
+  readonly token?: string | undefined
+  readonly tls?: ThriftClientTls | undefined
 }
 
 export interface MessageCall<Reply> {
@@ -177,6 +185,8 @@ export interface SagaContext extends Common<SagaContext> {
   tcc<Tried>(name: string, phases: Tcc<Tried>): Promise<Tried>
   /** Calls a participant over HTTP. */
   http<Result = unknown>(name: string, call: HttpCall<Result>): Promise<Result>
+  /** Calls a participant over Thrift. */
+  thrift<Result = unknown>(name: string, call: ThriftCall<Result>): Promise<Result>
   /** Sends a message through the outbox, and awaits its reply. */
   message<Reply = unknown>(name: string, call: MessageCall<Reply>): Promise<Reply>
   /**
@@ -229,6 +239,10 @@ export interface ForwardContext extends Common<ForwardContext> {
   http<Result = unknown>(
     name: string,
     call: Omit<HttpCall<Result>, 'undo' | 'undoLater' | 'undoRetry'>,
+  ): Promise<Result>
+  thrift<Result = unknown>(
+    name: string,
+    call: Omit<ThriftCall<Result>, 'undo' | 'undoLater' | 'undoRetry'>,
   ): Promise<Result>
   message<Reply = unknown>(name: string, call: Omit<MessageCall<Reply>, 'undo'>): Promise<Reply>
   child<Input, Output>(name: string, saga: Saga<Input, Output>, input: Input): Promise<Output>

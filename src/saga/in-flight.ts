@@ -60,7 +60,7 @@ export async function readUnsettled(store: Store): Promise<string[]> {
     sql`select s.id from (select id, incarnation from ${store.table('saga')} where ended_at_ms is not null
         order by ended_at_ms desc limit ${ENDED_CHECKED}) as s
       where exists (select 1 from ${store.table('saga_call')} as c where c.incarnation = s.incarnation and c.stage = 0
-        and c.kind in ('step', 'transaction', 'two-phase', 'http', 'tcc', 'pivot', 'message', 'child'))`,
+        and c.kind in ('step', 'transaction', 'two-phase', 'http', 'thrift', 'tcc', 'pivot', 'message', 'child'))`,
   )
   return rows.map(({ id }) => id)
 }

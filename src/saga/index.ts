@@ -9,6 +9,7 @@ export type {
   SagaContext,
   StepOptions,
   Tcc,
+  ThriftCall,
   TransactionStepOptions,
   TwoPhaseForwardOptions,
   TwoPhaseStepOptions,

@@ -31,6 +31,7 @@ export type CallKind =
   | 'transaction'
   | 'two-phase'
   | 'http'
+  | 'thrift'
   | 'tcc'
   | 'pivot'
   | 'message'

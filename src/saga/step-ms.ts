@@ -14,7 +14,7 @@ export async function readStepMs(tx: Pick<TransactionBase, 'store' | 'query'>): 
     sql`select c.settled_at_ms - c.began_at_ms as ms
       from (select incarnation from ${table('saga')} where ended_at_ms is not null order by ended_at_ms desc limit 300) as s
       join ${table('saga_call')} as c on c.incarnation = s.incarnation and c.outcome = 'done'
-        and c.kind in ('step', 'transaction', 'two-phase', 'http', 'tcc', 'pivot') limit 1000`,
+        and c.kind in ('step', 'transaction', 'two-phase', 'http', 'thrift', 'tcc', 'pivot') limit 1000`,
   )
   // Runners estimate the store's clock, so a short step can seem to end before it began.
   const ms = rows.map((row) => Math.max(0, Number(row.ms))).sort((a, b) => a - b)

@@ -251,6 +251,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     ConformanceClient: [must('http://localhost', 'a text'), must(1_000, 'a number')],
     StepRefusedError: [must('no_money'), options()],
     callStep: [must('http://localhost/step'), required(CALL, 'input')],
+    callThriftStep: [must('thrift://localhost:1/step'), required(CALL, 'input')],
     checkParticipant: [must('http://localhost'), options()],
     createParticipant: [STORE, options()],
     expressStep: [must(PARTICIPANT), required({ do: () => {} })],

@@ -1,8 +1,8 @@
 import type { ForwardContext, SagaContext } from '../context.ts'
 import { callAll, callRace } from './branches.ts'
 import { callChild } from './child.ts'
-import { callHttp } from './http.ts'
 import { callMessage } from './message.ts'
+import { callHttp, callThrift } from './participant.ts'
 import { callPivot } from './pivot.ts'
 import type { Place } from './place.ts'
 import { callStep } from './step.ts'
@@ -17,6 +17,7 @@ const CALLS = {
   twoPhase: callTwoPhase,
   tcc: callTcc,
   http: callHttp,
+  thrift: callThrift,
   message: callMessage,
   child: callChild,
   pivot: callPivot,

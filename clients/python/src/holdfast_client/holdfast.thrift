@@ -1,0 +1,104 @@
+/**
+ * Holdfast over Thrift: framed transport, binary protocol. docs/reference/thrift.md has the rules and limits.
+ *
+ * JSON travels as text. Close a connection after a time-out, because the late reply may still arrive on it.
+ */
+namespace * holdfast
+
+// `code` is a code of docs/reference/errors.md. Only `Unavailable` and `Failed` can have had an effect.
+
+/** The token is missing or wrong. */
+exception Unauthorized { 1: required string code, 2: required string message }
+/** The request is malformed or exceeds a limit. Do not retry. */
+exception Invalid { 1: required string code, 2: required string message }
+/** A temporary failure. Retry later. `outcome` is "not-applied" or "unknown". */
+exception Unavailable { 1: required string code, 2: required string message, 3: required string outcome, 4: optional i32 retryAfterMs }
+/** An unexpected error with an unknown outcome. The server's log has the cause. */
+exception Failed { 1: required string code, 2: required string message }
+/** SAGA_NOT_FOUND */
+exception NotFound { 1: required string code, 2: required string message }
+/** SAGA_ID_TAKEN, LOCK_NOT_ACQUIRED, LOCK_QUEUE_FULL, LOCK_LOST, STEP_UNDONE, STEP_CONFIRMED or STEP_NOT_TRIED */
+exception Conflict { 1: required string code, 2: required string message }
+/** The business refuses the step, so the saga compensates. `reason` is a word for programs. */
+exception Refused { 1: required string reason, 2: optional string message, 3: optional string detailsJson }
+/** A newer attempt of the saga has reached the participant. */
+exception Stale { 1: optional i64 currentEpoch }
+
+struct StepCall {
+  /** Selects the code that runs: the path of the URL that the saga calls, without the first slash. */
+  1: required string action
+  2: required string saga
+  3: required string step
+  /** "do", "undo", "try", "confirm" or "cancel" */
+  4: required string phase
+  5: required i64 epoch
+  6: required string inputJson
+}
+
+struct StepAnswer {
+  1: required string resultJson
+  /** True if nothing ran. */
+  2: required bool repeated
+}
+
+/** Your service implements it, and sagas call it. */
+service Participant {
+  StepAnswer holdfastStep(1: StepCall call, 2: string token) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
+    3: Unavailable unavailable, 4: Failed failed, 6: Conflict conflict, 7: Refused refused, 8: Stale stale)
+}
+
+struct Saga {
+  1: required string id
+  2: required string name
+  /** "running", "undoing", "stuck", "completed", "failed" or "cancelled" */
+  3: required string state
+  /** If the saga has completed. */
+  4: optional string outputJson
+  /** If the saga has failed, was cancelled or is stuck: the first line of the reason. */
+  5: optional string reason
+}
+
+/** Pass it unchanged to `renewLock` and `releaseLock`, on any connection. */
+struct Lock {
+  1: required string name
+  /** The fencing token. */
+  2: required i64 token
+  /** Proves that the lock is yours. Do not log it. */
+  3: required string secret
+  4: required string owner
+  5: required i32 ttlMs
+  /** The lock does not expire for this long, counted from the moment at which you sent the request. */
+  6: required i32 validMs
+}
+
+/** `holdfast serve --thrift PORT` implements it. */
+service Holdfast {
+  /** The first call on each connection if the server has a token. */
+  void authenticate(1: string token) throws (1: Unauthorized unauthorized, 2: Invalid invalid)
+  /** Returns whether the server can use its store and its lock engine. Needs no token. */
+  bool health()
+
+  /** Idempotent by `id`. */
+  void startSaga(1: string name, 2: string id, 3: string inputJson) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
+    3: Unavailable unavailable, 4: Failed failed, 6: Conflict conflict)
+  /** Waits at most `waitMs` until the saga has ended or is stuck. */
+  Saga readSaga(1: string id, 2: i32 waitMs) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
+    3: Unavailable unavailable, 4: Failed failed, 5: NotFound notFound)
+  /** Idempotent by `signalId`. Returns false if the saga has ended. */
+  bool signalSaga(1: string id, 2: string name, 3: string signalId, 4: string payloadJson) throws (1: Unauthorized unauthorized,
+    2: Invalid invalid, 3: Unavailable unavailable, 4: Failed failed, 5: NotFound notFound)
+
+  /** Acquires an exclusive lock, which expires after `ttlMs` unless you renew it. `owner` is a label for operators. */
+  Lock acquireLock(1: string name, 2: i32 ttlMs, 3: i32 waitMs, 4: string owner) throws (1: Unauthorized unauthorized,
+    2: Invalid invalid, 3: Unavailable unavailable, 4: Failed failed, 6: Conflict conflict)
+  /** Returns the new `validMs`. */
+  i32 renewLock(1: Lock held) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
+    3: Unavailable unavailable, 4: Failed failed, 6: Conflict conflict)
+  /** Returns false if the lock was no longer held. */
+  bool releaseLock(1: Lock held) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
+    3: Unavailable unavailable, 4: Failed failed)
+
+  /** Ids have 64 bits without a sign: add 2^64 to a negative one. */
+  list<i64> nextIds(1: i32 count) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
+    3: Unavailable unavailable, 4: Failed failed)
+}

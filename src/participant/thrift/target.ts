@@ -1,0 +1,24 @@
+import { HoldfastError } from '../../core/errors.ts'
+import type { Address, ThriftClientTls } from '../../thrift/client-connection.ts'
+
+export interface Target extends Address {
+  readonly action: string
+  readonly label: string
+}
+
+const FORM = /^thrift(s?):\/\/(?:([\w.-]+)|\[([\da-fA-F:.]+)\]):(\d{1,5})\/([\w./-]{1,200})$/
+
+/** @throws CONFIG_INVALID without the URL, which may contain a password */
+export function targetOf(url: string | URL, tls: ThriftClientTls | undefined): Target {
+  const label = url instanceof URL ? url.href : url
+  const [, secure, name, ipv6, port, action] = (typeof label === 'string' && FORM.exec(label)) || []
+  const host = name ?? ipv6
+  if (host === undefined || action === undefined || Number(port) < 1 || Number(port) > 65_535)
+    throw invalid('url must be thrift://HOST:PORT/ACTION or thrifts://HOST:PORT/ACTION')
+  if (tls !== undefined && !secure) throw invalid('tls needs a url that begins with thrifts://')
+  return { host, port: Number(port), tls: secure ? (tls ?? {}) : undefined, action, label }
+}
+
+function invalid(problem: string): HoldfastError {
+  return new HoldfastError('CONFIG_INVALID', { subject: 'callThriftStep', problems: [problem] })
+}

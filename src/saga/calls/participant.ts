@@ -1,0 +1,72 @@
+import { callStep, callThriftStep } from '../../participant/index.ts'
+import type { AttemptContext, Phase } from '../attempt.ts'
+import type { HttpCall, ThriftCall } from '../context.ts'
+import { encodeValue } from '../value.ts'
+import { commonSpec, perform } from './perform.ts'
+import type { Place } from './place.ts'
+
+export function callHttp(place: Place, name: string, http: HttpCall<unknown>): Promise<unknown> {
+  return callParticipant(place, 'http', name, http, sendHttp)
+}
+
+export function callThrift(place: Place, name: string, thrift: ThriftCall<unknown>): Promise<unknown> {
+  return callParticipant(place, 'thrift', name, thrift, sendThrift)
+}
+
+function callParticipant<Options extends HttpCall<unknown> | ThriftCall<unknown>>(
+  place: Place,
+  kind: 'http' | 'thrift',
+  name: string,
+  options: Options,
+  send: (options: Options, phase: Phase, context: AttemptContext) => Promise<unknown>,
+): Promise<unknown> {
+  return place.begin(kind, name, async (call) =>
+    perform(place, call, {
+      ...commonSpec(name, options, encodeValue(`input of step "${name}"`, options.input)),
+      attempt: (context) => send(options, 'do', context),
+      undo: options.undo
+        ? async (context) => {
+            await send(options, 'undo', context)
+            return undefined
+          }
+        : undefined,
+    }),
+  )
+}
+
+async function sendHttp(http: HttpCall<unknown>, phase: Phase, context: AttemptContext): Promise<unknown> {
+  const { url, headers, fetch } = http
+  const { result } = await callStep(url, {
+    ...attemptOf(http, phase, context),
+    headers: { ...headers, 'idempotency-key': context.key },
+    ...(fetch !== undefined && { fetch }),
+  })
+  return result
+}
+
+async function sendThrift(
+  thrift: ThriftCall<unknown>,
+  phase: Phase,
+  context: AttemptContext,
+): Promise<unknown> {
+  const { url, token, tls } = thrift
+  const { result } = await callThriftStep(url, { ...attemptOf(thrift, phase, context), token, tls })
+  return result
+}
+
+function attemptOf(
+  { input, schema, timeoutMs }: HttpCall<unknown> | ThriftCall<unknown>,
+  phase: Phase,
+  context: AttemptContext,
+) {
+  return {
+    saga: context.caller,
+    step: context.step,
+    phase,
+    epoch: context.epoch,
+    input: input ?? null,
+    signal: context.signal,
+    ...(schema !== undefined && { schema }),
+    ...(timeoutMs !== undefined && { timeoutMs }),
+  }
+}

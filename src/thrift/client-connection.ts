@@ -1,0 +1,103 @@
+import { connect, isIP, type Socket } from 'node:net'
+import { connect as connectTls } from 'node:tls'
+import { type Deferred, deferred } from '../core/deferred.ts'
+import { decodeMessage, encodeMessage, KIND, malformed } from './binary.ts'
+import { Frames } from './frames.ts'
+import { applicationException, type Method, type Reply, UNKNOWN_METHOD } from './idl.ts'
+
+/** Certificates and keys are PEM. */
+export interface ThriftClientTls {
+  /** Default: the authorities that Node trusts. */
+  readonly ca?: string | Buffer | undefined
+  readonly cert?: string | Buffer | undefined
+  readonly key?: string | Buffer | undefined
+  /** The name that the certificate must have. Default: the host. */
+  readonly servername?: string | undefined
+}
+
+export interface Address {
+  readonly host: string
+  readonly port: number
+  readonly tls?: ThriftClientTls | undefined
+}
+
+/**
+ * A connection with at most one call in flight, because a ThriftPy server handles the calls of a connection one by one.
+ * Every irregularity closes it, so that a late reply never reaches another call.
+ */
+export class ClientConnection {
+  /** Resolves when a request can be sent. */
+  readonly opened: Promise<void>
+  readonly socket: Socket
+  readonly #frames = new Frames()
+  #waiting: { readonly reply: Deferred<Buffer>; readonly limitBytes: number } | undefined
+  #sequence = 0
+
+  constructor({ host, port, tls }: Address) {
+    const opened = deferred<void>()
+    this.opened = opened.promise
+    const servername = tls?.servername ?? (isIP(host) === 0 ? host : undefined)
+    this.socket = tls
+      ? connectTls({ ...tls, host, port, servername }, opened.resolve)
+      : connect({ host, port }, opened.resolve)
+    const fail = (error: Error): void => {
+      opened.reject(error)
+      this.#waiting?.reply.reject(error)
+    }
+    this.socket
+      .setNoDelay()
+      .on('data', (chunk) => this.#receive(chunk))
+      .on('end', () => this.close())
+      .on('error', fail)
+      .on('close', () => fail(new Error('the connection was closed')))
+  }
+
+  /** Has no deadline: `close` ends the call. If it throws, the outcome is unknown. */
+  async call<Args, Result>(
+    method: Method<Args, Result>,
+    args: NoInfer<Args>,
+    limitBytes = 2_000_000,
+  ): Promise<Reply<Result>> {
+    if (this.socket.destroyed) throw new Error('the connection was closed')
+    this.#sequence = (this.#sequence + 1) | 0
+    const header = { name: method.name, kind: KIND.call, sequence: this.#sequence }
+    const reply = deferred<Buffer>()
+    this.#waiting = { reply, limitBytes }
+    try {
+      this.socket.write(encodeMessage(header, method.args, args))
+      const { kind, name, sequence, body } = decodeMessage(await reply.promise)
+      if (kind === KIND.exception) {
+        const { type, message = `type ${type}` } = body(applicationException)
+        throw new Error(
+          type === UNKNOWN_METHOD
+            ? `the service does not have the method ${method.name}`
+            : `application exception: ${message.slice(0, 200)}`,
+        )
+      }
+      if (kind !== KIND.reply || name !== header.name || sequence !== header.sequence)
+        throw malformed('it is not the reply to this call')
+      return body(method.reply)
+    } catch (error) {
+      this.close()
+      throw error
+    }
+  }
+
+  close(): void {
+    this.socket.destroy()
+  }
+
+  #receive(chunk: Buffer): void {
+    try {
+      if (this.#waiting === undefined) throw malformed('it was not requested')
+      this.#frames.push(chunk)
+      const frame = this.#frames.next(this.#waiting.limitBytes)
+      if (frame === undefined) return
+      this.#waiting.reply.resolve(frame)
+      this.#waiting = undefined
+      if (!this.#frames.isEmpty) this.close()
+    } catch (error) {
+      this.socket.destroy(error as Error)
+    }
+  }
+}

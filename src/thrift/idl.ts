@@ -1,0 +1,95 @@
+/** The types of holdfast.thrift. The tests with thriftpy2 show that both agree. */
+import { bool, i32, i64, list, string, struct, type Type, type ValueOf } from './binary.ts'
+
+const problem = struct({ code: [1, string], message: [2, string] })
+
+/** An exception has the same field number in all methods that declare it. */
+const EXCEPTIONS = {
+  unauthorized: [1, problem],
+  invalid: [2, problem],
+  unavailable: [
+    3,
+    struct({ code: [1, string], message: [2, string], outcome: [3, string] }, { retryAfterMs: [4, i32] }),
+  ],
+  failed: [4, problem],
+  notFound: [5, problem],
+  conflict: [6, problem],
+  refused: [7, struct({ reason: [1, string] }, { message: [2, string], detailsJson: [3, string] })],
+  stale: [8, struct({}, { currentEpoch: [1, i64] })],
+} as const
+
+export type Exceptions = {
+  readonly [Name in keyof typeof EXCEPTIONS]?: ValueOf<(typeof EXCEPTIONS)[Name][1]> | undefined
+}
+export type Reply<Result> = Exceptions & { readonly success?: Result | undefined }
+
+export interface Method<Args, Result> {
+  readonly name: string
+  readonly args: Type<Args>
+  readonly reply: Type<Reply<Result>>
+}
+
+function method<Args, Result = void>(
+  name: string,
+  args: Type<Args>,
+  result?: Type<Result>,
+): Method<Args, Result> {
+  const fields = result === undefined ? EXCEPTIONS : { success: [0, result] as const, ...EXCEPTIONS }
+  return { name, args, reply: struct({}, fields) as Type<Reply<Result>> }
+}
+
+/** Thrift's own TApplicationException. */
+export const applicationException = struct({}, { message: [1, string], type: [2, i32] })
+export const UNKNOWN_METHOD = 1
+export const PROTOCOL_ERROR = 7
+
+const stepCall = struct({
+  action: [1, string],
+  saga: [2, string],
+  step: [3, string],
+  phase: [4, string],
+  epoch: [5, i64],
+  inputJson: [6, string],
+})
+const stepAnswer = struct({ resultJson: [1, string], repeated: [2, bool] })
+export const holdfastStep = method(
+  'holdfastStep',
+  struct({ call: [1, stepCall] }, { token: [2, string] }),
+  stepAnswer,
+)
+
+const saga = struct(
+  { id: [1, string], name: [2, string], state: [3, string] },
+  { outputJson: [4, string], reason: [5, string] },
+)
+const lock = struct({
+  name: [1, string],
+  token: [2, i64],
+  secret: [3, string],
+  owner: [4, string],
+  ttlMs: [5, i32],
+  validMs: [6, i32],
+})
+export type WireSaga = ValueOf<typeof saga>
+export type WireLock = ValueOf<typeof lock>
+
+export const authenticate = method('authenticate', struct({}, { token: [1, string] }))
+export const health = method('health', struct({}), bool)
+export const startSaga = method(
+  'startSaga',
+  struct({ name: [1, string], id: [2, string] }, { inputJson: [3, string] }),
+)
+export const readSaga = method('readSaga', struct({ id: [1, string] }, { waitMs: [2, i32] }), saga)
+export const signalSaga = method(
+  'signalSaga',
+  struct({ id: [1, string], name: [2, string] }, { signalId: [3, string], payloadJson: [4, string] }),
+  bool,
+)
+export const acquireLock = method(
+  'acquireLock',
+  struct({ name: [1, string] }, { ttlMs: [2, i32], waitMs: [3, i32], owner: [4, string] }),
+  lock,
+)
+export const renewLock = method('renewLock', struct({ held: [1, lock] }), i32)
+export const releaseLock = method('releaseLock', struct({ held: [1, lock] }), bool)
+export const nextIds = method('nextIds', struct({ count: [1, i32] }), list(i64))

@@ -1,0 +1,48 @@
+/** The idle connections of this process. They do not keep it alive. */
+import { systemClock } from '../core/clock.ts'
+import { type Alarm, after } from '../core/timer.ts'
+import { type Address, ClientConnection } from './client-connection.ts'
+
+/** Below the 3 seconds after which a default thriftpy2 server closes an idle connection. */
+const IDLE_MS = 2_000
+/** For each address. */
+const IDLE_MAX = 100
+
+const idle = new Map<string, { readonly connection: ClientConnection; readonly alarm: Alarm }[]>()
+
+export function takeConnection(address: Address): ClientConnection {
+  const key = keyOf(address)
+  const entries = idle.get(key) ?? []
+  for (let entry = entries.pop(); entry !== undefined; entry = entries.pop()) {
+    if (entries.length === 0) idle.delete(key)
+    entry.alarm.cancel()
+    if (entry.connection.socket.destroyed) continue
+    entry.connection.socket.ref()
+    return entry.connection
+  }
+  return new ClientConnection(address)
+}
+
+/** Only for a connection whose call has received its reply. */
+export function returnConnection(address: Address, connection: ClientConnection): void {
+  const key = keyOf(address)
+  const entries = idle.get(key) ?? []
+  if (entries.length >= IDLE_MAX) {
+    connection.close()
+    return
+  }
+  const expire = (): void => {
+    entries.splice(entries.indexOf(entry), 1)
+    if (entries.length === 0) idle.delete(key)
+    connection.close()
+  }
+  const entry = { connection, alarm: after(systemClock, IDLE_MS, expire, { idle: true }) }
+  connection.socket.unref()
+  entries.push(entry)
+  idle.set(key, entries)
+}
+
+/** Calls with different certificates never share a connection. */
+function keyOf({ host, port, tls }: Address): string {
+  return [host, port, ...(tls ? [tls.ca, tls.cert, tls.key, tls.servername] : [])].join('\0')
+}
