@@ -10,6 +10,7 @@ import { participantCheck } from './commands/participant.ts'
 import { raceCommand } from './commands/race.ts'
 import { replicaCommands } from './commands/replicas.ts'
 import { sagaCommands } from './commands/sagas.ts'
+import { serve } from './commands/serve.ts'
 import { status } from './commands/status.ts'
 import { twoPhaseCommands } from './commands/two-phase.ts'
 
@@ -25,6 +26,7 @@ export const commands: readonly (Command | ForeignCommand)[] = [
   ...lockCommands,
   ...replicaCommands,
   participantCheck,
+  serve,
   ...idCommands,
   check,
   doctor,

@@ -55,11 +55,17 @@ const CONNECT_MS = 8_000
 export async function withStore<T>(
   given: Given,
   use: (opened: OpenedStore) => Promise<T>,
-  { create = false, anyRevision = false }: { create?: boolean; anyRevision?: boolean } = {},
+  {
+    create = false,
+    anyRevision = false,
+    poolMax = POOL_MAX,
+  }: { create?: boolean; anyRevision?: boolean; poolMax?: number } = {},
 ): Promise<T> {
   const address = storeAddress(given)
   const opened =
-    address.kind === 'sqlite' ? await openSqlite(address, given, create) : await openPostgres(address, given)
+    address.kind === 'sqlite'
+      ? await openSqlite(address, given, create)
+      : await openPostgres(address, given, poolMax)
   try {
     if (!anyRevision) await refuseUnfit(opened.store, allTables)
     return await use(opened)
@@ -131,11 +137,11 @@ async function openSqlite({ path }: { path: string }, given: Given, create: bool
   return { kind: 'sqlite', store, path, label: `sqlite:${path}` }
 }
 
-async function openPostgres({ url }: { url: string }, given: Given): Promise<OpenedStore> {
+async function openPostgres({ url }: { url: string }, given: Given, max = POOL_MAX): Promise<OpenedStore> {
   const { Pool } = await loadPg()
   const pool = new Pool({
     connectionString: url,
-    max: POOL_MAX,
+    max,
     connectionTimeoutMillis: CONNECT_MS,
     application_name: 'holdfast-cli',
   })

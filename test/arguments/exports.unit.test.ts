@@ -310,6 +310,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     sagaOperations: [STORE],
     sagaRunner: [STORE, required({ sagas: [SAGA] })],
   },
+  './server': { serveThrift: [STORE, required({ port: 0 })] },
   './sqlite': { sqlite: [required({ open: () => driver })], sqliteDialect: A_DIALECT },
   './store': {
     compileSql: [must(store.table('outbox')), must(store.dialect)],

@@ -1,0 +1,134 @@
+import { readFileSync } from 'node:fs'
+import { deferred } from '../../core/deferred.ts'
+import { messageOf } from '../../core/thrown.ts'
+import { sagaRunner } from '../../saga/index.ts'
+import { serveThrift, type ThriftServerOptions } from '../../server/index.ts'
+import type { Store } from '../../store/store.ts'
+import { parseAge } from '../age.ts'
+import { usageError } from '../cli-error.ts'
+import { type Command, EXIT, flag, type Given, type Report, textValue } from '../command.ts'
+import { importModule } from '../import-module.ts'
+import { STORE_OPTIONS, withStore } from '../open-store.ts'
+import { sagasOf } from '../sagas/load-module.ts'
+import { terminalText } from '../terminal-text.ts'
+import { wholeNumber } from '../whole-number.ts'
+
+const SIGNALS = ['SIGINT', 'SIGTERM'] as const
+
+export const serve: Command = {
+  name: 'serve',
+  summary: 'offer sagas, locks and ids over Thrift',
+  description: [
+    'For services that cannot reach the database. Runs until SIGINT or SIGTERM, then finishes the calls in flight.',
+    'An address other than loopback needs a token, and TLS or --allow-plaintext.',
+  ].join('\n'),
+  options: {
+    thrift: { type: 'string', value: 'PORT', summary: 'the port; 0 selects a free one' },
+    host: { type: 'string', value: 'ADDRESS', summary: 'the address to listen on; default 127.0.0.1' },
+    module: {
+      type: 'string',
+      value: 'FILE',
+      summary: 'exports the sagas to offer and run, and optionally store, lockEngine and ids',
+    },
+    'no-runner': { type: 'boolean', summary: 'leave the sagas to runners in other processes' },
+    'token-file': {
+      type: 'string',
+      value: 'FILE',
+      summary: 'the token of clients; default: the environment variable HOLDFAST_TOKEN',
+    },
+    'tls-cert': { type: 'string', value: 'FILE', summary: 'the certificate chain, as PEM' },
+    'tls-key': { type: 'string', value: 'FILE', summary: 'its private key, as PEM' },
+    'allow-plaintext': { type: 'boolean', summary: 'for a network that encrypts by itself' },
+    'limit-bytes': { type: 'string', value: 'N', summary: 'the largest request; default 2000000' },
+    'connections-max': { type: 'string', value: 'N', summary: 'the most open connections; default 500' },
+    idle: { type: 'string', value: 'AGE', summary: 'close idle connections after this time; default 60s' },
+    drain: {
+      type: 'string',
+      value: 'AGE',
+      summary: 'how long a stop waits for calls in flight; default 10s',
+    },
+    ...STORE_OPTIONS,
+  },
+  examples: [
+    { line: 'holdfast serve --thrift 9090 --store sqlite:shop.db', does: 'locks and ids, on loopback' },
+    { line: 'holdfast serve --thrift 9090 --module sagas.js', does: 'also the sagas of the file' },
+  ],
+  async run(given) {
+    const network = readOptions(given)
+    const { store, ...offered } = await readModule(textValue(given, 'module'))
+    const options = { ...network, ...offered }
+    // The store may be late or not migrated yet. The server then waits, and reports it by `health`.
+    if (store === undefined)
+      return withStore(given, (opened) => runUntilSignal(given, opened.store, options), {
+        anyRevision: true,
+        poolMax: 10,
+      })
+    if (Object.keys(STORE_OPTIONS).some((name) => textValue(given, name) !== undefined))
+      throw usageError('the module exports a store, so --store, --prefix and --schema cannot be used')
+    return runUntilSignal(given, store, options)
+  },
+}
+
+async function runUntilSignal(given: Given, store: Store, options: ThriftServerOptions): Promise<Report> {
+  const { sagas = [], drainMs = 10_000 } = options
+  const server = await serveThrift(store, options)
+  const runners = sagas.length === 0 || flag(given, 'no-runner') ? [] : [sagaRunner(store, { sagas })]
+  const parts = [server, ...runners]
+  const { host, port } = server
+  const signalled = deferred<unknown>()
+  for (const name of SIGNALS) process.on(name, signalled.resolve)
+  try {
+    given.io.err(terminalText([`listening for Thrift on ${host}:${port}`], given.io))
+    await Promise.race([signalled.promise, ...parts.map(({ done }) => done)])
+  } finally {
+    // A second signal ends the process immediately.
+    for (const name of SIGNALS) process.off(name, signalled.resolve)
+    await Promise.all(parts.map((part) => part.stop({ drainMs })))
+  }
+  return { exitCode: EXIT.ok, text: ['stopped'], data: { host, port } }
+}
+
+function readOptions(given: Given): ThriftServerOptions {
+  const port = wholeNumber(given, 'thrift', { min: 0, max: 65_535 })
+  if (port === undefined) throw usageError('serve needs --thrift PORT')
+  const [cert, key] = [readFile(given, 'tls-cert'), readFile(given, 'tls-key')]
+  if ((cert === undefined) !== (key === undefined))
+    throw usageError('--tls-cert and --tls-key belong together')
+  const age = (name: string): number | undefined => {
+    const text = textValue(given, name)
+    return text === undefined ? undefined : parseAge(name, text)
+  }
+  return {
+    port,
+    host: textValue(given, 'host'),
+    // An empty token or certificate is an error. It must not turn the protection off.
+    token: readFile(given, 'token-file')?.trim() ?? given.io.env.HOLDFAST_TOKEN,
+    tls: cert === undefined || key === undefined ? undefined : { cert, key },
+    allowPlaintext: flag(given, 'allow-plaintext'),
+    limitBytes: wholeNumber(given, 'limit-bytes', { min: 4_096, max: 100_000_000 }),
+    connectionsMax: wholeNumber(given, 'connections-max', { min: 1, max: 100_000 }),
+    idleMs: age('idle'),
+    drainMs: age('drain'),
+  }
+}
+
+function readFile(given: Given, name: string): string | undefined {
+  const path = textValue(given, name)
+  try {
+    return path === undefined ? undefined : readFileSync(path, 'utf8')
+  } catch (cause) {
+    throw usageError(`cannot read --${name}: ${messageOf(cause)}`, { cause })
+  }
+}
+
+type Offered = Pick<ThriftServerOptions, 'sagas' | 'lockEngine' | 'ids'> & { store?: Store | undefined }
+
+async function readModule(path: string | undefined): Promise<Offered> {
+  if (path === undefined) return {}
+  const module = await importModule(path)
+  const { store, lockEngine, ids } = { ...(module.default as object), ...module } as Offered
+  const sagas = sagasOf(module)
+  if (sagas.length === 0 && !store && !lockEngine && !ids)
+    throw usageError(`${path} does not export a saga, store, lockEngine or ids`)
+  return { store, lockEngine, ids, sagas }
+}

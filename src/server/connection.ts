@@ -1,0 +1,143 @@
+/**
+ * One client's connection. It repeats three states, each with a deadline that the client cannot extend:
+ *
+ * - reading: `idleMs` until the first byte of a request, then `transferMs` until its last byte.
+ * - working: one call at a time, limited by the session. The socket is still read, so that a client that leaves ends its wait.
+ *   If further requests arrive instead, reading pauses.
+ * - writing: `transferMs` until the kernel has accepted the reply. A client that does not read cannot make replies pile up.
+ *
+ * So a connection holds at most one request, one reply and the buffer of its socket.
+ */
+import type { Socket } from 'node:net'
+import { orAbort } from '../core/abort.ts'
+import { systemClock } from '../core/clock.ts'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
+import { type Alarm, after } from '../core/timer.ts'
+import { encodeMessage, KIND } from '../thrift/binary.ts'
+import { Frames } from '../thrift/frames.ts'
+import { applicationException, PROTOCOL_ERROR } from '../thrift/idl.ts'
+import { type Service, Session } from './session.ts'
+
+/** Closing a socket with unread bytes resets it, and the client could lose the last reply. So it gets this time to close first. */
+const LINGER_MS = 500
+
+export class Connection {
+  /** Resolves when the socket is closed and the last call has ended. Never rejects. */
+  readonly done: Promise<void>
+  /** True until the client has sent a whole request with the right to do so. */
+  isUnproven = true
+  readonly #socket: Socket
+  readonly #service: Service
+  readonly #session: Session
+  readonly #frames = new Frames()
+  readonly #ending = new AbortController()
+  readonly #closed = new AbortController()
+  #wake: (() => void) | undefined
+
+  constructor(socket: Socket, service: Service) {
+    this.#socket = socket
+    this.#service = service
+    this.#session = new Session(service, socket.remoteAddress)
+    socket.on('data', (chunk) => this.#receive(chunk))
+    for (const event of ['error', 'end', 'close']) socket.on(event, () => this.destroy())
+    this.done = this.#serve()
+  }
+
+  /** Ends a wait, sends the reply to the call in flight, and closes. */
+  finish(): void {
+    if (this.#ending.signal.aborted) return
+    const reason = 'it is closing the connection'
+    this.#ending.abort(new HoldfastError('SERVER_UNAVAILABLE', { reason }, { outcome: 'not-applied' }))
+    this.#wake?.()
+  }
+
+  destroy(): void {
+    this.finish()
+    this.#socket.destroy()
+    this.#closed.abort(this.#ending.signal.reason)
+  }
+
+  async #serve(): Promise<void> {
+    const session = this.#session
+    const authentication = after(systemClock, this.#service.settings.transferMs, () => {
+      if (session.state !== 'authenticated') this.destroy()
+    })
+    try {
+      while (session.state !== 'rejected') {
+        const frame = await this.#read()
+        if (frame === undefined) break
+        const answering = session.answer(frame, this.#ending.signal)
+        this.isUnproven = session.state !== 'authenticated'
+        await this.#write(await answering)
+        // Other connections get a turn between two requests.
+        await new Promise((resolve) => setImmediate(resolve))
+      }
+    } catch (error) {
+      this.#refuse(error)
+    }
+    authentication.cancel()
+    this.finish()
+    this.#socket.resume().end()
+    await systemClock.sleep(LINGER_MS, this.#closed.signal).catch(() => {})
+    this.destroy()
+  }
+
+  #receive(chunk: Buffer): void {
+    if (this.#ending.signal.aborted) return
+    this.#frames.push(chunk)
+    if (this.#wake === undefined) this.#socket.pause()
+    this.#wake?.()
+    this.#wake = undefined
+  }
+
+  /** Returns undefined if the connection ends first. */
+  async #read(): Promise<Buffer | undefined> {
+    const { idleMs, transferMs } = this.#service.settings
+    let deadline = this.#destroyAfter(idleMs)
+    let hasBegun = false
+    try {
+      while (!this.#ending.signal.aborted) {
+        const frame = this.#frames.next(this.#session.limitBytes)
+        if (frame === undefined || this.#frames.isEmpty) this.#socket.resume()
+        if (frame !== undefined) return frame
+        if (!hasBegun && !this.#frames.isEmpty) {
+          hasBegun = true
+          deadline.cancel()
+          deadline = this.#destroyAfter(transferMs)
+        }
+        await new Promise<void>((resolve) => {
+          this.#wake = resolve
+        })
+      }
+      return undefined
+    } finally {
+      deadline.cancel()
+    }
+  }
+
+  async #write(frame: Buffer): Promise<void> {
+    const deadline = this.#destroyAfter(this.#service.settings.transferMs)
+    try {
+      await orAbort(new Promise((resolve) => this.#socket.write(frame, resolve)), this.#closed.signal)
+    } finally {
+      deadline.cancel()
+    }
+  }
+
+  #refuse(error: unknown): void {
+    if (this.#socket.destroyed) return
+    this.#service.warn('closed a Thrift connection after an unreadable request', {
+      client: this.#socket.remoteAddress,
+      error,
+    })
+    if (!isHoldfastError(error, 'THRIFT_MALFORMED')) return
+    const header = { name: '', kind: KIND.exception, sequence: 0 }
+    this.#socket.write(
+      encodeMessage(header, applicationException, { type: PROTOCOL_ERROR, message: error.message }),
+    )
+  }
+
+  #destroyAfter(ms: number): Alarm {
+    return after(systemClock, ms, () => this.destroy())
+  }
+}

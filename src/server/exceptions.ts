@@ -1,0 +1,46 @@
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
+import type { Exceptions } from '../thrift/idl.ts'
+
+/** Errors about the request. Clients see only these messages, because others can name hosts, tables or statements. */
+const SHOWN = new Map<string, keyof Exceptions>([
+  ['UNAUTHORIZED', 'unauthorized'],
+  ['CONFIG_INVALID', 'invalid'],
+  ['PAYLOAD_INVALID', 'invalid'],
+  ['SAGA_NOT_FOUND', 'notFound'],
+  ['SAGA_ID_TAKEN', 'conflict'],
+  ['LOCK_NOT_ACQUIRED', 'conflict'],
+  ['LOCK_QUEUE_FULL', 'conflict'],
+  ['LOCK_LOST', 'conflict'],
+  ['SERVER_UNAVAILABLE', 'unavailable'],
+])
+
+const TEMPORARY: ReadonlySet<string> = new Set([
+  'SERIALIZATION_FAILURE',
+  'DEADLOCK',
+  'STORE_BUSY',
+  'LOCK_TIMEOUT',
+  'TRANSACTION_TIMEOUT',
+  'STORE_UNAVAILABLE',
+  'STORE_CLOSED',
+  'COMMIT_UNKNOWN',
+  'SCHEMA_REVISION',
+  'LOCK_ENGINE_UNAVAILABLE',
+])
+
+/** Returns the declared exception that a client receives for an error. */
+export function exceptionOf(error: unknown): Exceptions {
+  if (isHoldfastError(error)) {
+    const { code, message } = error
+    const outcome = error.outcome === 'not-applied' ? error.outcome : 'unknown'
+    const field = SHOWN.get(code)
+    if (field !== undefined)
+      return { [field]: { code, outcome, message: firstLine(message.replaceAll('\n', ' ')) } }
+    if (TEMPORARY.has(code))
+      return { unavailable: { code, outcome, message: 'the server could not use its store or lock engine' } }
+  }
+  return { failed: new HoldfastError('SERVER_FAILED', undefined) }
+}
+
+export function firstLine(text: string): string {
+  return text.slice(0, 1_000).split('\n', 1).join('')
+}

@@ -1,0 +1,14 @@
+import type { Method } from '../thrift/idl.ts'
+
+export interface Handler {
+  readonly method: Method<unknown, unknown>
+  /** `signal` ends a wait. It fires if the client has left or the server stops. */
+  run(args: unknown, signal: AbortSignal): Promise<unknown>
+}
+
+export function handler<Args, Result>(
+  method: Method<Args, Result>,
+  run: (args: NoInfer<Args>, signal: AbortSignal) => Promise<NoInfer<Result>>,
+): Handler {
+  return { method, run }
+}

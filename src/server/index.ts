@@ -1,0 +1,2 @@
+export type { ThriftServerOptions } from './options.ts'
+export { serveThrift, type ThriftServer } from './serve-thrift.ts'

@@ -1,0 +1,82 @@
+import { constants } from 'node:crypto'
+import { once } from 'node:events'
+import { type AddressInfo, createServer } from 'node:net'
+import { createSecureContext, type SecureContext, TLSSocket } from 'node:tls'
+import { aborted } from '../core/abort.ts'
+import { systemClock } from '../core/clock.ts'
+import { HoldfastError } from '../core/errors.ts'
+import type { Log } from '../core/log.ts'
+import { messageOf } from '../core/thrown.ts'
+import { FailureLines } from '../worker/failure-lines.ts'
+import { Connection } from './connection.ts'
+import type { Handler } from './handler.ts'
+import type { Settings } from './options.ts'
+import type { Service } from './session.ts'
+
+export interface Listener {
+  readonly port: number
+  /** Refuses new connections, and waits for the calls in flight until `aborting` fires. */
+  close(aborting: AbortSignal): Promise<void>
+}
+
+/** @throws CONFIG_INVALID if the address or the certificate cannot be used */
+export async function listen(settings: Settings, handlers: readonly Handler[]): Promise<Listener> {
+  const { host, port, tls, connectionsMax } = settings
+  const warn = limitedWarnings(settings.log)
+  const service = { settings, warn, handlers: new Map(handlers.map((one) => [one.method.name, one])) }
+  const connections = new Set<Connection>()
+  let secureContext: SecureContext | undefined
+
+  const server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: 10_000 }, (socket) => {
+    socket.on('error', () => socket.destroy())
+    if (connections.size >= connectionsMax && !evictUnproven(connections)) {
+      warn('refused a Thrift connection; raise connectionsMax', { connectionsMax })
+      socket.destroy()
+      return
+    }
+    // Unlike a TLS server, this counts and limits a connection during its handshake too.
+    const stream = secureContext ? new TLSSocket(socket, { isServer: true, secureContext }) : socket
+    const connection = new Connection(stream, service)
+    connections.add(connection)
+    void connection.done.then(() => connections.delete(connection))
+  })
+  try {
+    secureContext =
+      tls &&
+      createSecureContext({ ...tls, minVersion: 'TLSv1.2', secureOptions: constants.SSL_OP_NO_RENEGOTIATION })
+    await once(server.listen(port, host), 'listening')
+  } catch (cause) {
+    const problems = [`cannot use the address or the certificate: ${messageOf(cause)}`]
+    throw new HoldfastError('CONFIG_INVALID', { subject: 'serveThrift', problems }, { cause })
+  }
+  server.on('error', (error) => warn('could not accept a Thrift connection', { error }))
+
+  return {
+    port: (server.address() as AddressInfo).port,
+    async close(aborting) {
+      server.close()
+      for (const connection of connections) connection.finish()
+      await Promise.race([Promise.all([...connections].map(({ done }) => done)), aborted(aborting)])
+      for (const connection of connections) connection.destroy()
+    },
+  }
+}
+
+/** Closes the oldest connection of a stranger, so that strangers cannot occupy all places. */
+function evictUnproven(connections: Set<Connection>): boolean {
+  for (const connection of connections) {
+    if (!connection.isUnproven) continue
+    connection.destroy()
+    return connections.delete(connection)
+  }
+  return false
+}
+
+function limitedWarnings(log: Log): Service['warn'] {
+  const byMessage = new Map<string, FailureLines>()
+  return (message, fields) => {
+    const lines = byMessage.get(message) ?? new FailureLines()
+    byMessage.set(message, lines)
+    if (lines.failed(systemClock.monotonic())) log.warn(message, fields)
+  }
+}

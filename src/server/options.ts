@@ -1,0 +1,72 @@
+import { isIPv4 } from 'node:net'
+import * as v from 'valibot'
+import {
+  count,
+  durationMs,
+  flag,
+  log,
+  objectWith,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../core/option-schemas.ts'
+import { checkArguments } from '../core/options.ts'
+import type { PermutedIds } from '../id/index.ts'
+import type { LockEngine } from '../lock/index.ts'
+import type { AnySaga } from '../saga/index.ts'
+import { pem, token } from '../thrift/secret-options.ts'
+
+const Options = v.object({
+  /** 0 selects a free port. */
+  port: count(0, 65_535),
+  /** An address other than loopback needs `token`, and `tls` or `allowPlaintext`. */
+  host: v.optional(storedName(253), '127.0.0.1'),
+  token: v.optional(token(16)),
+  tls: v.optional(v.object({ cert: pem, key: pem }, 'must be { cert, key }')),
+  /** For a network that encrypts by itself, such as a service mesh. */
+  allowPlaintext: v.optional(flag, false),
+  /** The only sagas that clients can start, read and signal. The server does not run them. */
+  sagas: v.optional(
+    valueThat<readonly AnySaga[]>(
+      'an array of sagas',
+      (sagas) => Array.isArray(sagas) && sagas.every((saga) => typeof saga?.start === 'function'),
+    ),
+    [],
+  ),
+  /** Default: locks in the store. */
+  lockEngine: v.optional(objectWith<LockEngine>('a lock engine', 'ask', 'renew', 'release')),
+  /** Default: a counter in the store, instance 0 and the public permutation. */
+  ids: v.optional(objectWith<PermutedIds>('an id generator', 'fill', 'next')),
+  /** The largest request. */
+  limitBytes: v.optional(count(4_096, 100_000_000), 2_000_000),
+  connectionsMax: v.optional(count(1, 100_000), 500),
+  /** Locks that were acquired at this server and are held or awaited. */
+  locksMax: v.optional(count(1, 1_000_000), 10_000),
+  idleMs: v.optional(durationMs(), 60_000),
+  /** The time that a client has to authenticate, to send one request, and to read one reply. */
+  transferMs: v.optional(durationMs(), 10_000),
+  /** The time for one call, in addition to its `waitMs`. */
+  callMs: v.optional(durationMs({ max: 3_600_000 }), 30_000),
+  drainMs: v.optional(durationMs({ min: 0 }), 10_000),
+  log,
+})
+
+export type ThriftServerOptions = v.InferInput<typeof Options>
+export type Settings = v.InferOutput<typeof Options>
+
+/** The longest `waitMs` and `ttlMs` of a request. */
+export const DURATION_MAX_MS = 3_600_000
+
+export function resolveSettings(given: ThriftServerOptions): Settings {
+  const settings = resolveOptions('serveThrift', Options, given)
+  const { host, token, tls, allowPlaintext } = settings
+  if (host === 'localhost' || host === '::1' || (isIPv4(host) && host.startsWith('127.'))) return settings
+  checkArguments(
+    'serveThrift',
+    token !== undefined || 'a host other than loopback needs a token',
+    tls !== undefined ||
+      allowPlaintext ||
+      'a host other than loopback needs TLS, unless plaintext is allowed',
+  )
+  return settings
+}

@@ -1,0 +1,151 @@
+/**
+ * Locks whose holders are in other processes.
+ *
+ * The server never renews a lock by itself, so a lock expires if its client dies. The client carries everything that names its
+ * entry at the engine, so it can renew on another connection, at another server, or after a restart. The holder's name is a digest
+ * of a random secret: operators can read the name, but only the client can derive it, and no client can name a holder that
+ * did not come through Thrift.
+ *
+ * `sweep` visits entries that this server created and has not heard of for their `ttlMs`. It releases an entry unless the engine
+ * reports time left, which means that the client renews at another server. This ends entries that live as long as the server's
+ * session (ZooKeeper), and frees the memory that engines keep for a holder. A renewal postpones the sweep before it asks the
+ * engine. Otherwise the sweep could release a lock whose renewal was just confirmed.
+ */
+import { createHash, randomUUID } from 'node:crypto'
+import { throwIfAborted } from '../core/abort.ts'
+import { Bell } from '../core/bell.ts'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
+import { checkArguments, isCount, isName } from '../core/options.ts'
+import {
+  type Grant,
+  type LockEngine,
+  LockEngineError,
+  LockLostError,
+  LockNotAcquiredError,
+  LockQueueFullError,
+  type LockRequest,
+} from '../lock/index.ts'
+import type { ValueOf } from '../thrift/binary.ts'
+import type { acquireLock, WireLock } from '../thrift/idl.ts'
+import { DURATION_MAX_MS } from './options.ts'
+
+interface Entry {
+  readonly request: LockRequest
+  sweepAtMs: number
+}
+
+export class RemoteLocks {
+  readonly #engine: LockEngine
+  readonly #locksMax: number
+  /** By holder. */
+  readonly #entries = new Map<string, Entry>()
+
+  constructor(engine: LockEngine, locksMax: number) {
+    this.#engine = engine
+    this.#locksMax = locksMax
+  }
+
+  async acquire(
+    { name, ttlMs = 10_000, waitMs = 0, owner = 'thrift' }: ValueOf<typeof acquireLock.args>,
+    signal: AbortSignal,
+  ): Promise<WireLock> {
+    const receivedAtMs = this.#nowMs()
+    const lock = { name, ttlMs, owner, secret: randomUUID() }
+    const request = this.#requestOf(lock)
+    checkArguments('lock', isCount('waitMs', waitMs, 0, DURATION_MAX_MS))
+    if (this.#entries.size >= this.#locksMax) {
+      const reason = `it has reached its limit of ${this.#locksMax} locks`
+      throw new HoldfastError('SERVER_UNAVAILABLE', { reason }, { outcome: 'not-applied' })
+    }
+    const entry = { request, sweepAtMs: Number.POSITIVE_INFINITY }
+    this.#entries.set(request.holder, entry)
+    try {
+      const { token, validUntilMs } = await this.#wait(request, waitMs, signal)
+      entry.sweepAtMs = validUntilMs
+      return { ...lock, token, validMs: Math.floor(validUntilMs - receivedAtMs) }
+    } catch (error) {
+      entry.sweepAtMs = this.#nowMs() + ttlMs
+      // If this fails too, its error is the true one: the entry may remain until it expires.
+      await this.#remove(request)
+      throw error
+    }
+  }
+
+  /** Returns how long the lock is valid, counted from the arrival of the request. */
+  async renew(lock: WireLock): Promise<number> {
+    const receivedAtMs = this.#nowMs()
+    const request = this.#requestOf(lock)
+    const entry = this.#entries.get(request.holder)
+    if (entry !== undefined) entry.sweepAtMs = Math.max(entry.sweepAtMs, receivedAtMs + request.ttlMs)
+    const renewed = await this.#engine.renew(request).catch(failed('renewing', request))
+    if (renewed === undefined) throw new LockLostError(lock, 'it has expired or was released')
+    return Math.min(request.ttlMs, Math.floor(renewed.validUntilMs - receivedAtMs))
+  }
+
+  async release(lock: WireLock): Promise<boolean> {
+    return this.#remove(this.#requestOf(lock))
+  }
+
+  async sweep(signal: AbortSignal): Promise<void> {
+    for (const entry of this.#entries.values()) {
+      if (signal.aborted) return
+      if (entry.sweepAtMs > this.#nowMs()) continue
+      const { name, holder } = entry.request
+      const info = await this.#engine.show(name)
+      const leftMs = info?.holders.find((one) => one.holder === holder)?.leftMs ?? null
+      if (leftMs !== null) entry.sweepAtMs = this.#nowMs() + leftMs
+      else if (entry.sweepAtMs <= this.#nowMs()) await this.#remove(entry.request)
+    }
+  }
+
+  async #wait(request: LockRequest, waitMs: number, signal: AbortSignal): Promise<Grant> {
+    const endMs = this.#nowMs() + waitMs
+    const wait = waitMs > 0
+    const bell = new Bell()
+    const unwatch = wait ? this.#engine.watch(request, () => bell.ring()) : undefined
+    try {
+      for (;;) {
+        const answer = await this.#engine.ask(request, { wait }).catch(failed('acquiring', request))
+        throwIfAborted(signal)
+        if (answer.kind === 'held') return answer
+        if (answer.kind === 'full') throw new LockQueueFullError(request.name, answer.entriesMax)
+        const leftMs = endMs - this.#nowMs()
+        if (answer.kind === 'refused' || leftMs <= 0) throw new LockNotAcquiredError(request.name, waitMs)
+        // Asking again also keeps the place in the queue.
+        await bell.wait(Math.min(answer.lookInMs, request.ttlMs / 3, leftMs), signal)
+        throwIfAborted(signal)
+      }
+    } finally {
+      unwatch?.()
+    }
+  }
+
+  async #remove(request: LockRequest): Promise<boolean> {
+    const wasThere = await this.#engine.release(request).catch(failed('releasing', request))
+    this.#entries.delete(request.holder)
+    return wasThere
+  }
+
+  #requestOf({ name, ttlMs, owner, secret }: Omit<WireLock, 'token' | 'validMs'>): LockRequest {
+    const { minMs, maxMs } = this.#engine.ttlBounds()
+    checkArguments(
+      'lock',
+      isName('name', name),
+      /^[\w.:@-]{1,100}$/.test(owner) || 'owner must have 1 to 100 letters, digits or characters of _.:@-',
+      isCount('ttlMs', ttlMs, minMs, Math.min(maxMs, DURATION_MAX_MS)),
+    )
+    const digest = createHash('sha256').update(`${name}\0${ttlMs}\0${secret}`).digest('hex').slice(0, 32)
+    return { name, holder: `${owner}/${digest}`, mode: 'exclusive', limit: 1, ttlMs }
+  }
+
+  #nowMs(): number {
+    return this.#engine.clock.monotonic()
+  }
+}
+
+function failed(what: string, { name }: LockRequest): (cause: unknown) => never {
+  return (cause) => {
+    if (isHoldfastError(cause, 'CONFIG_INVALID') || isHoldfastError(cause, 'SCHEMA_REVISION')) throw cause
+    throw new LockEngineError(name, 'unknown', what, { cause })
+  }
+}

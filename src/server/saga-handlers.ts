@@ -1,0 +1,62 @@
+import { HoldfastError } from '../core/errors.ts'
+import { checkArguments, isCount, isName, show } from '../core/options.ts'
+import { type AnySaga, type SagaInfo, sagaHandle, sagaOperations } from '../saga/index.ts'
+import type { Store } from '../store/store.ts'
+import { parseExactJson } from '../thrift/exact-json.ts'
+import { readSaga, signalSaga, startSaga, type WireSaga } from '../thrift/idl.ts'
+import { firstLine } from './exceptions.ts'
+import { type Handler, handler } from './handler.ts'
+import { DURATION_MAX_MS } from './options.ts'
+
+const POLL_MS = { first: 5, longest: 250 }
+
+/** Other sagas in the same store do not exist for clients. */
+export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): Handler[] {
+  const { clock } = store
+  const byName = new Map(sagas.map((saga) => [saga.name, saga]))
+  const operations = sagaOperations(store)
+
+  async function find(id: string): Promise<SagaInfo> {
+    checkArguments('saga', isName('id', id, 500))
+    const [info] = await operations.list({ ids: [id] })
+    if (info === undefined || !byName.has(info.name))
+      throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
+    return info
+  }
+
+  async function describe({ id, name, state, reason }: SagaInfo, signal: AbortSignal): Promise<WireSaga> {
+    if (state !== 'completed') return { id, name, state, reason: firstLine(reason ?? '') }
+    const output = await sagaHandle(store, id).result({ signal })
+    return { id, name, state, outputJson: JSON.stringify(output ?? null) }
+  }
+
+  return [
+    handler(startSaga, async ({ name, id, inputJson }) => {
+      const saga = byName.get(name)
+      checkArguments('startSaga', saga !== undefined || `the server does not offer the saga ${show(name)}`)
+      await saga?.start(store, parse('input', inputJson), { id })
+    }),
+    handler(readSaga, async ({ id, waitMs = 0 }, signal) => {
+      checkArguments('readSaga', isCount('waitMs', waitMs, 0, DURATION_MAX_MS))
+      const endMs = clock.monotonic() + waitMs
+      for (let pauseMs = POLL_MS.first; ; pauseMs = Math.min(pauseMs * 1.5, POLL_MS.longest)) {
+        const info = await find(id)
+        if (info.endedAtMs !== null || info.state === 'stuck') return describe(info, signal)
+        const leftMs = endMs - clock.monotonic()
+        if (leftMs <= 0) return { id, name: info.name, state: info.state }
+        await clock.sleep(Math.min(pauseMs, leftMs), signal)
+      }
+    }),
+    handler(signalSaga, async ({ id, name, signalId, payloadJson }) => {
+      // The reply to a saga's message is stored as a signal. A client must not be able to forge it.
+      checkArguments('signalSaga', !name.startsWith('reply:') || 'the name must not begin with "reply:"')
+      const payload = parse('payload', payloadJson)
+      await find(id)
+      return sagaHandle(store, id).signal(name, payload, signalId === undefined ? {} : { id: signalId })
+    }),
+  ]
+}
+
+function parse(subject: string, json: string | undefined): unknown {
+  return json === undefined ? undefined : parseExactJson(subject, json)
+}

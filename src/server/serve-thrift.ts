@@ -1,0 +1,88 @@
+import { orAbort } from '../core/abort.ts'
+import { systemClock } from '../core/clock.ts'
+import { checkArguments, isCount } from '../core/options.ts'
+import { within } from '../core/timer.ts'
+import { type PermutedIds, permutedIds, storeCounter } from '../id/index.ts'
+import { storeLocks } from '../lock/index.ts'
+import { sagaOperations } from '../saga/index.ts'
+import { isStore } from '../store/arguments.ts'
+import type { Store } from '../store/store.ts'
+import { acquireLock, health, nextIds, releaseLock, renewLock } from '../thrift/idl.ts'
+import { type Background, background } from '../worker/background.ts'
+import { every } from '../worker/every.ts'
+import { handler } from './handler.ts'
+import { listen } from './listener.ts'
+import { resolveSettings, type ThriftServerOptions } from './options.ts'
+import { RemoteLocks } from './remote-locks.ts'
+import { sagaHandlers } from './saga-handlers.ts'
+
+/** `stop` does not release locks, because their holders are still at work. */
+export interface ThriftServer extends Background {
+  readonly host: string
+  readonly port: number
+}
+
+const IDS_MAX = 10_000
+const PROBE_LIMIT_MS = 5_000
+
+/**
+ * Offers sagas, locks and ids as the service `Holdfast` of holdfast.thrift. Resolves when it listens. `ready` resolves when the
+ * store and the lock engine work too.
+ * @throws CONFIG_INVALID, also if the port is in use
+ */
+export async function serveThrift(store: Store, options: ThriftServerOptions): Promise<ThriftServer> {
+  checkArguments('serveThrift', isStore(store))
+  const settings = resolveSettings(options)
+  const { host, sagas, log, drainMs, lockEngine = storeLocks(store) } = settings
+  const locks = new RemoteLocks(lockEngine, settings.locksMax)
+  let ownIds: PermutedIds | undefined
+
+  /** Creates the default at the first request, because it warns about its public keys. */
+  function generator(): PermutedIds {
+    if (settings.ids !== undefined) return settings.ids
+    ownIds ??= permutedIds({ instance: 0, source: storeCounter(store), log })
+    return ownIds
+  }
+
+  async function probe(): Promise<void> {
+    await lockEngine.show('health')
+    if (sagas.length > 0) await sagaOperations(store).list({ ids: ['health'] })
+  }
+
+  const listener = await listen(settings, [
+    // It needs no token, so it must not cause work in the store.
+    handler(health, async () => part.health().state === 'working'),
+    ...sagaHandlers(store, sagas),
+    handler(acquireLock, (args, signal) => locks.acquire(args, signal)),
+    handler(renewLock, ({ held }) => locks.renew(held)),
+    handler(releaseLock, ({ held }) => locks.release(held)),
+    handler(nextIds, async ({ count }) => {
+      checkArguments('nextIds', isCount('count', count, 1, IDS_MAX))
+      const ids = new BigUint64Array(count)
+      await generator().fill(ids)
+      return [...new BigInt64Array(ids.buffer)]
+    }),
+  ])
+
+  const part: Background = background(
+    { name: 'Thrift server', clock: systemClock, log, drainMs },
+    async (life) => {
+      try {
+        await Promise.all([
+          every(life, { name: 'use the store and the lock engine', everyMs: 1_000 }, async (signal) => {
+            await orAbort(within(life.clock, PROBE_LIMIT_MS, probe()), signal)
+            life.started()
+          }),
+          every(life, { name: 'release expired locks', everyMs: 250 }, (signal) =>
+            orAbort(locks.sweep(signal), signal),
+          ),
+        ])
+      } finally {
+        await listener.close(life.aborting)
+        if (ownIds !== undefined) await orAbort(ownIds.close(), life.aborting)
+        if (settings.lockEngine === undefined) await lockEngine.close()
+      }
+    },
+  )
+  return Object.assign(part, { host, port: listener.port })
+}

@@ -1,0 +1,95 @@
+import { createHash, timingSafeEqual } from 'node:crypto'
+import { systemClock } from '../core/clock.ts'
+import { HoldfastError } from '../core/errors.ts'
+import type { LogFields } from '../core/log.ts'
+import { within } from '../core/timer.ts'
+import { decodeMessage, encodeMessage, type Header, KIND, malformed } from '../thrift/binary.ts'
+import {
+  applicationException,
+  authenticate,
+  health,
+  type Method,
+  type Reply,
+  UNKNOWN_METHOD,
+} from '../thrift/idl.ts'
+import { exceptionOf } from './exceptions.ts'
+import type { Handler } from './handler.ts'
+import { DURATION_MAX_MS, type Settings } from './options.ts'
+
+/** The parts of a server that its connections share. */
+export interface Service {
+  readonly settings: Settings
+  readonly handlers: ReadonlyMap<string, Handler>
+  /** Limits the number of equal lines, because strangers can cause them. */
+  warn(message: string, fields: LogFields): void
+}
+
+/** Enough for `authenticate` with the longest token. */
+const STRANGER_LIMIT_BYTES = 4_096
+
+/** Answers the requests of one connection, and knows whether its client has authenticated. */
+export class Session {
+  state: 'stranger' | 'authenticated' | 'rejected'
+  readonly #service: Service
+  readonly #client: string | undefined
+
+  constructor(service: Service, client: string | undefined) {
+    this.#service = service
+    this.#client = client
+    this.state = service.settings.token === undefined ? 'authenticated' : 'stranger'
+  }
+
+  get limitBytes(): number {
+    return this.state === 'authenticated' ? this.#service.settings.limitBytes : STRANGER_LIMIT_BYTES
+  }
+
+  /** @throws THRIFT_MALFORMED before anything has run */
+  async answer(frame: Buffer, signal: AbortSignal): Promise<Buffer> {
+    const request = decodeMessage(frame)
+    if (request.kind !== KIND.call) throw malformed('it is not a call')
+    if (request.name === authenticate.name) {
+      const { token = '' } = request.body(authenticate.args)
+      const expected = this.#service.settings.token
+      if (expected !== undefined && !timingSafeEqual(digest(token), digest(expected)))
+        return this.#reject(request)
+      this.state = 'authenticated'
+      return reply(request, authenticate, {})
+    }
+    if (this.state !== 'authenticated' && request.name !== health.name) return this.#reject(request)
+    const handler = this.#service.handlers.get(request.name)
+    if (handler === undefined) {
+      const exception = { type: UNKNOWN_METHOD, message: 'unknown method' }
+      return encodeMessage({ ...request, kind: KIND.exception }, applicationException, exception)
+    }
+    return this.#run(request, handler, request.body(handler.method.args), signal)
+  }
+
+  async #run(request: Header, { method, run }: Handler, args: unknown, signal: AbortSignal): Promise<Buffer> {
+    const { waitMs = 0 } = args as { waitMs?: number }
+    const limitMs = this.#service.settings.callMs + Math.min(Math.max(waitMs, 0), DURATION_MAX_MS)
+    const late = () => new HoldfastError('SERVER_UNAVAILABLE', { reason: `it took more than ${limitMs} ms` })
+    try {
+      return reply(request, method, { success: await within(systemClock, limitMs, run(args, signal), late) })
+    } catch (error) {
+      const exception = exceptionOf(error)
+      if ((exception.failed || exception.unavailable) && error !== signal.reason)
+        this.#service.warn(`could not complete the Thrift call ${method.name}`, { error })
+      return reply(request, method, exception)
+    }
+  }
+
+  #reject(request: Header): Buffer {
+    this.state = 'rejected'
+    this.#service.warn('rejected a Thrift client with a missing or wrong token', { client: this.#client })
+    return reply(request, authenticate, exceptionOf(new HoldfastError('UNAUTHORIZED', undefined)))
+  }
+}
+
+function reply<Result>(request: Header, method: Method<unknown, Result>, value: Reply<Result>): Buffer {
+  return encodeMessage({ ...request, kind: KIND.reply }, method.reply, value)
+}
+
+/** Digests have equal lengths, so the comparison does not reveal the length of the token. */
+function digest(token: string): Buffer {
+  return createHash('sha256').update(token).digest()
+}
