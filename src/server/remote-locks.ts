@@ -50,8 +50,8 @@ export class RemoteLocks {
     signal: AbortSignal,
   ): Promise<WireLock> {
     const receivedAtMs = this.#nowMs()
-    const lock = { name, ttlMs, owner, secret: randomUUID() }
-    const request = this.#requestOf(lock)
+    const lock = { name, ttlMs, secret: randomUUID() }
+    const request = this.#requestOf(lock, owner)
     checkArguments('lock', isCount('waitMs', waitMs, 0, DURATION_MAX_MS))
     if (this.#entries.size >= this.#locksMax) {
       const reason = `it has reached its limit of ${this.#locksMax} locks`
@@ -62,7 +62,7 @@ export class RemoteLocks {
     try {
       const { token, validUntilMs } = await this.#wait(request, waitMs, signal)
       entry.sweepAtMs = validUntilMs
-      return { ...lock, token, validMs: Math.floor(validUntilMs - receivedAtMs) }
+      return { ...lock, holder: request.holder, token, validMs: Math.floor(validUntilMs - receivedAtMs) }
     } catch (error) {
       entry.sweepAtMs = this.#nowMs() + ttlMs
       // If this fails too, its error is the true one: the entry may remain until it expires.
@@ -74,7 +74,7 @@ export class RemoteLocks {
   /** Returns how long the lock is valid, counted from the arrival of the request. */
   async renew(lock: WireLock): Promise<number> {
     const receivedAtMs = this.#nowMs()
-    const request = this.#requestOf(lock)
+    const request = this.#requestOf(lock, ownerOf(lock))
     const entry = this.#entries.get(request.holder)
     if (entry !== undefined) entry.sweepAtMs = Math.max(entry.sweepAtMs, receivedAtMs + request.ttlMs)
     const renewed = await this.#engine.renew(request).catch(failed('renewing', request))
@@ -83,7 +83,7 @@ export class RemoteLocks {
   }
 
   async release(lock: WireLock): Promise<boolean> {
-    return this.#remove(this.#requestOf(lock))
+    return this.#remove(this.#requestOf(lock, ownerOf(lock)))
   }
 
   async sweep(signal: AbortSignal): Promise<void> {
@@ -126,7 +126,10 @@ export class RemoteLocks {
     return wasThere
   }
 
-  #requestOf({ name, ttlMs, owner, secret }: Omit<WireLock, 'token' | 'validMs'>): LockRequest {
+  #requestOf(
+    { name, ttlMs, secret }: Pick<WireLock, 'name' | 'ttlMs' | 'secret'>,
+    owner: string,
+  ): LockRequest {
     const { minMs, maxMs } = this.#engine.ttlBounds()
     checkArguments(
       'lock',
@@ -141,6 +144,11 @@ export class RemoteLocks {
   #nowMs(): number {
     return this.#engine.clock.monotonic()
   }
+}
+
+/** Only the label is taken from the client. The rest of the holder follows from the secret. */
+function ownerOf({ holder }: WireLock): string {
+  return holder.split('/', 1).join('')
 }
 
 function failed(what: string, { name }: LockRequest): (cause: unknown) => never {

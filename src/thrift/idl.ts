@@ -66,7 +66,7 @@ const lock = struct({
   name: [1, string],
   token: [2, i64],
   secret: [3, string],
-  owner: [4, string],
+  holder: [4, string],
   ttlMs: [5, i32],
   validMs: [6, i32],
 })

@@ -65,7 +65,8 @@ struct Lock {
   2: required i64 token
   /** Proves that the lock is yours. Do not log it. */
   3: required string secret
-  4: required string owner
+  /** Unique for each acquisition. A fence takes it together with the token. */
+  4: required string holder
   5: required i32 ttlMs
   /** The lock does not expire for this long, counted from the moment at which you sent the request. */
   6: required i32 validMs

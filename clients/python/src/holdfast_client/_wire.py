@@ -1,0 +1,113 @@
+"""Frames with deadlines and limits around thriftpy2. Its types are `Any`, because it builds them at run time."""
+
+from __future__ import annotations
+
+import socket
+import time
+from pathlib import Path
+from typing import Any
+
+try:
+    import thriftpy2
+    from thriftpy2.protocol.binary import TBinaryProtocol
+    from thriftpy2.thrift import TType
+except ImportError as error:
+    raise ImportError("Thrift needs thriftpy2; run: pip install 'holdfast-client[thrift]'") from error
+
+IDL_PATH = Path(__file__).with_name("holdfast.thrift")
+IDL: Any = thriftpy2.load(str(IDL_PATH), module_name="holdfast_client_thrift")
+THRIFT: Any = thriftpy2.thrift
+LIMIT_BYTES = 2_000_000
+
+_FIXED_BYTES = {TType.BOOL: 1, TType.BYTE: 1, TType.DOUBLE: 8, TType.I16: 2, TType.I32: 4, TType.I64: 8}
+_DEPTH_MAX = 64
+
+
+def seconds_until(deadline: float) -> float:
+    left = deadline - time.monotonic()
+    if left <= 0:
+        raise TimeoutError("timed out")
+    return left
+
+
+def send_frame(sock: socket.socket, frame: bytes, deadline: float) -> None:
+    sock.settimeout(seconds_until(deadline))
+    sock.sendall(len(frame).to_bytes(4, "big") + frame)
+
+
+def receive_frame(sock: socket.socket, limit_bytes: int, deadline: float) -> bytes:
+    """The deadline is for the whole frame, so a peer cannot extend it by sending slowly."""
+    size = int.from_bytes(_receive(sock, 4, deadline), "big")
+    if size > limit_bytes:
+        raise ValueError(f"the message has more than {limit_bytes} bytes, or the transport is not framed")
+    return _receive(sock, size, deadline)
+
+
+def _receive(sock: socket.socket, size: int, deadline: float) -> bytes:
+    received = bytearray()
+    while len(received) < size:
+        sock.settimeout(seconds_until(deadline))
+        chunk = sock.recv(min(size - len(received), 65_536))
+        if not chunk:
+            raise ConnectionError("the connection was closed")
+        received += chunk
+    return bytes(received)
+
+
+class Memory:
+    """A transport that reads one frame and collects another."""
+
+    def __init__(self, frame: bytes = b"") -> None:
+        self._frame = frame
+        self.offset = 0
+        self.written = bytearray()
+
+    def read(self, size: int) -> bytes:
+        if not 0 <= size <= len(self._frame) - self.offset:
+            raise ValueError("a length exceeds the frame")
+        self.offset += size
+        return self._frame[self.offset - size : self.offset]
+
+    def write(self, chunk: bytes) -> None:
+        self.written += chunk
+
+    def flush(self) -> None:
+        pass
+
+
+def protocol_of(memory: Memory) -> Any:
+    protocol: Any = TBinaryProtocol
+    return protocol(memory)
+
+
+def check_struct(memory: Memory, struct: Any) -> None:
+    """Raises ValueError unless the next bytes fit `struct`, so that decoding takes linear time."""
+    start = memory.offset
+    _check(memory, TType.STRUCT, (TType.STRUCT, struct), 0)
+    memory.offset = start
+
+
+def _check(memory: Memory, kind: int, expected: Any, depth: int) -> None:
+    """`expected` is a type, a type with the specification of its members, or None for an unknown field."""
+    wanted, spec = expected if isinstance(expected, tuple) else (expected, None)
+    if depth > _DEPTH_MAX:
+        raise ValueError("the message is nested too deeply")
+    if wanted is not None and kind != (TType.STRING if wanted == TType.BINARY else wanted):
+        raise ValueError("a value has the wrong type")
+    if kind in _FIXED_BYTES:
+        memory.read(_FIXED_BYTES[kind])
+    elif kind == TType.STRING:
+        memory.read(int.from_bytes(memory.read(4), "big"))
+    elif kind == TType.STRUCT:
+        fields = spec.thrift_spec if spec else {}
+        while (member := memory.read(1)[0]) != TType.STOP:
+            field = fields.get(int.from_bytes(memory.read(2), "big", signed=True))
+            _check(memory, member, field and (field[0], field[2]), depth + 1)
+    elif kind in (TType.LIST, TType.SET, TType.MAP):
+        specs = (spec or (None, None)) if kind == TType.MAP else (spec,)
+        members = list(zip(memory.read(len(specs)), specs))
+        for _ in range(int.from_bytes(memory.read(4), "big")):
+            for member, member_spec in members:
+                _check(memory, member, member_spec, depth + 1)
+    else:
+        raise ValueError("a value has an unknown type")
