@@ -1,0 +1,32 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { createInterface } from 'node:readline'
+import { fileURLToPath } from 'node:url'
+import { describeParticipantConformance } from 'holdfast/testing'
+import { beforeAll, describe, expect, it } from 'vitest'
+import { freshStore, storeKinds } from '../support/stores.ts'
+import { python } from './python.ts'
+
+const script = fileURLToPath(new URL('conformance_service.py', import.meta.url))
+
+describe.each(storeKinds)('on %s', (kind) => {
+  let url = ''
+  beforeAll(async () => {
+    const opened = await freshStore(kind)
+    await opened.store.execute(
+      'create table account (id text primary key, balance int, held int, applied int)',
+    )
+    const child = spawn(python, [script, opened.at], { stdio: ['pipe', 'pipe', 'inherit'] })
+    const closed = once(child, 'close')
+    const { value: port } = await createInterface(child.stdout)[Symbol.asyncIterator]().next()
+    expect(port).toMatch(/^\d+$/)
+    url = `http://127.0.0.1:${port}`
+    return async () => {
+      child.kill()
+      await closed
+      await opened[Symbol.asyncDispose]()
+    }
+  })
+
+  describeParticipantConformance({ describe, it }, 'Python over Thrift', () => url, { timeoutMs: 120_000 })
+})
