@@ -3,7 +3,7 @@ export interface Block {
   /** What stands behind the fence: the language, and how the block is meant. */
   readonly info: string
   readonly text: string
-  /** The last name in backquotes before the block that ends in .ts. */
+  /** The last name in backquotes before the block that ends in .ts, .mjs or .py. */
   readonly file: string | undefined
 }
 
@@ -18,7 +18,7 @@ export function readBlocks(markdown: string): Block[] {
       blocks.push({ info: open.info, text: open.lines.join('\n'), file })
       open = undefined
     } else if (open !== undefined) open.lines.push(line)
-    else file = [...line.matchAll(/`([\w.-]+\.ts)`/g)].at(-1)?.[1] ?? file
+    else file = [...line.matchAll(/`([\w.-]+\.(?:ts|mjs|py))`/g)].at(-1)?.[1] ?? file
   }
   return blocks
 }
