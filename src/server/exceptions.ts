@@ -7,7 +7,6 @@ const SHOWN = new Map<string, keyof Exceptions>([
   ['CONFIG_INVALID', 'invalid'],
   ['PAYLOAD_INVALID', 'invalid'],
   ['SAGA_NOT_FOUND', 'notFound'],
-  ['SAGA_ID_TAKEN', 'conflict'],
   ['LOCK_NOT_ACQUIRED', 'conflict'],
   ['LOCK_QUEUE_FULL', 'conflict'],
   ['LOCK_LOST', 'conflict'],
@@ -32,6 +31,9 @@ export function exceptionOf(error: unknown): Exceptions {
   if (isHoldfastError(error)) {
     const { code, message } = error
     const outcome = error.outcome === 'not-applied' ? error.outcome : 'unknown'
+    // The original message can name a saga that the server does not offer.
+    if (code === 'SAGA_ID_TAKEN')
+      return { conflict: { code, message: 'the id belongs to another saga or input' } }
     const field = SHOWN.get(code)
     if (field !== undefined)
       return { [field]: { code, outcome, message: firstLine(message.replaceAll('\n', ' ')) } }

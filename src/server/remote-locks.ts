@@ -16,6 +16,7 @@ import { throwIfAborted } from '../core/abort.ts'
 import { Bell } from '../core/bell.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { checkArguments, isCount, isName } from '../core/options.ts'
+import { within } from '../core/timer.ts'
 import {
   type Grant,
   type LockEngine,
@@ -29,8 +30,12 @@ import type { ValueOf } from '../thrift/binary.ts'
 import type { acquireLock, WireLock } from '../thrift/idl.ts'
 import { DURATION_MAX_MS } from './options.ts'
 
+const VISIT_LIMIT_MS = 5_000
+
 interface Entry {
   readonly request: LockRequest
+  /** `abandoned`: the acquisition failed, so the client never received the secret. */
+  state: 'waiting' | 'held' | 'abandoned'
   sweepAtMs: number
 }
 
@@ -57,15 +62,16 @@ export class RemoteLocks {
       const reason = `it has reached its limit of ${this.#locksMax} locks`
       throw new HoldfastError('SERVER_UNAVAILABLE', { reason }, { outcome: 'not-applied' })
     }
-    const entry = { request, sweepAtMs: Number.POSITIVE_INFINITY }
+    const entry: Entry = { request, state: 'waiting', sweepAtMs: receivedAtMs }
     this.#entries.set(request.holder, entry)
     try {
       const { token, validUntilMs } = await this.#wait(request, waitMs, signal)
+      entry.state = 'held'
       entry.sweepAtMs = validUntilMs
       return { ...lock, holder: request.holder, token, validMs: Math.floor(validUntilMs - receivedAtMs) }
     } catch (error) {
-      entry.sweepAtMs = this.#nowMs() + ttlMs
-      // If this fails too, its error is the true one: the entry may remain until it expires.
+      entry.state = 'abandoned'
+      // If this fails too, its error is the true one: the entry may remain until a sweep succeeds.
       await this.#remove(request)
       throw error
     }
@@ -87,15 +93,21 @@ export class RemoteLocks {
   }
 
   async sweep(signal: AbortSignal): Promise<void> {
-    for (const entry of this.#entries.values()) {
+    // Locks that were released at another server must not fill the places until their `ttlMs` has passed.
+    const isCrowded = this.#entries.size > this.#locksMax / 2
+    for (const entry of [...this.#entries.values()]) {
       if (signal.aborted) return
-      if (entry.sweepAtMs > this.#nowMs()) continue
-      const { name, holder } = entry.request
-      const info = await this.#engine.show(name)
-      const leftMs = info?.holders.find((one) => one.holder === holder)?.leftMs ?? null
-      if (leftMs !== null) entry.sweepAtMs = this.#nowMs() + leftMs
-      else if (entry.sweepAtMs <= this.#nowMs()) await this.#remove(entry.request)
+      if (entry.state !== 'waiting' && (isCrowded || entry.sweepAtMs <= this.#nowMs()))
+        await within(this.#engine.clock, VISIT_LIMIT_MS, this.#visit(entry))
     }
+  }
+
+  async #visit(entry: Entry): Promise<void> {
+    const { request, state } = entry
+    const info = state === 'held' ? await this.#engine.show(request.name) : undefined
+    const found = info?.holders.find(({ holder }) => holder === request.holder)
+    if (found !== undefined && found.leftMs !== null) entry.sweepAtMs = this.#nowMs() + found.leftMs
+    else if (found === undefined || entry.sweepAtMs <= this.#nowMs()) await this.#remove(request)
   }
 
   async #wait(request: LockRequest, waitMs: number, signal: AbortSignal): Promise<Grant> {

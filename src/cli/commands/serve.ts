@@ -56,6 +56,9 @@ export const serve: Command = {
   async run(given) {
     const network = readOptions(given)
     const { store, ...offered } = await readModule(textValue(given, 'module'))
+    // Holders in two engines would not exclude each other.
+    if (given.io.env.HOLDFAST_LOCKS && offered.lockEngine === undefined)
+      throw usageError('serve does not use HOLDFAST_LOCKS: export lockEngine from --module, or unset it')
     const options = { ...network, ...offered }
     // The store may be late or not migrated yet. The server then waits, and reports it by `health`.
     if (store === undefined)

@@ -1,0 +1,129 @@
+import { Etcd3 } from 'etcd3'
+import { migrate, type Store } from 'holdfast'
+import { etcdLocks } from 'holdfast/etcd'
+import { createLocks, type LockEngine, lockTables, storeLocks } from 'holdfast/lock'
+import { redisLocks } from 'holdfast/redis'
+import { zookeeperLocks } from 'holdfast/zookeeper'
+import { Redis } from 'ioredis'
+import zookeeper from 'node-zookeeper-client'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import type { ClientConnection } from '../../src/thrift/client-connection.ts'
+import { acquireLock, releaseLock, renewLock } from '../../src/thrift/idl.ts'
+import { describeWith, etcdServer, redisServer, zookeeperServer } from '../support/servers.ts'
+import { freshStore, type StoreKind, storeKinds } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
+import { clientOf, serve } from './served.ts'
+
+async function acquire(client: ClientConnection, name: string, ttlMs = 600_000) {
+  const reply = await client.call(acquireLock, { name, ttlMs, waitMs: 60_000 })
+  if (reply.success === undefined) throw new Error(JSON.stringify(reply))
+  return reply.success
+}
+
+function behavesOn(kind: StoreKind, open: (store: Store) => LockEngine, { isDurable = true } = {}): void {
+  const serveOn = (store: Store) => {
+    const lockEngine = open(store)
+    onTestFinished(() => lockEngine.close())
+    return serve(store, { lockEngine })
+  }
+
+  it('passes the lock of a silent client to the next one, but not while it is valid', async () => {
+    await using db = await freshStore(kind)
+    await using server = await serveOn(db.store)
+    const client = await clientOf(server)
+    const sentAtMs = performance.now()
+    const held = await acquire(client, crypto.randomUUID(), 2_000)
+    const next = await acquire(await clientOf(server), held.name)
+    expect(performance.now()).toBeGreaterThan(sentAtMs + held.validMs)
+    expect(next.token).toBeGreaterThan(held.token)
+    expect(await client.call(renewLock, { held })).toMatchObject({ conflict: { code: 'LOCK_LOST' } })
+    expect(await client.call(releaseLock, { held })).toEqual({ success: false })
+    expect(await client.call(releaseLock, { held: next })).toEqual({ success: true })
+  })
+
+  if (!isDurable) return
+  it('keeps a lock across a restart of the server', async () => {
+    await using db = await freshStore(kind)
+    await using first = await serveOn(db.store)
+    const held = await acquire(await clientOf(first), crypto.randomUUID())
+    await first.stop()
+    await using second = await serveOn(db.store)
+    const client = await clientOf(second)
+    expect((await client.call(renewLock, { held })).success).toBeGreaterThan(590_000)
+    expect((await client.call(acquireLock, { name: held.name })).conflict?.code).toBe('LOCK_NOT_ACQUIRED')
+    expect(await client.call(releaseLock, { held })).toEqual({ success: true })
+  })
+}
+
+describe.each(storeKinds)('%s', (kind) => behavesOn(kind, storeLocks))
+describeWith(await redisServer(), 'Redis', (url) =>
+  behavesOn('sqlite', () => {
+    const client = new Redis(url)
+    onTestFinished(() => client.disconnect())
+    return redisLocks(client, { prefix: 'thrift:' })
+  }),
+)
+describeWith(await etcdServer(), 'etcd', (url) =>
+  behavesOn('sqlite', () => {
+    const client = new Etcd3({ hosts: url })
+    onTestFinished(() => client.close())
+    return etcdLocks(client, { prefix: 'thrift/' })
+  }),
+)
+describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
+  const open = () => zookeeper.createClient(url, { sessionTimeout: 2_000 })
+  behavesOn('sqlite', () => zookeeperLocks(open, { root: '/thrift' }), { isDurable: false })
+})
+
+it('does not sweep a lock that its client renews at another server', async () => {
+  await using db = await freshStore('sqlite')
+  await using first = await serve(db.store)
+  await using second = await serve(db.store)
+  const client = await clientOf(second)
+  const held = await acquire(await clientOf(first), 'a', 3_000)
+  for (const endMs = performance.now() + 3_700; performance.now() < endMs; await db.store.clock.sleep(100))
+    expect(await client.call(renewLock, { held })).toHaveProperty('success')
+})
+
+it('does not let a client release a lock of which it knows only the holder', async () => {
+  await using db = await freshStore('sqlite')
+  await using server = await serve(db.store)
+  await using locks = createLocks(db.store, { owner: 'local' })
+  const client = await clientOf(server)
+  const remote = await acquire(client, 'remote')
+  for (const { name, holder } of [remote, await locks.acquire('local')]) {
+    await client.call(releaseLock, { held: { ...remote, name, holder, secret: holder } })
+    expect((await locks.show(name))?.holders).toMatchObject([{ holder }])
+  }
+})
+
+it('removes a waiter if its client leaves or the server stops, and limits the number of locks', async () => {
+  await using db = await freshStore('sqlite')
+  await using server = await serve(db.store, { locksMax: 3 })
+  const waiters = async () => (await storeLocks(db.store).show('a'))?.waiters.length
+  const [holder, leaving, staying] = await Promise.all([clientOf(server), clientOf(server), clientOf(server)])
+  await acquire(holder, 'a')
+  const request = { name: 'a', ttlMs: 600_000, waitMs: 600_000 }
+  leaving.call(acquireLock, request).catch(() => {})
+  const waiting = staying.call(acquireLock, request)
+  await until(async () => (await waiters()) === 2)
+  expect((await holder.call(acquireLock, { name: 'b' })).unavailable?.outcome).toBe('not-applied')
+  leaving.close()
+  await until(async () => (await waiters()) === 1)
+  await server.stop()
+  expect((await waiting).unavailable).toMatchObject({ code: 'SERVER_UNAVAILABLE', outcome: 'not-applied' })
+  expect(await waiters()).toBe(0)
+})
+
+it('frees the places of failed requests and of locks that were released at another server', async () => {
+  await using db = await freshStore('sqlite', { tables: [] })
+  await using first = await serve(db.store, { locksMax: 1 })
+  await using second = await serve(db.store)
+  const client = await clientOf(first)
+  const attempt = async () => (await client.call(acquireLock, { name: 'a', ttlMs: 3_600_000 })).success
+  expect(await attempt()).toBeUndefined()
+  await migrate(db.store, [lockTables])
+  const held = await until(attempt)
+  expect(await (await clientOf(second)).call(releaseLock, { held })).toEqual({ success: true })
+  await until(attempt)
+})

@@ -1,0 +1,38 @@
+import { once } from 'node:events'
+import { connect } from 'node:net'
+import { type Store, silentLog } from 'holdfast'
+import { serveThrift, type ThriftServerOptions } from 'holdfast/server'
+import { encodeMessage, KIND } from '../../src/thrift/binary.ts'
+import { ClientConnection } from '../../src/thrift/client-connection.ts'
+import { authenticate, type Method } from '../../src/thrift/idl.ts'
+
+export const TOKEN = 'a token for the tests'
+export const LOGIN = frameOf(authenticate, { token: TOKEN })
+
+export function serve(store: Store, options: Partial<ThriftServerOptions> = {}) {
+  return serveThrift(store, { token: TOKEN, log: silentLog, ...options, port: options.port ?? 0 })
+}
+
+/** An authenticated connection. It ends with its server. */
+export async function clientOf({ port }: { port: number }): Promise<ClientConnection> {
+  const client = new ClientConnection({ host: '127.0.0.1', port })
+  await client.call(authenticate, { token: TOKEN })
+  return client
+}
+
+export function frameOf<Args>({ name, args }: Method<Args, unknown>, value: NoInfer<Args>): Buffer {
+  return encodeMessage({ name, kind: KIND.call, sequence: 1 }, args, value)
+}
+
+/** A socket for any bytes. `closed` resolves with everything that the server sent. */
+export async function rawSocket({ port }: { port: number }, ...sent: Buffer[]) {
+  const socket = connect(port, '127.0.0.1').on('error', () => {})
+  const chunks: Buffer[] = []
+  socket.on('data', (chunk) => chunks.push(chunk))
+  const closed = new Promise<string>((resolve) =>
+    socket.on('close', () => resolve(Buffer.concat(chunks).toString())),
+  )
+  await once(socket, 'connect')
+  socket.write(Buffer.concat(sent))
+  return { socket, closed }
+}
