@@ -40,8 +40,8 @@ class Server:
         self._idle_seconds = idle_ms / 1_000
         self._is_stopping = False
         self._changed = threading.Condition()
-        # True while a call is in flight. The connection with the oldest activity comes first.
-        self._connections: dict[socket.socket, bool] = {}
+        # "reading", "working" or "writing". The connection with the oldest activity comes first.
+        self._connections: dict[socket.socket, str] = {}
 
     def serve(self, *, drain_ms: int = 10_000) -> None:
         """Serves until `stop`, then waits at most `drain_ms` for the calls in flight."""
@@ -52,7 +52,7 @@ class Server:
             self._is_stopping = True
             self._listener.close()
             with self._changed:
-                while self._evict():
+                while self._evict("reading"):
                     pass
                 self._changed.wait_for(lambda: not self._connections, drain_ms / 1_000)
 
@@ -74,15 +74,15 @@ class Server:
             time.sleep(_POLL_SECONDS)
             return
         with self._changed:
-            if len(self._connections) >= self._connections_max and not self._evict():
+            if len(self._connections) >= self._connections_max and not self._evict("reading", "writing"):
                 sock.close()
                 return
-            self._connections[sock] = False
+            self._connections[sock] = "reading"
         threading.Thread(target=self._serve_connection, args=(sock,), daemon=True).start()
 
-    def _evict(self) -> bool:
-        """Ends the connection that has been idle for the longest time. The caller holds the mutex."""
-        sock = next((sock for sock, is_busy in self._connections.items() if not is_busy), None)
+    def _evict(self, *states: str) -> bool:
+        """Ends the connection that has waited longest for its client. The caller holds the mutex."""
+        sock = next((sock for sock, state in self._connections.items() if state in states), None)
         if sock is None:
             return False
         del self._connections[sock]
@@ -90,22 +90,22 @@ class Server:
             socket.socket.shutdown(sock, socket.SHUT_RDWR)  # SSLSocket.shutdown would turn TLS off first
         return True
 
-    def _mark(self, sock: socket.socket, *, is_busy: bool) -> bool:
+    def _mark(self, sock: socket.socket, state: str) -> bool:
         """Returns False if the connection must end."""
         with self._changed:
-            if self._connections.pop(sock, None) is None or self._is_stopping:
+            if self._connections.pop(sock, None) is None or (self._is_stopping and state != "writing"):
                 return False
-            self._connections[sock] = is_busy
+            self._connections[sock] = state
             return True
 
     def _serve_connection(self, sock: socket.socket) -> None:
         try:
-            while self._mark(sock, is_busy=False):
+            while self._mark(sock, "reading"):
                 frame = receive_frame(sock, self._limit_bytes, time.monotonic() + self._idle_seconds)
-                if not self._mark(sock, is_busy=True):
+                if not self._mark(sock, "working"):
                     return
                 reply = self._answer(frame)
-                if reply:  # a oneway method does not reply
+                if reply and self._mark(sock, "writing"):  # a oneway method does not reply
                     send_frame(sock, reply, time.monotonic() + self._idle_seconds)
         except Exception:
             _log.debug("closed a Thrift connection", exc_info=True)  # strangers can cause any number of these

@@ -1,0 +1,13 @@
+/** The module of `holdfast serve` in test_client.py. */
+import { saga } from 'holdfast/saga'
+
+export const echo = saga('echo', async (s, input) => ({ input, signal: await s.receive('go') }))
+
+export const broken = saga('broken', async () => {
+  throw new Error(new Error('sold out').stack)
+})
+
+export const ids = {
+  next: async () => 0n,
+  fill: async (array) => array.set([0n, 2n ** 53n + 1n, 2n ** 63n - 1n, 2n ** 63n, 2n ** 64n - 1n]),
+}

@@ -1,0 +1,105 @@
+import { execFileSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { readFileSync } from 'node:fs'
+import { fileURLToPath } from 'node:url'
+import { sql } from 'holdfast'
+import { callThriftStep } from 'holdfast/participant'
+import { saga, sagaRunner } from 'holdfast/saga'
+import { expect, it } from 'vitest'
+import { z } from 'zod'
+import { tempFolder } from '../support/files.ts'
+import { freshStore } from '../support/stores.ts'
+import { python } from './python.ts'
+
+const token = 'a token for the tests'
+const CALL = { saga: 's', step: 'a', phase: 'do', epoch: 1n, token } as const
+
+async function startParticipant(...tls: string[]) {
+  const db = await freshStore('sqlite')
+  await db.store.execute(sql`create table seen (what text)`)
+  const script = fileURLToPath(new URL('thrift_steps.py', import.meta.url))
+  const child = spawn(python, [script, db.at, token, ...tls], { stdio: ['pipe', 'pipe', 'ignore'] })
+  const exited = once(child, 'exit')
+  const [port] = await once(child.stdout, 'data')
+  return {
+    url: `${tls.length > 0 ? 'thrifts' : 'thrift'}://127.0.0.1:${Number(port)}/work`,
+    exited,
+    seen: async () =>
+      (await db.store.read<{ what: string }>(sql`select what from seen order by rowid`)).map(
+        ({ what }) => what,
+      ),
+    async [Symbol.asyncDispose]() {
+      child.stdin.destroy()
+      await exited
+      await db[Symbol.asyncDispose]()
+    },
+  }
+}
+
+it('compensates the steps of a saga, also one whose reply came too late', async () => {
+  await using service = await startParticipant()
+  await using db = await freshStore('sqlite')
+  const step = { url: service.url, token, undo: true }
+  const order = saga('order', async (s) => {
+    await s.thrift('a', { ...step, input: 'ü😀', schema: z.object({ input: z.literal('ü😀') }) })
+    await s.thrift('b', { ...step, input: 'slow', timeoutMs: 700, retry: { attemptsMax: 1 } })
+  })
+  await using _ = sagaRunner(db.store, { sagas: [order] })
+  await expect(order.run(db.store, undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
+  expect(await service.seen()).toEqual(['do a', 'do b', 'undo b', 'undo a'])
+})
+
+it('reports each failure with its outcome', async () => {
+  await using service = await startParticipant()
+  const fails = (options: object, url = service.url) =>
+    expect(callThriftStep(url, { ...CALL, ...options })).rejects
+  const message = expect.not.stringContaining('hunter2')
+  for (const wrong of [undefined, 'ü'])
+    await fails({ token: wrong }).toMatchObject({ outcome: 'not-applied', isUnavailable: false })
+  await fails({}, `${service.url}s`).toMatchObject({ code: 'STEP_INVALID' })
+  await fails({ tls: {} }).toMatchObject({ code: 'CONFIG_INVALID' })
+  await fails({ input: 'fail' }).toMatchObject({ outcome: 'unknown', isUnavailable: false, message })
+  await fails({ input: 'busy' }).toMatchObject({ isUnavailable: true, retryAfterMs: 1_000, message })
+  await fails({ input: 'refuse' }).toMatchObject({ reason: 'no_money', details: { missing: 5 } })
+  await fails({ step: 'b', schema: z.string() }).toMatchObject({ outcome: 'applied' })
+  await fails({ step: 'b', limitBytes: 10 }).toMatchObject({ outcome: 'unknown' })
+  await fails({ step: 'c', input: 'die' }).toMatchObject({ code: 'STEP_UNANSWERED', outcome: 'unknown' })
+  await service.exited
+  await fails({}).toMatchObject({ outcome: 'not-applied', isUnavailable: true })
+  expect(await service.seen()).toEqual(['do b'])
+})
+
+it('keeps epochs whole, and does not take a late reply for the next one', async () => {
+  await using service = await startParticipant()
+  const { url } = service
+  const epoch = 2n ** 63n - 1n
+  await callThriftStep(url, { ...CALL, epoch })
+  await expect(
+    callThriftStep(url, { ...CALL, saga: 'late', input: 'slow', timeoutMs: 50 }),
+  ).rejects.toMatchObject({ outcome: 'unknown' })
+  expect(await callThriftStep(url, { ...CALL, epoch })).toEqual({
+    kind: 'repeated',
+    result: { input: null, epoch: `${epoch}` },
+  })
+  await expect(callThriftStep(url, { ...CALL, epoch: epoch - 1n })).rejects.toMatchObject({
+    details: { current: epoch },
+  })
+})
+
+it('verifies the certificate, also if a verified connection is idle', async () => {
+  using folder = tempFolder('tls')
+  const request = 'req -x509 -newkey rsa:2048 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1'
+  execFileSync('openssl', `${request} -out cert -keyout key`.split(' '), { cwd: folder.path, stdio: 'pipe' })
+  await using service = await startParticipant(folder.file('cert'), folder.file('key'))
+  const ca = readFileSync(folder.file('cert'))
+  await callThriftStep(service.url, { ...CALL, tls: { ca } })
+  for (const tls of [undefined, { ca, servername: 'other' }])
+    await expect(callThriftStep(service.url, { ...CALL, step: 'b', tls })).rejects.toMatchObject({
+      outcome: 'not-applied',
+      isUnavailable: false,
+    })
+  await expect(
+    callThriftStep(service.url.replace('thrifts', 'thrift'), { ...CALL, step: 'b' }),
+  ).rejects.toThrow()
+  expect(await service.seen()).toEqual(['do a'])
+})
