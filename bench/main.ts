@@ -31,6 +31,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   check: () => import('./check/bench.ts'),
   barrier: () => import('./barrier/bench.ts'),
   'two-phase': () => import('./two-phase/bench.ts'),
+  thrift: () => import('./thrift/bench.ts'),
   race: () => import('./race/bench.ts'),
   ids: () => import('./ids/bench.ts'),
   'id-index': () => import('./id-index/bench.ts'),

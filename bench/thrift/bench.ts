@@ -1,0 +1,138 @@
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { migrate, type Store } from 'holdfast'
+import { createLocks } from 'holdfast/lock'
+import { createParticipant, expressStep, type StepPhase } from 'holdfast/participant'
+import { postgres } from 'holdfast/postgres'
+import { saga, sagaRunner } from 'holdfast/saga'
+import { serveThrift } from 'holdfast/server'
+import { allTables } from 'holdfast/tables'
+import { handler } from '../../src/server/handler.ts'
+import { listen } from '../../src/server/listener.ts'
+import { resolveSettings } from '../../src/server/options.ts'
+import { acquireLock, holdfastStep, releaseLock } from '../../src/thrift/idl.ts'
+import { returnConnection, takeConnection } from '../../src/thrift/pool.ts'
+import { perSecond, sampleOneAndMany } from '../lib/clients.ts'
+import { atLeast, median, pairedRatio, type Sample, toRows } from '../lib/report.ts'
+import { openPool, withDatabase } from '../lib/server.ts'
+import type { Bench, BenchOptions } from '../main.ts'
+
+/**
+ * The cost of the transport. Both ends run in this process and talk over loopback, with the same code and the same PostgreSQL
+ * behind them. Python's own time is not included.
+ */
+export const bench: Bench = {
+  async run(options) {
+    const samples: Sample[] = []
+    for (let round = 1; round <= options.rounds; round++) {
+      await withDatabase(options.serverUrl, async (url) => {
+        const pool = openPool(url, 24)
+        const store = postgres(pool)
+        await migrate(store, allTables)
+        samples.push(...(await measureLocks(store, options)), ...(await measureSagas(store, options)))
+        await pool.end()
+      })
+    }
+    const targets = [
+      atLeast(
+        'thrift.lock.vsInProcess',
+        pairedRatio(samples, 'lock, 16 at a time', 'thrift', 'in process'),
+        0.5,
+      ),
+      atLeast('thrift.saga.vsHttp', pairedRatio(samples, 'saga, 16 at a time', 'thrift', 'http'), 0.9),
+    ]
+    return {
+      bench: 'thrift',
+      rows: toRows(samples),
+      targets: targets.filter(({ value }) => !Number.isNaN(value)),
+    }
+  },
+}
+
+/** One cycle is two calls: it acquires and releases a free lock. */
+async function measureLocks(store: Store, options: BenchOptions): Promise<Sample[]> {
+  const locks = createLocks(store)
+  const server = await serveThrift(store, { port: 0 })
+  let n = 0
+  const name = (): string => `lock ${n++ % 1_000}`
+  const samples = await measure('lock', 'acquire+release/s', options, {
+    'in process': async () => (await locks.acquire(name())).release(),
+    async thrift() {
+      const connection = takeConnection(server)
+      const { success: held } = await connection.call(acquireLock, { name: name(), waitMs: 30_000 })
+      if (!held || !(await connection.call(releaseLock, { held })).success)
+        throw new Error('the lock was not held')
+      returnConnection(server, connection)
+    },
+  })
+  await server.stop()
+  await locks.close()
+  return samples
+}
+
+async function measureSagas(store: Store, options: BenchOptions): Promise<Sample[]> {
+  const services = await Promise.all(
+    ['accounts', 'stock', 'shipping'].map((name) => startService(store, name)),
+  )
+  const sagas = (['http', 'thrift'] as const).map((way) =>
+    saga(way, async (s) => {
+      for (const service of services) await s[way](service.name, { url: service[way], input: { amount: 1 } })
+    }),
+  )
+  const runner = sagaRunner(store, { sagas })
+  await runner.ready
+  const ways = Object.fromEntries(sagas.map((one) => [one.name, () => one.run(store, undefined)]))
+  const samples = await measure('saga', 'sagas/s', options, ways)
+  await runner.stop()
+  await Promise.all(services.map((service) => service.close()))
+  return samples
+}
+
+/** A participant that stores its input as its result, on both transports. */
+async function startService(store: Store, name: string) {
+  const participant = createParticipant(store, { name })
+  const http = createServer(expressStep(participant, { do: async (_, input) => input }))
+  await once(http.listen(0, '127.0.0.1'), 'listening')
+  const thrift = await listen(resolveSettings({ port: 0 }), [
+    handler(holdfastStep, async ({ call: { saga, step, phase, epoch, inputJson } }) => {
+      const call = { saga, step, phase: phase as StepPhase, epoch }
+      const { kind, result } = await participant.transaction(call, async () => JSON.parse(inputJson), {
+        timeoutMs: 10_000,
+      })
+      return { resultJson: JSON.stringify(result), repeated: kind !== 'done' }
+    }),
+  ])
+  return {
+    name,
+    http: `http://127.0.0.1:${(http.address() as AddressInfo).port}/step`,
+    thrift: `thrift://127.0.0.1:${thrift.port}/step`,
+    close: () => Promise.all([once(http.close(), 'close'), thrift.close(AbortSignal.abort())]),
+  }
+}
+
+async function measure(
+  name: string,
+  unit: string,
+  { scale, only, progress }: BenchOptions,
+  ways: Record<string, () => Promise<unknown>>,
+): Promise<Sample[]> {
+  const samples = await sampleOneAndMany(
+    ways,
+    { name, unit, only },
+    { turns: 4, durationMs: 3_000 * scale },
+    progress,
+  )
+  const metric = `${name}, p50`
+  if (only !== undefined && !metric.includes(only)) return samples
+  for (const [system, way] of Object.entries(ways)) {
+    const times: number[] = []
+    await perSecond(1, 1_000 * scale, async () => {
+      const beganMs = performance.now()
+      await way()
+      times.push(performance.now() - beganMs)
+    })
+    samples.push({ system, metric, unit: 'ms', value: median(times) })
+  }
+  return samples
+}
