@@ -16,6 +16,7 @@ it('builds a typed wheel that imports with the standard library alone', async ()
   await runPython('-m', 'hatchling', 'build', '--target', 'wheel', '--directory', folder.path)
   const [name = ''] = readdirSync(folder.path)
   expect(name).toMatch(/^holdfast_client-.*-py3-none-any\.whl$/)
+  expect(await runPython('-m', 'zipfile', '--list', folder.file(name))).toContain('/holdfast.thrift')
   expect(await runPython('-m', 'zipfile', '--list', folder.file(name))).toContain('holdfast_client/py.typed')
   const code = 'import sys; sys.path.append(sys.argv[1]); from holdfast_client import publish, Participant'
   await runPython('-I', '-S', '-c', code, folder.file(name))

@@ -147,7 +147,7 @@ it('rejects a large frame by its length, with a lower limit for strangers', asyn
   )
 })
 
-it('gives the places of strangers to new clients, but not those of authenticated clients', async () => {
+it('passes the places of strangers to new clients, but not those of authenticated clients', async () => {
   await using db = await freshStore('sqlite')
   await using server = await serve(db.store, { connectionsMax: 2, transferMs: NEVER_MS })
   const first = await clientOf(server)
