@@ -1,4 +1,4 @@
-"""Frames with deadlines and limits around thriftpy2. Its types are `Any`, because it builds them at run time."""
+"""Frames with limits around thriftpy2. Its types are `Any`, because it builds them at run time."""
 
 from __future__ import annotations
 
