@@ -50,6 +50,11 @@ export type BatchHandler<Payload, Tx = OwnTransaction> = (
 /** Calls `work` in a new transaction of your library. Commits if `work` resolves, and rolls back if it rejects. */
 export type OpenTransaction = (work: (tx: unknown) => Promise<unknown>) => PromiseLike<unknown>
 
+/** Selects the overload in which the annotation of the handler decides the type of its transaction. */
+export interface WithTransaction {
+  readonly transaction: OpenTransaction
+}
+
 export interface ConsumerBase {
   /**
    * Opens the transaction of each attempt with your library: `(work) => prisma.$transaction(work)`. The handler then

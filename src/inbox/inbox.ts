@@ -28,6 +28,7 @@ import {
   type ConsumerBase,
   type Handler,
   resolveConsumerOptions,
+  type WithTransaction,
 } from './consumer-options.ts'
 import { type Handled, handleMessage } from './handle.ts'
 import type { PayloadOf, ReceivedMessage } from './received-message.ts'
@@ -103,17 +104,22 @@ export interface Inbox<Topics extends InboxTopics = InboxTopics> {
    * The consumer starts to work as soon as the store, its tables and the broker are available, and retries until then.
    * @throws CONFIG_INVALID with all problems
    */
-  consumer<Name extends keyof Topics & string, Tx = OwnTransaction>(
-    options: ConsumerOptions<Topics, Name, Tx>,
+  consumer<Name extends keyof Topics & string, Tx = unknown>(
+    options: ConsumerOptions<Topics, Name, Tx> & WithTransaction,
   ): Consumer
+  consumer<Name extends keyof Topics & string>(options: ConsumerOptions<Topics, Name>): Consumer
 
   /**
    * Handles messages until none has arrived for `idleMs`, then stops. For serverless functions and cron jobs. Messages
    * that arrive later wait for the next call.
    * @throws DRAIN_TIMEOUT after `deadlineMs`; unfinished messages wait for the next call
    */
-  drainOnce<Name extends keyof Topics & string, Tx = OwnTransaction>(
-    options: ConsumerOptions<Topics, Name, Tx>,
+  drainOnce<Name extends keyof Topics & string, Tx = unknown>(
+    options: ConsumerOptions<Topics, Name, Tx> & WithTransaction,
+    drain?: DrainUntilIdleOptions,
+  ): Promise<ConsumerFigures>
+  drainOnce<Name extends keyof Topics & string>(
+    options: ConsumerOptions<Topics, Name>,
     drain?: DrainUntilIdleOptions,
   ): Promise<ConsumerFigures>
 }
@@ -176,6 +182,9 @@ export function createInbox<const Topics extends InboxTopics = InboxTopics>(
         )
       }),
     consumer,
-    drainOnce: (given, drain) => drainConsumer(() => consumer(given), drain),
+    drainOnce: <Name extends keyof Topics & string, Tx>(
+      given: ConsumerOptions<Topics, Name, Tx>,
+      drain?: DrainUntilIdleOptions,
+    ) => drainConsumer(() => consumer(given), drain),
   }
 }

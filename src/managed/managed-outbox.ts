@@ -23,6 +23,7 @@ import {
 } from '../core/option-schemas.ts'
 import { type Check, checkArguments, isName, isObject } from '../core/options.ts'
 import type { TopicName, Topics } from '../core/topics.ts'
+import type { WithTransaction } from '../inbox/consumer-options.ts'
 import { type ConsumerWork, inboxEntries } from '../inbox/inbox.ts'
 import { type Consumer, type ConsumerBase, createInbox, type InboxOptions } from '../inbox/index.ts'
 import { createOutbox, type Outbox, type OutboxOptions, type RelayOptions } from '../outbox/index.ts'
@@ -66,10 +67,11 @@ export interface ManagedOutbox<T extends Topics = any> extends Outbox<T>, Backgr
    * The name is stored: a renamed consumer handles the retained messages again.
    * @throws CONFIG_INVALID, also for a topic that is not declared
    */
-  consumer<Name extends TopicName<T>, Tx = OwnTransaction>(
+  consumer<Name extends TopicName<T>, Tx = unknown>(
     name: string,
-    options: ManagedConsumerOptions<T, Name, Tx>,
+    options: ManagedConsumerOptions<T, Name, Tx> & WithTransaction,
   ): Consumer
+  consumer<Name extends TopicName<T>>(name: string, options: ManagedConsumerOptions<T, Name>): Consumer
 
   /** Starts to deliver and handle messages. Returns `ready`, which stays pending while the database is unavailable. */
   start(): Promise<void>
@@ -141,7 +143,7 @@ export function managedOutbox<const T extends Topics = Topics>(
     done: done.promise,
     health: () => group.health(),
 
-    consumer(name, given) {
+    consumer<Name extends TopicName<T>>(name: string, given: ManagedConsumerOptions<T, Name>) {
       checkArguments('outbox.consumer', isName('name', name), isObject('options', given))
       const key = `consumer:${name}`
       checkArguments(

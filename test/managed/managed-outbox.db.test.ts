@@ -1,4 +1,4 @@
-import { defineTopics, managedOutbox, type Store, silentLog } from 'holdfast'
+import { defineTopics, managedOutbox, type OwnTransaction, type Store, silentLog } from 'holdfast'
 import { createInbox } from 'holdfast/inbox'
 import { createOutbox, deadLetters } from 'holdfast/outbox'
 import { memoryBroker } from 'holdfast/testing'
@@ -116,6 +116,23 @@ it('refuses an undeclared topic at compile time and at run time', async () => {
   // @ts-expect-error
   await expect(outbox.check(standIn, { topic: 'plcaed', payload: { id: '' } })).rejects.toThrow('declared')
   await createOutbox(standIn, { topics, otherTopics: 'allow' }).check(standIn, { topic: 'other', payload: 1 })
+})
+
+it('types the transaction of a handler by the option that opens it', () => {
+  const outbox = managedOutbox(standIn, { topics })
+  const ofLibrary = async (_tx: { save(): void }) => {}
+  outbox.consumer('a', {
+    topic: 'placed',
+    handler: async (tx) => expectTypeOf(tx).toEqualTypeOf<OwnTransaction>(),
+  })
+  outbox.consumer('b', {
+    topic: 'placed',
+    transaction: (work) => work({}),
+    handler: async (tx) => expectTypeOf(tx).toBeUnknown(),
+  })
+  outbox.consumer('c', { topic: 'placed', transaction: (work) => work({}), handler: ofLibrary })
+  // @ts-expect-error
+  outbox.consumer('d', { topic: 'placed', handler: ofLibrary })
 })
 
 it('checks a topic that is named like a property of objects', () => {
