@@ -143,7 +143,7 @@ class StoreOutbox implements Outbox {
   }
 
   publish(tx: AnyTransaction, message: OutboundMessage): Promise<Published> {
-    return stepsIn(tx, { subject: 'outbox.publish', store: this.#store }, (open) =>
+    return stepsIn(tx, { subject: 'outbox.publish', store: this.#store, queues: true }, (open) =>
       this.#publish(open, message),
     )
   }

@@ -22,6 +22,8 @@ export interface CallOptions {
   readonly store: Store | StoreNeed
   /** The call runs application code, which may use the same transaction. */
   readonly hasCallback?: boolean
+  /** In Holdfast's transaction, the call only queues its write. */
+  readonly queues?: boolean
 }
 
 type Body<Tx, T> = (tx: Tx) => T | Promise<T>
@@ -47,9 +49,9 @@ export function callIn<T>(
   const loan = loans.get(found.client)
   if (loan === undefined) return joinIn(given, found, options, body)
   const { owner } = loan
-  // Queued writes would survive the rollback of a library's savepoint, so they are sent immediately there.
+  // Statements must finish inside the library's savepoint. Queued writes share one queue, which keeps their order.
   const joined = () => joinIn(given, found, { ...options, store: owner.store }, body)
-  return owner.track(loan.hasSavepoint ? joined : () => body(owner), true)
+  return owner.track(loan.hasSavepoint && !options.queues ? joined : () => body(owner), true)
 }
 
 /** `callIn` for a function that also works in a synchronous transaction. */

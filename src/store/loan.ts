@@ -1,5 +1,5 @@
 import { HoldfastError } from '../core/errors.ts'
-import { controlOf } from './libraries/control.ts'
+import { type Control, controlOf } from './libraries/control.ts'
 import type { OwnScope } from './scope.ts'
 import { refuseTransactionControl } from './transaction-control.ts'
 
@@ -12,7 +12,14 @@ export const NOT_BEGUN =
 
 const PLAIN =
   /^\s*(?:begin|start|commit|end|rollback|abort)(?:\s+(?:deferred|immediate|exclusive))?(?:\s+(?:work|transaction))?[\s;]*$/i
-const SAVEPOINT = 'savepoint holdfast_client'
+const NAME = 'holdfast_client'
+const SAVEPOINT = `savepoint ${NAME}`
+
+interface Savepoint {
+  readonly name: string
+  /** Discards the messages and hooks that were queued since the savepoint began. */
+  readonly discard: () => void
+}
 
 /** The use of Holdfast's transaction by a library, through `tx.client`. A transaction of the library becomes a savepoint. */
 export class Loan {
@@ -20,6 +27,10 @@ export class Loan {
   /** The library has sent BEGIN, and neither COMMIT nor ROLLBACK since. */
   hasBegun = false
   #hasOwnSavepoints = false
+  /** Outermost first. */
+  readonly #savepoints: Savepoint[] = []
+  /** The savepoints of the last RELEASE. If it has failed, the library rolls back to the first of them. */
+  #released: Savepoint[] = []
 
   constructor(owner: OwnScope) {
     this.owner = owner
@@ -37,6 +48,7 @@ export class Loan {
     if (name !== undefined) {
       if (hasMore) refuseTransactionControl(text, this.owner.store.dialect.name)
       this.#hasOwnSavepoints = true
+      this.#follow(kind, name)
       return undefined
     }
     if (!PLAIN.test(text) || this.hasBegun === (kind === 'begin')) {
@@ -48,7 +60,24 @@ export class Loan {
       throw error
     }
     this.hasBegun = kind === 'begin'
+    this.#follow(kind, NAME)
     if (kind === 'begin') return SAVEPOINT
     return kind === 'commit' ? `release ${SAVEPOINT}` : `rollback to ${SAVEPOINT}; release ${SAVEPOINT}`
+  }
+
+  /** Reports that a statement has failed. After a failed RELEASE, its savepoints still exist. */
+  failed(text: string): void {
+    const kind = controlOf(text, this.owner.store.dialect.name)?.kind
+    if (kind === 'commit' || kind === 'release') this.#savepoints.push(...this.#released.splice(0))
+  }
+
+  #follow(kind: Control['kind'], name: string): void {
+    if (kind === 'begin' || kind === 'savepoint') {
+      this.#savepoints.push({ name, discard: this.owner.mark() })
+      return
+    }
+    const at = this.#savepoints.findLastIndex((savepoint) => savepoint.name === name)
+    if (kind === 'rollback' || kind === 'rollback-to') this.#savepoints[at]?.discard()
+    this.#released = at < 0 ? [] : this.#savepoints.splice(kind === 'rollback-to' ? at + 1 : at)
   }
 }

@@ -164,6 +164,24 @@ export abstract class Scope implements TransactionBase {
       for (const item of items) this.beforeCommit(flush, item)
   }
 
+  /**
+   * Returns the function that discards the work that is queued from now on, for the rollback of a library's savepoint. A call
+   * that crosses either end of the savepoint may lose or keep the wrong writes, so it fails the transaction.
+   */
+  mark(): () => void {
+    const lengths = new Map([...(this.#flushes ?? [])].map(([flush, items]) => [flush, items.length]))
+    const calls = [...(this.#calls ?? [])]
+    return () => {
+      for (const [flush, items] of this.#flushes ?? []) {
+        items.splice(lengths.get(flush) ?? 0)
+        if (items.length === 0) this.#flushes?.delete(flush)
+      }
+      if (calls.length === (this.#calls?.size ?? 0) && calls.every((call) => this.#calls?.has(call))) return
+      const reason = 'a call overlapped a transaction on tx.client that rolled back; await the call'
+      this.doom(new HoldfastError('TRANSACTION_STATE', { reason }))
+    }
+  }
+
   /** Waits until nothing is under way, however that ended. */
   async quiet(): Promise<void> {
     while (this.#inFlight.size > 0) await Promise.all([...this.#inFlight].map((held) => held.settled()))
@@ -269,6 +287,15 @@ export class OwnScope extends Scope implements OwnTransaction {
       throw new HoldfastError('UNSUPPORTED', { reason: 'this store has no tx.client' })
     loans.set(this.#client, loan)
     return this.#client
+  }
+
+  override mark(): () => void {
+    const discard = super.mark()
+    const { length } = this.hooks
+    return () => {
+      discard()
+      this.hooks.splice(length)
+    }
   }
 
   protected override assertComplete(): void {

@@ -29,14 +29,21 @@ export class LentClient extends EventEmitter {
       })
     const callback = typeof rest.at(-1) === 'function' ? rest.pop() : config?.callback
     const sent = this.#loan.owner.statement(() => {
-      const replaced = this.#loan.replace(config?.text ?? config)
+      const text = config?.text ?? config
+      const failed = (error: unknown): never => {
+        this.#loan.failed(text)
+        throw error
+      }
+      const replaced = this.#loan.replace(text)
       if (replaced === undefined)
-        return this.#send(config?.callback ? { ...config, callback: undefined } : config, rest[0])
+        return this.#send(config?.callback ? { ...config, callback: undefined } : config, rest[0]).catch(
+          failed,
+        )
       return this.#send(replaced).then(
         (result) => (Array.isArray(result) ? result[0] : result),
         (error) => {
           this.#loan.hasBegun = true // the library's ROLLBACK follows
-          throw error
+          failed(error)
         },
       )
     })
