@@ -22,7 +22,7 @@ export function addOpenStore(store: Store): () => void {
 export function onlyStore(subject: string, dialect: DialectName, need: StoreNeed): Store {
   const [first, ...others] = [...open]
     .flatMap((ref) => ref.deref() ?? [])
-    .filter((store) => store.dialect.name === dialect)
+    .filter((store) => store.dialect.name === dialect && !hasEndedPool(store))
   if (first !== undefined && others.every((other) => agree(first, other, need))) return first
   throw new HoldfastError('CONFIG_INVALID', {
     subject,
@@ -32,6 +32,11 @@ export function onlyStore(subject: string, dialect: DialectName, need: StoreNeed
         : 'this process has several stores; name one with store.join(transaction, (tx) => …), and pass that tx',
     ],
   })
+}
+
+/** Applications often end the pool without closing its store. */
+function hasEndedPool(store: Store): boolean {
+  return (poolOfStore.get(store) as { ended?: boolean } | undefined)?.ended === true
 }
 
 function agree(a: Store, b: Store, need: StoreNeed): boolean {
