@@ -1,3 +1,4 @@
+/** The statements of the journal. Each writes the rows of many sagas under the epochs of their partitions. */
 import type { Dialect, InsertColumn } from '../store/dialect.ts'
 import { Sql, type SqlPart, type SqlValue, sql } from '../store/sql.ts'
 import { query, type Steps } from '../store/steps.ts'
