@@ -37,7 +37,11 @@ export async function inApplicationTransaction<T>(
     signal.throwIfAborted()
     const found = requireTransaction(subject, handle)
     return joinIn(handle as object, found, { subject, store, hasCallback: true }, async (tx) => {
-      const result = await orAbort(attempt(tx, handle, signal), signal)
+      const result = await orAbort(attempt(tx, handle, signal), signal).catch((error: unknown) => {
+        // The handler may still run. After the ROLLBACK, its writes would commit alone or with the connection's next user.
+        if (signal.aborted) found.revoke?.()
+        throw error
+      })
       // Fails if the handler has caught the error of a statement. PostgreSQL would turn COMMIT into ROLLBACK silently.
       await tx.query('select 1')
       isCommitted = tx.isSync // a synchronous driver does not report COMMIT

@@ -7,12 +7,14 @@ import { fence } from 'holdfast/fence'
 import { createInbox } from 'holdfast/inbox'
 import { createOutbox } from 'holdfast/outbox'
 import { createParticipant } from 'holdfast/participant'
+import { postgres } from 'holdfast/postgres'
 import { saga } from 'holdfast/saga'
 import { sqlite } from 'holdfast/sqlite'
 import { storeQueue } from 'holdfast/store-queue'
 import { allTables } from 'holdfast/tables'
 import { mergeVersioned, readVersioned, updateVersioned } from 'holdfast/version'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { deferred } from '../../src/core/deferred.ts'
 import { addRelay } from '../../src/outbox/wake.ts'
 import type { Foreign } from '../../src/store/libraries/watch.ts'
 import { tempFolder } from '../support/files.ts'
@@ -161,6 +163,14 @@ describe.each(versions.flatMap((version) => storeKinds.map((kind) => [version, k
         expect([...(await stored()), await count('holdfast_saga')]).toEqual([1, 2, 1])
       })
 
+      it('commits a call that was not awaited and waits behind a statement', async () => {
+        await withItem(async (tx) => {
+          db.raw(tx, 'update item set note = null').catch(() => {})
+          void outbox().publish(tx, event)
+        })
+        expect(await stored()).toEqual([1, 1])
+      })
+
       it.each<[string, (tx: Foreign) => unknown]>([
         ['payload', (tx) => outbox().publish(tx, { ...event, payload: 1n })],
         ['slow', (tx) => slowly(tx, 'bad')],
@@ -249,7 +259,49 @@ describe.each(versions.flatMap((version) => storeKinds.map((kind) => [version, k
         expect(await store.read('select id from item')).toEqual([{ id: 3 }])
         expect(await stored()).toEqual([1, 1])
       })
+
+      if (kind === 'postgres' || name !== 'typeorm')
+        it('stores no write of a handler that continues after its attempt has ended', async () => {
+          await using broker = storeQueue(store, { partitions: 1, log: silentLog })
+          const topic = randomUUID()
+          await broker.publish([{ ...message, topic }], { signal: new AbortController().signal })
+          const [entered, resumed, written] = [deferred<void>(), deferred<void>(), deferred<unknown>()]
+          await using consumer = createInbox(store).consumer({
+            broker,
+            topic,
+            group: 'g',
+            log: silentLog,
+            transaction: (work) => db.transaction(work),
+            async handler(tx: Foreign) {
+              entered.resolve()
+              await resumed.promise
+              await db.insert(tx, 2).then(written.resolve, written.resolve)
+            },
+          })
+          await entered.promise
+          await consumer.stop({ drainMs: 0 })
+          await withItem(() => {})
+          resumed.resolve()
+          await written.promise
+          expect(await store.read('select id from item')).toEqual([{ id: 1 }])
+        })
     })
+
+    if (kind === 'postgres')
+      it('does not count a closed store, or one with an ended pool, among several stores', async () => {
+        const db = await libraries.pg(load, at)
+        const pool = new (load('pg').Pool)()
+        const others = [postgres(pool, { prefix: 'a_' }), postgres(db.root, { prefix: 'b_' })] as const
+        const write = () => db.transaction((tx) => fence(tx, token(1n)))
+        try {
+          await expect(write()).rejects.toThrow('several stores')
+          await Promise.all([pool.end(), others[1].close()])
+          await write()
+          expect(await count('holdfast_fence')).toBe(1)
+        } finally {
+          await Promise.all([db.close(), ...others.map((other) => other.close())])
+        }
+      })
 
     describe('tx.client', () => {
       const run = async (client: Foreign, ...texts: string[]) => {
@@ -271,6 +323,70 @@ describe.each(versions.flatMap((version) => storeKinds.map((kind) => [version, k
         await expect(run(client, insert(3))).rejects.toMatchObject({ code: 'TRANSACTION_STATE' })
         expect(await stored()).toEqual([1, 1])
       })
+
+      it.each([
+        ['begin', 'commit', 'rollback'],
+        ['savepoint a', 'release a', 'rollback to a'],
+      ])(
+        'keeps the order of messages, and discards queued work, across %s',
+        async (begin, commit, rollback) => {
+          const hooks: number[] = []
+          await store.transaction(async (tx) => {
+            await outbox().publish(tx.client, { ...event, payload: 1 })
+            tx.afterCommit(() => void hooks.push(1))
+            await run(tx.client, begin)
+            await outbox().publish(tx.client, { ...event, payload: 2 })
+            await run(tx.client, commit, begin)
+            await outbox().publish(tx, { ...event, payload: 3 })
+            tx.afterCommit(() => void hooks.push(3))
+            await run(tx.client, 'savepoint a', 'release a', rollback)
+          })
+          const rows = await store.read('select payload from holdfast_outbox order by sequence')
+          expect([rows.map((row) => Number(row.payload)), hooks]).toEqual([[1, 2], [1]])
+        },
+      )
+
+      it('does not commit if a call overlaps a savepoint that rolls back', async () => {
+        const ended = store.transaction(async (tx) => {
+          const published = slowly(tx)
+          await run(tx.client, 'begin')
+          await published
+          await run(tx.client, 'rollback').catch(() => {})
+        })
+        await expect(ended).rejects.toMatchObject({ outcome: 'not-applied' })
+      })
+
+      if (kind === 'postgres') {
+        it.each([
+          ['begin', 'commit', 'rollback'],
+          ['savepoint a', 'release a', 'rollback to a'],
+        ])('discards messages after %s if %s fails', async (begin, commit, rollback) => {
+          await store.transaction(async ({ client }) => {
+            await run(client, insert(1), begin)
+            await outbox().publish(client, event)
+            for (const text of [insert(1), commit]) await expect(run(client, text)).rejects.toThrow()
+            await run(client, rollback)
+          })
+          expect(await stored()).toEqual([1, 0])
+        })
+
+        it('leaves no transaction open if the work throws while BEGIN is in flight', async () => {
+          const ended = store.transaction(async (tx) => {
+            void tx.client.query(insert(1))
+            throw undo
+          })
+          await expect(ended).rejects.toBe(undo)
+          await store.execute(insert(2))
+          const other = await libraries.pg(load, at)
+          const { rows } = await other.root.query('select id from item').finally(other.close)
+          expect(rows).toEqual([{ id: 2 }])
+        })
+
+        it('does not report a value that the driver cannot send as an outage', async () => {
+          const ended = store.transaction((tx) => tx.client.query('select $1::json', [{ n: 1n }]))
+          await expect(ended).rejects.toBeInstanceOf(TypeError)
+        })
+      }
 
       const failing = kind === 'postgres' ? insert(1) : 'insert or rollback into item (id) values (1)'
       it.each([['commit'], ['select 1; commit'], ['begin'], ['begin', 'begin'], [failing]])(

@@ -21,9 +21,18 @@ const KINDS: readonly (readonly [Control['kind'], RegExp])[] = [
 const CANDIDATE = /^\s*(?:begin|start|commit|end|prepare|rollback|abort|savepoint|release|--|\/\*)|;\s*\S/i
 const WITH_BODY = /^\s*create\b[^;]*\b(?:trigger|function|procedure)\b/i
 
+/** The texts that libraries send in every transaction. */
+const USUAL = new Map<string, Control>(
+  (['begin', 'commit'] as const).flatMap((kind) =>
+    [kind, kind.toUpperCase(), `${kind.toUpperCase()};`].map((text) => [text, { kind }] as const),
+  ),
+)
+
 /** Returns the first control statement of a text, or undefined if it has none. */
 export function controlOf(text: unknown, dialect: DialectName): Control | undefined {
   if (typeof text !== 'string' || !CANDIDATE.test(text)) return undefined
+  const usual = USUAL.get(text)
+  if (usual !== undefined) return usual
   const bare = /--|\/\*|;\s*\S/.test(text) ? ownWords(text, dialect) : text
   if (WITH_BODY.test(bare)) return undefined
   const statements = bare.split(';').filter((statement) => statement.trim() !== '')

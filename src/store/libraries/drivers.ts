@@ -32,6 +32,10 @@ export function ofDriver(library: string, client: Foreign): Found {
       if (status) gate.state = status === 'I' ? 'idle' : 'open'
       return { library, gate, client, isUncertain: gate.state === 'unknown', send: direct }
     },
+    revoke() {
+      // The server rolls back, and the pool replaces the connection. A client without a pool cannot be replaced.
+      if (typeof client.release === 'function') client.end(() => {})
+    },
   }
 }
 

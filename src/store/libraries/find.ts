@@ -3,6 +3,7 @@ import type { DialectName } from '../dialect.ts'
 import { loans } from '../loan.ts'
 import { isPg, isSyncSqlite, ofDriver, sendToSqlite } from './drivers.ts'
 import type { Gate } from './gate.ts'
+import { ofKysely } from './kysely.ts'
 import { type Found, type Link, noTransaction, unsupportedDriver } from './link.ts'
 import { ofPrisma } from './prisma.ts'
 import { type Foreign, watch } from './watch.ts'
@@ -118,55 +119,4 @@ function noteEnds(prototype: Foreign): void {
     if (text !== 'commit' && text !== `release ${savepoint}`) return result
     return result.finally(() => endedDrizzle.add(this))
   }
-}
-
-const kyselyLinks = new WeakMap<object, Link>()
-
-function ofKysely(trx: Foreign): Found {
-  const library = 'Kysely'
-  if (!trx.isTransaction) throw noTransaction(library)
-  const executor = trx.getExecutor()
-  const { adapter } = executor
-  if (!adapter.supportsReturning) throw unsupportedDriver(library)
-  const dialect =
-    adapter.supportsTransactionalDdl && !/sqlite/i.test(adapter.constructor.name) ? 'postgres' : 'sqlite'
-
-  /** Kysely throws synchronously if the transaction has ended. */
-  function withConnection<T>(use: (connection: Foreign) => T): Promise<T> {
-    try {
-      return executor.provideConnection(async (connection: Foreign) => use(connection))
-    } catch {
-      throw noTransaction(library)
-    }
-  }
-
-  function linkTo(connection: Foreign): Link {
-    const { gate, direct } = watch(connection, 'executeQuery', dialect)
-    return {
-      library,
-      gate,
-      get isUncertain() {
-        return dialect === 'postgres' && gate.state === 'unknown'
-      },
-      // Bypasses the plugins, because one that renames columns would hide ours.
-      async send({ text, values }) {
-        const query = { kind: 'RawNode', sqlFragments: [text], parameters: [] }
-        const { rows = [], numAffectedRows } = await direct({
-          sql: text,
-          parameters: values,
-          query,
-          queryId: { queryId: 'holdfast' },
-        })
-        return { rows, rowCount: Number(numAffectedRows ?? rows.length) }
-      },
-    }
-  }
-
-  function link(): Link | Promise<Link> {
-    // The connection arrives synchronously, unless a statement of the application is running.
-    const arrived = withConnection((connection) => kyselyLinks.set(trx, linkTo(connection)))
-    arrived.catch(() => {})
-    return kyselyLinks.get(trx) ?? arrived.then(link, () => Promise.reject(noTransaction(library)))
-  }
-  return { dialect, link }
 }

@@ -33,6 +33,8 @@ export interface Call {
 export class Gate {
   /** Follows from the control statements that have passed. */
   state: 'unknown' | 'open' | 'idle' = 'unknown'
+  /** The number of transactions that have ended. */
+  ends = 0
   /** Calls in flight, and failed calls. */
   readonly calls = new Set<Call>()
   #hooks: (() => void)[] = []
@@ -149,6 +151,7 @@ export class Gate {
     if (kind === 'begin') this.state = 'open'
     if (kind === 'commit' || kind === 'rollback') {
       this.state = 'idle'
+      this.ends += 1
       this.calls.clear()
       this.#hooks = []
     }

@@ -20,7 +20,7 @@ export interface Link {
   readonly gate: Gate
   /** The connection of the driver, if the library exposes it. */
   readonly client?: Foreign
-  /** The server must confirm that a transaction is open. */
+  /** While the gate's state is unknown, the server must confirm that a transaction is open. */
   readonly isUncertain?: boolean
   send(statement: DriverStatement): Promise<DriverResult>
 }
@@ -30,6 +30,8 @@ export interface Found {
   readonly dialect: DialectName
   readonly client?: Foreign
   readonly link?: () => Link | Promise<Link>
+  /** Makes the application's further statements fail, if the library would send them after its ROLLBACK. */
+  readonly revoke?: () => void
 }
 
 export function noTransaction(library: string): HoldfastError<'CONFIG_INVALID'> {

@@ -20,9 +20,9 @@ export function enterGate(engine: Engine, linking: Link | Promise<Link>, hasCall
   const entered = linking instanceof Promise ? linking.then(enter) : void enter(linking)
   entered?.catch(() => {}) // the first statement reports it
 
-  const send: Link['send'] = async (statement) => {
-    if (link === undefined) await entered
-    const open = link as Link
+  const send: Link['send'] = (statement) => {
+    if (link === undefined) return (entered as Promise<void>).then(() => send(statement))
+    const open = link
     const { gate } = open
     // Each call queues both turns together, so that the calls keep their order.
     const probed =
@@ -33,7 +33,7 @@ export function enterGate(engine: Engine, linking: Link | Promise<Link>, hasCall
         ? open.send(statement)
         : probed.then(() => Promise.reject(noTransaction(open.library))),
     )
-    return (await Promise.all([probed, sent]))[1]
+    return Promise.all([probed, sent]).then(([, result]) => result)
   }
 
   /** If no transaction was open, no COMMIT reports the failure. It must not fail the next transaction either. */

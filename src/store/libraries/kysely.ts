@@ -1,0 +1,106 @@
+import { deferred } from '../../core/deferred.ts'
+import type { DialectName } from '../dialect.ts'
+import { outlived } from './gate.ts'
+import { type Found, type Link, noTransaction, unsupportedDriver } from './link.ts'
+import { type Foreign, watch } from './watch.ts'
+
+const library = 'Kysely'
+
+interface KyselyLink extends Link {
+  /** The value of `gate.ends` during the transaction. */
+  readonly ends: number
+}
+
+const links = new WeakMap<object, KyselyLink | Promise<KyselyLink>>()
+const ended = new WeakSet<object>()
+const classes = new WeakSet<object>()
+
+export function ofKysely(trx: Foreign): Found {
+  if (!trx.isTransaction || ended.has(trx)) throw noTransaction(library)
+  const executor = trx.getExecutor()
+  const { adapter } = executor
+  if (!adapter.supportsReturning) throw unsupportedDriver(library)
+  const dialect =
+    adapter.supportsTransactionalDdl && !/sqlite/i.test(adapter.constructor.name) ? 'postgres' : 'sqlite'
+  // Newer versions have an executor that refuses statements after the end.
+  const isUnguarded = executor.constructor.name === 'DefaultQueryExecutor'
+  if (isUnguarded) noteEnds(trx)
+  return {
+    dialect,
+    link() {
+      const link = links.get(trx) ?? requestLink(trx, dialect)
+      if (link instanceof Promise || link.ends === link.gate.ends) return link
+      throw noTransaction(library)
+    },
+    revoke() {
+      if (isUnguarded) executor.provideConnection = () => Promise.reject(outlived())
+    },
+  }
+}
+
+/** The connection arrives synchronously, unless a statement of the application is running. */
+function requestLink(trx: Foreign, dialect: DialectName): KyselyLink | Promise<KyselyLink> {
+  const late = deferred<KyselyLink>()
+  links.set(trx, late.promise)
+  // Kysely's COMMIT waits for this function, so the waiting calls reach the gate first.
+  async function arrive(connection: Foreign): Promise<void> {
+    const link = linkTo(connection, dialect)
+    links.set(trx, link)
+    late.resolve(link)
+  }
+  try {
+    trx
+      .getExecutor()
+      .provideConnection(arrive)
+      .catch(() => late.reject(noTransaction(library)))
+  } catch {
+    ended.add(trx)
+    throw noTransaction(library)
+  }
+  return links.get(trx) ?? late.promise
+}
+
+function linkTo(connection: Foreign, dialect: DialectName): KyselyLink {
+  const { gate, direct } = watch(connection, 'executeQuery', dialect)
+  return {
+    library,
+    gate,
+    ends: gate.ends,
+    isUncertain: dialect === 'postgres',
+    // Bypasses the plugins, because one that renames columns would hide ours.
+    async send({ text, values }) {
+      const query = { kind: 'RawNode', sqlFragments: [text], parameters: [] }
+      const { rows = [], numAffectedRows } = await direct({
+        sql: text,
+        parameters: values,
+        query,
+        queryId: { queryId: 'holdfast' },
+      })
+      return { rows, rowCount: Number(numAffectedRows ?? rows.length) }
+    },
+  }
+}
+
+/** In older versions a transaction does not record its end, and COMMIT does not wait for requests of the connection. */
+function noteEnds(example: Foreign): void {
+  const kysely = Object.getPrototypeOf(Object.getPrototypeOf(example))
+  if (classes.has(kysely) || !Object.hasOwn(kysely, 'getExecutor')) return
+  classes.add(kysely)
+  const builder = Object.getPrototypeOf(kysely.transaction.call(example))
+  const { execute } = builder
+  builder.execute = async function (this: unknown, work: (trx: object) => unknown) {
+    let opened: object | undefined
+    try {
+      return await execute.call(this, async (trx: object) => {
+        opened = trx
+        try {
+          return await work(trx)
+        } finally {
+          await links.get(trx)
+        }
+      })
+    } finally {
+      if (opened !== undefined) ended.add(opened)
+    }
+  }
+}
