@@ -324,7 +324,9 @@ export class Scheduler {
       if (stray !== undefined) throw uncontrolled(task, stray)
       const moving = [...task.exchanges].find((exchange) => exchange.isMoving())
       const busy = task.driverWork > 0 || task.working() !== undefined || moving !== undefined
-      if (!busy && (task.ended !== undefined || task.pending.length > 0 || task.sent.length > 0)) return
+      // A timer does not show that the task waits: it may be the limit of code that continues after `setImmediate`.
+      const hasAsked = task.sent.length > 0 || task.pending.some((op) => op.kind !== 'timer')
+      if (!busy && (task.ended !== undefined || hasAsked)) return
       if (busy) turns = 0
       if (turns > IDLE_TURNS) return
       if (realNow() - began > this.#plan.stallMs) {

@@ -8,7 +8,7 @@ import { fence, fenceTables } from 'holdfast/fence'
 import { createInbox } from 'holdfast/inbox'
 import { acquireLease, leaseTables } from 'holdfast/lease'
 import { createLocks, lockTables, storeLocks } from 'holdfast/lock'
-import { outboxTables } from 'holdfast/outbox'
+import { createOutbox, outboxTables } from 'holdfast/outbox'
 import { postgres } from 'holdfast/postgres'
 import { testMessage } from 'holdfast/testing'
 import { readVersioned, updateVersioned } from 'holdfast/version'
@@ -259,5 +259,23 @@ it('a statement that fails together with its BEGIN is refused, not waited for', 
     race('open', { store, setup: (on) => on.query(SETUP), tasks: { ann: open, ben: open } }),
   )
   expect(report.finding?.explanation).toBeUndefined()
+  expect(report.coverage.exhaustive).toBe(true)
+})
+
+it('does not fire the limit of a COMMIT that waits for a publish without await', async () => {
+  const outbox = createOutbox(postgres(db.pool))
+  async function publish(): Promise<void> {
+    const client = await db.pool.connect()
+    await client.query('begin')
+    void outbox.publish(client, { id: 'm', topic: 't', key: 'k', payload: 1 })
+    await client.query('commit').finally(() => client.release())
+  }
+  const invariant = thereIs("select from holdfast_outbox where topic = 't' having count(*) = 2")
+  const tasks = { ann: publish, ben: publish }
+  const report = await explore(
+    race('publish', { store: db.pool, setup: (on) => on.query(SETUP), tasks, invariant }),
+    { remedies: false },
+  )
+  expect(report.finding && renderReport(report)).toBeUndefined()
   expect(report.coverage.exhaustive).toBe(true)
 })
