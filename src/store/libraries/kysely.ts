@@ -24,7 +24,7 @@ export function ofKysely(trx: Foreign): Found {
     adapter.supportsTransactionalDdl && !/sqlite/i.test(adapter.constructor.name) ? 'postgres' : 'sqlite'
   // Newer versions have an executor that refuses statements after the end.
   const isUnguarded = executor.constructor.name === 'DefaultQueryExecutor'
-  if (isUnguarded) noteEnds(trx)
+  noteEnds(trx)
   return {
     dialect,
     link() {
@@ -42,7 +42,7 @@ export function ofKysely(trx: Foreign): Found {
 function requestLink(trx: Foreign, dialect: DialectName): KyselyLink | Promise<KyselyLink> {
   const late = deferred<KyselyLink>()
   links.set(trx, late.promise)
-  // Kysely's COMMIT waits for this function, so the waiting calls reach the gate first.
+  // In newer versions COMMIT waits for this function, so the waiting calls reach the gate first.
   async function arrive(connection: Foreign): Promise<void> {
     const link = linkTo(connection, dialect)
     links.set(trx, link)
@@ -81,7 +81,7 @@ function linkTo(connection: Foreign, dialect: DialectName): KyselyLink {
   }
 }
 
-/** In older versions a transaction does not record its end, and COMMIT does not wait for requests of the connection. */
+/** In older versions a transaction does not record its end, or COMMIT does not wait for requests of the connection. */
 function noteEnds(example: Foreign): void {
   const kysely = Object.getPrototypeOf(Object.getPrototypeOf(example))
   if (classes.has(kysely) || !Object.hasOwn(kysely, 'getExecutor')) return
@@ -96,7 +96,8 @@ function noteEnds(example: Foreign): void {
         try {
           return await work(trx)
         } finally {
-          await links.get(trx)
+          const link = links.get(trx)
+          if (link instanceof Promise) await link.catch(() => {}) // the waiting calls report it
         }
       })
     } finally {
