@@ -21,3 +21,7 @@ it('builds a typed wheel that imports with the standard library alone', async ()
   const code = 'import sys; sys.path.append(sys.argv[1]); from holdfast_client import publish, Participant'
   await runPython('-I', '-S', '-c', code, folder.file(name))
 })
+
+it.each(['ruff check', 'ruff format --check'])('passes %s in the example', async (command) => {
+  await runPython('-m', ...command.split(' '), '../../examples/thriftpy')
+})

@@ -1,0 +1,18 @@
+"""Runs a nightly job, and stops its process during the plan, as a suspended virtual machine would."""
+
+import runpy
+import signal
+import sys
+
+from shop import stock
+
+plan_purchases = stock.plan_purchases
+
+
+def pause_then_plan(levels):
+    signal.raise_signal(signal.SIGSTOP)
+    return plan_purchases(levels)
+
+
+stock.plan_purchases = pause_then_plan
+runpy.run_module(sys.argv[1], run_name="__main__")

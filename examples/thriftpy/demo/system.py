@@ -1,0 +1,87 @@
+"""The databases and processes of one version of the shop."""
+
+import os
+import random
+import socket
+import subprocess
+import sys
+import time
+from contextlib import suppress
+from pathlib import Path
+
+import psycopg
+
+from shop import database_of, port_of
+
+SERVICES = ("accounts", "stock", "shipping", "orders")
+WAIT_SECONDS = 90
+
+
+class System:
+    """`version` is the name of a folder. The ExitStack `cleanup` kills the processes."""
+
+    def __init__(self, version, cleanup):
+        self.version = version
+        self._cleanup = cleanup
+        self._log = cleanup.enter_context(Path(os.environ["LOG_FOLDER"], f"{version}.log").open("w"))
+        self._processes = {}
+
+    def start(self):
+        for service, port in zip(SERVICES, free_ports()):
+            os.environ[f"{service.upper()}_PORT"] = str(port)
+            url = f"{os.environ['POSTGRES_URL']}{self.version}_{service}"
+            os.environ[f"{service.upper()}_DATABASE_URL"] = url
+            if service != "orders":
+                execute(service, Path(f"shop/{service}.sql").read_text())
+            if self.version == "without_holdfast":
+                execute(service, Path("without_holdfast/tables.sql").read_text())
+        self.launch(*SERVICES)
+
+    def launch(self, *services):
+        for service in services:
+            command = [sys.executable, "-m", f"{self.version}.{service}"]
+            if (self.version, service) == ("with_holdfast", "orders"):
+                command = [os.environ["NODE"], os.environ["ORDERS_PROGRAM"]]
+            self._processes[service] = self.spawn(command, stdout=self._log)
+        wait_for("the services to listen", lambda: all(map(self._is_listening, services)))
+
+    def kill(self, service):
+        self._processes[service].kill()
+        self._processes[service].wait()
+
+    def spawn(self, command, stdout=subprocess.PIPE):
+        process = subprocess.Popen(command, stdout=stdout, stderr=self._log, text=True)
+        self._cleanup.enter_context(process)
+        self._cleanup.callback(process.kill)
+        return process
+
+    def _is_listening(self, service):
+        if self._processes[service].poll() is not None:
+            raise RuntimeError(f"{service} has exited; see {self._log.name}")
+        with socket.socket() as probe:
+            return probe.connect_ex(("127.0.0.1", port_of(service))) == 0
+
+
+def execute(service, text, values=None):
+    with psycopg.connect(database_of(service)) as db:
+        cursor = db.execute(text, values)
+        return cursor.fetchall() if cursor.description else []
+
+
+def wait_for(subject, attempt):
+    """Returns the first true result of `attempt`. Retries after a ConnectionError too."""
+    deadline = time.monotonic() + WAIT_SECONDS
+    while time.monotonic() < deadline:
+        with suppress(ConnectionError):
+            if result := attempt():
+                return result
+        time.sleep(0.1)
+    raise TimeoutError(f"waited {WAIT_SECONDS} seconds for {subject}")
+
+
+def free_ports():
+    """Stays below the ports of outgoing connections, which could take the port of a killed service."""
+    for port in random.sample(range(20_000, 30_000), 100):
+        with suppress(OSError):
+            socket.create_server(("127.0.0.1", port)).close()
+            yield port

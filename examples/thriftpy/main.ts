@@ -1,0 +1,96 @@
+/** Prepares Python and a temporary PostgreSQL, then runs the package `demo`. */
+import { execFileSync, spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { existsSync, readFileSync, writeFileSync } from 'node:fs'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { postgres } from 'holdfast/postgres'
+import { allTables, migrate } from 'holdfast/tables'
+import pg from 'pg'
+import { startEmbeddedPostgres } from '../bank/embedded-postgres.ts'
+
+// This file runs from dist/examples/thriftpy.
+const root = fileURLToPath(new URL('../../..', import.meta.url))
+const example = join(root, 'examples/thriftpy')
+const cache = join(root, '.cache/thriftpy')
+const python = join(cache, 'bin/python')
+const SIGNALS = ['SIGINT', 'SIGTERM'] as const
+
+const args = process.argv.slice(2)
+if (args.some((arg) => arg !== '--short')) exit('usage: npm run example:thriftpy [-- --short]')
+installPackages()
+
+let isInterrupted = false
+for (const name of SIGNALS)
+  process.on(name, () => {
+    isInterrupted = true
+  })
+// The demo does not kill PostgreSQL, and deletes its files at the end.
+const server = await startEmbeddedPostgres({ fsync: 'off' })
+try {
+  const url = new URL('/', server.url).href
+  await createDatabases(url)
+  process.exitCode = isInterrupted ? 130 : await runDemo(url)
+} finally {
+  await server.stop()
+}
+
+function installPackages(): void {
+  const base = process.env.PYTHON ?? 'python3'
+  const requirements = join(example, 'requirements.txt')
+  const stamp = join(cache, 'installed.txt')
+  const wanted = `${base}\n${readFileSync(requirements, 'utf8')}`
+  if (existsSync(python) && existsSync(stamp) && readFileSync(stamp, 'utf8') === wanted) return
+  console.error(`installing the Python packages into ${cache}`)
+  try {
+    execFileSync(base, ['-m', 'venv', '--clear', cache], { stdio: 'inherit' })
+    execFileSync(python, ['-m', 'pip', 'install', '-q', '--no-compile', '-r', requirements], {
+      stdio: 'inherit',
+    })
+  } catch (error) {
+    exit(`${error}\nthe example needs Python 3.9 or later with venv and pip; PYTHON names the interpreter`)
+  }
+  writeFileSync(stamp, wanted)
+}
+
+async function createDatabases(url: string): Promise<void> {
+  for (const service of ['accounts', 'stock', 'shipping', 'orders']) {
+    await withPool(`${url}postgres`, async (pool) => {
+      await pool.query(`create database without_holdfast_${service}`)
+      await pool.query(`create database with_holdfast_${service}`)
+    })
+    // The same as `holdfast migrate --store URL`.
+    await withPool(`${url}with_holdfast_${service}`, (pool) => migrate(postgres(pool), allTables))
+  }
+}
+
+async function withPool(connectionString: string, work: (pool: pg.Pool) => Promise<unknown>): Promise<void> {
+  const pool = new pg.Pool({ connectionString })
+  await work(pool).finally(() => pool.end())
+}
+
+async function runDemo(url: string): Promise<number> {
+  const demo = spawn(python, ['-u', '-m', 'demo', ...args], {
+    cwd: example,
+    stdio: 'inherit',
+    env: {
+      ...process.env,
+      PYTHONPATH: join(root, 'clients/python/src'),
+      PYTHONPYCACHEPREFIX: join(cache, 'bytecode'),
+      PYTHONDONTWRITEBYTECODE: '',
+      POSTGRES_URL: url,
+      LOG_FOLDER: cache,
+      NODE: process.execPath,
+      ORDERS_PROGRAM: fileURLToPath(new URL('with_holdfast/orders.js', import.meta.url)),
+    },
+  })
+  for (const name of SIGNALS) process.on(name, () => demo.kill(name))
+  const [status] = await once(demo, 'exit')
+  if (status !== 0) console.error(`the logs of the services are in ${cache}`)
+  return status ?? 1
+}
+
+function exit(message: string): never {
+  console.error(message)
+  process.exit(2)
+}

@@ -1,0 +1,22 @@
+"""The business of the shop. Both versions use it, and it does not import Holdfast."""
+
+import os
+from pathlib import Path
+
+import thriftpy2
+from psycopg_pool import ConnectionPool
+
+idl = thriftpy2.load(str(Path(__file__).with_name("shop.thrift")), module_name="shop_thrift")
+
+
+def port_of(service):
+    return int(os.environ[f"{service.upper()}_PORT"])
+
+
+def database_of(service):
+    return os.environ[f"{service.upper()}_DATABASE_URL"]
+
+
+def open_pool(service):
+    """Each `with pool.connection()` is one transaction."""
+    return ConnectionPool(database_of(service), min_size=1, max_size=4, open=True)

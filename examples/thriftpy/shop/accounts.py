@@ -1,0 +1,23 @@
+"""A transfer to the shop holds the customer's money first. Then it is settled or refunded."""
+
+
+def hold(db, order):
+    """Returns False if the customer does not have enough money."""
+    debited = db.execute(
+        "update accounts set cents = cents - %(cents)s where name = %(customer)s and cents >= %(cents)s",
+        order,
+    )
+    if debited.rowcount == 0:
+        return False
+    db.execute("insert into transfers values (%(id)s, %(cents)s, 'held')", order)
+    return True
+
+
+def settle(db, order):
+    db.execute("update accounts set cents = cents + %(cents)s where name = 'shop'", order)
+    db.execute("update transfers set state = 'settled' where order_id = %(id)s", order)
+
+
+def refund(db, order):
+    db.execute("update accounts set cents = cents + %(cents)s where name = %(customer)s", order)
+    db.execute("delete from transfers where order_id = %(id)s", order)

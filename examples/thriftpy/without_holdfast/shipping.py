@@ -1,0 +1,12 @@
+from shop import open_pool, shipping
+
+from .rpc import once, serve
+
+
+class Shipping:
+    def __init__(self, pool):
+        self.ship = once(pool, shipping.ship)
+
+
+if __name__ == "__main__":
+    serve("shipping", Shipping(open_pool("shipping")))
