@@ -6,12 +6,13 @@ from contextlib import contextmanager, nullcontext
 
 import pytest
 import thriftpy2
+from support import on
 from thriftpy2.rpc import client_context
 from thriftpy2.thrift import TProcessor
 from thriftpy2.transport import TFramedTransportFactory
 
 from holdfast_client import HoldfastError, Participant
-from holdfast_client.thrift import IDL_PATH, ParticipantHandler, make_server
+from holdfast_client.thrift import IDL_PATH, ParticipantHandler, Step, make_server
 
 STEPS = ParticipantHandler(Participant(), nullcontext, {})
 
@@ -99,3 +100,49 @@ def test_finishes_a_call_in_flight_after_stop(idl):
 def test_refuses_an_open_address_without_a_token(host):
     with pytest.raises(HoldfastError, match="needs a token"):
         make_server(STEPS, host=host, port=0, allow_plaintext=True)
+
+
+@on("psycopg")
+@pytest.mark.parametrize(
+    ("at_commit", "answer"),
+    [
+        ("raise foreign_key_violation", "Failed"),
+        ("raise raise_exception", "Failed"),
+        ("perform pg_terminate_backend(pg_backend_pid()), pg_sleep(60)", "Unavailable"),
+    ],
+)
+def test_a_failed_commit_is_unavailable_only_if_waiting_can_help(stack, idl, at_commit, answer):
+    stack.sql(
+        "create or replace function at_commit() returns trigger language plpgsql as"
+        f" 'begin {at_commit}; return null; end';"
+        "create constraint trigger at_commit after insert on item initially deferred"
+        " for each row execute function at_commit()"
+    )
+    step = Step(do=lambda cursor, id, _: stack.insert(cursor, id))
+    steps = ParticipantHandler(Participant(), stack.connect, {"a": step}, idl=idl.holdfast)
+    with pytest.raises(getattr(idl.holdfast, answer)):
+        steps.holdfastStep(idl.holdfast.StepCall("a", "s", "a", "do", 1, "1"))
+    assert stack.counts("item", "holdfast_effect") == [0, 0]
+
+
+@pytest.mark.parametrize("method", [b"holdfastStep", b"unknown"])
+def test_limits_the_values_of_a_request_except_for_own_methods(idl, method):
+    flags = bytes.fromhex("0f006302") + (5_000).to_bytes(4, "big") + bytes(5_000)
+    frame = b"\x80\x01\0\x01" + len(method).to_bytes(4, "big") + method + bytes(4) + flags + b"\0"
+    with served(idl, Shop()) as server, raw_socket(server) as sock, client_of(idl, server) as client:
+        sock.sendall(len(frame).to_bytes(4, "big") + frame)
+        assert sock.recv(1) == b""
+        assert len(client.echo(idl.Item(sizes=[1] * 5_000)).sizes) == 5_000
+
+
+def test_continues_after_a_thread_could_not_start(idl, monkeypatch):
+    def fail(_):
+        raise RuntimeError("can't start new thread")
+
+    with served(idl, Shop()) as server:
+        with monkeypatch.context() as patch:
+            patch.setattr(threading.Thread, "start", fail)
+            with raw_socket(server) as sock:
+                assert sock.recv(1) == b""
+        with client_of(idl, server) as client:
+            assert client.echo(idl.Item(1)).size == 1

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 import logging
+import math
 import socket
 import ssl
 import threading
@@ -15,6 +16,8 @@ from ._wire import THRIFT, Memory, check_struct, protocol_of, receive_frame, sen
 
 _log = logging.getLogger("holdfast")
 _POLL_SECONDS = 0.1
+# A step is decoded before its token is checked, and needs under 100 reads. A frame can hold millions.
+_STEP_READS_MAX = 1_000
 
 
 class Server:
@@ -78,7 +81,12 @@ class Server:
                 sock.close()
                 return
             self._connections[sock] = "reading"
-        threading.Thread(target=self._serve_connection, args=(sock,), daemon=True).start()
+        try:
+            threading.Thread(target=self._serve_connection, args=(sock,), daemon=True).start()
+        except RuntimeError:
+            _log.warning("could not start a thread; lower connections_max", exc_info=True)
+            self._close(sock)
+            time.sleep(_POLL_SECONDS)
 
     def _evict(self, *states: str) -> bool:
         """Ends the connection that has waited longest for its client. The caller holds the mutex."""
@@ -110,10 +118,13 @@ class Server:
         except Exception:
             _log.debug("closed a Thrift connection", exc_info=True)  # strangers can cause any number of these
         finally:
-            with self._changed:
-                self._connections.pop(sock, None)
-                self._changed.notify_all()
-            sock.close()
+            self._close(sock)
+
+    def _close(self, sock: socket.socket) -> None:
+        with self._changed:
+            self._connections.pop(sock, None)
+            self._changed.notify_all()
+        sock.close()
 
     def _answer(self, frame: bytes) -> bytes:
         memory = Memory(frame)
@@ -122,8 +133,10 @@ class Server:
         service, handler = next(
             (s for s in self._services if name in s[0].thrift_services), self._services[0]
         )
+        if service is self._services[0][0]:
+            memory.reads_left = _STEP_READS_MAX
         check_struct(memory, getattr(service, f"{name}_args", None))
-        memory.offset = 0
+        memory.offset, memory.reads_left = 0, math.inf
         try:
             THRIFT.TProcessor(service, handler).process(protocol, protocol)
         except Exception:

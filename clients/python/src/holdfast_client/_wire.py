@@ -2,6 +2,7 @@
 
 from __future__ import annotations
 
+import math
 import socket
 import time
 from pathlib import Path
@@ -60,11 +61,15 @@ class Memory:
     def __init__(self, frame: bytes = b"") -> None:
         self._frame = frame
         self.offset = 0
+        self.reads_left = math.inf
         self.written = bytearray()
 
     def read(self, size: int) -> bytes:
         if not 0 <= size <= len(self._frame) - self.offset:
             raise ValueError("a length exceeds the frame")
+        if self.reads_left <= 0:
+            raise ValueError("the message has too many values")
+        self.reads_left -= 1
         self.offset += size
         return self._frame[self.offset - size : self.offset]
 

@@ -32,7 +32,6 @@ _TEMPORARY = {
     "LOCK_TIMEOUT",
     "TRANSACTION_TIMEOUT",
     "STORE_UNAVAILABLE",
-    "COMMIT_UNKNOWN",
 }
 
 
@@ -136,7 +135,9 @@ class ParticipantHandler:
             if error.code == "STEP_INVALID":
                 return idl.Invalid(error.code, error.message)
         _log.error("a step failed", exc_info=error)
-        if code_of(error) in _TEMPORARY:
+        # A saga retries Unavailable without a limit, but a deferred constraint rejects every COMMIT.
+        cause = error.__cause__ if code_of(error) == "COMMIT_UNKNOWN" else None
+        if code_of(cause or error) in _TEMPORARY:
             return idl.Unavailable("STEP_BUSY", "the database is busy or unavailable", "unknown", 1_000)
         return idl.Failed("STEP_FAILED", "the step failed; the log of the participant has the cause")
 
