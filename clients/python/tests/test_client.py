@@ -51,7 +51,14 @@ class Served:
         finally:
             self.process.send_signal(signal.SIGCONT)
 
+    def kill(self):
+        self.process.kill()
+        self.process.communicate()
+        self.process = None
+
     def close(self):
+        if self.process is None:
+            return
         self.process.terminate()
         _, errors = self.process.communicate()
         assert self.process.returncode == 0, errors
@@ -207,15 +214,15 @@ def test_a_block_releases_after_an_error_and_allows_an_early_release(client):
 
 
 def test_a_block_renews_across_a_crash_of_the_server(file):
-    with closing(Served(file)) as server, server.client() as client:
+    # The next server starts first, because a start on a busy machine can outlast the lease.
+    with closing(Served(file)) as server, closing(Served(file)) as successor, server.client() as client:
         ids = client.next_ids(10_000)
         with client.lock("restart", ttl_ms=10_000) as lock:
             first_end = time.monotonic() + 10
-            server.process.kill()
-            server.process.communicate()
+            server.kill()
             with fails("SERVER_UNAVAILABLE"):
                 lock.renew()
-            server.start()
+            client._connections._port = successor.port
             with fails("LOCK_NOT_ACQUIRED"):
                 client.acquire("restart", wait_ms=int((first_end - time.monotonic()) * 1_000) + 500)
         assert len({*ids, *client.next_ids(10_000)}) == 20_000
