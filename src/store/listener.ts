@@ -1,6 +1,7 @@
 import { createHash } from 'node:crypto'
 import { backoffMs } from '../core/backoff.ts'
 import type { Clock } from '../core/clock.ts'
+import { HoldfastError } from '../core/errors.ts'
 import type { Store } from './store.ts'
 
 /** The part of a connected `pg` client that is used. The listener ends it. */
@@ -102,7 +103,9 @@ export class Listener {
     }
     const broken = new Promise<never>((_, reject) => {
       client.on('error', reject)
-      client.on('end', () => reject(new Error('the listening connection ended')))
+      client.on('end', () =>
+        reject(new HoldfastError('STORE_UNAVAILABLE', { reason: 'the listening connection ended' })),
+      )
     })
     broken.catch(() => {})
     client.on('notification', ({ payload }) => onHeard(payload))
@@ -129,7 +132,9 @@ export class Listener {
     const over = new AbortController()
     const signal = AbortSignal.any([this.#halt.signal, over.signal])
     const late = this.#options.clock.sleep(ANSWER_MS, signal).then(() => {
-      throw new Error(`the listening connection gave no answer within ${ANSWER_MS} ms`)
+      throw new HoldfastError('STORE_UNAVAILABLE', {
+        reason: `the listening connection did not reply within ${ANSWER_MS} ms`,
+      })
     })
     late.catch(() => {})
     promise.catch(() => {})

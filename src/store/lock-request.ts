@@ -23,7 +23,7 @@ const wait = valueThat<NonNullable<LockRowsOptions['wait']>>(
 )
 
 const columns = valueThat<readonly string[]>(
-  'an array of column names',
+  'an array of at least one column name',
   (value) => Array.isArray(value) && value.length > 0 && value.every((column) => typeof column === 'string'),
 )
 

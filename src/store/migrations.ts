@@ -109,7 +109,7 @@ export function planMigration(
     index: (name) => store.dialect.quoteName(store.tableName(name)),
   }
   const { name } = store.dialect
-  if (name === 'mysql') throw new Error('no migrations for MariaDB yet')
+  if (name === 'mysql') throw new HoldfastError('UNSUPPORTED', { reason: 'MariaDB has no migrations' })
   return set.migrations
     .filter((m) => m.revision > found)
     .map((m) => ({ capability: set.capability, revision: m.revision, statements: m.statements[name](names) }))

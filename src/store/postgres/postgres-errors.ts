@@ -8,7 +8,7 @@ interface PgErrorLike extends Error {
   readonly routine?: string
 }
 
-/** What was under way: an answer missing to COMMIT leaves the outcome unknown. */
+/** The request that failed. If the reply to COMMIT is missing, the outcome is unknown. */
 export type Phase = 'connect' | 'statement' | 'commit'
 
 type Make = (error: PgErrorLike, phase: Phase) => Error
@@ -38,7 +38,7 @@ const unprepared: Make = (cause) =>
   )
 
 /**
- * SQLSTATE, or its class of two characters, to our errors. Messages never repeat the server's text, since that can
+ * SQLSTATE, or its class of two characters, to our errors. Messages do not repeat the server's text if it can
  * hold values of rows; the driver's error is the `cause`.
  * @see PostgreSQL manual, Appendix A, Error Codes
  */
@@ -56,8 +56,12 @@ const TABLE: Readonly<Record<string, Make>> = {
   '57P03': unavailable('is starting up and takes no connections yet'),
   '57P05': unavailable('ended the connection: idle for too long'),
   '53300': unavailable('has no connection left; lower the size of the pools, or raise max_connections'),
+  '53100': unavailable('ran out of disk space'),
+  '53200': unavailable('ran out of memory'),
   '53': unavailable('ran out of disk, memory or another resource'),
   '58': unavailable('met an error of its operating system'),
+  // PgBouncer uses this code for all of its errors, so only the text has the reason.
+  '08P01': (error, phase) => unavailable(`or its proxy refused the request: ${error.message}`)(error, phase),
   '08': unavailable('lost the connection'),
   '28': unavailable('refused the login; check user, password and pg_hba.conf'),
   '3D000': unavailable('has no database of that name'),
@@ -108,7 +112,7 @@ const LOST = new Set([
 const LOST_TEXT =
   /terminated|connection error|Query read timeout|timeout exceeded when trying to connect|Client was closed|Connection ended|socket/i
 
-/** What a pool answers after its `end`. */
+/** The error of a pool after its `end`. */
 const ENDED_TEXT = /after calling end on the pool/i
 
 /** Translates what `pg` throws; errors of ours pass unchanged. `prefix` tells our missing tables from the user's. */
@@ -139,6 +143,15 @@ export function translatePostgresError(error: unknown, phase: Phase, prefix: str
     make?.(pgError, phase) ??
     new HoldfastError('STATEMENT_FAILED', { sqlState: code, hint: undefined }, { cause: error })
   )
+}
+
+/** Returns why a connection ended, from its first error event. */
+export function reasonOfLoss(error: PgErrorLike): string {
+  if (error.severity === undefined) return 'PostgreSQL lost the connection'
+  const translated = translatePostgresError(error, 'statement', '')
+  return isHoldfastError(translated, 'STORE_UNAVAILABLE')
+    ? translated.details.reason
+    : `PostgreSQL ended the connection (${error.code})`
 }
 
 function escapeRegExp(text: string): string {

@@ -1,10 +1,10 @@
-import { HoldfastError } from '../../core/errors.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
 import type { BeginOptions, Session, Statement, StatementResult } from '../engine.ts'
 import type { Loan } from '../loan.ts'
 import type { PreparedEnd } from '../prepared.ts'
 import { cancelStatement } from './postgres-cancel.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
-import type { Phase } from './postgres-errors.ts'
+import { type Phase, reasonOfLoss } from './postgres-errors.ts'
 import { sendTogether } from './postgres-flight.ts'
 import { LentClient } from './postgres-lent-client.ts'
 import { endPrepared } from './postgres-prepared.ts'
@@ -126,7 +126,7 @@ export class PostgresSession extends PostgresStatements implements Session {
       if ((error as { code?: string }).code !== undefined) throw error
       throw new HoldfastError(
         'STORE_UNAVAILABLE',
-        { reason: 'the driver failed while COMMIT was under way' },
+        { reason: 'the driver failed while COMMIT was in flight' },
         { outcome: 'unknown', cause: error },
       )
     }
@@ -139,7 +139,7 @@ export class PostgresSession extends PostgresStatements implements Session {
     if (cause === undefined) return
     throw new HoldfastError(
       'STORE_UNAVAILABLE',
-      { reason: 'PostgreSQL lost the connection before COMMIT was sent' },
+      { reason: `${reasonOfLoss(cause)}; COMMIT was not sent` },
       { outcome: 'not-applied', cause },
     )
   }
@@ -182,6 +182,7 @@ export class PostgresSession extends PostgresStatements implements Session {
     const { code } = error as { code?: string }
     this.#stale ||= code === '0A000'
     if (code === '25006' && !this.#readOnly) {
+      this.#stale = true // also if the application catches or replaces the error
       this.#mayStand = false
       return new HoldfastError(
         'STORE_UNAVAILABLE',
@@ -189,10 +190,19 @@ export class PostgresSession extends PostgresStatements implements Session {
         { cause: error },
       )
     }
-    return super.translate(error, phase)
+    const translated = super.translate(error, phase)
+    const { error: cause } = this.#health
+    if (cause === undefined || code !== undefined || !isHoldfastError(translated, 'STORE_UNAVAILABLE'))
+      return translated
+    // The driver only reports that the connection is unusable. The reason was in an earlier event.
+    return new HoldfastError(
+      'STORE_UNAVAILABLE',
+      { reason: reasonOfLoss(cause) },
+      { outcome: translated.outcome, cause },
+    )
   }
 
-  /** COMMIT or ROLLBACK, behind what is under way. */
+  /** Sends COMMIT or ROLLBACK after the statements in flight. */
   async #send(text: string, phase: Phase): Promise<string> {
     try {
       return await this.inTurn(async () => {
@@ -222,7 +232,7 @@ export function healthOf(client: PgClientLike): Health {
   if (health === undefined) {
     const made: Health = { error: undefined }
     client.on('error', (error) => {
-      made.error = error
+      made.error ??= error // the server's reason arrives first, then the end of the socket
     })
     healths.set(client, made)
     health = made
