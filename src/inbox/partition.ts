@@ -163,7 +163,7 @@ export class Partition implements LeasedPart {
       // Without a subscription nobody has received the messages that were in flight in the crash.
       if (subscription !== undefined || !hasCrashed) {
         await store
-          .transaction((tx) => closeSession(tx, session), { timeoutMs: CLOSE_MS })
+          .transaction((tx) => closeSession(tx, session), { timeoutMs: CLOSE_MS, urgent: true })
           .catch((error: unknown) => {
             life.log.warn('could not store the end of a session; the next reader counts some attempts', {
               topic,

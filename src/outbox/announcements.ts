@@ -45,7 +45,7 @@ export class Announcer {
       const payload = this.#next === 'all' ? '' : [...this.#next].join(',')
       this.#next = undefined
       try {
-        await this.#store.read(this.#notify.send(this.#channel, payload))
+        await this.#store.autocommit(this.#notify.send(this.#channel, payload), { urgent: true })
         this.#isFailing = false
       } catch (error) {
         if (!this.#isFailing)

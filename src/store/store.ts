@@ -26,9 +26,8 @@ export interface TransactionOptions {
   /** Writes one witness row in the transaction, so that `resolve` can tell whether an unknown COMMIT happened. */
   readonly witness?: boolean | undefined
   /**
-   * Does not queue behind the store's other transactions: the last connection of a pool of four or more is kept back for
-   * these, and the next turn to write SQLite is theirs. For short ones that are worth nothing late, as the renewal of a
-   * lease is: were it to wait behind the work that the lease protects, much work would end the lease.
+   * For short transactions that end a wait, such as the release of a lock or the renewal of a lease. If PostgreSQL's pool is
+   * full, they share one connection that Holdfast opens outside the pool. On SQLite they are the next to write.
    */
   readonly urgent?: boolean | undefined
 }

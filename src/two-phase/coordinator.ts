@@ -173,7 +173,7 @@ export async function runTwoPhase<Result>(
   async function whyNot(error: unknown): Promise<unknown> {
     if (saysTooLate(error)) return new TwoPhaseAbortedError(id, 'late')
     if (codeOf(error) !== 'CONSTRAINT_VIOLATED') return error
-    const limits = { readOnly: true, timeoutMs: ASK_MS } as const
+    const limits = { readOnly: true, timeoutMs: ASK_MS, urgent: true } as const
     const stands = await logStore.transaction((tx) => readDecision(tx, id), limits).catch(() => undefined)
     return stands === 'abort' ? new TwoPhaseAbortedError(id, 'recovery') : error
   }

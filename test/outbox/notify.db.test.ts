@@ -117,15 +117,15 @@ describe('with notify and listen', () => {
 
   it('announcements go outside of the transaction, one at a time, for what was committed only', async () => {
     const outbox = createOutbox(publisher, { notify: true })
-    const read = publisher.read
+    const autocommit = publisher.autocommit
     let open = 0
     let most = 0
     let sent = 0
-    vi.spyOn(publisher, 'read').mockImplementation(async (...given) => {
+    vi.spyOn(publisher, 'autocommit').mockImplementation(async (...given) => {
       sent++
       most = Math.max(most, ++open)
       try {
-        return await read.apply(publisher, given)
+        return await autocommit.apply(publisher, given)
       } finally {
         open--
       }
@@ -151,7 +151,7 @@ describe('with notify and listen', () => {
   it('an announcement that fails is logged and nothing else', async () => {
     const warn = vi.fn()
     const log = { debug: warn, info: warn, warn, error: warn }
-    vi.spyOn(publisher, 'read').mockRejectedValue(new Error('no'))
+    vi.spyOn(publisher, 'autocommit').mockRejectedValue(new Error('no'))
     await publish(1, { notify: true, log })
     await until(() => warn.mock.calls.length === 1)
     expect(warn).toHaveBeenCalledWith(expect.stringMatching(/could not notify relays/), expect.anything())
@@ -159,11 +159,11 @@ describe('with notify and listen', () => {
 
   it('nothing is announced while a relay of the same process holds the partition', async () => {
     await start()
-    const read = vi.spyOn(opened.store, 'read')
+    const autocommit = vi.spyOn(opened.store, 'autocommit')
     const outbox = createOutbox(opened.store, { notify: true })
     await opened.store.transaction((tx) => outbox.publish(tx, { topic: 't', payload: 1 }))
     await until(() => seen.length === 1)
-    const texts = read.mock.calls.map(([statement]) => JSON.stringify(statement))
+    const texts = autocommit.mock.calls.map(([statement]) => JSON.stringify(statement))
     expect(texts.some((text) => text.includes('pg_notify'))).toBe(false)
   })
 })

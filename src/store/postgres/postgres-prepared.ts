@@ -1,23 +1,26 @@
+import { expiryOf } from '../deadline.ts'
 import type { PreparedEnd, PreparedEngine, PreparedTransaction } from '../prepared.ts'
 import { isLateReply, within } from '../within.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { translatePostgresError } from './postgres-errors.ts'
+import type { UrgentConnections } from './postgres-urgent.ts'
 
 /** How long the search for a proxy waits for a second connection: a pool of one has none to give. */
 const SECOND_CONNECTION_MS = 1_000
 
-/**
- * Prepared transactions on connections of their own, straight from the pool: its last connection is not spoken for by
- * transactions that may be waiting for the locks which are to be released here.
- */
-export function postgresPrepared(pool: PgPoolLike, prefix: string): PreparedEngine {
+/** These statements are urgent, because the pool may be full of transactions that wait for a prepared transaction's locks. */
+export function postgresPrepared(
+  pool: PgPoolLike,
+  urgent: UrgentConnections,
+  prefix: string,
+): PreparedEngine {
   const withClient = async <T>(
     signal: AbortSignal,
     use: (client: PgClientLike) => Promise<T>,
   ): Promise<T> => {
     let client: PgClientLike
     try {
-      client = await pool.connect()
+      client = await urgent.connect(expiryOf(signal))
     } catch (error) {
       throw translatePostgresError(error, 'connect', prefix)
     }
@@ -40,7 +43,8 @@ export function postgresPrepared(pool: PgPoolLike, prefix: string): PreparedEngi
       return result
     } catch (error) {
       const translated = translatePostgresError(error, 'commit', prefix)
-      release((translated as { code?: string }).code === 'STORE_UNAVAILABLE')
+      const isReadOnly = (error as { code?: string }).code === '25006'
+      release(isReadOnly || (translated as { code?: string }).code === 'STORE_UNAVAILABLE')
       throw translated
     } finally {
       signal.removeEventListener('abort', onAbort)

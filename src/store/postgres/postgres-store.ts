@@ -15,6 +15,7 @@ import { translatePostgresError } from './postgres-errors.ts'
 import { postgresPrepared } from './postgres-prepared.ts'
 import { healthOf, PostgresSession } from './postgres-session.ts'
 import { PostgresStatements, type StatementOptions } from './postgres-statements.ts'
+import { type UrgentConnections, urgentConnections } from './postgres-urgent.ts'
 
 export interface PostgresOptions extends StoreOptions {
   /**
@@ -46,8 +47,8 @@ export function postgres(pool: PgPoolLike, given: PostgresOptions = {}): Store {
 }
 
 /**
- * From this many connections on, the pool's last one is kept back for urgent transactions. A smaller pool has none to
- * spare, and a transaction inside another one needs two.
+ * From this size on, the store reserves the pool's last connection for urgent transactions. They then pass the store's other
+ * transactions even if Holdfast's own connection is busy, or the server refuses it.
  */
 const POOL_WITH_RESERVE = 4
 
@@ -70,14 +71,16 @@ class PostgresEngine implements Engine {
   readonly prepared: PreparedEngine
   readonly #pool: PgPoolLike
   readonly #options: StatementOptions
-  /** For transactions that are not urgent. Undefined when nothing is kept back: the pool has a queue of its own. */
+  /** For transactions that are not urgent. Undefined if nothing is reserved: the pool has its own queue. */
   readonly #turns: Turnstile | undefined
+  readonly #urgent: UrgentConnections
   #closed = false
 
   constructor(pool: PgPoolLike, options: StatementOptions) {
     this.#pool = pool
     this.#options = options
-    this.prepared = postgresPrepared(pool, options.prefix)
+    this.#urgent = urgentConnections(pool)
+    this.prepared = postgresPrepared(pool, this.#urgent, options.prefix)
     const max = pool.options?.max ?? 0
     this.#turns = max >= POOL_WITH_RESERVE ? new Turnstile(max - 1) : undefined
     survivePoolErrors(pool)
@@ -88,7 +91,8 @@ class PostgresEngine implements Engine {
     const turns = options.urgent ? undefined : this.#turns
     const leave = turns === undefined ? () => {} : (turns.tryEnter() ?? (await turns.enter(options.deadline)))
     try {
-      return new PostgresSession(await this.#pool.connect(), this.#pool, this.#options, options, leave)
+      const client = await (options.urgent ? this.#urgent.connect(options.deadline) : this.#pool.connect())
+      return new PostgresSession(client, this.#pool, this.#options, options, leave)
     } catch (error) {
       leave()
       throw translatePostgresError(error, 'connect', this.#options.prefix)
@@ -110,5 +114,6 @@ class PostgresEngine implements Engine {
   /** The pool is the application's; transactions that have begun go on. */
   async close(): Promise<void> {
     this.#closed = true
+    this.#urgent.close()
   }
 }

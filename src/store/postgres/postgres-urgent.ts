@@ -1,0 +1,146 @@
+/**
+ * Connections for short statements that end a wait, such as the release of a lock or the renewal of a lease.
+ *
+ * Such a statement must not queue at a full pool, because the users of all connections may be waiting for it. Holdfast
+ * then opens its own connection outside the pool. The statement takes that connection or one of the pool, whichever
+ * is free first. If it could use only the own connection, one statement that waits for a row would delay all renewals.
+ *
+ * A request to a pool cannot be withdrawn. Callers therefore wait here, and each source has at most one open request.
+ */
+import type { Expiry } from '../deadline.ts'
+import type { PgClientLike, PgPoolLike } from './postgres-client.ts'
+
+/** The members of `pg.Pool` that the own connection needs. */
+interface PgPool extends PgPoolLike {
+  readonly options: { readonly max: number }
+  readonly totalCount: number
+  readonly idleCount: number
+  readonly waitingCount: number
+  readonly ending: boolean
+  on(event: string, listener: (...values: unknown[]) => void): unknown
+  emit(event: string, ...values: unknown[]): unknown
+  end(): Promise<void>
+}
+
+type PoolClass = new (options: object) => PgPool
+
+interface Waiter {
+  resolve(client: PgClientLike): void
+  reject(error: unknown): void
+}
+
+export interface UrgentConnections {
+  connect(expiry: Expiry): Promise<PgClientLike>
+  /** Closes the own connection when its transaction has ended. Another store on the pool may open it again. */
+  close(): void
+}
+
+const IDLE_MS = 10_000
+const ofPool = new WeakMap<PgPoolLike, UrgentConnections>()
+
+/** Returns the same object for all stores on one pool. */
+export function urgentConnections(pool: PgPoolLike): UrgentConnections {
+  const Pool = classOf(pool)
+  if (Pool === undefined) return { connect: () => pool.connect(), close() {} }
+  const connections = ofPool.get(pool) ?? new PoolOrOwnConnection(pool as PgPool, Pool)
+  ofPool.set(pool, connections)
+  return connections
+}
+
+/** Returns undefined if the application has replaced `connect`: its code may choose the database, the role or the schema. */
+function classOf(pool: PgPoolLike): PoolClass | undefined {
+  let base = Object.getPrototypeOf(pool)
+  while (base !== null && !Object.hasOwn(base, 'idleCount')) base = Object.getPrototypeOf(base)
+  return base?.connect === pool.connect && typeof pool.Client === 'function' ? base.constructor : undefined
+}
+
+class PoolOrOwnConnection implements UrgentConnections {
+  readonly #pool: PgPool
+  readonly #Pool: PoolClass
+  readonly #waiters = new Set<Waiter>()
+  readonly #requested = new Set<PgPool>()
+  /** A pool of one connection. */
+  #own: PgPool | undefined
+
+  constructor(pool: PgPool, Pool: PoolClass) {
+    this.#pool = pool
+    this.#Pool = Pool
+    // A pool has no event for its end, but it removes its connections then.
+    pool.on('remove', () => {
+      if (pool.ending) this.close()
+    })
+  }
+
+  connect(expiry: Expiry): Promise<PgClientLike> {
+    const { options, totalCount, idleCount, waitingCount, ending } = this.#pool
+    if (ending || options.max - totalCount + idleCount > waitingCount) return this.#pool.connect()
+    if (expiry.fired) return Promise.reject(expiry.reason)
+    let stopWatching: () => void
+    return new Promise<PgClientLike>((resolve, reject) => {
+      const waiter = { resolve, reject }
+      stopWatching = expiry.whenFired(() => {
+        this.#waiters.delete(waiter)
+        reject(expiry.reason)
+      })
+      this.#waiters.add(waiter)
+      this.#serveWaiters()
+    }).finally(() => stopWatching())
+  }
+
+  close(): void {
+    const own = this.#own
+    if (own === undefined) return
+    this.#own = undefined
+    // A pool that ends does not answer its open requests.
+    this.#requested.delete(own)
+    if (this.#pool.ending) this.#requested.clear()
+    own.end().catch(() => {})
+    this.#serveWaiters()
+  }
+
+  #serveWaiters(): void {
+    if (this.#waiters.size === 0) return
+    this.#request(this.#pool)
+    if (this.#pool.ending) return
+    this.#own ??= this.#openOwn()
+    this.#request(this.#own)
+  }
+
+  #request(source: PgPool): void {
+    if (this.#requested.has(source)) return
+    this.#requested.add(source)
+    source.connect().then(
+      (client) => {
+        this.#requested.delete(source)
+        const [first] = this.#waiters
+        if (first === undefined) return client.release()
+        this.#waiters.delete(first)
+        first.resolve(client)
+        this.#serveWaiters()
+      },
+      (error: unknown) => {
+        this.#requested.delete(source)
+        if (this.#requested.size > 0) return // the other source may still succeed
+        for (const waiter of this.#waiters) waiter.reject(error)
+        this.#waiters.clear()
+      },
+    )
+  }
+
+  #openOwn(): PgPool {
+    const pool = this.#pool
+    const own = new this.#Pool({
+      ...pool.options,
+      // The client reads the original options, because a copy lacks the hidden password and later changes.
+      Client: pool.Client.bind(undefined, pool.options),
+      max: 1,
+      min: 0,
+      idleTimeoutMillis: IDLE_MS,
+      allowExitOnIdle: true,
+    })
+    // Applications set the search path or the role in these listeners.
+    for (const event of ['connect', 'acquire', 'release', 'remove', 'error'])
+      own.on(event, (...values) => pool.emit(event, ...values))
+    return own
+  }
+}

@@ -1,0 +1,103 @@
+import { sql } from 'holdfast'
+import { postgres } from 'holdfast/postgres'
+import type pg from 'pg'
+import { expect, it } from 'vitest'
+import { freshPool } from '../support/postgres.ts'
+import { until } from '../support/wait.ts'
+
+const URGENT = { urgent: true }
+const PID = sql`select pg_backend_pid() as pid`
+
+/** A pool whose only connection the application holds. */
+async function fullPool(options: pg.PoolConfig = {}) {
+  const database = await freshPool({ ...options, max: 1 })
+  const { pool } = database
+  const held = await pool.connect()
+  let isHeld = true
+  function release(): void {
+    if (isHeld) held.release()
+    isHeld = false
+  }
+  function end(): Promise<void> {
+    release()
+    return database.drop()
+  }
+  return { pool, held, release, store: postgres(pool), [Symbol.asyncDispose]: end }
+}
+
+it('runs the urgent statements of all stores on one connection outside a full pool', async () => {
+  await using full = await fullPool()
+  const rows = await Promise.all(
+    Array.from({ length: 12 }, () => postgres(full.pool).autocommit(PID, URGENT)),
+  )
+  expect(new Set(rows.flat().map(({ pid }) => pid)).size).toBe(1)
+  expect(full.pool).toMatchObject({ totalCount: 1, waitingCount: 1 })
+})
+
+it("opens that connection with the pool's options and listeners", async () => {
+  await using full = await fullPool({ application_name: 'shop' })
+  full.pool.on('connect', (client) => void client.query('set search_path = tenant'))
+  const settings = sql`select current_setting('application_name') as name, current_setting('search_path') as path`
+  expect(await full.store.autocommit(settings, URGENT)).toEqual([{ name: 'shop', path: 'tenant' }])
+})
+
+it('ends a prepared transaction for which the whole pool waits', async () => {
+  await using full = await fullPool()
+  await full.held.query('create table t (n integer primary key)')
+  await full.held.query("begin; insert into t values (1); prepare transaction 'full-pool'")
+  const waiting = full.held.query('insert into t values (1)')
+  expect(await full.store.prepared?.rollback('full-pool')).toBe('done')
+  await waiting
+})
+
+it('uses a connection of the pool that becomes free while the own one is busy', async () => {
+  await using full = await fullPool()
+  await full.store.transaction(async () => {
+    await expect(full.store.autocommit(PID, { ...URGENT, timeoutMs: 20 })).rejects.toMatchObject({
+      code: 'TRANSACTION_TIMEOUT',
+    })
+    const second = full.store.autocommit(PID, URGENT)
+    full.release()
+    expect(await second).toHaveLength(1)
+  }, URGENT)
+})
+
+it('reports the error if neither the pool nor the server has a connection', async () => {
+  await using full = await fullPool()
+  Object.assign(full.pool.options, {
+    connectionString: 'postgres://127.0.0.1:1/none',
+    connectionTimeoutMillis: 50,
+  })
+  await expect(full.store.autocommit(PID, URGENT)).rejects.toMatchObject({
+    code: 'STORE_UNAVAILABLE',
+    outcome: 'not-applied',
+  })
+})
+
+it('replaces the own connection after the server has ended it', async () => {
+  await using full = await fullPool()
+  const [first] = await full.store.autocommit(PID, URGENT)
+  const removed = new Promise((resolve) => full.pool.once('remove', resolve))
+  await full.held.query('select pg_terminate_backend($1)', [first?.pid])
+  await removed
+  expect(await full.store.autocommit(PID, URGENT)).not.toEqual([first])
+})
+
+it('closes the own connection with the store', async () => {
+  await using full = await fullPool()
+  const [first] = await full.store.autocommit(PID, URGENT)
+  await full.store.close()
+  expect(await postgres(full.pool).autocommit(PID, URGENT)).not.toEqual([first])
+  await until(
+    async () =>
+      (await full.held.query('select from pg_stat_activity where pid = $1', [first?.pid])).rowCount === 0,
+  )
+})
+
+it('does not bypass a connect method of the application', async () => {
+  await using full = await fullPool()
+  const pool = Object.create(full.pool, { connect: { value: () => Promise.reject(new Error('no tenant')) } })
+  await expect(postgres(pool).autocommit(PID, URGENT)).rejects.toMatchObject({
+    cause: { message: 'no tenant' },
+  })
+})
