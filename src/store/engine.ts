@@ -70,6 +70,8 @@ export interface Membership extends Partial<SyncStatements> {
   hold(promise: StatementPromise<unknown>): void
   /** Reports that the call has succeeded, or has thrown synchronously. */
   leave(): void
+  /** Makes the library's COMMIT fail, even if the application catches the error of the call. Needs an asynchronous driver. */
+  doom?(cause: unknown): void
   afterCommit(hook: () => void): void
 }
 

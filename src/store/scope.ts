@@ -24,7 +24,7 @@ import type {
  *
  * open: statements run. Left for `nested` when a nested transaction begins, for `ended` when the work is over.
  * nested: an inner transaction is open, and a statement here would silently become part of it, so it is refused.
- * doomed: an inner transaction could not be undone, so what it wrote may still be there; only rolling back is left.
+ * doomed: a write must not commit and could not be undone, so the transaction can only roll back.
  * ended: every use is refused; what the work function still had in the air cannot reach the next transaction.
  */
 type State = 'open' | 'nested' | 'doomed' | 'ended'
@@ -98,7 +98,7 @@ export abstract class Scope implements TransactionBase {
 
   /** True if nothing is in flight, has failed or is queued. */
   get isFinished(): boolean {
-    return this.#isSettled && this.#flushes === undefined
+    return this.#isSettled && this.#flushes === undefined && this.#state !== 'doomed'
   }
 
   get #isSettled(): boolean {
@@ -390,6 +390,11 @@ export class JoinedScope extends Scope implements JoinedTransaction {
 
   get isSync(): boolean {
     return this.membership.runSync !== undefined
+  }
+
+  override doom(cause: unknown): void {
+    super.doom(cause)
+    this.membership.doom?.(cause)
   }
 
   /** Returns undefined, and runs nothing, if the driver is asynchronous. */

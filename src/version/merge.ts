@@ -1,7 +1,9 @@
 import { isDeepStrictEqual } from 'node:util'
+import * as v from 'valibot'
 import { type Backoff, backoffMs } from '../core/backoff.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { checkArguments, checkOptions, isCount, isFunction, isObject } from '../core/options.ts'
+import { abortSignal, count, type EntriesOf, functionOf, resolveOptions } from '../core/option-schemas.ts'
+import { checkArguments, isFunction, isObject } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import { callIn } from '../store/call-in.ts'
 import type { SqlValue } from '../store/sql.ts'
@@ -12,11 +14,11 @@ import {
   checkRow,
   type Key,
   readVersioned,
-  resolveVersionOptions,
   updateVersioned,
   type Version,
   type Versioned,
   type VersionOptions,
+  versionEntries,
 } from './version.ts'
 
 export interface MergeFieldsOptions {
@@ -27,60 +29,68 @@ export interface MergeFieldsOptions {
   ) => SqlValue
 }
 
+const FieldsOptions = v.object({
+  onConflict: v.optional(functionOf<MergeFieldsOptions['onConflict']>()),
+} satisfies EntriesOf<MergeFieldsOptions>)
+
 /**
- * Merges two updates of one row, column by column, against the row that both started from: updates of different columns
- * both stand, and equal updates of one column are one.
+ * Merges two updates of one row, column by column, against the row that both started from. Keeps changes of different
+ * columns, and equal changes of one column.
  *
- * Shape: the columns to write over `theirs`; empty when there is nothing left to write. Columns missing from `mine` count
- * as unchanged. Pure.
- * @throws MERGE_CONFLICT, naming all columns that differ on both sides
+ * Returns the columns to write over `theirs`, which may be none. Columns that are missing from `mine` count as unchanged.
+ * @throws MERGE_CONFLICT with all columns that the two sides changed differently
  */
 export function mergeFields(
   sides: { readonly base: object; readonly mine: object; readonly theirs: object },
   options: MergeFieldsOptions = {},
 ): Changes {
-  checkArguments('mergeFields', isObject('the sides', sides), isObject('options', options))
+  checkArguments('mergeFields', isObject('the sides', sides))
   checkArguments(
     'mergeFields',
     isObject('base', sides.base),
     isObject('mine', sides.mine),
     isObject('theirs', sides.theirs),
   )
-  const { onConflict } = options
-  checkOptions(
-    'mergeFields',
-    options,
-    ['onConflict'],
-    [onConflict === undefined || isFunction('onConflict', onConflict)],
-  )
-  const base = sides.base as Row
-  const theirs = sides.theirs as Row
-  const changes: Record<string, SqlValue> = {}
+  const { onConflict } = resolveOptions('mergeFields', FieldsOptions, options)
+  const changes = new Map<string, SqlValue>()
   const conflicts: string[] = []
-  for (const [column, mine] of Object.entries(sides.mine as Row)) {
-    if (isDeepStrictEqual(mine, base[column]) || isDeepStrictEqual(mine, theirs[column])) continue
-    if (isDeepStrictEqual(theirs[column], base[column])) changes[column] = mine as SqlValue
+  for (const [column, mine] of Object.entries(sides.mine as Changes)) {
+    const base = fieldOf(sides.base, column)
+    const theirs = fieldOf(sides.theirs, column)
+    if (isDeepStrictEqual(mine, base) || isDeepStrictEqual(mine, theirs)) continue
+    if (isDeepStrictEqual(theirs, base)) changes.set(column, mine)
     else if (onConflict === undefined) conflicts.push(column)
     else {
-      const decided = onConflict(column, { base: base[column], mine, theirs: theirs[column] })
-      if (!isDeepStrictEqual(decided, theirs[column])) changes[column] = decided
+      const decided = onConflict(column, { base, mine, theirs })
+      if (!isDeepStrictEqual(decided, theirs)) changes.set(column, decided)
     }
   }
   if (conflicts.length > 0) throw new HoldfastError('MERGE_CONFLICT', { columns: conflicts })
-  return changes
+  return Object.fromEntries(changes)
+}
+
+/** Reads the getters of an entity, but not the members that every object inherits, such as `__proto__`. */
+function fieldOf(row: object, column: string): unknown {
+  return column in Object.prototype && !Object.hasOwn(row, column) ? undefined : (row as Row)[column]
 }
 
 export interface MergeOptions extends VersionOptions {
-  /** Bound of reads and merges together. Default 10. */
+  /** The maximum number of attempts. Default 10. */
   readonly attemptsMax?: number
   readonly signal?: AbortSignal
 }
 
+const Options = v.object({
+  ...versionEntries,
+  attemptsMax: v.optional(count(1, 1000), 10),
+  signal: v.optional(abortSignal),
+} satisfies EntriesOf<MergeOptions>)
+
 const BACKOFF: Backoff = { baseMs: 2, capMs: 100 }
 
 /**
- * Reads the row, asks `merge` what to change, and updates under the version read; on a conflict it reads again and asks
- * again, after a jittered wait. Gives the row as read and its new version.
+ * Reads the row, calls `merge` for the changes, and updates the row if its version is unchanged. Retries after a conflict,
+ * with a jittered wait. Returns the row as it was read, and its new version.
  *
  * With a store, each attempt is a transaction of its own; with a transaction, all are part of it. `merge` may run
  * several times, so it must do nothing but decide; an empty object (or undefined) means that nothing is left to write.
@@ -108,16 +118,9 @@ async function mergeIn<R extends object = Row>(
   merge: (current: R, attempt: number) => Changes | undefined | Promise<Changes | undefined>,
   options: MergeOptions,
 ): Promise<Versioned<R>> {
-  checkArguments('mergeVersioned', isFunction('merge', merge), isObject('options', options))
+  checkArguments('mergeVersioned', isFunction('merge', merge))
   checkRow('mergeVersioned', table, key)
-  const { attemptsMax = 10, signal, ...versionOptions } = options
-  checkOptions(
-    'mergeVersioned',
-    versionOptions,
-    ['column', 'kind', 'attemptsMax', 'signal'],
-    [isCount('attemptsMax', attemptsMax, 1, 1000)],
-  )
-  resolveVersionOptions(versionOptions)
+  const { attemptsMax, signal, ...versionOptions } = resolveOptions('mergeVersioned', Options, options)
   const { clock } = 'store' in on ? on.store : on
   const stop = signal ?? ('signal' in on ? on.signal : undefined)
   for (let attempt = 1; ; attempt++) {

@@ -1,10 +1,22 @@
+/**
+ * Optimistic locking.
+ *
+ * Two updates with one version cannot both succeed if every update stores a greater version. The database therefore computes
+ * the next version in the column's own type and precision. A trigger may still replace that value, so the stored version is
+ * checked, and the update does not commit unless the version has grown.
+ */
+
+import * as v from 'valibot'
 import { HoldfastError } from '../core/errors.ts'
-import { checkArguments, checkOptions, isName, isObject, optionsOf, show } from '../core/options.ts'
+import { type EntriesOf, oneOf, resolveOptions, storedName } from '../core/option-schemas.ts'
+import { checkArguments, isName, isObject } from '../core/options.ts'
 import { stepsIn } from '../store/call-in.ts'
 import { type Sql, type SqlValue, sql } from '../store/sql.ts'
-import { execute, query, type Steps } from '../store/steps.ts'
+import { query, type Steps } from '../store/steps.ts'
 import type { AnyTransaction, Row, Transaction } from '../store/transaction.ts'
 import { equalTo } from '../store/where.ts'
+import { writeChecked } from '../store/write-checked.ts'
+import { queryColumn, tableOf, unfit, type VersionColumn, versionSql, versionText } from './column.ts'
 
 /** A `bigint` for a counter, the database's own text for a timestamp. */
 export type Version = bigint | string
@@ -16,15 +28,20 @@ export interface VersionOptions {
   /** The column that holds the version. Default `version`. */
   readonly column?: string
   /**
-   * `counter` (the default): an integer column, one more with each update; never ambiguous.
+   * `counter` (the default): an integer column that grows by one with each update.
    *
-   * `timestamp`: for tables that already have an `updated_at`. Weakness: whoever writes it elsewhere may write the same
-   * instant twice (PostgreSQL's `now()` is the start of the transaction, a TIMESTAMP(0) rounds to the second), and an
-   * update in between is then not seen. `updateVersioned` itself always writes a later instant than it read, in steps
-   * of one millisecond.
+   * `timestamp`: for tables that already have an `updated_at`. `updateVersioned` always stores a later instant. If another
+   * writer stores the same instant again, its update is not detected.
    */
   readonly kind?: 'counter' | 'timestamp'
 }
+
+export const versionEntries = {
+  column: v.optional(storedName(1_000), 'version'),
+  kind: v.optional(oneOf('counter', 'timestamp'), 'counter'),
+} satisfies EntriesOf<VersionOptions>
+
+const Options = v.object(versionEntries)
 
 export interface Versioned<R extends object = Row> {
   readonly row: R
@@ -32,8 +49,8 @@ export interface Versioned<R extends object = Row> {
 }
 
 /**
- * Reads one row with its version, without locking it. Undefined when no row has that key.
- * @throws CONFIG_INVALID when the key fits several rows, or the column is not there
+ * Returns one row with its version, without a lock, or undefined if no row has the key.
+ * @throws CONFIG_INVALID if the key fits several rows, or the column does not hold a version
  */
 export function readVersioned<R extends object = Row>(
   tx: AnyTransaction,
@@ -53,28 +70,28 @@ function* read<R extends object = Row>(
   options: VersionOptions,
 ): Steps<Versioned<R> | undefined> {
   checkRow('readVersioned', table, key)
-  const { column, kind } = resolveVersionOptions(options)
-  const rows = yield* query<Row>(
-    tx,
-    kind === 'counter'
-      ? sql`select * from ${nameOf(table)} where ${equalTo(key)}`
-      : sql`select *, cast(${sql.ident(column)} as text) as ${sql.ident(TEXT)} from ${nameOf(table)} where ${equalTo(key)}`,
+  const at = { table, ...resolveOptions('readVersioned', Options, options) }
+  const text = at.kind === 'counter' ? sql`` : sql`, ${versionText(tx, at)} as ${sql.ident(TEXT)}`
+  const row = onlyRow(
+    at,
+    yield* queryColumn<Row>(tx, at, sql`select *${text} from ${tableOf(at)} where ${equalTo(key)}`),
   )
-  const [row] = rows
   if (row === undefined) return undefined
-  if (rows.length > 1) throw severalRows(table, rows.length)
-  const version = versionOf(row, table, column, kind)
+  const version = toVersion(at, row[at.kind === 'counter' ? at.column : TEXT])
   delete row[TEXT]
   return { row: row as R, version }
 }
 
 /**
- * Updates the row if it still has the expected version, and gives the new version.
+ * Updates the row if it still has the expected version. Returns the new version.
  *
  * Guarantee: of several updates with one expected version, at most one is applied. The transaction stays usable after a
  * conflict. At repeatable read and above, the database reports the conflict itself, as SERIALIZATION_FAILURE, which
  * `store.transaction` retries.
- * @throws VERSION_CONFLICT with the version the row has now; CONFIG_INVALID when the key fits several rows
+ * @throws VERSION_CONFLICT with the row's current version
+ * @throws STATEMENT_FAILED if a trigger or row security skipped the update
+ * @throws CONFIG_INVALID if the key fits several rows or the column cannot carry versions. Let this error end the
+ * transaction: the update never commits.
  */
 export function updateVersioned(
   tx: AnyTransaction,
@@ -99,73 +116,89 @@ function* update(
 ): Steps<Version> {
   checkArguments('updateVersioned', isObject('changes', changes))
   checkRow('updateVersioned', table, key)
-  const { column, kind } = resolveVersionOptions(options)
-  checkExpected(expected, kind)
-  const problems = [
-    Object.keys(changes).length > 0 || 'changes is empty',
-    !(column in changes) || `changes sets "${column}", which updateVersioned does itself`,
-  ].filter((p) => p !== true)
-  if (problems.length > 0)
-    throw new HoldfastError('CONFIG_INVALID', { subject: 'updateVersioned', problems: problems })
+  const at = { table, ...resolveOptions('updateVersioned', Options, options) }
+  checkUpdate(at, key, expected, changes)
 
-  const next = typeof expected === 'bigint' ? expected + 1n : nextInstant(expected, tx.store.clock.now())
-  const assignments = [...Object.entries(changes), [column, next] as const].map(
+  const { next, isExpected, isGreater, trigger } = yield* versionSql(tx, at, expected)
+  const text = versionText(tx, at)
+  const versionAnd = (condition: Sql) =>
+    sql`${text} as version, case when ${condition} then 'yes' end as matches`
+  const assignments = [...Object.entries(changes), [at.column, next] as const].map(
     ([name, value]) => sql`${sql.ident(name)} = ${value}`,
   )
-  const changed = yield* execute(
-    tx,
-    sql`update ${nameOf(table)} set ${sql.join(assignments)} where ${equalTo(key)} and ${sql.ident(column)} = ${expected}`,
-  )
-  if (changed === 1 && kind === 'counter') return next
-  if (changed > 1) throw severalRows(table, changed)
-  const now = yield* read(tx, table, changed === 1 ? { ...key, ...changedKey(key, changes) } : key, options)
-  if (changed === 1 && now !== undefined) return now.version // as the database writes it
-  throw new HoldfastError('VERSION_CONFLICT', { table, expected, actual: now?.version })
+  // A concurrent update waits for the row, and then no longer finds the expected version.
+  const statement = sql`update ${tableOf(at)} set ${sql.join(assignments)} where ${equalTo(key)} and ${isExpected} returning ${versionAnd(isGreater)}, ${trigger} as trigger_kind`
+  const version = yield* writeChecked(tx, queryColumn<Updated>(tx, at, statement), function* (rows) {
+    const updated = onlyRow(at, rows)
+    if (updated === undefined) return undefined
+    // Such a trigger does not compare the version again after it has waited for the row.
+    if (updated.trigger_kind === 'instead')
+      throw unfit(at, 'an INSTEAD OF trigger replaces the update; name the table below the view')
+    const stored =
+      updated.trigger_kind === null
+        ? updated
+        : yield* compare(tx, at, keyAfter(key, changes), versionAnd(isGreater))
+    const version = stored && toVersion(at, stored.version)
+    if (stored?.matches) return version
+    throw unfit(at, "the update did not store a greater version; check the table's triggers")
+  })
+  if (version !== undefined) return version
+
+  const current = yield* compare(tx, at, key, versionAnd(isExpected))
+  const actual = current && toVersion(at, current.version)
+  if (!current?.matches) throw new HoldfastError('VERSION_CONFLICT', { table, expected, actual })
+  throw new HoldfastError('STATEMENT_FAILED', {
+    hint: `the row of "${table}" has the expected version, but a trigger or row security skipped the update`,
+  })
 }
 
 const TEXT = 'holdfast_version_text'
 
-const VERSION_OPTION_NAMES = ['column', 'kind'] as const
-
-export function resolveVersionOptions(given: VersionOptions): Required<VersionOptions> {
-  const { column = 'version', kind = 'counter' } = optionsOf('version', given)
-  checkOptions('version', given, VERSION_OPTION_NAMES, [
-    (typeof column === 'string' && column !== '') || 'column must be a non-empty string',
-    kind === 'counter' || kind === 'timestamp' || `kind must be counter or timestamp, got ${show(kind)}`,
-  ])
-  return { column, kind }
+/** All columns are text, because drivers and their type parsers disagree about other types. */
+interface Compared {
+  readonly version: string | null
+  readonly matches: 'yes' | null
 }
 
-function versionOf(row: Row, table: string, column: string, kind: 'counter' | 'timestamp'): Version {
-  const value = row[kind === 'counter' ? column : TEXT]
-  if (kind === 'timestamp' && typeof value === 'string') return value
-  if (kind === 'counter') {
+interface Updated extends Compared {
+  readonly trigger_kind: 'after' | 'instead' | null
+}
+
+function* compare(tx: Transaction, at: VersionColumn, key: Key, columns: Sql): Steps<Compared | undefined> {
+  return onlyRow(
+    at,
+    yield* query<Compared>(tx, sql`select ${columns} from ${tableOf(at)} where ${equalTo(key)}`),
+  )
+}
+
+function toVersion(at: VersionColumn, value: unknown): Version {
+  if (at.kind === 'timestamp' && typeof value === 'string') return value
+  if (at.kind === 'counter') {
     if (typeof value === 'bigint') return value
     if (typeof value === 'string' && /^-?\d+$/.test(value)) return BigInt(value)
     if (Number.isSafeInteger(value)) return BigInt(value as number)
-    if (typeof value === 'number' && Number.isInteger(value)) {
+    if (Number.isInteger(value)) {
       throw new HoldfastError('UNSUPPORTED', {
-        reason: `the driver rounded the version of "${table}" to a number; remove the type parser for bigint (int8) from it`,
+        reason: `the driver rounded the version of "${at.table}" to a number; remove its type parser for bigint (int8)`,
       })
     }
   }
-  throw new HoldfastError('CONFIG_INVALID', {
-    subject: 'version',
-    problems: [`"${column}" of "${table}" holds no ${kind} (${value === null ? 'null' : typeof value})`],
-  })
+  throw unfit(at, value === undefined ? 'the column does not exist' : `its value is not a ${at.kind}`)
 }
 
-function checkExpected(expected: Version, kind: 'counter' | 'timestamp'): void {
+function checkUpdate({ column, kind }: VersionColumn, key: Key, expected: Version, changes: Changes): void {
   const wanted = kind === 'counter' ? 'bigint' : 'string'
   const got = typeof expected
-  if (got === wanted) return
-  throw new HoldfastError('CONFIG_INVALID', {
-    subject: 'updateVersioned',
-    problems: [`expected must be a ${wanted} for a ${kind}, as readVersioned gives it, got ${got}`],
-  })
+  checkArguments(
+    'updateVersioned',
+    got === wanted || `expected must be a ${wanted} for a ${kind}, as readVersioned returns it, got ${got}`,
+    Object.keys(changes).length > 0 || 'changes is empty',
+    !Object.hasOwn(changes, column) || `changes must not contain the version column "${column}"`,
+    !Object.hasOwn(key, column) || `key must not contain the version column "${column}"`,
+  )
 }
 
-/** @throws CONFIG_INVALID for what names no row */
+/** @throws CONFIG_INVALID if the arguments cannot name a row */
 export function checkRow(subject: string, table: string, key: Key): void {
   const named = isObject('key', key)
   checkArguments(
@@ -175,29 +208,18 @@ export function checkRow(subject: string, table: string, key: Key): void {
   )
 }
 
-/** The columns of the key that the update itself changed: that is where the row is now. */
-function changedKey(key: Key, changes: Changes): Changes {
-  return Object.fromEntries(Object.entries(changes).filter(([column]) => column in key))
+/** The update may have changed columns of the key. */
+function keyAfter(key: Key, changes: Changes): Key {
+  return {
+    ...key,
+    ...Object.fromEntries(Object.entries(changes).filter(([name]) => Object.hasOwn(key, name))),
+  }
 }
 
-function severalRows(table: string, count: number): HoldfastError<'CONFIG_INVALID'> {
-  return new HoldfastError('CONFIG_INVALID', {
-    subject: 'version',
-    problems: [`the key fits ${count} rows of "${table}"; it must name one`],
-  })
-}
-
-/** Later than `previous` in any case, though the clock may stand still or jump back. Unreadable text: the clock alone. */
-export function nextInstant(previous: string, nowMs: number): string {
-  const iso = previous
-    .replace(' ', 'T')
-    .replace(/([+-]\d\d)$/, '$1:00')
-    .replace(/(T[\d:.]+)$/, '$1Z')
-  const previousMs = Date.parse(iso)
-  return new Date(Number.isNaN(previousMs) ? nowMs : Math.max(nowMs, previousMs + 1)).toISOString()
-}
-
-/** `orders` or `shop.orders`. */
-function nameOf(table: string): Sql {
-  return sql.ident(...table.split('.'))
+function onlyRow<R>({ table }: VersionColumn, rows: readonly R[]): R | undefined {
+  checkArguments(
+    'version',
+    rows.length <= 1 || `the key fits ${rows.length} rows of "${table}"; it must name one`,
+  )
+  return rows[0]
 }

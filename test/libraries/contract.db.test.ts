@@ -103,6 +103,23 @@ describe.each(versions.flatMap((version) => storeKinds.map((kind) => [version, k
           await work(tx)
         })
 
+      it('does not commit a refused versioned update, even if the error is caught', async () => {
+        await store.execute("insert into item (id, note) values (2, 'same'), (3, 'same')")
+        const errors: unknown[] = []
+        async function updateBoth(tx: Foreign): Promise<void> {
+          try {
+            await updateVersioned(tx, 'item', { note: 'same' }, 1n, { note: 'new' })
+          } catch (error) {
+            errors.push(error)
+          }
+        }
+        const joined = (tx: Foreign) =>
+          name === 'holdfast' ? updateBoth(tx) : store.join(tx, updateBoth).catch(() => {})
+        for (const work of [updateBoth, joined]) await Promise.allSettled([db.transaction(work)])
+        expect(errors).toMatchObject([{ code: 'CONFIG_INVALID' }, { code: 'CONFIG_INVALID' }])
+        expect(await store.read('select distinct note from item')).toEqual([{ note: 'same' }])
+      })
+
       it('rolls back and commits every function together with the rows of the application', async () => {
         async function everything(tx: Foreign): Promise<void> {
           await outbox().publish(tx, event)

@@ -110,7 +110,7 @@ const promises: Record<string, Promised> = {
       return { alice: add(10), bob: add(20) }
     },
     // The parameter stays, or the server would not know its type.
-    without: { find: /(update "account" .*) and "version" = (\$\d+)$/, put: '$1 and $2::bigint > 0' },
+    without: { find: /(update "account" .*) and "version" = (\$\d+::text::numeric)/, put: '$1 and $2 > 0' },
     breaks: 'lost update',
   },
   'a message that comes twice is handled once': {

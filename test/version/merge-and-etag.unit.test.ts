@@ -1,9 +1,14 @@
 import { fulfilsIfMatch, mergeFields, parseIfMatch, toEtag } from 'holdfast/version'
 import { describe, expect, it } from 'vitest'
-import { nextInstant } from '../../src/version/version.ts'
 
 describe('mergeFields', () => {
   const base = { name: 'a', price: 1, tags: ['x'] }
+  it.each(['__proto__', 'constructor', 'toString'])('treats %s as an ordinary column', (name) => {
+    const mine = JSON.parse(`{ "${name}": { "price": 1 } }`)
+    const changes = mergeFields({ base, mine, theirs: Object.create(null) })
+    expect(Object.entries(changes)).toEqual([[name, { price: 1 }]])
+    expect(Object.getPrototypeOf(changes)).toBe(Object.prototype)
+  })
   it('changes of different columns both stand', () => {
     const changes = mergeFields({ base, mine: { ...base, name: 'b' }, theirs: { ...base, price: 2 } })
     expect(changes).toEqual({ name: 'b' })
@@ -73,19 +78,5 @@ describe('entity tags', () => {
     expect(fulfilsIfMatch(parseIfMatch('*'), undefined)).toBe(false)
     expect(fulfilsIfMatch(parseIfMatch('*'), 1n)).toBe(true)
     expect(fulfilsIfMatch(parseIfMatch(undefined), undefined)).toBe(true)
-  })
-})
-
-describe('the next instant', () => {
-  const nowMs = Date.UTC(2024, 0, 1)
-  it.each([
-    ['2023-12-31 23:59:59.5+00', '2024-01-01T00:00:00.000Z'],
-    ['2024-01-01 00:00:00.000999+00', '2024-01-01T00:00:00.001Z'], // the clock stands still
-    ['2024-01-01 05:30:00+05:30', '2024-01-01T00:00:00.001Z'],
-    ['2024-01-01 00:00:07', '2024-01-01T00:00:07.001Z'], // without a zone; the clock went back
-    ['2024-01-01T00:00:07.001Z', '2024-01-01T00:00:07.002Z'],
-    ['not a date', '2024-01-01T00:00:00.000Z'],
-  ])('after %j comes %j', (previous, next) => {
-    expect(nextInstant(previous, nowMs)).toBe(next)
   })
 })

@@ -28,6 +28,8 @@ export interface Call {
   promise?: StatementPromise<unknown>
   /** The application tried to commit before the call had finished, so it has not waited for the result. */
   isLate?: boolean
+  /** The call has left a write that must not commit. */
+  isDoomed?: boolean
 }
 
 export class Gate {
@@ -128,8 +130,8 @@ export class Gate {
     const isRepeated = this.#hasRolledBack && control.kind === 'rollback'
     const hooks = control.kind === 'commit' ? this.#hooks : []
     if (control.kind === 'commit') {
-      for (const { promise, isLate } of this.calls)
-        if (promise?.failure && (isLate || !promise.observed))
+      for (const { promise, isLate, isDoomed } of this.calls)
+        if (promise?.failure && (isLate || isDoomed || !promise.observed))
           return this.#refuse(promise.failure.error, rollBack)
     }
     this.#note(control)

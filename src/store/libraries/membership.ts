@@ -54,6 +54,10 @@ export function enterGate(engine: Engine, linking: Link | Promise<Link>, hasCall
       hasLeft = true
       link?.gate.calls.delete(call)
     },
+    doom(cause) {
+      call.isDoomed = true
+      loans.get(link?.client)?.owner.doom(cause)
+    },
     afterCommit(hook) {
       ;(loans.get(link?.client)?.owner ?? link?.gate)?.afterCommit(hook)
     },

@@ -1,0 +1,41 @@
+import { JoinedScope, type Scope } from './scope.ts'
+import { sql } from './sql.ts'
+import { execute, type Steps } from './steps.ts'
+import type { Transaction } from './transaction.ts'
+
+/**
+ * Runs a write whose result can only be checked afterwards. If `check` throws, the write never commits, even if the caller
+ * catches the error.
+ *
+ * An asynchronous transaction can then only roll back. A savepoint would cost two round trips, and its rollback would remove
+ * the writes of concurrent calls. A synchronous transaction has neither problem, and Holdfast does not see its COMMIT.
+ */
+export function* writeChecked<Written, T>(
+  tx: Transaction,
+  write: Steps<Written>,
+  check: (written: Written) => Steps<T>,
+): Steps<T> {
+  if (!(tx instanceof JoinedScope && tx.isSync)) {
+    const written = yield* write
+    try {
+      return yield* check(written)
+    } catch (error) {
+      ;(tx as Transaction & Pick<Scope, 'doom'>).doom(error)
+      throw error
+    }
+  }
+  yield* execute(tx, sql`savepoint holdfast_checked`)
+  try {
+    const result = yield* check(yield* write)
+    yield* execute(tx, sql`release holdfast_checked`)
+    return result
+  } catch (error) {
+    try {
+      yield* execute(tx, sql`rollback to holdfast_checked`)
+      yield* execute(tx, sql`release holdfast_checked`)
+    } catch {
+      // SQLite has rolled back the whole transaction, and the first error has the reason.
+    }
+    throw error
+  }
+}

@@ -1,0 +1,124 @@
+/** The SQL for a version column. The Python package computes the same values, because both may update one table. */
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
+import { compileSql, type Sql, sql } from '../store/sql.ts'
+import { query, type Steps } from '../store/steps.ts'
+import type { Transaction } from '../store/transaction.ts'
+
+export interface VersionColumn {
+  /** `orders` or `shop.orders`. */
+  readonly table: string
+  readonly column: string
+  readonly kind: 'counter' | 'timestamp'
+}
+
+/** Expressions for one update. The database compares versions, because the text of an instant depends on the time zone. */
+export interface VersionSql {
+  readonly next: Sql
+  readonly isExpected: Sql
+  readonly isGreater: Sql
+  /** Selects `after` if a trigger may change the row after RETURNING, `instead` if one replaces the update, else null. */
+  readonly trigger: Sql
+}
+
+/** Runs a statement only for a timestamp on PostgreSQL. @throws CONFIG_INVALID */
+export function* versionSql(
+  tx: Transaction,
+  at: VersionColumn,
+  expected: bigint | string,
+): Steps<VersionSql> {
+  const name = sql.ident(at.column)
+  if (tx.store.dialect.name === 'sqlite') return inSqlite(name, expected)
+  const table = sql`${compileSql(tableOf(at), tx.store.dialect).text}::text::regclass`
+  const { type, next } =
+    at.kind === 'counter'
+      ? { type: NUMERIC, next: sql`${name} + 1` }
+      : yield* postgresTimestamp(tx, at, table)
+  const value = sql`${String(expected)}::text::${type}`
+  return {
+    next,
+    isExpected: sql`${name} = ${value}`,
+    isGreater: sql`${name} > ${value}`,
+    // The bits of tgtype: 2 is BEFORE, 16 is UPDATE, 64 is INSTEAD OF.
+    trigger: sql`(select max(case when tgtype & 64 = 0 then 'after' else 'instead' end) from pg_trigger where tgrelid = ${table} and tgtype & 18 = 16 and not tgisinternal)`,
+  }
+}
+
+const NUMERIC = sql`numeric`
+
+/** Selects the version as text, or null if its type does not fit the kind. */
+export function versionText(tx: Transaction, { column, kind }: VersionColumn): Sql {
+  const name = sql.ident(column)
+  if (tx.store.dialect.name === 'sqlite') {
+    return kind === 'counter'
+      ? sql`case when typeof(${name}) = 'integer' then cast(${name} as text) end`
+      : sql`case when typeof(${name}) = 'text' and julianday(${name}) is not null then ${name} end`
+  }
+  const types = kind === 'counter' ? sql`'{int2,int4,int8,numeric}'` : sql`'{timestamp,timestamptz}'`
+  // COALESCE turns a domain into its base type.
+  return sql`case when pg_typeof(coalesce(${name}, null)) = any(${types}::regtype[]) then ${name}::text end`
+}
+
+export function tableOf({ table }: VersionColumn): Sql {
+  return sql.ident(...table.split('.'))
+}
+
+/** Runs a statement that uses the column. @throws CONFIG_INVALID if the database rejects it because of that column */
+export function* queryColumn<R extends object>(
+  tx: Transaction,
+  at: VersionColumn,
+  statement: Sql,
+): Steps<R[]> {
+  try {
+    return yield* query<R>(tx, statement)
+  } catch (cause) {
+    if (!isHoldfastError(cause, 'STATEMENT_FAILED') || !(cause.cause instanceof Error)) throw cause
+    const { sqlState } = cause.details
+    const { message } = cause.cause
+    if (sqlState === '42883' && message.endsWith(' = numeric'))
+      throw unfit(at, 'its type is not a counter', { cause })
+    const missing = (sqlState === '42703' ? /"(.+?)"/ : /no such column: "?([^"]+)/).exec(message)?.[1]
+    throw missing === at.column ? unfit(at, 'the column does not exist', { cause }) : cause
+  }
+}
+
+export function unfit(
+  { table, column }: VersionColumn,
+  reason: string,
+  options?: ErrorOptions,
+): HoldfastError<'CONFIG_INVALID'> {
+  const problems = [`"${column}" of "${table}" cannot carry versions: ${reason}`]
+  return new HoldfastError('CONFIG_INVALID', { subject: 'version', problems }, options)
+}
+
+/** The type is not cached, because a migration or another search path can change it. */
+function* postgresTimestamp(tx: Transaction, at: VersionColumn, table: Sql): Steps<{ type: Sql; next: Sql }> {
+  const [found] = yield* query<{ name: string; modifier: number }>(
+    tx,
+    sql`with recursive chain (id, modifier) as (
+        select atttypid, atttypmod from pg_attribute where attrelid = ${table} and attname = ${at.column}
+        union all select typbasetype, typtypmod from chain join pg_type on oid = id where typtype = 'd')
+      select typname::text as name, modifier from chain join pg_type on oid = id where typtype <> 'd'`,
+  )
+  if (found === undefined) throw unfit(at, 'the column does not exist')
+  if (found.name !== 'timestamp' && found.name !== 'timestamptz')
+    throw unfit(at, `the type ${found.name} is not a timestamp`)
+  const digits = found.modifier < 0 ? 6 : Number(found.modifier)
+  const now = sql.raw(`clock_timestamp()::${found.name}(${digits})`)
+  const step = sql.raw(`interval '${10 ** (6 - digits)} microseconds'`)
+  return { type: sql.raw(found.name), next: sql`greatest(${now}, ${sql.ident(at.column)} + ${step})` }
+}
+
+function inSqlite(name: Sql, expected: bigint | string): VersionSql {
+  // RETURNING never shows the changes of SQLite's triggers, and reading one row is cheaper than searching the schema.
+  const common = { isExpected: sql`${name} = ${expected}`, trigger: sql`'after'` }
+  if (typeof expected === 'bigint')
+    return { ...common, next: sql`${name} + 1`, isGreater: sql`${name} > ${expected}` }
+  const form = expected.includes('T') ? sql`'%Y-%m-%dT%H:%M:%fZ'` : sql`'%Y-%m-%d %H:%M:%f'`
+  const later = sql`max(strftime(${form}, 'now'), strftime(${form}, ${name}, '+0.001 seconds'))`
+  return {
+    ...common,
+    // SQLite has no column types. A value that is not an instant stays unchanged, so the update is refused.
+    next: sql`case when ${name} glob ${'????-??-??[ T]*'} then coalesce(${later}, ${name}) else ${name} end`,
+    isGreater: sql`julianday(${name}) > julianday(${expected})`,
+  }
+}

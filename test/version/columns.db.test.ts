@@ -1,0 +1,181 @@
+/** Two updates with one version never both succeed, whatever the column and its triggers are. */
+import type { Store } from 'holdfast'
+import { readVersioned, updateVersioned, type Version } from 'holdfast/version'
+import { afterAll, beforeAll, expect, it } from 'vitest'
+import { openSqlite } from '../support/sqlite.ts'
+import type { StoreAt } from '../support/store-at.ts'
+import { freshStore, type StoreKind } from '../support/stores.ts'
+
+let opened: Record<StoreKind, StoreAt>
+beforeAll(async () => {
+  opened = {
+    postgres: await freshStore('postgres', { tables: [], pool: { options: '-c TimeZone=America/New_York' } }),
+    sqlite: await freshStore('sqlite', { tables: [] }),
+  }
+  await opened.postgres.store.execute(
+    'create domain seconds as timestamptz(0); create domain changed as seconds; create domain counter as integer',
+  )
+})
+afterAll(() => Promise.all(Object.values(opened).map((one) => one[Symbol.asyncDispose]())))
+
+const KEY = { id: 1 }
+let tables = 0
+
+/** Creates a table with one row. `$T` in a further statement is the name of the table. */
+async function tableWith(database: StoreKind, column: string, ...statements: string[]) {
+  const { store } = opened[database]
+  const table = `note_${++tables}`
+  for (const text of [
+    `create table $T (id integer, body text, version ${column})`,
+    "insert into $T (id, body) values (1, 'old')",
+    ...statements,
+  ])
+    await store.execute(text.replaceAll('$T', table))
+  const update = (tx: Parameters<typeof updateVersioned>[0], expected: Version) =>
+    updateVersioned(
+      tx,
+      table,
+      KEY,
+      expected,
+      { body: 'new' },
+      { kind: typeof expected === 'bigint' ? 'counter' : 'timestamp' },
+    )
+  return { store, table, update }
+}
+
+async function versionOf(store: Store, table: string, kind: 'counter' | 'timestamp'): Promise<Version> {
+  return (await store.transaction((tx) => readVersioned(tx, table, KEY, { kind })))?.version as Version
+}
+
+function trigger(when: string, body: string): string {
+  return `create function $T_f() returns trigger language plpgsql as $$ begin ${body}; end $$;
+    create trigger t ${when} update on $T for each row execute function $T_f()`
+}
+const afterInPostgres = (value: string) =>
+  trigger('after', `if pg_trigger_depth() = 1 then update $T set version = ${value}; end if; return null`)
+const afterInSqlite = (value: string) =>
+  `create trigger $T_t after update on $T begin update $T set version = ${value}; end`
+
+it.each<[StoreKind, 'counter' | 'timestamp', string, ...string[]]>([
+  ['postgres', 'timestamp', 'timestamptz(0) default now()'],
+  ['postgres', 'timestamp', 'timestamp(2) default now()'],
+  ['postgres', 'timestamp', "timestamp default now() + interval '1 hour'"],
+  ['postgres', 'timestamp', 'changed default now()'],
+  ['postgres', 'counter', 'counter default 1'],
+  ['postgres', 'counter', 'numeric default 1e30'],
+  [
+    'postgres',
+    'counter',
+    'smallint default 1',
+    trigger('before', 'new.version = old.version + 7; return new'),
+  ],
+  ['postgres', 'counter', 'bigint default 1', afterInPostgres('version + 7')],
+  ['sqlite', 'timestamp', 'datetime default current_timestamp'],
+  ['sqlite', 'timestamp', "text default '2999-01-01T00:00:00.123456+05:30'"],
+  ['sqlite', 'counter', 'integer default 1', afterInSqlite('version + 7')],
+])('%s applies one of two updates and returns the stored %s: %s', async (database, kind, ...definition) => {
+  const { store, table, update } = await tableWith(database, ...definition)
+  for (let round = 0; round < 3; round++) {
+    const seen = await versionOf(store, table, kind)
+    const results = await Promise.all(
+      [1, 2].map(() => store.transaction((tx) => update(tx, seen)).catch((error) => error.code)),
+    )
+    expect(new Set(results)).toEqual(new Set(['VERSION_CONFLICT', await versionOf(store, table, kind)]))
+  }
+})
+
+it("stores the session's local time in a column without a time zone", async () => {
+  const { store, table, update } = await tableWith('postgres', "timestamp default '2020-01-01'")
+  const rows = await store.transaction(async (tx) => {
+    await update(tx, '2020-01-01 00:00:00')
+    return tx.query(
+      `select id from ${table} where version between localtimestamp and clock_timestamp()::timestamp`,
+    )
+  })
+  expect(rows).toEqual([KEY])
+})
+
+const INSTANT = '2020-01-01 00:00:00'
+const SECOND_ROW = "insert into $T (id, body) values (1, 'old')"
+const RENAMED = 'alter table $T rename column version to other'
+
+it.each<[StoreKind, string, Version, string, ...string[]]>([
+  ['postgres', 'a date', '2020-01-01', "date default '2020-01-01'"],
+  ['postgres', 'infinity', 'infinity', "timestamptz default 'infinity'"],
+  ['postgres', 'a float', 1n, 'real default 1'],
+  ['postgres', 'text', 1n, "text default '1'"],
+  ['postgres', 'null', 1n, 'integer'],
+  ['postgres', 'a missing column', 1n, 'integer', RENAMED],
+  ['postgres', 'a key of two rows', 1n, 'integer default 1', SECOND_ROW],
+  [
+    'postgres',
+    'a BEFORE trigger that keeps the version',
+    INSTANT,
+    `timestamp default '${INSTANT}'`,
+    trigger('before', 'new.version = old.version; return new'),
+  ],
+  ['postgres', 'an AFTER trigger that lowers the version', 1n, 'integer default 1', afterInPostgres('0')],
+  [
+    'postgres',
+    'an INSTEAD OF trigger',
+    1n,
+    'integer default 1',
+    'alter table $T rename to $T_base; create view $T as table $T_base',
+    trigger('instead of', 'update $T_base set body = new.body, version = new.version; return new'),
+  ],
+  ['sqlite', 'a date', '2020-01-01', "text default '2020-01-01'"],
+  ['sqlite', 'seconds since 1970', '1600000000', 'integer default 1600000000'],
+  ['sqlite', 'a float', 1n, 'real default 1'],
+  ['sqlite', 'an overflow', 2n ** 63n - 1n, 'integer default 9223372036854775807'],
+  ['sqlite', 'a missing column', 1n, 'integer', RENAMED],
+  ['sqlite', 'a key of two rows', 1n, 'integer default 1', SECOND_ROW],
+  [
+    'sqlite',
+    'a trigger that keeps the version',
+    INSTANT,
+    `text default '${INSTANT}'`,
+    afterInSqlite('old.version'),
+  ],
+])(
+  '%s refuses %s, and commits no write if the error is caught',
+  async (database, _, expected, ...definition) => {
+    const { store, table, update } = await tableWith(database, ...definition)
+    const errors: unknown[] = []
+    await Promise.allSettled([
+      store.transaction((tx) => update(tx, expected).catch((error) => errors.push(error))),
+    ])
+    expect(errors).toMatchObject([{ code: 'CONFIG_INVALID' }])
+    expect(await store.query(`select distinct body from ${table}`)).toEqual([{ body: 'old' }])
+  },
+)
+
+it.each<[StoreKind, string, string]>([
+  ['postgres', 'a trigger', trigger('before', 'return null')],
+  [
+    'postgres',
+    'row security',
+    'alter table $T enable row level security; create policy p on $T for select using (true)',
+  ],
+  ['sqlite', 'a trigger', 'create trigger $T_t before update on $T begin select raise(ignore); end'],
+])('%s reports an update that %s skipped', async (database, _, statement) => {
+  const { store, table, update } = await tableWith(database, 'integer default 1', statement)
+  await store.transaction(async (tx) => {
+    // Row security does not apply to a superuser.
+    if (database === 'postgres')
+      await tx.execute(`grant all on ${table} to public; set local role pg_monitor`)
+    await expect(update(tx, 1n)).rejects.toMatchObject({
+      code: 'STATEMENT_FAILED',
+      message: expect.stringContaining('skipped the update'),
+    })
+  })
+})
+
+it('undoes only the refused update in a synchronous transaction', async () => {
+  const { store, table, update } = await tableWith('sqlite', 'integer default 1', SECOND_ROW)
+  const db = openSqlite(opened.sqlite.at)
+  db.exec(`begin; update ${table} set body = 'earlier'`)
+  expect(() => update(db, 1n)).toThrow('the key fits 2 rows')
+  db.exec('commit')
+  db.close()
+  expect(await store.query(`select distinct body from ${table}`)).toEqual([{ body: 'earlier' }])
+})
