@@ -132,6 +132,12 @@ export function storedName(lengthMax = 200) {
   )
 }
 
+/** A fencing token or an epoch, which a 64-bit column holds. */
+export const storedToken = valueThat<bigint>(
+  'a bigint from 0 to 2^63 - 1',
+  (value) => typeof value === 'bigint' && BigInt.asUintN(63, value) === value,
+)
+
 export const text = valueThat<string>('a string', (value) => typeof value === 'string')
 export const flag = valueThat<boolean>('true or false', (value) => typeof value === 'boolean')
 

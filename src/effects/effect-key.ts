@@ -1,6 +1,7 @@
-import { type Check, isName } from '../core/options.ts'
+import * as v from 'valibot'
+import { type EntriesOf, storedName, valueThat } from '../core/option-schemas.ts'
 
-/** Names an effect: what was done (`id`) for whom (`scope`), and which part of it (`phase`, empty for the whole). */
+/** Names an effect by its consumer (`scope`), its operation (`id`) and an optional part of that operation (`phase`). */
 export interface EffectKey {
   /** At most 200 characters. */
   readonly scope: string
@@ -16,14 +17,15 @@ export interface EffectKey {
  */
 export const EFFECT_KEY_MAX = { scope: 200, id: 400, phase: 160 } as const
 
-export function isEffectScope(scope: unknown): Check {
-  return isName('scope', scope, EFFECT_KEY_MAX.scope)
-}
+const phaseName = storedName(EFFECT_KEY_MAX.phase)
 
-export function isEffectId(name: string, id: unknown): Check {
-  return isName(name, id, EFFECT_KEY_MAX.id)
-}
-
-export function isEffectPhase(phase: unknown): Check {
-  return phase === undefined || phase === '' || isName('phase', phase, EFFECT_KEY_MAX.phase)
-}
+export const effectKeyEntries = {
+  scope: storedName(EFFECT_KEY_MAX.scope),
+  id: storedName(EFFECT_KEY_MAX.id),
+  phase: v.optional(
+    valueThat<string>(
+      `a string of at most ${EFFECT_KEY_MAX.phase} characters without NUL and unpaired surrogates`,
+      (value) => value === '' || v.is(phaseName, value),
+    ),
+  ),
+} satisfies EntriesOf<EffectKey>

@@ -1,5 +1,14 @@
+import * as v from 'valibot'
 import { throwIfAborted } from '../core/abort.ts'
-import { checkArguments, checkOptions, isAge, isCount, isName, isObject } from '../core/options.ts'
+import {
+  abortSignal,
+  ageMs,
+  count,
+  type EntriesOf,
+  resolveOptions,
+  storedName,
+} from '../core/option-schemas.ts'
+import { checkArguments } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
@@ -7,30 +16,27 @@ import type { Transaction } from '../store/transaction.ts'
 
 export interface PruneOptions {
   readonly scope: string
-  /** Effects recorded longer ago than this, by the store's clock, are forgotten: a repetition would then run again. */
+  /** Effects recorded longer ago than this, by the store's clock, are deleted: a repetition would then run again. */
   readonly olderThanMs: number
-  /** Rows in one transaction. Default 1 000. */
+  /** Rows in one transaction. Default 1,000. */
   readonly limit?: number
-  /** Transactions in one call. Default 1 000. */
+  /** Transactions in one call. Default 1,000. */
   readonly batchesMax?: number
   readonly signal?: AbortSignal
 }
 
-/** Forgets old effects, in bounded batches, each a transaction of its own. Gives the number of rows removed. */
+const Options = v.object({
+  scope: storedName(),
+  olderThanMs: ageMs,
+  limit: v.optional(count(1, 10_000), 1_000),
+  batchesMax: v.optional(count(1, 1_000_000), 1_000),
+  signal: v.optional(abortSignal),
+} satisfies EntriesOf<PruneOptions>)
+
+/** Deletes old effects in batches, one transaction per batch. Returns the number of deleted rows. */
 export async function pruneEffects(store: Store, options: PruneOptions): Promise<number> {
-  checkArguments('pruneEffects', isStore(store), isObject('options', options))
-  const { limit = 1_000, batchesMax = 1_000, signal } = options
-  checkOptions(
-    'pruneEffects',
-    options,
-    ['scope', 'olderThanMs', 'limit', 'batchesMax', 'signal'],
-    [
-      isName('scope', options.scope),
-      isAge('olderThanMs', options.olderThanMs),
-      isCount('limit', limit, 1, 10_000),
-      isCount('batchesMax', batchesMax, 1, 1_000_000),
-    ],
-  )
+  checkArguments('pruneEffects', isStore(store))
+  const { limit, batchesMax, signal } = resolveOptions('pruneEffects', Options, options)
   let removed = 0
   for (let batch = 1; batch <= batchesMax; batch++) {
     throwIfAborted(signal)
@@ -44,7 +50,7 @@ export async function pruneEffects(store: Store, options: PruneOptions): Promise
   return removed
 }
 
-/** Finds and deletes in two statements: a LIMIT inside the DELETE's subquery is not to be had everywhere. */
+/** Uses two statements, because not every database allows LIMIT in the subquery of a DELETE. */
 async function pruneBatch(
   tx: Transaction,
   { scope, olderThanMs }: PruneOptions,

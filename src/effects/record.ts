@@ -1,11 +1,12 @@
+import * as v from 'valibot'
 import { HoldfastError } from '../core/errors.ts'
-import { type Check, checkArguments, checkOptions, isList, isObject, isToken } from '../core/options.ts'
+import { type EntriesOf, resolveOptions, storedToken, valueThat } from '../core/option-schemas.ts'
 import { stepsIn } from '../store/call-in.ts'
 import { Sql, sql } from '../store/sql.ts'
 import { execute, query, type Steps } from '../store/steps.ts'
 import type { Store } from '../store/store.ts'
 import type { AnyTransaction, Transaction } from '../store/transaction.ts'
-import { type EffectKey, isEffectId, isEffectPhase, isEffectScope } from './effect-key.ts'
+import { type EffectKey, effectKeyEntries } from './effect-key.ts'
 
 export interface EffectOptions extends EffectKey {
   /**
@@ -27,8 +28,26 @@ export interface LeaseEpoch {
   readonly serverRun?: number
 }
 
+const { id: effectId, ...sharedEntries } = {
+  ...effectKeyEntries,
+  epoch: v.optional(storedToken),
+  lease: v.optional(
+    valueThat<LeaseEpoch>('a lease whose epoch is a bigint', (value) =>
+      v.is(storedToken, (value as LeaseEpoch | null)?.epoch),
+    ),
+  ),
+}
+const OneOptions = v.object({ ...sharedEntries, id: effectId } satisfies EntriesOf<EffectOptions>)
+const ManyOptions = v.object({
+  ...sharedEntries,
+  ids: v.pipe(
+    v.array(effectId, 'must be an array'),
+    v.check((ids) => new Set(ids).size === ids.length, 'must be without duplicates'),
+  ),
+} satisfies EntriesOf<EffectsOptions>)
+
 export interface StoredEffect {
-  /** What `storeEffectResult` wrote, null when nothing was stored. */
+  /** The text that `storeEffectResult` wrote, or null. */
   readonly result: string | null
   /** The epoch it was recorded under. */
   readonly epoch: bigint
@@ -37,10 +56,10 @@ export interface StoredEffect {
 export type Recorded = { readonly kind: 'first' } | ({ readonly kind: 'repeated' } & StoredEffect)
 
 /**
- * Records an effect in the business transaction, before the business writes: insert first, look never.
+ * Records an effect in the business transaction, before the business writes.
  *
- * Guarantee: of all transactions that record one key, one commits as the first. Another one at the same time waits for
- * it and is then told `repeated`, or becomes the first when that one rolled back. With `lease`, the row is inserted
+ * Guarantee: of all transactions that record one key, one commits as the first. A concurrent call waits for
+ * that transaction. It returns `repeated` after a commit, and `first` after a rollback. With `lease`, the row is inserted
  * only if the lease has that epoch, and no take-over can finish before this transaction has ended.
  * Bounds: one statement; two when it was done before.
  * @throws STALE_EPOCH, outcome `not-applied`: let it end the transaction
@@ -50,10 +69,8 @@ export function recordEffect(tx: AnyTransaction, options: EffectOptions): Promis
 }
 
 export function* recordOne(tx: Transaction, options: EffectOptions): Steps<Recorded> {
-  checkArguments('recordEffect', isObject('options', options))
-  const { id, lease } = options
-  checkOptions('recordEffect', options, OPTION_NAMES, [isEffectId('id', id), ...effectChecks(options)])
-  for (let tries = 1; tries <= 2; tries++) {
+  const { id, lease } = resolveOptions('recordEffect', OneOptions, options)
+  for (let attempt = 1; attempt <= 2; attempt++) {
     if ((yield* insertEffects(tx, options, [id])).length === 1) return { kind: 'first' }
     const [found] = yield* findEffects(tx, options, [id])
     if (found !== undefined) return { kind: 'repeated', ...found.stored }
@@ -61,7 +78,7 @@ export function* recordOne(tx: Transaction, options: EffectOptions): Steps<Recor
     // Pruned between the two statements: it is free again.
   }
   throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
-    cause: new Error('the effect came and went twice'),
+    cause: new Error('the effect was pruned twice while it was being recorded'),
   })
 }
 
@@ -73,12 +90,12 @@ export interface EffectsOptions extends Omit<EffectOptions, 'id'> {
 export interface RecordedEffects {
   /** The ids that this transaction is the first to record. */
   readonly first: ReadonlySet<string>
-  /** The others, with what is stored. */
+  /** The other ids, with their stored effects. */
   readonly repeated: ReadonlyMap<string, StoredEffect>
 }
 
 /**
- * Records many effects at once: the same guarantee for each, one statement for all, a second one only when some were
+ * Records many effects: the same guarantee for each, one statement for all, a second one only when some were
  * done before.
  * @throws STALE_EPOCH when the lease, or one of the effects, has a newer epoch
  */
@@ -87,23 +104,11 @@ export function recordEffects(tx: AnyTransaction, options: EffectsOptions): Prom
 }
 
 function* recordMany(tx: Transaction, options: EffectsOptions): Steps<RecordedEffects> {
-  checkArguments('recordEffects', isObject('options', options))
-  const { ids, lease } = options
-  checkArguments('recordEffects', isList('ids', ids))
-  checkOptions(
-    'recordEffects',
-    options,
-    [...OPTION_NAMES.filter((name) => name !== 'id'), 'ids'],
-    [
-      ...ids.map((id) => isEffectId('each id', id)),
-      new Set(ids).size === ids.length || 'ids must be without duplicates',
-      ...effectChecks(options),
-    ],
-  )
+  const { ids, lease } = resolveOptions('recordEffects', ManyOptions, options)
   const first = new Set<string>()
   const repeated = new Map<string, StoredEffect>()
   let open = ids
-  for (let tries = 1; tries <= 2 && open.length > 0; tries++) {
+  for (let attempt = 1; attempt <= 2 && open.length > 0; attempt++) {
     for (const id of yield* insertEffects(tx, options, open)) first.add(id)
     open = open.filter((id) => !first.has(id))
     if (open.length === 0) break
@@ -114,22 +119,21 @@ function* recordMany(tx: Transaction, options: EffectsOptions): Steps<RecordedEf
   }
   if (open.length > 0)
     throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
-      cause: new Error('effects came and went twice'),
+      cause: new Error('effects were pruned twice while they were being recorded'),
     })
   return { first, repeated }
 }
 
-const OPTION_NAMES = ['scope', 'id', 'phase', 'epoch', 'lease']
 const COLUMNS = ['scope', 'id', 'phase', 'epoch', 'recorded_at_ms']
 
 /**
- * Inserts those that are missing, if the lease has the epoch, and gives their ids.
+ * Inserts the missing effects if the lease has the epoch, and returns their ids.
  *
  * The lease is read FOR KEY SHARE, so the check and the hold cost no statement of their own. On PostgreSQL that lock
- * lets renewals pass (an update of no key column) and stands in the way of a take-over, which asks FOR UPDATE: so the
+ * lets renewals pass (an update of no key column) and blocks a takeover, which asks FOR UPDATE: so the
  * epoch that was checked is still the epoch at COMMIT. Had a take-over begun before, this statement waits for it, goes
- * on to the new version of the row, finds another epoch and inserts nothing. What the statement saw is then too old for
- * the question, so a look of its own tells why. On SQLite this transaction is the only writer.
+ * on to the new version of the row, finds another epoch and inserts nothing. The statement's snapshot is then out of date,
+ * so a second statement finds the reason. On SQLite this transaction is the only writer.
  *
  * Two transactions that record several ids each take them in one order, and so cannot wait in a circle.
  */
@@ -172,7 +176,7 @@ function heldLease({ store }: Transaction, lease: LeaseEpoch): Sql {
     and epoch = ${lease.epoch} and ${isHolder(store, lease)}${store.dialect.forKeyShare}) as held`
 }
 
-/** What is stored under these ids, once it is certain that the caller is not stale. */
+/** Returns the stored effects of these ids. @throws STALE_EPOCH */
 function* findEffects(
   tx: Transaction,
   { scope, phase = '', epoch, lease }: Omit<EffectOptions, 'id'>,
@@ -232,13 +236,4 @@ function refuseStale({ scope, name, epoch }: LeaseEpoch, found: DatabaseInteger 
       presented: epoch,
       current,
     })
-}
-
-function effectChecks({ scope, phase, epoch, lease }: Omit<EffectOptions, 'id'>): Check[] {
-  return [
-    isEffectScope(scope),
-    isEffectPhase(phase),
-    epoch === undefined || isToken('epoch', epoch),
-    lease === undefined || isToken('lease.epoch', lease.epoch),
-  ]
 }

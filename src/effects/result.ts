@@ -1,17 +1,21 @@
+import * as v from 'valibot'
 import { HoldfastError } from '../core/errors.ts'
 import { encodeJson } from '../core/json.ts'
+import { resolveOptions } from '../core/option-schemas.ts'
 import { checkArguments, isFunction, isObject, isText } from '../core/options.ts'
 import { callIn } from '../store/call-in.ts'
 import { sql } from '../store/sql.ts'
 import type { AnyTransaction, Transaction } from '../store/transaction.ts'
-import { type EffectKey, isEffectId, isEffectPhase, isEffectScope } from './effect-key.ts'
+import { type EffectKey, effectKeyEntries } from './effect-key.ts'
 import { type EffectOptions, recordEffect } from './record.ts'
 
 /** The largest result that is stored with an effect, as JSON. */
 const RESULT_LIMIT_BYTES = 1_000_000
 
+const Key = v.object(effectKeyEntries)
+
 /**
- * Stores what a repetition of the effect will be told. Only in the transaction that recorded it first.
+ * Stores the result for repetitions of the effect. Call it only in the transaction that recorded the effect first.
  * @throws CONFIG_INVALID when no such effect is recorded
  */
 export function storeEffectResult(
@@ -27,7 +31,7 @@ export function storeEffectResult(
 async function storeResult(tx: Transaction, effect: EffectKey, result: string | null): Promise<void> {
   checkArguments('storeEffectResult', isObject('effect', effect), result === null || isText('result', result))
   const { scope, id, phase = '' } = effect
-  checkArguments('storeEffectResult', isEffectScope(scope), isEffectId('id', id), isEffectPhase(phase))
+  resolveOptions('storeEffectResult', Key, { scope, id, phase })
   const changed = await tx.execute(
     sql`update ${tx.store.table('effect')} set result = ${result}
       where scope = ${scope} and id = ${id} and phase = ${phase}`,
@@ -74,12 +78,12 @@ async function runOnce<T>(
   } catch (error) {
     // A caller that catches this and goes on must not commit an effect without its work. When the transaction has
     // failed as a whole this fails too, and nothing commits.
-    await forget(tx, effect).catch(() => {})
+    await deleteEffect(tx, effect).catch(() => {})
     throw error
   }
 }
 
-async function forget(tx: Transaction, { scope, id, phase = '' }: EffectKey): Promise<void> {
+async function deleteEffect(tx: Transaction, { scope, id, phase = '' }: EffectKey): Promise<void> {
   await tx.execute(
     sql`delete from ${tx.store.table('effect')} where scope = ${scope} and id = ${id} and phase = ${phase}`,
   )
