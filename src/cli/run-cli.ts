@@ -5,7 +5,7 @@ import { commandHelp, overview } from './help.ts'
 import type { Io } from './io.ts'
 import { parse } from './parse.ts'
 import { tellError, toJson } from './tell-error.ts'
-import { terminalText } from './terminal-text.ts'
+import { escaping, terminalText } from './terminal-text.ts'
 
 /**
  * Runs one command line and returns its exit code. Never throws: an error is one sentence on standard error, and with
@@ -35,7 +35,7 @@ export async function runCli(
         return await parsed.command.runForeign(parsed.argv, io)
       case 'run': {
         const { command, values, positionals } = parsed
-        const { exitCode, text, data } = await command.run({ values, positionals, io })
+        const { exitCode, text, data } = await command.run({ values, positionals, io: escaping(io) })
         io.out(json ? toJson(data) : terminalText(text, io))
         return exitCode
       }

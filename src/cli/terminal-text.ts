@@ -1,4 +1,4 @@
-import { printableLine } from '../core/printable.ts'
+import { printable, printableLine } from '../core/printable.ts'
 import type { Io } from './io.ts'
 
 const COLOURS = { WARNING: 33, PROBLEM: 31 } as const
@@ -9,6 +9,11 @@ const COLOURS = { WARNING: 33, PROBLEM: 31 } as const
  */
 export function terminalText(lines: readonly string[], { colour }: Pick<Io, 'colour'>): string {
   return lines.map((line) => `${colour ? paint(printableLine(line)) : printableLine(line)}\n`).join('')
+}
+
+/** Returns the streams for a command that writes while it runs. They escape control characters, except line breaks and tabs. */
+export function escaping(io: Io): Io {
+  return { ...io, out: (text) => io.out(printable(text)), err: (text) => io.err(printable(text)) }
 }
 
 function paint(line: string): string {
