@@ -3,6 +3,7 @@ import { check } from './commands/check.ts'
 import { deadLetterCommands } from './commands/dead-letters.ts'
 import { demo } from './commands/demo.ts'
 import { doctor } from './commands/doctor.ts'
+import { fenceCommands } from './commands/fences.ts'
 import { idCommands } from './commands/id.ts'
 import { lockCommands } from './commands/locks.ts'
 import { migrateCommand } from './commands/migrate.ts'
@@ -24,6 +25,7 @@ export const commands: readonly (Command | ForeignCommand)[] = [
   ...sagaCommands,
   ...twoPhaseCommands,
   ...lockCommands,
+  ...fenceCommands,
   ...replicaCommands,
   participantCheck,
   serve,

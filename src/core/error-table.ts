@@ -123,9 +123,10 @@ const store = {
   STATEMENT_FAILED: {
     outcome: 'not-applied',
     message: (d: { readonly sqlState?: string | undefined; readonly hint?: string | undefined }) =>
-      `the database rejected the statement (${d.sqlState ?? 'no code'})${d.hint === undefined ? '' : `: ${d.hint}`}`,
-    cause: 'The database rejected the statement. `sqlState` is the SQLSTATE or the SQLite result code.',
-    remedy: 'See `cause`, the error of the driver.',
+      `the database rejected the statement${d.sqlState === undefined ? '' : ` (${d.sqlState})`}${d.hint === undefined ? '' : `: ${d.hint}`}`,
+    cause:
+      'The database rejected the statement. `sqlState` is the SQLSTATE or the SQLite result code. It is missing if a trigger or row security skipped a versioned update.',
+    remedy: 'See `hint`, and `cause` for the error of the driver.',
   },
   STORE_UNAVAILABLE: {
     outcome: 'not-applied',
@@ -178,7 +179,7 @@ const store = {
     message: () =>
       'an earlier statement failed, so the database rolled the transaction back; use tx.transaction() around a statement that may fail',
     cause:
-      'A statement had failed and its error was caught, or a nested transaction could not be rolled back by itself.',
+      'A statement or a versioned update had failed and its error was caught, or a nested transaction could not be rolled back by itself.',
     remedy: 'Put a statement that may fail into `tx.transaction()`.',
   },
   SCHEMA_REVISION: {
@@ -253,12 +254,21 @@ const ownership = {
   },
   STALE_FENCE: {
     outcome: 'not-applied',
-    message: (d: { readonly resource: string; readonly presented: bigint; readonly current: bigint }) =>
-      d.presented === d.current
-        ? `fencing token ${d.presented} of "${d.resource}" belongs to another holder`
-        : `fencing token ${d.presented} of "${d.resource}" is stale; ${d.current} has been accepted`,
+    message: (d: {
+      readonly resource: string
+      readonly presented: bigint
+      readonly current: bigint
+      readonly redisKey?: string
+    }) => {
+      const problem =
+        d.presented === d.current ? 'belongs to another holder' : `is stale; ${d.current} has been accepted`
+      const remedy =
+        d.redisKey === undefined ? 'see "holdfast fences reset"' : `delete the Redis key "${d.redisKey}"`
+      return `fencing token ${d.presented} of "${d.resource}" ${problem} (if new holders are refused too, ${remedy})`
+    },
     cause: 'The resource has accepted a newer token, or the same token from another holder.',
-    remedy: 'Let the error end the transaction.',
+    remedy:
+      'Let the error end the transaction. If new holders are refused too, the accepted token is too high: run `holdfast fences reset RESOURCE`, or delete `redisKey` for a guard in Redis.',
   },
   FENCING_TOKEN_INVALID: {
     outcome: 'not-applied',

@@ -1,24 +1,29 @@
+import * as v from 'valibot'
 import { channels } from '../core/channels.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { checkArguments, checkOptions, isName, isObject, isToken } from '../core/options.ts'
+import { type EntriesOf, resolveOptions, storedName, storedToken } from '../core/option-schemas.ts'
+import { checkArguments, isObject } from '../core/options.ts'
 import { stepsIn } from '../store/call-in.ts'
 import { sql } from '../store/sql.ts'
 import { execute, query, runSteps, type Steps, wait } from '../store/steps.ts'
 import type { AnyTransaction, Transaction } from '../store/transaction.ts'
 
 export interface FenceOptions {
-  /** What the token protects, in the words of whoever writes to it: `account/42`. */
+  /** The name of the protected resource, such as `account/42`. All writers must use the same name. */
   readonly resource: string
   /** The fencing token: the epoch of the lease or lock. */
   readonly token: bigint
-  /** Who holds it, unique per process start, so that one token in two hands is noticed. */
+  /** The holder of the lease or lock. The fence refuses an equal token from another holder. */
   readonly holder: string
 }
 
-/**
- * What a lock shows to the guard: one holder at a time, so its token orders the holders. Shared locks and permits of a
- * semaphore are none, by `mode`.
- */
+const Options = v.object({
+  resource: storedName(500),
+  token: storedToken,
+  holder: storedName(),
+} satisfies EntriesOf<FenceOptions>)
+
+/** An exclusive lock. The tokens of shared locks and semaphores do not order their holders. */
 export interface FencedLock {
   readonly mode: 'exclusive'
   /** Also the resource that the token protects. */
@@ -28,13 +33,12 @@ export interface FencedLock {
 }
 
 /**
- * Presents a fencing token to a resource, in the transaction that then writes to it. Of a lock, or of several, the
- * resource is its name. An empty list is refused: it would guard nothing.
+ * Presents a fencing token to a resource, in the transaction that then writes to it. The resource of a lock is its name.
+ * An empty list of locks is refused.
  *
- * Guarantee: the tokens that a resource accepts never decrease, and once a newer one was presented in a committed
- * transaction, older ones are refused. An equal token is accepted from the same holder only. The fence row stays
- * locked until COMMIT, so whoever presents another token waits until this transaction has ended. What it cannot do:
- * stop a stale holder before the newer one has presented its token here.
+ * Guarantee: after a transaction with a newer token has committed, the resource refuses older tokens, unless an operator
+ * resets the fence. It accepts an equal token only from the same holder. The fence row stays locked until COMMIT, so other
+ * holders wait. A stale holder can still write before the next holder has presented its token.
  * @throws STALE_FENCE, outcome `not-applied`; let it end the transaction. CONFIG_INVALID
  */
 export function fence(
@@ -74,32 +78,23 @@ function isList(given: object): given is readonly FencedLock[] {
 }
 
 /**
- * What is shown to a guard, wherever it stands: in a store, in Redis, behind HTTP. Callers without types may hand in what
- * the types refuse, and a reader's token, or one that is no number, would shut out the holders of the lock.
+ * Validates a token for any guard: a store, Redis or HTTP. The token of a shared lock could lock out the exclusive holder.
  * @throws CONFIG_INVALID
  */
 export function toPresent(subject: string, given: FenceOptions | FencedLock): FenceOptions {
   if (typeof given !== 'object' || given === null) {
     throw new HoldfastError('CONFIG_INVALID', {
-      subject: subject,
+      subject,
       problems: ['give a lock, or { resource, token, holder }'],
     })
   }
-  const options = 'mode' in given ? ofLock(subject, given) : given
-  const { resource, token, holder } = options
-  checkOptions(
-    subject,
-    options,
-    ['resource', 'token', 'holder'],
-    [isName('resource', resource, 500), isToken('token', token), isName('holder', holder)],
-  )
-  return options
+  return resolveOptions(subject, Options, 'mode' in given ? ofLock(subject, given) : given)
 }
 
 function ofLock(subject: string, { mode, name, token, holder }: FencedLock): FenceOptions {
   if (mode !== 'exclusive') {
     throw new HoldfastError('CONFIG_INVALID', {
-      subject: subject,
+      subject,
       problems: [
         `the token of a lock that is held as "${mode}" orders nothing; only exclusive locks can be presented`,
       ],

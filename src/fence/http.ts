@@ -1,5 +1,7 @@
+import * as v from 'valibot'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { checkOptions, isFunction, isName, isToken, optionsOf } from '../core/options.ts'
+import { type EntriesOf, functionOf, resolveOptions } from '../core/option-schemas.ts'
+import { isName, isToken } from '../core/options.ts'
 import { type FencedLock, toPresent } from './fence.ts'
 
 export const FENCING_HEADER = 'Fencing-Token'
@@ -18,7 +20,7 @@ export function fencingHeader(lock: FencedLock): Record<typeof FENCING_HEADER, s
 
 const HEADER = /^\s*(\d{1,19})\s*;\s*name="([^"\\]+)"\s*;\s*holder="([^"\\]+)"\s*$/
 
-/** What `fencingHeader` wrote; hand it to `fence` in the transaction that writes. @throws FENCING_TOKEN_INVALID */
+/** Parses the header. Pass the result to `fence` in the transaction that writes. @throws FENCING_TOKEN_INVALID */
 export function readFencingHeader(value: string | null | undefined): FencedLock {
   if (value === null || value === undefined || value === '') {
     throw new HoldfastError('FENCING_TOKEN_INVALID', {
@@ -64,19 +66,17 @@ export interface FencingOptions {
   readonly resource?: (request: FencingRequest) => string
 }
 
+const Options = v.object({
+  resource: v.optional(functionOf<FencingOptions['resource']>()),
+} satisfies EntriesOf<FencingOptions>)
+
 /**
- * Express middleware: reads the header into `request.fencing` and answers 428 or 400 where there is none or it is of
+ * Express middleware: reads the header into `request.fencing` and responds with 428 if it is missing, or 400 if it names
  * another resource. It checks nothing against the store; `fence(tx, request.fencing)` in the handler's transaction does.
  * For Fetch-style handlers (Hono, Fastify) call `readFencingHeader` with the header's value.
  */
 export function fencingMiddleware(options: FencingOptions = {}) {
-  const { resource } = optionsOf('fencingMiddleware', options)
-  checkOptions(
-    'fencingMiddleware',
-    options,
-    ['resource'],
-    [resource === undefined || isFunction('resource', resource)],
-  )
+  const { resource } = resolveOptions('fencingMiddleware', Options, options)
   return (request: FencingRequest, response: FencingResponse, next: (error?: unknown) => void): void => {
     try {
       const value = request.headers[FENCING_HEADER.toLowerCase()]

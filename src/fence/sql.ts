@@ -36,7 +36,8 @@ begin
     on conflict (resource) do update set token = excluded.token, holder = excluded.holder
     where present.token < excluded.token or (present.token = excluded.token and present.holder = excluded.holder);
   if not found then
-    raise exception 'fencing token % of "%" is stale', the_token, the_resource using errcode = 'HF001';
+    raise exception 'fencing token % of "%" is stale', the_token, the_resource using errcode = 'HF001',
+      hint = 'If new holders are refused too, see "holdfast fences reset".';
   end if;
 end $$`,
   ]

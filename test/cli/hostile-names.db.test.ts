@@ -1,9 +1,12 @@
 /** Names and payloads are the input of users. No command writes them to a terminal unescaped. */
+import { fence } from 'holdfast/fence'
 import { acquireLease } from 'holdfast/lease'
 import { createLocks } from 'holdfast/lock'
 import { createOutbox } from 'holdfast/outbox'
 import { saga } from 'holdfast/saga'
 import { expect, it } from 'vitest'
+import type { Command } from '../../src/cli/command.ts'
+import { runCli } from '../../src/cli/run-cli.ts'
 import { putDeadLetter } from '../../src/outbox/dead-letter.ts'
 import { freshStore } from '../support/stores.ts'
 import { holdfast } from './run.ts'
@@ -29,7 +32,10 @@ it('escapes control characters and line breaks of stored names in every command'
   )
   const handle = await saga(BAD, async (_, input: string) => input).start(store, BAD, { id: BAD })
   await handle.signal(BAD, BAD)
+  await store.transaction((tx) => fence(tx, { resource: BAD, token: 1n, holder: BAD }))
   const commands = [
+    ['fences', 'list'],
+    ['fences', 'reset', BAD],
     ['locks', 'list'],
     ['locks', 'show', BAD],
     ['locks', 'show', `${BAD}, which does not exist`],
@@ -55,4 +61,22 @@ it('escapes control characters and line breaks of stored names in every command'
     ])
     expect([command, shown]).toEqual([command, expect.not.stringMatching(/^all is well/m)])
   }
+})
+
+it('escapes the text that a command writes while it runs', async () => {
+  const command: Command = {
+    name: 'stream',
+    summary: '',
+    options: {},
+    examples: [],
+    async run({ io }) {
+      io.out('a\u001b[2J\n')
+      io.err('b\r\n')
+      return { exitCode: 0, text: [], data: {} }
+    },
+  }
+  const written: string[] = []
+  const write = (text: string) => void written.push(text)
+  await runCli(['stream'], { out: write, err: write, colour: false, env: {} }, [command])
+  expect(written.join('')).toBe('a\\u001b[2J\nb\\u000d\n')
 })

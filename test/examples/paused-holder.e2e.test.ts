@@ -13,7 +13,7 @@ it('the paused holder overwrites its successor without the guard, and is refused
   expect(await new Promise((resolve) => child.once('close', resolve))).toBe(0)
   const [alice, bob] = [...out.matchAll(/the lock, token (\d+)/g)].slice(-2).map((match) => match[1])
   expect(out).toContain(
-    `alice was refused: STALE_FENCE, fencing token ${alice} of "report" is stale; ${bob} has been accepted`,
+    `alice was refused: STALE_FENCE, fencing token ${alice} of "report" is stale; ${bob} has been accepted (if new holders are refused too, see "holdfast fences reset")`,
   )
   expect(out).toContain('without the guard the report is by alice, with it by bob')
 })

@@ -82,7 +82,12 @@ export function redisGuard(client: RedisLike, options: { readonly prefix?: strin
       } catch (error) {
         const current = /^STALE_FENCE (\d+)/.exec((error as Error).message)?.[1]
         if (current === undefined) throw error
-        throw new HoldfastError('STALE_FENCE', { resource, presented: token, current: BigInt(current) })
+        throw new HoldfastError('STALE_FENCE', {
+          resource,
+          presented: token,
+          current: BigInt(current),
+          redisKey: fenceKey,
+        })
       }
     },
   }

@@ -1,0 +1,66 @@
+import { deleteFence, findFence, listFences } from '../../fence/stored-fences.ts'
+import { CliError } from '../cli-error.ts'
+import { type Command, EXIT, flag } from '../command.ts'
+import { STORE_OPTIONS, withStore } from '../open-store.ts'
+import { alignColumns } from '../text-table.ts'
+import { readLimit } from '../whole-number.ts'
+
+const list: Command = {
+  name: 'fences list',
+  summary: 'list the fencing token of each resource, highest first',
+  options: {
+    ...STORE_OPTIONS,
+    limit: { type: 'string', value: 'N', summary: 'show at most N fences; default 100' },
+  },
+  examples: [{ line: 'holdfast fences list --store sqlite:shop.db', does: 'find a token that is too high' }],
+  run(given) {
+    const limit = readLimit(given, 100)
+    return withStore(given, async ({ store }) => {
+      const found = await listFences(store, limit + 1)
+      const fences = found.slice(0, limit)
+      const more = found.length > limit
+      const rows = fences.map(({ resource, token, holder }) => [resource, token, holder])
+      const text =
+        rows.length === 0 ? ['no fences'] : alignColumns([['resource', 'token', 'holder'], ...rows], [1])
+      if (more) text.push('more fences exist: raise --limit')
+      return { exitCode: EXIT.ok, text, data: { fences, more } }
+    })
+  },
+}
+
+const reset: Command = {
+  name: 'fences reset',
+  summary: 'delete a fencing token that no holder can pass',
+  description: [
+    'The resource then accepts the next token, even that of a former holder. Stop former holders and the sender of the',
+    'wrong token first.',
+  ].join('\n'),
+  positionals: ['RESOURCE'],
+  options: {
+    ...STORE_OPTIONS,
+    'dry-run': { type: 'boolean', summary: 'show the fence, and change nothing' },
+  },
+  examples: [
+    { line: 'holdfast fences reset invoice:42 --dry-run', does: 'show its token and holder' },
+    { line: 'holdfast fences reset invoice:42', does: 'let the current holder write again' },
+  ],
+  run: (given) =>
+    withStore(given, async ({ store }) => {
+      const resource = given.positionals[0] as string
+      const dryRun = flag(given, 'dry-run')
+      const fence = await (dryRun ? findFence : deleteFence)(store, resource)
+      if (fence === undefined)
+        throw new CliError(
+          'NOT_FOUND',
+          EXIT.problem,
+          `fence "${resource}" does not exist: see "holdfast fences list"`,
+        )
+      const text = [
+        `${dryRun ? 'would reset' : 'reset'} fence "${resource}": token ${fence.token} of ${fence.holder}`,
+        'after a reset, former holders can write until the current holder has presented its token',
+      ]
+      return { exitCode: EXIT.ok, text, data: { fence, dryRun } }
+    }),
+}
+
+export const fenceCommands: readonly Command[] = [list, reset]
