@@ -6,10 +6,11 @@ import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
 import { type GrantedRow, type Lease, toLease } from './lease.ts'
+import { limitDeadlines } from './limit-deadlines.ts'
 import { OWNER_LABEL_MAX, ownerInProcess } from './owner.ts'
+import { TTL_MIN_MS } from './tenure.ts'
 
-/** Below 50 ms the rounding of the store's clock is no longer small compared with the lease. */
-export const leaseTtlMs = durationMs({ min: 50 })
+export const leaseTtlMs = durationMs({ min: TTL_MIN_MS })
 
 const AcquireOptions = v.object({
   scope: storedName(),
@@ -80,7 +81,9 @@ export async function acquireAll(store: Store, options: AcquireAllOptions): Prom
         if (ended.length > 0) await takeOver(tx, { scope, names: ended, owner, ttlMs })
         if (renewed + ended.length < names.length) await insertMissing(tx, { scope, names, owner, ttlMs })
       }
-      return readOwn(tx, { scope, names, owner, ttlMs }, sentAtMs)
+      const leases = await readOwn(tx, { scope, names, owner, ttlMs }, sentAtMs)
+      if (leases.length < names.length) await limitDeadlines(tx, scope, names)
+      return leases
     },
     { isolation: 'read-committed', timeoutMs, urgent: true, ...(signal && { signal }) },
   )
@@ -100,7 +103,7 @@ interface Grant extends Names {
 function renewOwn(tx: Transaction, { scope, names, owner, ttlMs }: Grant): Promise<number> {
   const { store } = tx
   return tx.execute(
-    sql`update ${store.table('lease')} set until_ms = ${store.dialect.nowMs} + ${ttlMs}
+    sql`update ${store.table('lease')} set until_ms = ${store.dialect.nowMs} + ${ttlMs}, ttl_ms = ${ttlMs}
       where scope = ${scope} and ${nameIn(store, names)} and owner = ${owner} and until_ms > ${store.dialect.nowMs}`,
   )
 }
@@ -129,7 +132,7 @@ async function lockEnded(tx: Transaction, { scope, names }: Names, skipLocked: b
 async function takeOver(tx: Transaction, { scope, names, owner, ttlMs }: Grant): Promise<void> {
   const { store } = tx
   await tx.execute(
-    sql`update ${store.table('lease')} set epoch = epoch + 1, owner = ${owner}, until_ms = ${store.dialect.nowMs} + ${ttlMs}
+    sql`update ${store.table('lease')} set epoch = epoch + 1, owner = ${owner}, until_ms = ${store.dialect.nowMs} + ${ttlMs}, ttl_ms = ${ttlMs}
       where scope = ${scope} and ${nameIn(store, names)}`,
   )
 }
@@ -146,8 +149,8 @@ async function insertMissing(tx: Transaction, { scope, names, owner, ttlMs }: Gr
   await tx.execute(
     dialect.insertSelect(
       store.table('lease'),
-      ['scope', 'name', 'owner', 'epoch', 'until_ms'],
-      sql`select ${scope}, wanted.name, ${owner}, 1, ${dialect.nowMs} + ${ttlMs} from ${wanted} where 1 = 1`,
+      ['scope', 'name', 'owner', 'epoch', 'until_ms', 'ttl_ms'],
+      sql`select ${scope}, wanted.name, ${owner}, 1, ${dialect.nowMs} + ${ttlMs}, ${ttlMs} from ${wanted} where 1 = 1`,
       { onConflict: 'ignore' },
     ),
   )

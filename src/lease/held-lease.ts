@@ -1,6 +1,6 @@
-import type { Clock } from '../core/clock.ts'
 import { HoldfastError } from '../core/errors.ts'
 import type { Lease, LeaseRef } from './lease.ts'
+import { Tenure, type Tenures } from './tenure.ts'
 
 /** A lease that `keepLeases` holds and renews. */
 export interface HeldLease extends LeaseRef {
@@ -20,71 +20,22 @@ export interface HeldLease extends LeaseRef {
 }
 
 /** The lease as its keeper sees it. */
-export class KeptLease implements HeldLease {
+export class KeptLease extends Tenure implements HeldLease {
   readonly scope: string
   readonly name: string
   readonly owner: string
   readonly epoch: bigint
-  readonly #clock: Clock
-  readonly #lost = new AbortController()
-  /** Ends the watch if the lease ends before its deadline. */
-  readonly #ended = new AbortController()
-  #usableUntilMs: number
 
-  constructor(lease: Lease, clock: Clock) {
+  constructor(lease: Lease, tenures: Tenures<KeptLease>) {
+    super(tenures, lease)
     this.scope = lease.scope
     this.name = lease.name
     this.owner = lease.owner
     this.epoch = lease.epoch
-    this.#clock = clock
-    this.#usableUntilMs = usableUntil(lease)
-    void this.#watch()
   }
 
-  get signal(): AbortSignal {
-    return this.#lost.signal
-  }
-
-  get usableUntilMs(): number {
-    return this.#usableUntilMs
-  }
-
-  isHeld(): boolean {
-    if (!this.signal.aborted && this.#clock.monotonic() >= this.#usableUntilMs) {
-      this.end('it was not renewed in time')
-    }
-    return !this.signal.aborted
-  }
-
-  /** Extends the deadline. A renewal that arrives after the deadline is ignored. */
-  renewed(lease: Lease): void {
-    if (this.isHeld()) this.#usableUntilMs = Math.max(this.#usableUntilMs, usableUntil(lease))
-  }
-
-  end(reason: string, cause?: unknown): void {
-    if (this.signal.aborted) return
+  protected lostError(reason: string, options: ErrorOptions): Error {
     const { scope, name, epoch } = this
-    const options = cause === undefined ? {} : { cause }
-    this.#ended.abort()
-    this.#lost.abort(new HoldfastError('LEASE_LOST', { scope, name, epoch, reason }, options))
+    return new HoldfastError('LEASE_LOST', { scope, name, epoch, reason }, options)
   }
-
-  /** Sleeps until the deadline that is known at the time, so that a renewal needs no timer. */
-  async #watch(): Promise<void> {
-    try {
-      while (this.isHeld()) {
-        await this.#clock.sleep(
-          Math.max(1, this.#usableUntilMs - this.#clock.monotonic()),
-          this.#ended.signal,
-        )
-      }
-    } catch {
-      // The lease ended before its deadline.
-    }
-  }
-}
-
-/** The last tenth of the lease is left for late timers and for handlers that have to notice the signal. */
-function usableUntil({ validUntilMs, ttlMs }: Lease): number {
-  return validUntilMs - ttlMs / 10
 }

@@ -9,6 +9,7 @@
  * store still has a lease that was announced and ended here, work under that epoch may still run, so the lease is released
  * and acquired again under the next epoch. If the store went back in time, its epoch is first raised to the announced one.
  */
+
 import * as v from 'valibot'
 import { aborted } from '../core/abort.ts'
 import { asApplicationWork } from '../core/channels.ts'
@@ -34,12 +35,14 @@ import type { OwnTransaction } from '../store/transaction.ts'
 import { type Background, background, type Life } from '../worker/background.ts'
 import { acquireAll, leaseTtlMs } from './acquire.ts'
 import { type HeldLease, KeptLease } from './held-lease.ts'
-import { type GrantedRow, type Lease, toLease } from './lease.ts'
+import { type Lease, toLease } from './lease.ts'
+import { limitDeadlines } from './limit-deadlines.ts'
 import { OWNER_LABEL_MAX, uniqueOwner } from './owner.ts'
 import { raiseEpoch } from './raise-epoch.ts'
 import { releaseLease, releaseOwned } from './release.ts'
-import { readLeases, renewOwned } from './renew.ts'
+import { type LeaseRow, readLeases, renewOwned } from './renew.ts'
 import { nextShare, type ShareStep } from './share.ts'
+import { Tenures } from './tenure.ts'
 
 export interface KeepLeasesOptions {
   readonly scope: string
@@ -78,7 +81,7 @@ export interface LeaseKeeper extends Background {
   readonly held: readonly HeldLease[]
 }
 
-const leaseNames = valueThat<readonly string[]>(
+export const leaseNames = valueThat<readonly string[]>(
   'an array of 1 to 4096 different names',
   (names) =>
     Array.isArray(names) &&
@@ -167,6 +170,7 @@ export class KeptLeases {
   readonly #options: KeptLeasesOptions & { readonly renewEveryMs: number; readonly lookEveryMs: number }
   readonly #membersScope: string
   readonly #leases = new Map<string, KeptLease>()
+  readonly #tenures: Tenures<KeptLease>
   readonly #leaving = new Map<string, Promise<void>>()
   /** The epoch under which each name was last announced. */
   readonly #announced = new Map<string, bigint>()
@@ -181,6 +185,7 @@ export class KeptLeases {
     const { lookEveryMs = Math.min(1_000, renewEveryMs) } = options
     this.#life = life
     this.#store = store
+    this.#tenures = new Tenures(life.clock)
     this.#options = { ...options, ttlMs, renewEveryMs, lookEveryMs }
     this.#membersScope = `${options.scope}/members`
   }
@@ -200,7 +205,7 @@ export class KeptLeases {
     if (failure === undefined) await this.#leave()
     this.#ended.abort()
     await renewing
-    for (const lease of [...this.#leases.values()]) lease.end('its keeper has ended', failure?.error)
+    for (const lease of this.#tenures.clear()) lease.end('its keeper has ended', failure?.error)
     await this.#release([this.#options.scope, this.#membersScope])
     if (failure !== undefined) throw failure.error
   }
@@ -225,6 +230,7 @@ export class KeptLeases {
       } catch (error) {
         if (signal.aborted) return
         if (isPermanent(error)) throw error
+        for (const lease of this.#leases.values()) lease.renewalFailed(error)
         waitMs = activity.failed(error)
       }
       await clock.sleep(Math.max(1, waitMs), signal).catch(() => {})
@@ -280,14 +286,16 @@ export class KeptLeases {
     const scopes = [scope, this.#membersScope]
     const sentAtMs = clock.monotonic()
     let askedAtMs = sentAtMs
-    const work = async (tx: OwnTransaction): Promise<GrantedRow[]> => {
+    const work = async (tx: OwnTransaction): Promise<LeaseRow[]> => {
       if (renew) {
         await renewOwned(tx, { scopes, owner, ttlMs })
         if (this.#renewals % 100 === 0) await this.#deleteOldMembers(tx)
       }
       askedAtMs = clock.monotonic()
       const running = sql`${dialect.isOneOf(sql.ident('scope'), 'text', scopes)} and until_ms > ${dialect.nowMs}`
-      return readLeases(tx, running, names.length + MEMBERS_MAX)
+      const rows = await readLeases(tx, running, names.length + MEMBERS_MAX)
+      if (renew) await this.#limitDeadlines(tx, rows)
+      return rows
     }
     const rows = await this.#store.transaction(work, {
       isolation: 'read-committed',
@@ -299,11 +307,21 @@ export class KeptLeases {
       this.#renewals += 1
       this.#renewAtMs = sentAtMs + renewEveryMs
     }
+    // Deadlines count from the last renewal. A read alone extends nothing, because the stored time may be too far ahead.
+    const renewedAtMs = this.#renewAtMs - renewEveryMs
     const mine = rows.filter((row) => row.scope === scope && row.owner === owner)
     return {
-      mine: mine.map((row) => toLease(row, { ttlMs, sentAtMs: renew ? sentAtMs : askedAtMs, askedAtMs })),
+      mine: mine.map((row) => toLease(row, { ttlMs, sentAtMs: renewedAtMs, askedAtMs })),
       holders: new Map(rows.filter((row) => row.scope === scope).map((row) => [row.name, row.owner])),
       members: new Set(rows.filter((row) => row.scope === this.#membersScope).map((row) => row.name)),
+    }
+  }
+
+  async #limitDeadlines(tx: OwnTransaction, rows: readonly LeaseRow[]): Promise<void> {
+    const ahead = rows.filter((row) => Number(row.left_ms) > Number(row.ttl_ms))
+    for (const scope of new Set(ahead.map((row) => row.scope))) {
+      const names = ahead.filter((row) => row.scope === scope).map((row) => row.name)
+      await limitDeadlines(tx, scope, names)
     }
   }
 
@@ -334,10 +352,10 @@ export class KeptLeases {
   #gain(lease: Lease): void {
     if (this.#isStopping || this.#leases.has(lease.name)) return
     const { onGained, onLost } = this.#options
-    const held = new KeptLease(lease, this.#life.clock)
+    const held = new KeptLease(lease, this.#tenures)
     this.#announced.set(lease.name, lease.epoch)
     // The reply came so late that the lease has expired. The next round releases it and tries again.
-    if (!held.isHeld()) return
+    if (!this.#tenures.watch(held)) return
     this.#leases.set(lease.name, held)
     held.signal.addEventListener(
       'abort',

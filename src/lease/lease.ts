@@ -1,3 +1,5 @@
+import { ROUNDING_MS } from './tenure.ts'
+
 /** Names a lease and the epoch it is held under. */
 export interface LeaseRef {
   readonly scope: string
@@ -6,21 +8,20 @@ export interface LeaseRef {
   readonly epoch: bigint
 }
 
-/** A lease as it was granted. Whether it still runs is for the store's clock to say. */
+/** A lease as it was granted. The store's clock decides whether it has expired. */
 export interface Lease extends LeaseRef {
   readonly owner: string
   /** How long the lease was asked for. */
   readonly ttlMs: number
   /**
-   * The holder's own deadline, on `store.clock.monotonic()`: before it, the lease cannot have ended at the store.
+   * The holder's own deadline, on `store.clock.monotonic()`. The lease cannot expire at the store before it.
    *
-   * It counts from a moment before the request was sent, so that time on the wire is the holder's loss. It leans on
-   * one thing: that this process's monotonic clock and the store's clock run at about the same rate.
+   * It counts from before the request was sent, and assumes that this clock and the store's run at about the same rate.
    */
   readonly validUntilMs: number
 }
 
-/** A row as `select scope, name, owner, epoch, until_ms - now as left_ms` gives it. */
+/** A row of the lease table. `left_ms` is `until_ms` minus the present time. */
 export interface GrantedRow {
   readonly scope: string
   readonly name: string
@@ -29,12 +30,9 @@ export interface GrantedRow {
   readonly left_ms: string | number | bigint
 }
 
-/** The store's clock is read in whole milliseconds, rounded at the acquirer's and again at the successor's reading. */
-const ROUNDING_MS = 2
-
 /**
- * `sentAtMs` is before the statement that set `until_ms`, `askedAtMs` before the one that read it. What the store says
- * is left bounds the deadline too, since another grant than ours may stand there (`handOver` gives a shorter one).
+ * `sentAtMs` is a time before the statement that set `until_ms`, and `askedAtMs` before the statement that read it. The
+ * stored time limits the deadline too, because the row may contain another, shorter grant.
  */
 export function toLease(
   row: GrantedRow,

@@ -53,16 +53,20 @@ export function renewOwned(
   const { store } = tx
   const { nowMs } = store.dialect
   return tx.execute(
-    sql`update ${store.table('lease')} set until_ms = ${nowMs} + ${ttlMs}
+    sql`update ${store.table('lease')} set until_ms = ${nowMs} + ${ttlMs}, ttl_ms = ${ttlMs}
       where ${store.dialect.isOneOf(sql.ident('scope'), 'text', scopes)} and owner = ${owner} and until_ms > ${nowMs}`,
   )
 }
 
+export interface LeaseRow extends GrantedRow {
+  readonly ttl_ms: string | number | bigint
+}
+
 /** Returns the matching leases, sorted by scope and name. `left_ms` of an expired lease is 0 or less. */
-export function readLeases(tx: Transaction, where: Sql, limit = 10_000): Promise<GrantedRow[]> {
+export function readLeases(tx: Transaction, where: Sql, limit = 10_000): Promise<LeaseRow[]> {
   const { store } = tx
-  return tx.query<GrantedRow>(
-    sql`select scope, name, owner, epoch, until_ms - ${store.dialect.nowMs} as left_ms from ${store.table('lease')}
+  return tx.query<LeaseRow>(
+    sql`select scope, name, owner, epoch, ttl_ms, until_ms - ${store.dialect.nowMs} as left_ms from ${store.table('lease')}
       where ${where} order by scope, name limit ${limit}`,
   )
 }

@@ -1,6 +1,7 @@
 import type { Clock } from 'holdfast'
 import { describe, expect, it } from 'vitest'
 import { KeptLease } from '../../src/lease/held-lease.ts'
+import { Tenures } from '../../src/lease/tenure.ts'
 
 /** A clock whose timers never fire, as in a process that has just been woken. */
 function stopped(): Clock & { atMs: number } {
@@ -20,7 +21,7 @@ const lease = { scope: 's', name: 'n', owner: 'o', epoch: 3n, ttlMs: 1_000, vali
 describe('a held lease', () => {
   it('is not held from a tenth of the lease before its end, though no timer has fired', () => {
     const clock = stopped()
-    const held = new KeptLease(lease, clock)
+    const held = new KeptLease(lease, new Tenures(clock))
     clock.atMs = 899
     expect([held.isHeld(), held.signal.aborted]).toEqual([true, false])
     clock.atMs = 900
@@ -34,7 +35,7 @@ describe('a held lease', () => {
 
   it('is prolonged by a renewal that comes in time, and never shortened by one', () => {
     const clock = stopped()
-    const held = new KeptLease(lease, clock)
+    const held = new KeptLease(lease, new Tenures(clock))
     held.renewed({ ...lease, validUntilMs: 2_000 })
     held.renewed({ ...lease, validUntilMs: 1_500 })
     expect(held.usableUntilMs).toBe(1_900)
@@ -46,7 +47,7 @@ describe('a held lease', () => {
 
   it('is not revived by a renewal that comes after its deadline', () => {
     const clock = stopped()
-    const held = new KeptLease(lease, clock)
+    const held = new KeptLease(lease, new Tenures(clock))
     clock.atMs = 950
     held.renewed({ ...lease, validUntilMs: 5_000 })
     expect(held.isHeld()).toBe(false)

@@ -1,0 +1,140 @@
+/**
+ * A name that is held until a deadline and renewed, as its holder sees it. Leases and locks are both tenures.
+ *
+ * held ── renewed before the deadline ──► held
+ * held ── deadline passed, taken over, or released ──► ended (final; `signal` fires)
+ *
+ * Invariant: a tenure ends here before it can expire at the server. The deadline is therefore on the monotonic clock and
+ * counts from before the request was sent. A timer alone is not enough, because a process that was paused can run other
+ * code before its timers fire. So `isHeld` reads the clock, and a late renewal is ignored.
+ */
+import type { Clock } from '../core/clock.ts'
+import { type Alarm, after } from '../core/timer.ts'
+
+/** A server reads its clock in whole milliseconds, once for the grant and once for the expiry. */
+export const ROUNDING_MS = 2
+/** Below this time to live, the rounding is no longer negligible. */
+export const TTL_MIN_MS = 50
+/** This part of the time to live is left for late timers and for handlers that have to notice the signal. */
+const RESERVE = 0.1
+
+export abstract class Tenure {
+  readonly ttlMs: number
+  readonly #tenures: Tenures<Tenure>
+  #usableUntilMs: number
+  /** Created on demand, like the error: most locks end before their signal is used, and a stack costs more than a release. */
+  #lost: AbortController | undefined
+  #ended: { readonly reason: string; readonly options: ErrorOptions } | undefined
+  #failure: unknown
+
+  constructor(tenures: Tenures<Tenure>, grant: { readonly ttlMs: number; readonly validUntilMs: number }) {
+    this.#tenures = tenures
+    this.ttlMs = grant.ttlMs
+    this.#usableUntilMs = this.#usable(grant.validUntilMs)
+  }
+
+  /** Returns the reason of `signal`. */
+  protected abstract lostError(reason: string, options: ErrorOptions): Error
+
+  get usableUntilMs(): number {
+    return this.#usableUntilMs
+  }
+
+  /** The time at which the timer has to visit this tenure. */
+  get dueAtMs(): number {
+    return this.#usableUntilMs
+  }
+
+  /** Called at `dueAtMs` if the tenure is still held. */
+  onDue?(): void
+
+  get signal(): AbortSignal {
+    if (this.#lost === undefined) {
+      this.#lost = new AbortController()
+      this.#fireIfEnded()
+    }
+    return this.#lost.signal
+  }
+
+  isHeld(): boolean {
+    if (this.#tenures.clock.monotonic() >= this.#usableUntilMs)
+      this.end('it was not renewed in time', this.#failure)
+    return this.#ended === undefined
+  }
+
+  renewed({ validUntilMs }: { readonly validUntilMs: number }): void {
+    if (!this.isHeld()) return
+    this.#failure = undefined
+    this.#usableUntilMs = Math.max(this.#usableUntilMs, this.#usable(validUntilMs))
+  }
+
+  /** If the deadline passes without a renewal, `error` becomes the cause of the loss. */
+  renewalFailed(error: unknown): void {
+    this.#failure = error
+  }
+
+  end(reason: string, cause?: unknown): void {
+    if (this.#ended !== undefined) return
+    this.#ended = { reason, options: cause === undefined ? {} : { cause } }
+    this.#tenures.delete(this)
+    this.#fireIfEnded()
+  }
+
+  #fireIfEnded(): void {
+    if (this.#ended !== undefined) this.#lost?.abort(this.lostError(this.#ended.reason, this.#ended.options))
+  }
+
+  #usable(validUntilMs: number): number {
+    return validUntilMs - this.ttlMs * RESERVE
+  }
+}
+
+/** The tenures of one owner. They share a timer, so that a lock that is held for a millisecond does not need its own. */
+export class Tenures<T extends Tenure> {
+  readonly clock: Clock
+  readonly #held = new Set<T>()
+  #alarmAtMs = Number.POSITIVE_INFINITY
+  #alarm: Alarm | undefined
+
+  constructor(clock: Clock) {
+    this.clock = clock
+  }
+
+  /** Visits the tenure at its `dueAtMs`. Returns false if it has ended. Call it again if `dueAtMs` becomes earlier. */
+  watch(tenure: T): boolean {
+    if (!tenure.isHeld()) return false
+    this.#held.add(tenure)
+    this.#setAlarm(tenure.dueAtMs)
+    return true
+  }
+
+  delete(tenure: T): void {
+    this.#held.delete(tenure)
+  }
+
+  /** Stops the timer and returns all tenures. The caller must end them. */
+  clear(): T[] {
+    const held = [...this.#held]
+    this.#held.clear()
+    this.#alarm?.cancel()
+    this.#alarmAtMs = Number.POSITIVE_INFINITY
+    return held
+  }
+
+  #setAlarm(atMs: number): void {
+    if (atMs >= this.#alarmAtMs) return
+    this.#alarm?.cancel()
+    this.#alarmAtMs = atMs
+    const inMs = Math.max(1, Math.ceil(atMs - this.clock.monotonic()))
+    // A tenure alone does not keep the process alive.
+    this.#alarm = after(this.clock, inMs, () => this.#visit(), { idle: true })
+  }
+
+  #visit(): void {
+    this.#alarmAtMs = Number.POSITIVE_INFINITY
+    for (const tenure of [...this.#held]) {
+      if (this.clock.monotonic() >= tenure.dueAtMs && tenure.isHeld()) tenure.onDue?.()
+      this.watch(tenure)
+    }
+  }
+}
