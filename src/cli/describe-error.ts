@@ -11,8 +11,8 @@ export interface DescribedError {
   readonly message: string
 }
 
-/** What did not answer was a server. */
-const UNAVAILABLE = ['STORE_UNAVAILABLE', 'LOCK_ENGINE_UNAVAILABLE']
+/** A server could not be used. */
+const UNAVAILABLE = ['STORE_UNAVAILABLE', 'LOCK_ENGINE_UNAVAILABLE', 'LOCK_ENGINE_UNUSABLE']
 
 /** Nothing was searched: 1 would say that a race was found. */
 const NOT_SEARCHED = ['RACE_BUSY', 'RACE_CLONE_FAILED', 'RACE_MODULE_UNLOADABLE']

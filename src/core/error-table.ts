@@ -279,6 +279,51 @@ const ownership = {
   },
 } as const satisfies Record<string, ErrorKind>
 
+const locks = {
+  LOCK_NOT_ACQUIRED: {
+    outcome: 'not-applied',
+    message: (d: { readonly name: string; readonly waitMs: number }) =>
+      `lock "${d.name}" was not free within ${d.waitMs} ms`,
+    cause: 'The lock was not free within `waitMs`. The caller has left the queue.',
+    remedy: 'Retry later, or wait longer.',
+  },
+  LOCK_QUEUE_FULL: {
+    outcome: 'not-applied',
+    message: (d: { readonly name: string; readonly entriesMax: number }) =>
+      `lock "${d.name}" has reached its limit of ${d.entriesMax} holders and waiters; spread the work over several names`,
+    cause: 'The lock has 1,000 holders and waiters.',
+    remedy: 'Spread the work over several names.',
+  },
+  LOCK_LOST: {
+    outcome: 'not-applied',
+    message: (d: { readonly name: string; readonly token: bigint; readonly reason: string }) =>
+      `lock "${d.name}" (token ${d.token}) is no longer held: ${d.reason}`,
+    cause:
+      'The lock was released, released by force, or not renewed in time. This is the reason of its `signal`.',
+    remedy: 'Stop the work that has not committed.',
+  },
+  LOCK_ENGINE_UNAVAILABLE: {
+    outcome: 'unknown',
+    message: (d: {
+      readonly action: 'acquire' | 'renew' | 'release' | 'show' | 'list'
+      readonly name?: string
+    }) =>
+      `could not ${d.action} ${d.name === undefined ? 'locks' : `lock "${d.name}"`}: the engine is unavailable`,
+    cause:
+      'The engine did not reply, or reported a temporary error. The outcome is `not-applied` if the call only reads, or if the request was withdrawn.',
+    remedy: 'Retry. If the outcome is `unknown`, the lock may remain held until its `ttlMs` has passed.',
+  },
+  LOCK_ENGINE_UNUSABLE: {
+    outcome: 'not-applied',
+    message: (d: { readonly engine: string; readonly reason: string; readonly remedy: string }) =>
+      `cannot use ${d.engine}: ${d.reason}; ${d.remedy}`,
+    cause:
+      'Redis, etcd or ZooKeeper reported an error that a retry cannot fix, such as a refused login or a missing permission. The outcome is `unknown` if the client was closed.',
+    remedy:
+      'Fix the cause before you retry. An entry that could not be removed expires with its lease or session.',
+  },
+} as const satisfies Record<string, ErrorKind>
+
 const messages = {
   MESSAGE_INVALID: {
     outcome: 'not-applied',
@@ -558,6 +603,7 @@ export const ERROR_SECTIONS = {
   Store: store,
   'Versioned updates': versions,
   'Leases, effects, fences': ownership,
+  Locks: locks,
   'Outbox, inbox, brokers': messages,
   Sagas: sagas,
   Thrift: thrift,
@@ -569,6 +615,7 @@ export const ERRORS = {
   ...store,
   ...versions,
   ...ownership,
+  ...locks,
   ...messages,
   ...sagas,
   ...thrift,

@@ -9,7 +9,7 @@
 import * as v from 'valibot'
 import { aborted } from '../core/abort.ts'
 import { asApplicationWork, asOwnWork } from '../core/channels.ts'
-import { isPermanent } from '../core/errors.ts'
+import { isHoldfastError, isPermanent } from '../core/errors.ts'
 import type { Log, Logger } from '../core/log.ts'
 import {
   abortSignal,
@@ -229,7 +229,7 @@ class Campaign implements Candidate {
       } catch (error) {
         if (stopping.aborted) return
         if (isPermanent(error)) throw error
-        if ((error as { code?: string }).code === 'LOCK_NOT_ACQUIRED') continue
+        if (isHoldfastError(error, 'LOCK_NOT_ACQUIRED')) continue
         pauseMs = campaign.failed(error)
       }
       await clock.sleep(pauseMs, stopping).catch(() => {})

@@ -2,22 +2,22 @@ import type { Clock } from '../core/clock.ts'
 
 export type LockMode = 'exclusive' | 'shared' | 'semaphore'
 
-/** One place in the queue of a lock: who asks for what. */
+/** A request for a place in the queue of a lock. */
 export interface LockRequest {
   readonly name: string
-  /** Unique per call of `acquire`, so that asking twice is asking once. */
+  /** Unique per call of `acquire`, so that a repeated request finds its own entry. */
   readonly holder: string
   readonly mode: LockMode
-  /** How many may hold at once: 1 for exclusive, the permits of a semaphore, `Infinity` for shared. */
+  /** The number of concurrent holders: 1 for exclusive, the permits of a semaphore, `Infinity` for shared. */
   readonly limit: number
   readonly ttlMs: number
 }
 
-/** What a holder has been given. */
+/** The terms under which a lock is held. */
 export interface Grant {
   /** Higher than the token of every holder before, for exclusive locks of one name. */
   readonly token: bigint
-  /** The time to live that the engine really gave. */
+  /** The time to live that the engine granted. */
   readonly ttlMs: number
   /** The holder's own deadline on `clock.monotonic()`: before it, the lease cannot have ended at the engine. */
   readonly validUntilMs: number
@@ -25,7 +25,7 @@ export interface Grant {
 
 export type LockAnswer =
   | ({ readonly kind: 'held' } & Grant)
-  /** In the queue. `lookInMs` is when an entry before this one may end by itself. */
+  /** In the queue. The caller repeats the request after `lookInMs` at the latest. */
   | { readonly kind: 'waiting'; readonly ahead: number; readonly lookInMs: number }
   /** Not free, and not in the queue since `wait` was false. */
   | { readonly kind: 'refused' }
@@ -36,9 +36,9 @@ export interface LockEntryInfo {
   readonly holder: string
   readonly mode: LockMode
   readonly token: bigint
-  /** Since it joined the queue; null where the engine does not know. */
+  /** The time since the entry joined the queue, or null if the engine does not know it. */
   readonly ageMs: number | null
-  /** What is left of its lease; null where the engine does not tell. */
+  /** The time until the entry expires, or null if the engine does not know it. */
   readonly leftMs: number | null
 }
 
@@ -49,34 +49,34 @@ export interface LockInfo {
 }
 
 /**
- * Where the queues of locks are kept. Made by `storeLocks`, `redisLocks`, `etcdLocks` or `zookeeperLocks`; `createLocks`
- * builds everything else on it.
+ * Stores the queues of locks: `storeLocks`, `redisLocks`, `etcdLocks` or `zookeeperLocks`. `createLocks` builds the rest.
  *
- * An entry of a queue holds when all entries before it have its mode and are fewer than its limit (src/lock/queue.ts).
- * Every call may be repeated. An error of any call leaves open whether it took effect, unless its `outcome` is
- * `not-applied` and its `code` says that waiting does not mend it.
+ * An entry holds the lock if all entries before it have its mode and are fewer than its limit (src/lock/queue.ts).
+ * Every call may be repeated. A call that throws may have taken effect.
  */
 export interface LockEngine {
   readonly name: string
   readonly clock: Clock
-  /** What `ttlMs` can be. Read when a lock is asked for, since it can depend on a session. */
+  /** Returns the range of `ttlMs`. It is read for each request, because it can depend on a session. */
   ttlBounds(): { readonly minMs: number; readonly maxMs: number }
-  /** Joins the queue, or looks again at the place this holder has, and keeps that place for another `ttlMs`. */
+  /** Joins the queue, or renews this holder's entry for another `ttlMs`. */
   ask(request: LockRequest, options: { readonly wait: boolean }): Promise<LockAnswer>
-  /** Gives the new deadline, or undefined when the entry is gone. Revives nothing. */
+  /** Returns the new deadline, or undefined if the entry has expired or was removed. */
   renew(request: LockRequest): Promise<{ readonly validUntilMs: number } | undefined>
-  /** Removes the entry, holding or waiting. True when it was still there. */
+  /** Removes the entry of a holder or waiter. Returns whether it existed. */
   release(request: Pick<LockRequest, 'name' | 'holder'>): Promise<boolean>
   /**
-   * Calls `wake` when asking again is worth it; with a grant where the engine handed the lock over by the same message.
-   * Registered in the turn of the first `ask`, ended by the function it gives. A wake-up may get lost: asking is the safety net.
+   * Calls `wake` if the lock may be free, with a grant if the engine has handed it over. Returns a function that stops this.
+   * It is called in the same tick as the first `ask`. A wake-up may be lost, so waiters also poll.
    */
   watch(request: LockRequest, wake: (grant?: Grant) => void): () => void
-  /** What is held or waited for, ascending by name. */
+  /** Returns the locks that have holders, sorted by name. */
   list(options: { readonly limit: number }): Promise<LockInfo[]>
   show(name: string): Promise<LockInfo | undefined>
-  /** Removes those who hold now, whoever they are, and gives what was there. */
+  /** Removes all current holders and returns the previous state of the lock. */
   expel(name: string): Promise<LockInfo | undefined>
-  /** Ends what the engine opened itself. */
+  /** Receives an error of another method. If a retry cannot fix it, returns an error with the remedy. */
+  diagnose?(error: unknown): Error | undefined
+  /** Closes the connections that the engine opened itself. */
   close(): Promise<void>
 }

@@ -8,31 +8,30 @@ export interface HeldLock extends AsyncDisposable {
   readonly token: bigint
   /** Unique per acquire: host, process and a number. */
   readonly holder: string
-  /** The time to live that the engine really gave. A killed holder's lock is free after it. */
+  /** The time to live that the engine granted. A killed holder's lock is free after it. */
   readonly ttlMs: number
   /**
-   * Fires, with a LockLostError, when the lock is lost or released, and in any case a tenth of the lease before it can
-   * have ended at the engine, judged by the monotonic clock. Timers of a process that was stopped fire late: what then
-   * refuses its writes is the guard (`fence`).
+   * Fires with LOCK_LOST if the lock is lost or released, and always a tenth of `ttlMs` before it can expire at the engine.
+   * Timers of a process that was paused fire late. Only `fence` refuses the writes of such a process.
    */
   readonly signal: AbortSignal
   /** The deadline on the monotonic clock up to which the lock is used; moves with each renewal. */
   readonly usableUntilMs: number
-  /** Looks at the clock: false from the deadline on, even if no timer has fired yet. */
+  /** Returns false after the deadline, even if no timer has fired yet. */
   isHeld(): boolean
   /**
-   * Releases the lock. True when it was still held, false when it had ended before. Calling it twice is fine.
-   * @throws LockEngineError, outcome `unknown`: the engine did not answer; the lock is free when its lease has ended
+   * Releases the lock and returns whether it was still held. Further calls return the same result.
+   * @throws LOCK_ENGINE_UNAVAILABLE, LOCK_ENGINE_UNUSABLE: the lock may remain held until it expires
    */
   release(): Promise<boolean>
 }
 
-/** Only one holder at a time, so its token orders the holders: what `fence` accepts. */
+/** Has one holder at a time, so its token orders the holders and `fence` accepts it. */
 export interface ExclusiveLock extends HeldLock, FencedLock {
   readonly mode: 'exclusive'
 }
 
-/** Held beside other readers. Its token orders nothing, and `fence` does not take it. */
+/** Held together with other readers. `fence` does not accept it. */
 export interface SharedLock extends HeldLock {
   readonly mode: 'shared'
 }

@@ -17,7 +17,6 @@ export type {
   LockMode,
   LockRequest,
 } from './engine.ts'
-export { LockEngineError, LockLostError, LockNotAcquiredError, LockQueueFullError } from './errors.ts'
 export type { ExclusiveLock, HeldLock, LockSet, SemaphorePermit, SharedLock } from './held-lock.ts'
 export {
   type AcquireLockOptions,

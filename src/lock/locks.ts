@@ -1,31 +1,30 @@
+import * as v from 'valibot'
 import { asOwnWork, channels } from '../core/channels.ts'
-import { isHoldfastError, type Outcome } from '../core/errors.ts'
-import { type Log, type Logger, toLog } from '../core/log.ts'
+import { type ErrorDetails, HoldfastError, isHoldfastError } from '../core/errors.ts'
+import type { Log, Logger } from '../core/log.ts'
 import {
-  type Check,
-  checkArguments,
-  checkOptions,
-  hasMethods,
-  isCount,
-  isDuration,
-  isDurationOrZero,
-  isName,
-  isObject,
-  optionsOf,
-  show,
-} from '../core/options.ts'
+  abortSignal,
+  count,
+  durationMs,
+  type EntriesOf,
+  log,
+  resolveOptions,
+  storedName,
+} from '../core/option-schemas.ts'
+import { type Check, checkArguments, hasMethods, isCount, isName, show } from '../core/options.ts'
 import { within } from '../core/timer.ts'
 import { uniqueOwner } from '../lease/owner.ts'
+import { Tenures } from '../lease/tenure.ts'
 import { isStore } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'
 import { CONTACT, type Contact } from './contact.ts'
-import type { LockEngine, LockInfo, LockMode, LockRequest } from './engine.ts'
-import { LockEngineError, LockNotAcquiredError } from './errors.ts'
+import type { LockEngine, LockInfo, LockRequest } from './engine.ts'
+import { lastingError } from './errors.ts'
 import type { ExclusiveLock, HeldLock, LockSet, SemaphorePermit, SharedLock } from './held-lock.ts'
-import { LockKeeper } from './keeper.ts'
+import type { LockKeeper } from './kept-lock.ts'
 import { toLockSet } from './lock-set.ts'
 import { storeLocks } from './store/store-engine.ts'
-import { type Taking, take } from './take.ts'
+import { take } from './take.ts'
 
 export interface LocksOptions {
   /** A label that the names of holders begin with. Two processes with the same label are different holders. Default: host and process id. */
@@ -34,40 +33,39 @@ export interface LocksOptions {
 }
 
 export interface TryAcquireOptions {
-  /** How long a killed holder keeps the lock. A living one renews it. Default 10 000. */
+  /** How long a killed holder keeps the lock. A running holder renews it. Default 10,000. */
   readonly ttlMs?: number
   readonly signal?: AbortSignal
 }
 
 export interface AcquireLockOptions extends TryAcquireOptions {
-  /** How long to wait for the lock, in the order of arrival. Default 30 000. */
+  /** How long to wait for the lock, in the order of arrival. Default 30,000. */
   readonly waitMs?: number
 }
 
 export interface SemaphoreOptions extends AcquireLockOptions {
-  /** How many may hold at once; the same number everywhere for one name. */
+  /** The number of concurrent holders. Use the same number everywhere for one name. */
   readonly permits: number
 }
 
 /**
- * Locks of many processes, under one engine.
+ * Locks that many processes share through one engine.
  *
- * Guarantee: as far as the engine's documentation goes, an exclusive lock has one holder at a time, and each holder a
- * higher token than those before. That alone does not stop a holder which was paused beyond its lease: `fence(tx, lock)`
- * in the transaction that writes does. First come, first served. A throw releases at once where the lock is held by
- * `await using`; a killed holder's lock is free within its `ttlMs`.
+ * Guarantee: within the limits of the engine, an exclusive lock has one holder at a time, and each holder has a higher token
+ * than the previous holders. Requests are served in the order of arrival. A killed holder's lock is free within its `ttlMs`.
+ * A holder that was paused beyond its lease is stopped only by `fence(tx, lock)` in the transaction that writes.
  */
 export interface Locks extends AsyncDisposable {
   readonly engine: LockEngine
   /**
-   * Waits for the exclusive lock. Several names are acquired in ascending order, so that no two can wait for each other.
-   * @throws LockNotAcquiredError, LockEngineError, CONFIG_INVALID; the signal's reason when it fired before anything was held
+   * Waits for the exclusive lock. Several names are acquired in ascending order, so that two callers cannot deadlock.
+   * @throws LOCK_NOT_ACQUIRED, LOCK_QUEUE_FULL, LOCK_ENGINE_UNAVAILABLE, LOCK_ENGINE_UNUSABLE, CONFIG_INVALID, the signal's reason
    */
   acquire(name: string, options?: AcquireLockOptions): Promise<ExclusiveLock>
   acquire(names: readonly string[], options?: AcquireLockOptions): Promise<LockSet>
-  /** The exclusive lock if it is free now and nobody waits for it. */
+  /** Returns the exclusive lock if it has no holder and no waiter. */
   tryAcquire(name: string, options?: TryAcquireOptions): Promise<ExclusiveLock | undefined>
-  /** Holds beside other shared holders; an exclusive request that waits goes before later shared ones. */
+  /** Waits for a lock that other readers may hold too. A waiting exclusive request goes before later shared requests. */
   acquireShared(name: string, options?: AcquireLockOptions): Promise<SharedLock>
   tryAcquireShared(name: string, options?: TryAcquireOptions): Promise<SharedLock | undefined>
   acquirePermit(name: string, options: SemaphoreOptions): Promise<SemaphorePermit>
@@ -76,27 +74,42 @@ export interface Locks extends AsyncDisposable {
     options: Omit<SemaphoreOptions, 'waitMs'>,
   ): Promise<SemaphorePermit | undefined>
   /**
-   * What is held or waited for by anyone, ascending by name; at most `limit`, 1 000 unless told. This, `show` and
+   * Returns the held locks of all processes, sorted by name: at most `limit` (default 1,000). `list`, `show` and
    * `forceRelease` take ten seconds at most.
-   * @throws LockEngineError
+   * @throws LOCK_ENGINE_UNAVAILABLE, LOCK_ENGINE_UNUSABLE
    */
   list(options?: { readonly limit?: number }): Promise<LockInfo[]>
   show(name: string): Promise<LockInfo | undefined>
   /**
-   * Takes the lock away from those who hold it. Their `signal` fires at the next renewal; until then only the guard stops them.
-   * @throws LockEngineError, outcome `unknown`
+   * Removes all current holders. Their `signal` fires at the next renewal. Until then only `fence` stops them.
+   * @throws LOCK_ENGINE_UNAVAILABLE with outcome `unknown`, LOCK_ENGINE_UNUSABLE
    */
   forceRelease(name: string): Promise<LockInfo | undefined>
-  /** Releases all that is held here and ends what the engine opened. */
+  /** Releases all locks of this object and closes the connections that the engine opened. */
   close(): Promise<void>
 }
 
+const Options = v.object({ owner: v.optional(storedName(100)), log } satisfies EntriesOf<LocksOptions>)
+const TryOptions = v.object({
+  ttlMs: v.optional(durationMs(), 10_000),
+  signal: v.optional(abortSignal),
+} satisfies EntriesOf<TryAcquireOptions>)
+const WaitOptions = v.object({
+  ...TryOptions.entries,
+  waitMs: v.optional(durationMs({ min: 0 }), 30_000),
+} satisfies EntriesOf<AcquireLockOptions>)
+const TryPermitOptions = v.object({ ...TryOptions.entries, permits: count(1, 1_000) })
+const PermitOptions = v.object({
+  ...WaitOptions.entries,
+  ...TryPermitOptions.entries,
+} satisfies EntriesOf<SemaphoreOptions>)
+const ListOptions = v.object({ limit: v.optional(count(1, 1_000_000), 1_000) })
+
 /** @throws CONFIG_INVALID */
 export function createLocks(engine: LockEngine | Store, options: LocksOptions = {}): Locks {
-  checkArguments('createLocks', isEngine(engine), isObject('options', options))
-  const { owner } = options
-  checkOptions('createLocks', options, ['owner', 'log'], [owner === undefined || isName('owner', owner, 100)])
-  return new LocksOn('ask' in engine ? engine : storeLocks(engine), uniqueOwner(owner), toLog(options.log))
+  checkArguments('createLocks', isEngine(engine))
+  const { owner, log } = resolveOptions('createLocks', Options, options)
+  return new LocksOn('ask' in engine ? engine : storeLocks(engine), uniqueOwner(owner), log)
 }
 
 function isEngine(engine: unknown): Check {
@@ -107,95 +120,81 @@ function isEngine(engine: unknown): Check {
   )
 }
 
-const DEFAULT_TTL_MS = 10_000
-const DEFAULT_WAIT_MS = 30_000
-/** The longest that `list`, `show` and `forceRelease` take. */
+/** The time limit of `list`, `show` and `forceRelease`. */
 const ADMINISTER_MS = 10_000
+
+type Kind = Pick<LockRequest, 'mode' | 'limit'>
+type Waiting = v.InferOutput<typeof WaitOptions>
+const EXCLUSIVE: Kind = { mode: 'exclusive', limit: 1 }
+const SHARED: Kind = { mode: 'shared', limit: Number.POSITIVE_INFINITY }
 
 class LocksOn implements Locks {
   readonly engine: LockEngine
   readonly #owner: string
   readonly #keeper: LockKeeper
-  readonly #taking: Taking
   #count = 0
 
   constructor(engine: LockEngine, owner: string, log: Log) {
     this.engine = engine
     this.#owner = owner
-    this.#keeper = new LockKeeper(engine, log)
-    this.#taking = { engine, keeper: this.#keeper, log }
+    this.#keeper = { engine, log, tenures: new Tenures(engine.clock) }
   }
 
   acquire(name: string, options?: AcquireLockOptions): Promise<ExclusiveLock>
   acquire(names: readonly string[], options?: AcquireLockOptions): Promise<LockSet>
-  acquire(
+  async acquire(
     name: string | readonly string[],
-    options: AcquireLockOptions = {},
+    given?: AcquireLockOptions & { readonly [CONTACT]?: Contact },
   ): Promise<ExclusiveLock | LockSet> {
-    return typeof name === 'object' && Array.isArray(name)
-      ? this.#acquireAll(name, options)
-      : (this.#acquire(name as string, 'exclusive', 1, options) as Promise<ExclusiveLock>)
+    const options = resolveOptions('locks.acquire', WaitOptions, given)
+    if (Array.isArray(name)) return this.#acquireAll(name, options)
+    return this.#acquire<ExclusiveLock>(name as string, EXCLUSIVE, options, given?.[CONTACT])
   }
 
-  async tryAcquire(name: string, options: TryAcquireOptions = {}): Promise<ExclusiveLock | undefined> {
-    return (await this.#try(name, 'exclusive', 1, options)) as ExclusiveLock | undefined
+  async tryAcquire(name: string, given?: TryAcquireOptions): Promise<ExclusiveLock | undefined> {
+    return this.#try(name, EXCLUSIVE, resolveOptions('locks.tryAcquire', TryOptions, given))
   }
 
-  async acquireShared(name: string, options: AcquireLockOptions = {}): Promise<SharedLock> {
-    return (await this.#acquire(name, 'shared', Number.POSITIVE_INFINITY, options)) as SharedLock
+  async acquireShared(name: string, given?: AcquireLockOptions): Promise<SharedLock> {
+    return this.#acquire(name, SHARED, resolveOptions('locks.acquireShared', WaitOptions, given))
   }
 
-  async tryAcquireShared(name: string, options: TryAcquireOptions = {}): Promise<SharedLock | undefined> {
-    return (await this.#try(name, 'shared', Number.POSITIVE_INFINITY, options)) as SharedLock | undefined
+  async tryAcquireShared(name: string, given?: TryAcquireOptions): Promise<SharedLock | undefined> {
+    return this.#try(name, SHARED, resolveOptions('locks.tryAcquireShared', TryOptions, given))
   }
 
-  async acquirePermit(name: string, options: SemaphoreOptions): Promise<SemaphorePermit> {
-    const { permits, ...rest } = optionsOf('acquirePermit', options)
-    checkOptions('acquirePermit', { permits }, ['permits'], [isCount('permits', permits, 1, 1_000)])
-    return (await this.#acquire(name, 'semaphore', permits, rest)) as SemaphorePermit
+  async acquirePermit(name: string, given: SemaphoreOptions): Promise<SemaphorePermit> {
+    const options = resolveOptions('locks.acquirePermit', PermitOptions, given)
+    return this.#acquire(name, { mode: 'semaphore', limit: options.permits }, options)
   }
 
   async tryAcquirePermit(
     name: string,
-    options: Omit<SemaphoreOptions, 'waitMs'>,
+    given: Omit<SemaphoreOptions, 'waitMs'>,
   ): Promise<SemaphorePermit | undefined> {
-    const { permits, ...rest } = optionsOf('tryAcquirePermit', options)
-    checkOptions('tryAcquirePermit', { permits }, ['permits'], [isCount('permits', permits, 1, 1_000)])
-    return (await this.#try(name, 'semaphore', permits, rest)) as SemaphorePermit | undefined
+    const options = resolveOptions('locks.tryAcquirePermit', TryPermitOptions, given)
+    return this.#try(name, { mode: 'semaphore', limit: options.permits }, options)
   }
 
-  async list(options: { readonly limit?: number } = {}): Promise<LockInfo[]> {
-    const { limit = 1_000 } = optionsOf('locks.list', options)
-    checkOptions('locks.list', options, ['limit'], [isCount('limit', limit, 1, 1_000_000)])
-    return this.#administer('listing', undefined, 'not-applied', this.engine.list({ limit }))
+  async list(given?: { readonly limit?: number }): Promise<LockInfo[]> {
+    return this.#administer(
+      { action: 'list' },
+      this.engine.list(resolveOptions('locks.list', ListOptions, given)),
+    )
   }
 
   async show(name: string): Promise<LockInfo | undefined> {
-    checkOptions('locks.show', {}, [], [isName('name', name)])
-    return this.#administer('showing', name, 'not-applied', this.engine.show(name))
+    checkArguments('locks.show', isName('name', name))
+    return this.#administer({ action: 'show', name }, this.engine.show(name))
   }
 
   async forceRelease(name: string): Promise<LockInfo | undefined> {
-    checkOptions('locks.forceRelease', {}, [], [isName('name', name)])
-    return this.#administer('releasing', name, 'unknown', this.engine.expel(name))
-  }
-
-  /** A question of those who operate: an answer in time, or an error of ours. */
-  async #administer<T>(
-    what: string,
-    name: string | undefined,
-    outcome: Outcome,
-    question: Promise<T>,
-  ): Promise<T> {
-    try {
-      return await within(this.engine.clock, ADMINISTER_MS, question)
-    } catch (cause) {
-      throw isHoldfastError(cause) ? cause : new LockEngineError(name, outcome, what, { cause })
-    }
+    checkArguments('locks.forceRelease', isName('name', name))
+    return this.#administer({ action: 'release', name }, this.engine.expel(name))
   }
 
   async close(): Promise<void> {
-    await Promise.all([...this.#keeper.held].map((holding) => holding[Symbol.asyncDispose]()))
+    await Promise.all(this.#keeper.tenures.clear().map((lock) => lock[Symbol.asyncDispose]()))
     await this.engine.close()
   }
 
@@ -203,22 +202,34 @@ class LocksOn implements Locks {
     return this.close()
   }
 
-  async #acquireAll(names: readonly string[], options: AcquireLockOptions): Promise<LockSet> {
+  async #administer<T>(details: ErrorDetails<'LOCK_ENGINE_UNAVAILABLE'>, reply: Promise<T>): Promise<T> {
+    try {
+      return await within(this.engine.clock, ADMINISTER_MS, reply)
+    } catch (cause) {
+      if (isHoldfastError(cause)) throw cause
+      const outcome = details.action === 'release' ? 'unknown' : 'not-applied'
+      throw (
+        lastingError(this.engine, cause) ??
+        new HoldfastError('LOCK_ENGINE_UNAVAILABLE', details, { cause, outcome })
+      )
+    }
+  }
+
+  async #acquireAll(names: readonly string[], options: Waiting): Promise<LockSet> {
     const { clock } = this.engine
-    const { waitMs = DEFAULT_WAIT_MS } = optionsOf('locks.acquire', options)
-    checkOptions('locks.acquire', options, ACQUIRE_OPTIONS, [
-      isCount('the number of names', names.length, 1, 100),
-      ...Array.from(names, (name) => isName('each name', name)), // from: map skips holes
+    checkArguments('locks.acquire', isCount('the number of names', names.length, 1, 100))
+    checkArguments(
+      'locks.acquire',
+      ...Array.from(names, (name) => isName('each name', name)), // `map` would skip holes.
       new Set(names).size === names.length || 'names must be without duplicates',
-      ...this.#checks(options),
-    ])
-    const endMs = clock.monotonic() + waitMs
+    )
+    const endMs = clock.monotonic() + options.waitMs
     const locks: ExclusiveLock[] = []
     try {
-      // One order everywhere, so that two that want the same names cannot wait for each other in a circle.
+      // All callers acquire in the same order, so that they cannot deadlock.
       for (const name of [...names].sort()) {
-        const leftMs = Math.max(0, endMs - clock.monotonic())
-        locks.push(await this.acquire(name, { ...options, waitMs: leftMs }))
+        const waitMs = Math.max(0, Math.ceil(endMs - clock.monotonic()))
+        locks.push(await this.#acquire(name, EXCLUSIVE, { ...options, waitMs }))
       }
     } catch (error) {
       await Promise.all(locks.map((lock) => lock[Symbol.asyncDispose]()))
@@ -227,34 +238,21 @@ class LocksOn implements Locks {
     return toLockSet(locks)
   }
 
-  async #acquire(
+  async #acquire<L extends HeldLock>(
     name: string,
-    mode: LockMode,
-    limit: number,
-    options: AcquireLockOptions & { readonly [CONTACT]?: Contact },
-  ): Promise<HeldLock> {
-    const { ttlMs = DEFAULT_TTL_MS, waitMs = DEFAULT_WAIT_MS, signal } = optionsOf('locks.acquire', options)
-    checkOptions('locks.acquire', options, ACQUIRE_OPTIONS, [isName('name', name), ...this.#checks(options)])
-    const request = this.#request(name, mode, limit, ttlMs)
-    const lock = await this.#take(request, waitMs, signal, options[CONTACT])
-    if (lock === undefined) throw new LockNotAcquiredError(name, waitMs)
-    return lock
+    kind: Kind,
+    { ttlMs, waitMs, signal }: Waiting,
+    contact?: Contact,
+  ): Promise<L> {
+    const lock = await this.#take(this.#request('locks.acquire', name, kind, ttlMs), waitMs, signal, contact)
+    if (lock === undefined) throw new HoldfastError('LOCK_NOT_ACQUIRED', { name, waitMs })
+    return lock as L
   }
 
-  async #try(
-    name: string,
-    mode: LockMode,
-    limit: number,
-    options: TryAcquireOptions,
-  ): Promise<HeldLock | undefined> {
-    const { ttlMs = DEFAULT_TTL_MS, signal } = optionsOf('locks.tryAcquire', options)
-    checkOptions(
-      'locks.tryAcquire',
-      options,
-      ['ttlMs', 'signal'],
-      [isName('name', name), ...this.#checks(options)],
-    )
-    return this.#take(this.#request(name, mode, limit, ttlMs), 0, signal)
+  #try<L extends HeldLock>(name: string, kind: Kind, { ttlMs, signal }: Omit<Waiting, 'waitMs'>) {
+    return this.#take(this.#request('locks.tryAcquire', name, kind, ttlMs), 0, signal) as Promise<
+      L | undefined
+    >
   }
 
   #take(
@@ -263,26 +261,22 @@ class LocksOn implements Locks {
     signal: AbortSignal | undefined,
     contact?: Contact,
   ): Promise<HeldLock | undefined> {
-    const run = () => asOwnWork(() => take(this.#taking, request, waitMs, signal, contact))
+    const run = () => asOwnWork(() => take(this.#keeper, request, waitMs, signal, contact))
     // A candidate waits for as long as another one leads, which is not contention.
     if (contact !== undefined) return run()
     const call = { name: request.name, mode: request.mode, engine: this.engine.name }
     return channels.lock.trace(call, run, (lock) => ({ acquired: lock !== undefined }))
   }
 
-  #checks({ ttlMs = DEFAULT_TTL_MS, waitMs = DEFAULT_WAIT_MS }: AcquireLockOptions): Check[] {
+  #request(subject: string, name: string, { mode, limit }: Kind, ttlMs: number): LockRequest {
     const { minMs, maxMs } = this.engine.ttlBounds()
-    return [
-      (isDuration('ttlMs', ttlMs) === true && ttlMs >= minMs && ttlMs <= maxMs) ||
-        `ttlMs must be from ${minMs} to ${maxMs} milliseconds with ${this.engine.name}, got ${show(ttlMs)}`,
-      isDurationOrZero('waitMs', waitMs),
-    ]
-  }
-
-  #request(name: string, mode: LockMode, limit: number, ttlMs: number): LockRequest {
+    checkArguments(
+      subject,
+      isName('name', name),
+      (ttlMs >= minMs && ttlMs <= maxMs) ||
+        `ttlMs must be from ${minMs} to ${maxMs} milliseconds with ${this.engine.name}, got ${ttlMs}`,
+    )
     this.#count += 1
     return { name, holder: `${this.#owner}/${this.#count}`, mode, limit, ttlMs: Math.floor(ttlMs) }
   }
 }
-
-const ACQUIRE_OPTIONS = ['ttlMs', 'waitMs', 'signal']

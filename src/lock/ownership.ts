@@ -1,24 +1,38 @@
+import * as v from 'valibot'
 import type { Logger } from '../core/log.ts'
-import { checkArguments, checkOptions, isCount, isFunction, isName, isObject } from '../core/options.ts'
+import {
+  abortSignal,
+  count,
+  durationMs,
+  type EntriesOf,
+  flag,
+  functionOf,
+  log,
+  resolveOptions,
+  storedName,
+} from '../core/option-schemas.ts'
+import { checkArguments } from '../core/options.ts'
 import type { FencedLock } from '../fence/fence.ts'
+import { leaseTtlMs } from '../lease/acquire.ts'
 import { type HeldLease, keepLeases, type LeaseKeeper } from '../lease/index.ts'
+import { leaseNames } from '../lease/keep-leases.ts'
 import { isStore } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'
 
 export interface OwnershipOptions {
-  /** What is shared out; processes with the same name share it. */
+  /** Processes with the same name divide the keys among themselves. */
   readonly name: string
-  /** The keys to share out, at most 4 096, the same in every process; or `partitions`, a number, for the keys 0, 1, 2, … */
+  /** At most 4,096 keys, the same in every process. Alternatively, `partitions` creates the keys 0, 1, 2, … */
   readonly keys?: readonly string[]
   readonly partitions?: number
-  /** Told of each key gained. Start working; do not wait for the work. */
+  /** Called for each gained key. Start the work here, but do not wait for its end. */
   readonly onGained: (owned: Owned) => void
-  /** Asked before a key is given to another process: take no new work, and fulfil when what is in hand is done. */
+  /** Called before a key moves to another process. Accept no new work, and resolve when the work in flight has ended. */
   readonly onDrain?: (owned: Owned) => void | Promise<void>
   readonly onLost?: (owned: Owned) => void
-  /** Default 10 000. A killed owner's keys are taken over within it and one look. */
+  /** Default 10,000. A killed owner's keys are taken over within this time and one poll. */
   readonly ttlMs?: number
-  /** Bound of `onDrain`. Default 5 000. */
+  /** Limit of `onDrain`. Default 5,000. */
   readonly drainMs?: number
   readonly autostart?: boolean
   readonly log?: Logger
@@ -28,7 +42,7 @@ export interface OwnershipOptions {
 /** A key that this process owns. `fence(tx, owned)` presents its epoch where a write lands. */
 export interface Owned extends FencedLock {
   readonly key: string
-  /** The epoch as the token: raised by whoever takes over. */
+  /** The epoch of the lease. Each takeover raises it. */
   readonly token: bigint
   /** Fires before the lease can have ended at the store, and when the key is given up. */
   readonly signal: AbortSignal
@@ -36,7 +50,7 @@ export interface Owned extends FencedLock {
 }
 
 export interface Ownership extends Omit<LeaseKeeper, 'held'> {
-  /** What is owned at this moment. */
+  /** The keys that this process owns now. */
   readonly owned: readonly Owned[]
 }
 
@@ -48,16 +62,12 @@ export interface Ownership extends Omit<LeaseKeeper, 'held'> {
  * once the newer one has written. Migrate `leaseTables`.
  */
 export function ownership(store: Store, options: OwnershipOptions): Ownership {
-  checkArguments('ownership', isStore(store), isObject('options', options))
-  const { name, keys, partitions, onGained, onDrain, onLost, ...rest } = options
-  checkOptions('ownership', options, OPTION_NAMES, [
-    isName('name', name, 150),
-    (keys === undefined) !== (partitions === undefined) || 'give either keys or partitions',
-    partitions === undefined || isCount('partitions', partitions, 1, 4_096),
-    isFunction('onGained', onGained),
-    onDrain === undefined || isFunction('onDrain', onDrain),
-    onLost === undefined || isFunction('onLost', onLost),
-  ])
+  checkArguments('ownership', isStore(store))
+  const { name, keys, partitions, onGained, onDrain, onLost, ...rest } = resolveOptions(
+    'ownership',
+    Options,
+    options,
+  )
   const owned = new WeakMap<HeldLease, Owned>()
   const toOwned = (held: HeldLease): Owned => {
     const known = owned.get(held)
@@ -76,6 +86,7 @@ export function ownership(store: Store, options: OwnershipOptions): Ownership {
   }
   const keeper = keepLeases(store, {
     ...rest,
+    log: options.log,
     scope: `ownership/${name}`,
     names: keys ?? Array.from({ length: partitions ?? 0 }, (_, i) => `${i}`),
     onGained: (held) => onGained(toOwned(held)),
@@ -96,16 +107,24 @@ export function ownership(store: Store, options: OwnershipOptions): Ownership {
   }
 }
 
-const OPTION_NAMES = [
-  'name',
-  'keys',
-  'partitions',
-  'onGained',
-  'onDrain',
-  'onLost',
-  'ttlMs',
-  'drainMs',
-  'autostart',
-  'log',
-  'signal',
-]
+const callback = functionOf<(owned: Owned) => void | Promise<void>>()
+
+const Options = v.pipe(
+  v.object({
+    name: storedName(150),
+    keys: v.optional(leaseNames),
+    partitions: v.optional(count(1, 4_096)),
+    onGained: callback,
+    onDrain: v.optional(callback),
+    onLost: v.optional(callback),
+    ttlMs: v.optional(leaseTtlMs),
+    drainMs: v.optional(durationMs({ min: 0 })),
+    autostart: v.optional(flag),
+    log,
+    signal: v.optional(abortSignal),
+  } satisfies EntriesOf<OwnershipOptions>),
+  v.check(
+    ({ keys, partitions }) => (keys === undefined) !== (partitions === undefined),
+    'give either keys or partitions',
+  ),
+)

@@ -1,42 +1,34 @@
 import { orAbort, throwIfAborted } from '../core/abort.ts'
 import { backoffMs } from '../core/backoff.ts'
 import { Bell } from '../core/bell.ts'
-import { isHoldfastError, isPermanent } from '../core/errors.ts'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
-import type { Log } from '../core/log.ts'
 import { within } from '../core/timer.ts'
 import type { Contact } from './contact.ts'
-import type { Grant, LockAnswer, LockEngine, LockRequest } from './engine.ts'
-import { LockQueueFullError } from './errors.ts'
+import type { Grant, LockAnswer, LockRequest } from './engine.ts'
+import { lastingError } from './errors.ts'
 import type { HeldLock } from './held-lock.ts'
-import type { LockKeeper } from './keeper.ts'
+import { KeptLock, type LockKeeper } from './kept-lock.ts'
 import { ANSWER_MS, withdraw } from './withdraw.ts'
 
-/** With what a lock is taken. */
-export interface Taking {
-  readonly engine: LockEngine
-  /** Who renews it from then on. */
-  readonly keeper: LockKeeper
-  readonly log: Log
-}
-
-/** A wait that is nearly over still hears an answer that takes no longer than this. */
+/** A request has this long for its reply, even if `waitMs` ends sooner. */
 const ANSWER_LEAST_MS = 1_000
 
 /**
- * Asks until the lock is held or the time is over: when the engine wakes us, and when an entry before ours may have ended.
+ * Requests the lock until it is held or `waitMs` has passed: after each wake-up, and when an earlier entry may have expired.
  *
- * Undefined when the lock was not free in time; nothing is then left at the engine. With `waitMs` 0 it asks once.
- * @throws LockEngineError, LockQueueFullError, the signal's reason
+ * Returns undefined if the lock was not free in time. No entry is then left at the engine. With `waitMs` 0 it sends one request.
+ * @throws LOCK_ENGINE_UNAVAILABLE, LOCK_QUEUE_FULL, errors that a retry cannot fix, the signal's reason
  */
 export async function take(
-  { engine, keeper, log }: Taking,
+  keeper: LockKeeper,
   request: LockRequest,
   waitMs: number,
   signal: AbortSignal | undefined,
   contact?: Contact,
 ): Promise<HeldLock | undefined> {
   throwIfAborted(signal)
+  const { engine, log, tenures } = keeper
   const { clock } = engine
   const how = { wait: waitMs > 0 }
   const endMs = clock.monotonic() + waitMs
@@ -57,7 +49,7 @@ export async function take(
         } else {
           const leftMs = how.wait ? Math.max(endMs - clock.monotonic(), ANSWER_LEAST_MS) : ANSWER_MS
           asking = engine.ask(request, how)
-          // While the question is on its way: no answer to it is heard before this turn ends.
+          // No wake-up is missed, because the reply cannot arrive within this tick.
           if (how.wait) {
             unwatch ??= engine.watch(request, (grant) => {
               handed = grant ?? handed
@@ -74,23 +66,19 @@ export async function take(
         if (paused !== undefined) await paused
         if (answer.kind === 'held') {
           if (signal?.aborted) break
-          const holding = keeper.keep(request, answer, contact)
-          if (holding.isHeld()) return holding
-          pauseMs = 0 // granted so long ago that it is over again: ask anew
+          const lock = new KeptLock(keeper, request, answer, contact)
+          if (tenures.watch(lock)) return lock
+          pauseMs = 0 // The grant arrived after its deadline.
         } else if (answer.kind === 'refused') return undefined
-        else if (answer.kind === 'full') throw new LockQueueFullError(request.name, answer.entriesMax)
+        else if (answer.kind === 'full')
+          throw new HoldfastError('LOCK_QUEUE_FULL', { name: request.name, entriesMax: answer.entriesMax })
         // Asking again also keeps the place in the queue.
         else pauseMs = Math.max(1, Math.min(answer.lookInMs, request.ttlMs / 3))
       } catch (error) {
         if (signal?.aborted) break
-        // The caller waits, so it learns immediately that the tables do not exist.
-        if (
-          isPermanent(error) ||
-          isHoldfastError(error, 'SCHEMA_REVISION') ||
-          error instanceof LockQueueFullError
-        )
-          throw error
+        if (isHoldfastError(error, 'LOCK_QUEUE_FULL')) throw error
         failure = error
+        if (lastingError(engine, error) !== undefined) break
         failures += 1
         pauseMs = backoffMs(failures, { baseMs: 20, capMs: request.ttlMs / 4 }, clock)
         if (contact !== undefined) contact.failed(error)

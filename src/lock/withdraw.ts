@@ -1,44 +1,46 @@
 import { backoffMs } from '../core/backoff.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { within } from '../core/timer.ts'
 import type { LockEngine, LockRequest } from './engine.ts'
-import { LockEngineError } from './errors.ts'
+import { lastingError } from './errors.ts'
 
-/** The longest that one question to the engine may take. */
+/** The time limit of one request to the engine. */
 export const ANSWER_MS = 5_000
-/** How long a failed `acquire` tries to take back what it may have left at the engine, before it says `unknown`. */
+/** How long a failed `acquire` waits for the removal of its entry before it reports the outcome `unknown`. */
 const WITHDRAW_MS = 2_000
 
-/** How an `acquire` came to its end. */
+/** The state in which an `acquire` ended. */
 export interface Ending {
-  /** What its last question failed with. */
+  /** The error of its last request. */
   readonly failure: unknown
-  /** The question that is still under way. */
+  /** The request that may still be in flight. */
   readonly asking: Promise<unknown> | undefined
   readonly signal: AbortSignal | undefined
 }
 
 /**
- * Takes back whatever may stand at the engine under this holder, and says what is known.
- *
- * Undefined when nothing is left there and nothing had failed: the time was over.
- * @throws the signal's reason; LockEngineError, outcome `not-applied` when all was taken back, else `unknown`
+ * Removes the entry of an `acquire` that did not get the lock. Returns undefined if only the time had run out.
+ * @throws the signal's reason; an error that a retry cannot fix; LOCK_ENGINE_UNAVAILABLE, `not-applied` if the entry is gone
  */
 export async function withdraw(engine: LockEngine, request: LockRequest, ending: Ending): Promise<undefined> {
   const { failure, asking, signal } = ending
   const cause = signal?.aborted ? signal.reason : failure
+  const details = { action: 'acquire', name: request.name } as const
+  const lasting = failure === undefined ? undefined : lastingError(engine, failure)
   try {
     await within(engine.clock, WITHDRAW_MS, remove(engine, request, asking))
-  } catch {
-    throw new LockEngineError(request.name, 'unknown', 'acquiring', { cause })
+  } catch (error) {
+    throw lasting ?? new HoldfastError('LOCK_ENGINE_UNAVAILABLE', details, { cause: cause ?? error })
   }
   if (signal?.aborted) throw signal.reason
-  if (failure !== undefined) throw new LockEngineError(request.name, 'not-applied', 'acquiring', { cause })
+  if (failure !== undefined)
+    throw lasting ?? new HoldfastError('LOCK_ENGINE_UNAVAILABLE', details, { cause, outcome: 'not-applied' })
   return undefined
 }
 
 /**
- * Tries until the entry would have ended by itself, also when nobody waits for it any more. A question that is still under
- * way may reach the engine after the first removal, so what it left is removed when it is over.
+ * Retries until the entry would have expired, even after the caller has stopped waiting. A request in flight may reach the
+ * engine after the first removal, so the removal is repeated when that request has ended.
  */
 async function remove(
   engine: LockEngine,
@@ -55,7 +57,7 @@ async function remove(
       await within(clock, request.ttlMs, open).catch(() => {})
       open = undefined
     } catch (error) {
-      if (clock.monotonic() >= endMs) throw error
+      if (clock.monotonic() >= endMs || lastingError(engine, error) !== undefined) throw error
       await clock.sleep(backoffMs(failures, { baseMs: 20, capMs: 1_000 }, clock))
     }
   }

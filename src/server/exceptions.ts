@@ -24,6 +24,7 @@ const TEMPORARY: ReadonlySet<string> = new Set([
   'COMMIT_UNKNOWN',
   'SCHEMA_REVISION',
   'LOCK_ENGINE_UNAVAILABLE',
+  'LOCK_ENGINE_UNUSABLE',
 ])
 
 /** Returns the declared exception that a client receives for an error. */

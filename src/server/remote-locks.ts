@@ -14,18 +14,11 @@
 import { createHash, randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'
 import { Bell } from '../core/bell.ts'
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { checkArguments, isCount, isName } from '../core/options.ts'
 import { within } from '../core/timer.ts'
-import {
-  type Grant,
-  type LockEngine,
-  LockEngineError,
-  LockLostError,
-  LockNotAcquiredError,
-  LockQueueFullError,
-  type LockRequest,
-} from '../lock/index.ts'
+import { lastingError } from '../lock/errors.ts'
+import type { Grant, LockEngine, LockRequest } from '../lock/index.ts'
 import type { ValueOf } from '../thrift/binary.ts'
 import type { acquireLock, WireLock } from '../thrift/idl.ts'
 import { DURATION_MAX_MS } from './options.ts'
@@ -83,8 +76,13 @@ export class RemoteLocks {
     const request = this.#requestOf(lock, ownerOf(lock))
     const entry = this.#entries.get(request.holder)
     if (entry !== undefined) entry.sweepAtMs = Math.max(entry.sweepAtMs, receivedAtMs + request.ttlMs)
-    const renewed = await this.#engine.renew(request).catch(failed('renewing', request))
-    if (renewed === undefined) throw new LockLostError(lock, 'it has expired or was released')
+    const renewed = await this.#engine.renew(request).catch(failed(this.#engine, 'renew', request))
+    if (renewed === undefined)
+      throw new HoldfastError('LOCK_LOST', {
+        name: lock.name,
+        token: lock.token,
+        reason: 'it has expired or was released',
+      })
     return Math.min(request.ttlMs, Math.floor(renewed.validUntilMs - receivedAtMs))
   }
 
@@ -117,12 +115,16 @@ export class RemoteLocks {
     const unwatch = wait ? this.#engine.watch(request, () => bell.ring()) : undefined
     try {
       for (;;) {
-        const answer = await this.#engine.ask(request, { wait }).catch(failed('acquiring', request))
+        const answer = await this.#engine
+          .ask(request, { wait })
+          .catch(failed(this.#engine, 'acquire', request))
         throwIfAborted(signal)
         if (answer.kind === 'held') return answer
-        if (answer.kind === 'full') throw new LockQueueFullError(request.name, answer.entriesMax)
+        if (answer.kind === 'full')
+          throw new HoldfastError('LOCK_QUEUE_FULL', { name: request.name, entriesMax: answer.entriesMax })
         const leftMs = endMs - this.#nowMs()
-        if (answer.kind === 'refused' || leftMs <= 0) throw new LockNotAcquiredError(request.name, waitMs)
+        if (answer.kind === 'refused' || leftMs <= 0)
+          throw new HoldfastError('LOCK_NOT_ACQUIRED', { name: request.name, waitMs })
         // Asking again also keeps the place in the queue.
         await bell.wait(Math.min(answer.lookInMs, request.ttlMs / 3, leftMs), signal)
         throwIfAborted(signal)
@@ -133,7 +135,7 @@ export class RemoteLocks {
   }
 
   async #remove(request: LockRequest): Promise<boolean> {
-    const wasThere = await this.#engine.release(request).catch(failed('releasing', request))
+    const wasThere = await this.#engine.release(request).catch(failed(this.#engine, 'release', request))
     this.#entries.delete(request.holder)
     return wasThere
   }
@@ -163,9 +165,14 @@ function ownerOf({ holder }: WireLock): string {
   return holder.split('/', 1).join('')
 }
 
-function failed(what: string, { name }: LockRequest): (cause: unknown) => never {
+function failed(
+  engine: LockEngine,
+  action: 'acquire' | 'renew' | 'release',
+  { name }: LockRequest,
+): (cause: unknown) => never {
   return (cause) => {
-    if (isHoldfastError(cause, 'CONFIG_INVALID') || isHoldfastError(cause, 'SCHEMA_REVISION')) throw cause
-    throw new LockEngineError(name, 'unknown', what, { cause })
+    throw (
+      lastingError(engine, cause) ?? new HoldfastError('LOCK_ENGINE_UNAVAILABLE', { action, name }, { cause })
+    )
   }
 }

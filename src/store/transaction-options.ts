@@ -22,6 +22,8 @@ export interface Limits {
 export const DEFAULTS: TransactionOptions = {}
 export const READ_ONLY: TransactionOptions = { readOnly: true }
 const DEFAULT_LIMITS: Limits = { timeoutMs: 30_000, retries: 10 }
+/** For Holdfast's own short statements that end a wait. */
+export const URGENT = { urgent: true, timeoutMs: 10_000, retries: DEFAULT_LIMITS.retries } as const
 
 const LEVELS = ['read-committed', 'repeatable-read', 'serializable'] as const
 export const isolation = oneOf(...LEVELS)
@@ -50,5 +52,6 @@ const Options = v.pipe(
 /** @throws CONFIG_INVALID with all problems */
 export function resolveTransactionOptions(given: TransactionOptions): Limits {
   if (given === DEFAULTS || given === READ_ONLY) return DEFAULT_LIMITS
+  if (given === URGENT) return URGENT
   return resolveOptions('transaction', Options, given)
 }

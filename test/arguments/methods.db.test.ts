@@ -258,7 +258,14 @@ const SUBJECTS: readonly Subject[] = [
   {
     name: 'lock',
     open: () => createLocks(store).acquire('held'),
-    rows: { ...LOCK_ROWS, end: INSIDE, failed: INSIDE, renewed: INSIDE },
+    rows: {
+      ...LOCK_ROWS,
+      end: INSIDE,
+      renewed: INSIDE,
+      renewalFailed: INSIDE,
+      onDue: INSIDE,
+      lostError: INSIDE,
+    },
   },
   { name: 'lock set', open: () => createLocks(store).acquire(['one', 'two']), rows: LOCK_ROWS },
   {

@@ -1,9 +1,9 @@
+import { HoldfastError } from 'holdfast'
 import { describe, expect, it } from 'vitest'
 import { parseAge, printAge } from '../../src/cli/age.ts'
 import { commands } from '../../src/cli/commands.ts'
 import { describeError } from '../../src/cli/describe-error.ts'
 import { parse } from '../../src/cli/parse.ts'
-import { LockEngineError } from '../../src/lock/index.ts'
 import { holdfast } from './run.ts'
 
 describe('the command line', () => {
@@ -159,7 +159,7 @@ describe('ages', () => {
 
 it('an address that cannot be read is called that of PostgreSQL only where the store failed', () => {
   const cause = Object.assign(new TypeError('Invalid URL'), { code: 'ERR_INVALID_URL' })
-  const described = describeError(new LockEngineError(undefined, 'not-applied', 'listing', { cause }))
+  const described = describeError(new HoldfastError('LOCK_ENGINE_UNAVAILABLE', { action: 'list' }, { cause }))
   expect(described).toMatchObject({
     code: 'LOCK_ENGINE_UNAVAILABLE',
     message: expect.stringContaining('Invalid URL'),

@@ -29,7 +29,7 @@ export class ModelLock {
     return { answered: 'held', token: this.#entries[index]?.token }
   }
 
-  /** An entry that has ended is there until somebody asks. */
+  /** An expired entry stays until the next request or renewal. */
   release({ holder }: LockRequest): boolean {
     const before = this.#entries.length
     this.#entries = this.#entries.filter((entry) => entry.holder !== holder)
@@ -37,7 +37,8 @@ export class ModelLock {
   }
 
   renew({ holder, ttlMs }: LockRequest): boolean {
-    const mine = this.running().find((entry) => entry.holder === holder)
+    this.#entries = this.running()
+    const mine = this.#entries.find((entry) => entry.holder === holder)
     if (mine !== undefined) mine.leftMs = ttlMs
     return mine !== undefined
   }

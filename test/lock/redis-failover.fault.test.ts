@@ -32,7 +32,7 @@ describeWith(server, 'Redis with a replica', () => {
         const { host, port } = primary.options
         await replica.replicaof(host as string, port as number)
         await until(async () => (await replica.info('replication')).includes('master_link_status:up'))
-        await until(async () => (await replica.get('holdfast:token')) !== null)
+        await until(async () => (await replica.get('{holdfast}:token')) !== null)
 
         // The replica no longer follows, as when the network between them fails a moment before the primary does.
         await replica.replicaof('NO', 'ONE')

@@ -3,7 +3,7 @@
  * locked, and PostgreSQL lets them in as they came: each pair runs in both orders.
  */
 import { randomUUID } from 'node:crypto'
-import type { Store } from 'holdfast'
+import { type Sql, type Store, sql } from 'holdfast'
 import { type LockEngine, type LockRequest, storeLocks } from 'holdfast/lock'
 import { postgres } from 'holdfast/postgres'
 import pg from 'pg'
@@ -11,7 +11,7 @@ import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import type { StoreAt } from '../support/store-at.ts'
 import { freshStore } from '../support/stores.ts'
 import { until } from '../support/wait.ts'
-import { AHEAD, lockAhead, passTime, request, type StoredLock, storedLock, TTL_MS } from './stored-lock.ts'
+import { lockAhead, passTime, request, storedHolders, TTL_MS } from './stored-lock.ts'
 
 let opened: StoreAt
 let other: pg.Pool
@@ -19,6 +19,7 @@ let store: Store
 let a: LockEngine
 let b: LockEngine
 let name: string
+const tokens = new Set<bigint>()
 beforeAll(async () => {
   opened = await freshStore('postgres')
   other = new pg.Pool({ connectionString: opened.at })
@@ -32,6 +33,7 @@ afterAll(async () => {
 beforeEach(async () => {
   a = storeLocks(store)
   b = storeLocks(postgres(other))
+  tokens.clear()
   name = await lockAhead(store)
 })
 
@@ -65,9 +67,12 @@ async function inOrder(first: Call, second: Call): Promise<[unknown, unknown]> {
 }
 
 const join = { wait: true }
+/** Returns the kind of the reply. A grant also has the rank of its token among those of this test. */
 const take = async (engine: LockEngine, asked: LockRequest): Promise<string> => {
   const answer = await engine.ask(asked, join)
-  return answer.kind === 'held' ? `held ${answer.token - AHEAD}` : answer.kind
+  if (answer.kind !== 'held') return answer.kind
+  tokens.add(answer.token)
+  return `held ${[...tokens].filter((token) => token <= answer.token).length}`
 }
 
 interface Meeting {
@@ -76,12 +81,10 @@ interface Meeting {
   /** Brings the lock to where they meet; the answer of the one who has it by then. */
   readonly before: (mine: LockRequest) => Promise<unknown>
   /** Answers and row, with `mine` and `theirs` for the holders: what was asked first, and then the other. */
-  readonly first: readonly [unknown, string, Omit<StoredLock, 'token'>]
-  readonly second: readonly [unknown, string, Omit<StoredLock, 'token'>]
+  readonly first: readonly [unknown, string, readonly string[]]
+  readonly second: readonly [unknown, string, readonly string[]]
 }
 
-const columns = (...holders: string[]) => ({ place: 'columns', holders }) as const
-const document = (...holders: string[]) => ({ place: 'document', holders }) as const
 const hold = (mine: LockRequest) => take(a, mine)
 const free = async (mine: LockRequest) => {
   await take(a, mine)
@@ -92,8 +95,8 @@ const meetings: Record<string, Meeting> = {
   'another one, for a free lock': {
     before: free,
     what: (mine) => take(a, mine),
-    first: ['held 2', 'waiting', document('mine', 'theirs')],
-    second: ['waiting', 'held 2', document('theirs', 'mine')],
+    first: ['held 2', 'waiting', ['mine', 'theirs']],
+    second: ['waiting', 'held 2', ['theirs', 'mine']],
   },
   'another one, for a lock whose lease has ended': {
     before: async () => {
@@ -101,32 +104,32 @@ const meetings: Record<string, Meeting> = {
       await passTime(store, TTL_MS + 1)
     },
     what: (mine) => take(a, mine),
-    first: ['held 2', 'waiting', document('mine', 'theirs')],
-    second: ['waiting', 'held 2', document('theirs', 'mine')],
+    first: ['held 2', 'waiting', ['mine', 'theirs']],
+    second: ['waiting', 'held 2', ['theirs', 'mine']],
   },
   'the release by its only holder': {
     before: hold,
     what: (mine) => a.release(mine),
-    first: [true, 'held 2', columns('theirs')],
-    second: [true, 'waiting', document('theirs')],
+    first: [true, 'held 2', ['theirs']],
+    second: [true, 'waiting', ['theirs']],
   },
   'the renewal by its only holder': {
     before: hold,
     what: async (mine) => (await a.renew(mine)) !== undefined,
-    first: [true, 'waiting', document('mine', 'theirs')],
-    second: [true, 'waiting', document('mine', 'theirs')],
+    first: [true, 'waiting', ['mine', 'theirs']],
+    second: [true, 'waiting', ['mine', 'theirs']],
   },
   'the question of its only holder that is asked again': {
     before: hold,
     what: (mine) => take(a, mine),
-    first: ['held 1', 'waiting', document('mine', 'theirs')],
-    second: ['held 1', 'waiting', document('mine', 'theirs')],
+    first: ['held 1', 'waiting', ['mine', 'theirs']],
+    second: ['held 1', 'waiting', ['mine', 'theirs']],
   },
   'a release by force': {
     before: hold,
     what: async () => (await a.expel(name)) !== undefined,
-    first: [true, 'held 2', columns('theirs')],
-    second: [true, 'waiting', document('theirs')],
+    first: [true, 'held 2', ['theirs']],
+    second: [true, 'waiting', ['theirs']],
   },
 }
 
@@ -138,16 +141,14 @@ describe.each(Object.entries(meetings))('a second request meets %s', (_, { befor
     const two = () => take(b, theirs)
     const after = order === 'comes after it'
     const answers = after ? await inOrder(one, two) : (await inOrder(two, one)).reverse()
-    const { place, holders } = await storedLock(store, name)
+    const holders = await storedHolders(store, name)
     const names = { [mine.holder]: 'mine', [theirs.holder]: 'theirs' }
-    expect([...answers, { place, holders: holders.map((holder) => names[holder] ?? holder) }]).toEqual(
-      after ? first : second,
-    )
+    expect([...answers, holders.map((holder) => names[holder] ?? holder)]).toEqual(after ? first : second)
     // Whoever is left has the lock, or gets it: nobody was lost.
     if (holders.includes(mine.holder)) await a.release(mine)
     expect(await take(b, theirs)).toMatch(/^held/)
     expect(await b.release(theirs)).toBe(true)
-    expect(await storedLock(store, name)).toMatchObject(columns())
+    expect(await storedHolders(store, name)).toEqual([])
   })
 })
 
@@ -157,7 +158,26 @@ it('of two that take a new name at once, one has it and the other waits', async 
   const answers = await Promise.all([take(a, mine), take(b, theirs)])
   const info = await a.show(name)
   const [held, waiting] = [info?.holders[0]?.token as bigint, info?.waiters[0]?.token]
-  expect(answers.sort()).toEqual([`held ${held - AHEAD}`, 'waiting'])
+  expect(answers.sort()).toEqual(['held 1', 'waiting'])
   expect(waiting).toBeGreaterThan(held)
-  expect(await storedLock(store, name)).toMatchObject({ place: 'document', token: waiting })
+  expect(await storedHolders(store, name)).toHaveLength(2)
+})
+
+it.each(['ask', 'renew'] as const)('%s reads the clock after its wait for the row', async (method) => {
+  const [mine, theirs] = [request(name), request(name)]
+  await take(a, mine)
+  await take(b, theirs)
+  const changed = async (statement: Sql) =>
+    Number((await store.query<{ changed_ms: string }>(statement))[0]?.changed_ms)
+  // The first statement reads the clock 50 ms after both have stopped waiting for the blocker.
+  const slowNow = sql`(select ${store.dialect.nowMs} from pg_sleep(0.05) where l.name is not null)`
+  const [firstMs] = await inOrder(
+    () =>
+      changed(sql`insert into holdfast_lock as l values (${name}, 0, '[]', 0)
+      on conflict (name) do update set changed_ms = ${slowNow} returning changed_ms`),
+    () => b[method](theirs, join),
+  )
+  expect(
+    await changed(sql`select changed_ms from holdfast_lock where name = ${name}`),
+  ).toBeGreaterThanOrEqual(firstMs as number)
 })

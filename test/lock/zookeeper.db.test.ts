@@ -1,5 +1,5 @@
 import { connect, createServer, type Socket } from 'node:net'
-import { createLocks, LockEngineError } from 'holdfast/lock'
+import { createLocks } from 'holdfast/lock'
 import { describeLockContract } from 'holdfast/testing'
 import { zookeeperLocks } from 'holdfast/zookeeper'
 import zookeeper from 'node-zookeeper-client'
@@ -71,7 +71,7 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
     const closed = locks.close()
     greeting?.()
     await closed
-    expect(await asking).toBeInstanceOf(LockEngineError)
+    expect(await asking).toMatchObject({ code: 'LOCK_ENGINE_UNUSABLE', outcome: 'unknown' })
     await until(async () => proxy.connections() === 0, { what: 'the end of the connections' })
   })
 

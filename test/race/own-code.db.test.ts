@@ -42,9 +42,8 @@ const SETUP = `delete from account; delete from payment; delete from keyless; de
   delete from holdfast_outbox_later; delete from holdfast_outbox_parked; delete from holdfast_outbox_lane;
   insert into account values ('a', 100, 1); insert into resource values (1, 0);
   insert into holdfast_lease (scope, name, owner, epoch, until_ms) values ('s', 'job', 'before', 1, 0), ('s', 'other', 'before', 1, 0);
-  insert into holdfast_lock (name, token, entries, changed_ms, until_ms) values ('job', ${AHEAD}, '[]', 0, 0);
-  insert into holdfast_lock (name, token, entries, changed_ms, until_ms, holder, mode, holders_max)
-    values ('held', 1, '[]', 0, 9000000000000, 'cam', 'exclusive', 1);
+  insert into holdfast_lock (name, token, entries, changed_ms) values ('job', ${AHEAD}, '[]', 9000000000000),
+    ('held', ${AHEAD}, '[{"holder": "cam", "mode": "exclusive", "limit": 1, "leftMs": 60000, "ageMs": 0, "behind": 0}]', 9000000000000);
   insert into holdfast_outbox overriding system value
     values ('o', 0, 1, 0, 'm1', 'paid', 'k', '{}', null);
   insert into holdfast_outbox_parked values ('o', 0, 0, 'key/k', 1, 0, 'm0', 'paid', 'k', '{}', null);
@@ -203,8 +202,9 @@ const promises: Record<string, Promised> = {
         (await createLocks(store, { owner }).tryAcquire('job', { ttlMs: 60_000 })) !== undefined
       return { ann: ask('ann'), ben: ask('ben') }
     },
-    invariant: thereIs(`select from holdfast_lock where token = ${AHEAD + 1n}`),
-    without: { find: /(update "holdfast_lock" [\s\S]*) and until_ms <= [\s\S]*( returning)/, put: '$1$2' },
+    invariant: thereIs(`select from holdfast_lock where name = 'job' and jsonb_array_length(entries) = 1
+      and token - (entries -> 0 ->> 'behind')::bigint = ${AHEAD + 1n}`),
+    without: { find: /(update "holdfast_lock"[\s\S]*) and entries = '\[\]'( returning)/, put: '$1$2' },
     breaks: 'invariant violated',
   },
   'a lock that is given back as another one joins is not lost to it': {
@@ -218,9 +218,8 @@ const promises: Record<string, Promised> = {
           )
         ).kind,
     }),
-    invariant: thereIs(`select from holdfast_lock where name = 'held'
-      and case when until_ms is null then entries @> '[{"h": "dan"}]' else entries = '[]' and holder = 'dan' and until_ms > 0 end`),
-    without: { find: /(update "holdfast_lock" set until_ms = 0[\s\S]*) and until_ms > 0/, put: '$1' },
+    invariant: thereIs(`select from holdfast_lock where name = 'held' and entries @> '[{"holder": "dan"}]'`),
+    without: { find: /(update "holdfast_lock" [\s\S]*) and entries -> 1 is null/, put: '$1' },
     breaks: 'invariant violated',
   },
 }

@@ -1,12 +1,17 @@
 import { allTables, diffMigrations, lockTables, migrate, partNames, tablesFor } from 'holdfast/tables'
 import { expect, it } from 'vitest'
+import { createTables } from '../../src/store/create-tables.ts'
 import { freshStore, storeKinds } from '../support/stores.ts'
 
 it.each(storeKinds)('returns the statements that upgrade one part and add another on %s', async (kind) => {
-  const older = { ...lockTables, migrations: lockTables.migrations.slice(0, 1) }
-  await using opened = await freshStore(kind, { tables: [older] })
+  const added = createTables(({ table }) => [`alter table ${table('lock')} add column note text`])
+  const newer = {
+    ...lockTables,
+    migrations: [...lockTables.migrations, { revision: 2, readableFrom: 1, statements: added }],
+  }
+  await using opened = await freshStore(kind, { tables: [lockTables] })
   const { store } = opened
-  const sets = tablesFor(['lock', 'outbox'])
+  const sets = [newer, ...tablesFor(['outbox'])]
   const statements = await diffMigrations(store, sets)
   expect(statements).toContainEqual(expect.stringMatching(/^update "holdfast_revision" .* = 'lock'$/))
   for (const statement of statements) await store.execute(statement)

@@ -98,9 +98,14 @@ export async function ownRabbitmq(): Promise<OwnServer | undefined> {
     : own('rabbitmq', (folder) => rabbitmq(folder, binary), quorumQueuesAreKnown)
 }
 
-export async function ownRedis(): Promise<OwnServer | undefined> {
+export async function ownRedis(args: readonly string[] = []): Promise<OwnServer | undefined> {
   const binary = findBinary('redis-server')
-  return binary === undefined ? undefined : own('redis', (folder) => redis(folder, binary))
+  return binary === undefined ? undefined : own('redis', (folder) => redis(folder, binary, args))
+}
+
+export async function ownEtcd(): Promise<OwnServer | undefined> {
+  const binary = findBinary('etcd')
+  return binary === undefined ? undefined : own('etcd', (folder) => etcd(folder, binary))
 }
 
 const NO_NATS = { missing: 'nats-server is not installed and HOLDFAST_TEST_NATS_URL is not set' }
@@ -150,7 +155,7 @@ async function rabbitmq(folder: string, binary: string): Promise<() => Starting>
   })
 }
 
-async function redis(folder: string, binary: string): Promise<() => Starting> {
+async function redis(folder: string, binary: string, args: readonly string[] = []): Promise<() => Starting> {
   const [port = 0] = await freePorts(1)
   return () => ({
     url: `redis://127.0.0.1:${port}`,
@@ -163,6 +168,7 @@ async function redis(folder: string, binary: string): Promise<() => Starting> {
       folder,
       '--save',
       '',
+      ...args,
     ]),
     ready: () => isListening(port),
   })

@@ -1,18 +1,28 @@
 import { createHash } from 'node:crypto'
+import * as v from 'valibot'
 import { type Clock, systemClock } from '../../core/clock.ts'
-import { checkArguments, checkOptions, hasMethods, isDuration, isName, isObject } from '../../core/options.ts'
+import { clock, durationMs, type EntriesOf, resolveOptions, storedName } from '../../core/option-schemas.ts'
+import { checkArguments, hasMethods } from '../../core/options.ts'
 import { within } from '../../core/timer.ts'
-import type { LockAnswer, LockEngine, LockEntryInfo, LockInfo, LockMode, LockRequest } from '../engine.ts'
+import type { LockAnswer, LockEngine, LockEntryInfo, LockInfo, LockRequest } from '../engine.ts'
+import { clientClosed, diagnose } from '../errors.ts'
 import { describeQueue, holdsAt, LIMIT_MAX, predecessorOf, type QueueEntry } from '../queue.ts'
 import type { EtcdLike, EtcdRangeResponse, EtcdWatcher } from './etcd-client.ts'
+import { ETCD_DIAGNOSES, FOREIGN_VALUE } from './etcd-errors.ts'
 
 export interface EtcdLocksOptions {
-  /** What the keys begin with. Default `holdfast/locks/`. */
+  /** The beginning of the keys. Default `holdfast/locks/`. */
   readonly prefix?: string
-  /** Bound of one request; the next one goes to another node. Default 4 000. */
+  /** The time limit of one request. The next request goes to another node. Default 4,000. */
   readonly answerMs?: number
   readonly clock?: Clock
 }
+
+const Options = v.object({
+  prefix: v.optional(storedName(), 'holdfast/locks/'),
+  answerMs: v.optional(durationMs(), 4_000),
+  clock: v.optional(clock, systemClock),
+} satisfies EntriesOf<EtcdLocksOptions>)
 
 /** The server counts in whole seconds, and grants no less than one and a half election timeouts. */
 const TTL_MIN_MS = 2_000
@@ -20,24 +30,14 @@ const TTL_MIN_MS = 2_000
 const ASK_AT_ONCE = 100
 
 /**
- * Locks in etcd: a place in the queue is a key under a lease, and its create revision is the token.
+ * Stores locks in etcd. An entry is a key under a lease, and its create revision is the token.
  *
- * What it survives: with three nodes the loss of one, and a partition on the side of the majority; no clock of ours or of
- * a node set forward ends a lease. `ttlMs` is rounded up to whole seconds and at least two.
+ * With three nodes, locks survive the loss of one node, and a partition on the side of the majority. Wall clocks do not
+ * affect leases or tokens. `ttlMs` is rounded up to whole seconds and must be at least two seconds.
  */
 export function etcdLocks(client: EtcdLike, options: EtcdLocksOptions = {}): LockEngine {
-  checkArguments(
-    'etcdLocks',
-    hasMethods('client', client, 'an etcd3 client', 'watch'),
-    isObject('options', options),
-  )
-  const { prefix = 'holdfast/locks/', answerMs = 4_000, clock = systemClock } = options
-  checkOptions(
-    'etcdLocks',
-    options,
-    ['prefix', 'answerMs', 'clock'],
-    [isName('prefix', prefix), isDuration('answerMs', answerMs)],
-  )
+  checkArguments('etcdLocks', hasMethods('client', client, 'an etcd3 client', 'watch'))
+  const { prefix, answerMs, clock } = resolveOptions('etcdLocks', Options, options)
   return new EtcdEngine(client, prefix, answerMs, clock)
 }
 
@@ -59,8 +59,8 @@ class EtcdEngine implements LockEngine {
   readonly #prefix: string
   readonly #answerMs: number
   readonly #waiters = new Map<string, Waiter>()
-  /** Who has a lease, as far as is known, and for how long it was granted. */
-  readonly #ttl = new Map<string, number>()
+  /** Requests that were granted a lease. */
+  readonly #leased = new WeakSet<LockRequest>()
 
   constructor(client: EtcdLike, prefix: string, answerMs: number, clock: Clock) {
     this.#answerMs = answerMs
@@ -75,20 +75,20 @@ class EtcdEngine implements LockEngine {
 
   async ask(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockAnswer> {
     const { name, holder } = request
-    if (!wait && !this.#ttl.has(holder)) {
+    if (!wait) {
       const queue = (await this.#range(this.#keysOf(name))).entries
-      if (!wouldHold(queue, request)) return { kind: 'refused' }
+      if (!mayHold(queue, request)) return { kind: 'refused' }
     }
     const sentAtMs = this.clock.monotonic()
-    const known = this.#ttl.get(holder)
-    const ttlMs = (known !== undefined && (await this.#keepAlive(holder))) || (await this.#grant(request))
-    this.#ttl.set(holder, ttlMs)
+    const ttlMs =
+      (this.#leased.has(request) && (await this.#keepAlive(holder))) || (await this.#grant(request))
+    this.#leased.add(request)
     const { entries, revision } = await this.#join(request)
     const index = entries.findIndex((entry) => entry.holder === holder)
     const mine = entries[index]
     if (mine === undefined) {
       // The lease ended between the two calls.
-      this.#ttl.delete(holder)
+      this.#leased.delete(request)
       return { kind: 'waiting', ahead: entries.length, lookInMs: 1 }
     }
     if (holdsAt(entries, index)) {
@@ -111,7 +111,6 @@ class EtcdEngine implements LockEngine {
 
   /** Revoking the lease removes its key; the lease's number follows from the holder, so a lost answer hinders nothing. */
   async release({ holder }: Pick<LockRequest, 'name' | 'holder'>): Promise<boolean> {
-    this.#ttl.delete(holder)
     try {
       await this.#client.leaseClient.leaseRevoke({ ID: this.#leaseOf(holder) }, this.#deadline())
       return true
@@ -156,6 +155,11 @@ class EtcdEngine implements LockEngine {
         })
     }
     return info
+  }
+
+  diagnose(error: unknown): Error | undefined {
+    if (/client was already closed/.test(String(error))) return clientClosed('etcd', error)
+    return diagnose('etcd', ETCD_DIAGNOSES, error)
   }
 
   async close(): Promise<void> {
@@ -253,7 +257,7 @@ class EtcdEngine implements LockEngine {
     if (waiter !== undefined) waiter.watching = undefined
   }
 
-  /** What is left of each entry's lease, by key. The server tells whole seconds rounded down; these are rounded up. */
+  /** Returns the remaining time of each entry by key, rounded up to whole seconds. The server rounds down. */
   async #left(entries: readonly KeyEntry[]): Promise<Map<string, number>> {
     const left = new Map<string, number>()
     for (let from = 0; from < entries.length; from += ASK_AT_ONCE) {
@@ -307,17 +311,25 @@ function rangeOf(prefix: string): { key: Buffer; range_end: Buffer } {
 function toEntries(response: EtcdRangeResponse | undefined): KeyEntry[] {
   return (response?.kvs ?? [])
     .map(({ key, value, create_revision }) => {
-      const [holder, mode, limit, arrivedMs] = JSON.parse(value.toString()) as [
-        string,
-        LockMode,
-        number,
-        number,
-      ]
+      const [holder, mode, limit, arrivedMs] = parseValue(value)
       return { key: key.toString(), holder, mode, limit, arrivedMs, token: BigInt(create_revision) }
     })
     .sort((a, b) => (a.token < b.token ? -1 : 1))
 }
 
-function wouldHold(queue: readonly QueueEntry[], request: LockRequest): boolean {
-  return holdsAt([...queue, request], queue.length)
+/** Holder, mode, limit and time of arrival. */
+const Value = v.pipe(
+  v.string(),
+  v.parseJson(),
+  v.tuple([v.string(), v.picklist(['exclusive', 'shared', 'semaphore']), v.number(), v.number()]),
+)
+
+function parseValue(value: Buffer): v.InferOutput<typeof Value> {
+  const parsed = v.safeParse(Value, value.toString())
+  if (!parsed.success) throw new Error(FOREIGN_VALUE)
+  return parsed.output
+}
+
+function mayHold(queue: readonly QueueEntry[], request: LockRequest): boolean {
+  return queue.some(({ holder }) => holder === request.holder) || holdsAt([...queue, request], queue.length)
 }

@@ -1,15 +1,9 @@
-/** The part of an `ioredis` client that the engine calls. The application brings it. */
+/** The methods of an `ioredis` client or cluster that the engine calls. */
 export interface RedisLike {
   readonly options?: { readonly keyPrefix?: string | undefined }
+  readonly status?: string
   evalsha(sha: string, keys: number, ...args: (string | number)[]): Promise<unknown>
   eval(script: string, keys: number, ...args: (string | number)[]): Promise<unknown>
-  scan(
-    cursor: string,
-    match: 'MATCH',
-    pattern: string,
-    count: 'COUNT',
-    n: number,
-  ): Promise<[string, string[]]>
   duplicate(): RedisSubscriberLike
 }
 

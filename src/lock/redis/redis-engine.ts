@@ -1,6 +1,9 @@
 import { randomBytes } from 'node:crypto'
+import * as v from 'valibot'
 import { type Clock, systemClock } from '../../core/clock.ts'
-import { checkArguments, checkOptions, hasMethods, isName, isObject } from '../../core/options.ts'
+import { clock, type EntriesOf, resolveOptions, storedName, TIMER_MAX_MS } from '../../core/option-schemas.ts'
+import { checkArguments, hasMethods } from '../../core/options.ts'
+import { ROUNDING_MS, TTL_MIN_MS } from '../../lease/tenure.ts'
 import type {
   Grant,
   LockAnswer,
@@ -10,36 +13,41 @@ import type {
   LockMode,
   LockRequest,
 } from '../engine.ts'
+import { clientClosed, diagnose } from '../errors.ts'
 import { describeQueue, ENTRIES_MAX, LIMIT_MAX, type QueueEntry } from '../queue.ts'
 import type { RedisLike, RedisSubscriberLike } from './redis-client.ts'
-import { ASK, READ, REMOVE, RENEW } from './scripts.ts'
+import { REDIS_DIAGNOSES } from './redis-errors.ts'
+import { ASK, READ, REMOVE, RENEW, SCAN } from './scripts.ts'
 
 export interface RedisLocksOptions {
-  /** What the keys and the channel begin with. Default `holdfast:`. */
+  /** The beginning of keys and channels. On a cluster it must contain a hash tag. Default `{holdfast}:`. */
   readonly prefix?: string
   readonly clock?: Clock
 }
 
-/** Redis's clock is read in whole milliseconds, once when the lease is written and once when it is judged. */
-const ROUNDING_MS = 2
-/** Queues that `list` reads with one question under way for each. */
+const Options = v.object({
+  prefix: v.optional(storedName(), '{holdfast}:'),
+  clock: v.optional(clock, systemClock),
+} satisfies EntriesOf<RedisLocksOptions>)
+
+/** The interval at which a waiter polls without a subscription. */
+const POLL_MS = 200
+/** The number of queues that `list` reads concurrently. */
 const READ_AT_ONCE = 100
 
 /**
- * Locks in one Redis instance: fast, and as durable as its memory. `acquire` is one script call and so is `release`.
+ * Stores locks in a Redis instance or in one slot of a cluster. `acquire` and `release` are one script call each.
  *
- * What it survives: a restart with `appendfsync always`. On failover to a replica the last grants may be missing, and two
- * holders can then both believe that they hold; the second has the higher token if the clocks agree. What refuses the
- * stale one is the guard, by token and holder. Leases are judged by Redis's wall clock: set forward, they end early.
+ * Locks survive a restart with `appendfsync always`. After a failover the last grants may be missing, so a lock can have two
+ * holders. The second has the higher token if the clocks agree, and `fence` then refuses the first. If Redis's wall clock
+ * is set forward, locks expire early.
  */
 export function redisLocks(client: RedisLike, options: RedisLocksOptions = {}): LockEngine {
   checkArguments(
     'redisLocks',
     hasMethods('client', client, 'an ioredis client', 'eval', 'evalsha', 'duplicate'),
-    isObject('options', options),
   )
-  const { prefix = 'holdfast:', clock = systemClock } = options
-  checkOptions('redisLocks', options, ['prefix', 'clock'], [isName('prefix', prefix)])
+  const { prefix, clock } = resolveOptions('redisLocks', Options, options)
   return new RedisEngine(client, prefix, clock)
 }
 
@@ -50,9 +58,9 @@ interface Waiter {
   seen: { readonly localMs: number; readonly redisMs: number } | undefined
 }
 
-/** A whole number as the client gives it: text with ioredis's option `stringNumbers`. */
+/** A whole number. It is a string with ioredis's option `stringNumbers`. */
 type Whole = number | string
-/** How many were removed, and the grants of who listens on this process's channel. */
+/** The number of removed entries, and the grants for waiters of this engine. */
 type Removed = Whole | [Whole, ...string[]]
 
 class RedisEngine implements LockEngine {
@@ -61,10 +69,10 @@ class RedisEngine implements LockEngine {
   readonly #client: RedisLike
   readonly #prefix: string
   readonly #tokenKey: string
-  /** Where grants of others are published: this process's channel, which needs none, and what all begin with. */
+  /** The first argument of REMOVE: this engine's channel and the prefix of all channels. */
   readonly #told: string
   readonly #channels: string
-  /** Where this engine listens: grants go to the process that waits, not to all. */
+  /** Each engine has its own channel, so that a grant reaches only the process that waits for it. */
   readonly #channel = randomBytes(9).toString('base64url')
   readonly #waiters = new Map<string, Waiter>()
   #subscriber: RedisSubscriberLike | undefined
@@ -80,8 +88,7 @@ class RedisEngine implements LockEngine {
   }
 
   ttlBounds() {
-    // Below this, the rounding of the clock is no longer small beside the lease.
-    return { minMs: 50, maxMs: 2_147_483_647 }
+    return { minMs: TTL_MIN_MS, maxMs: TIMER_MAX_MS }
   }
 
   async ask(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockAnswer> {
@@ -104,8 +111,7 @@ class RedisEngine implements LockEngine {
       case 'waiting': {
         const waiter = this.#waiters.get(holder)
         if (waiter !== undefined) waiter.seen = { localMs: sentAtMs, redisMs: Number(nowMs) }
-        // What was released before the subscription stood is found by asking at once.
-        const lookInMs = (await this.#subscribe()) ? 0 : Number(firstEndsMs) - Number(nowMs) + 1
+        const lookInMs = Math.min(await this.#subscribe(), Number(firstEndsMs) - Number(nowMs) + 1)
         return { kind, ahead: Number(ahead), lookInMs }
       }
       case 'full':
@@ -132,11 +138,14 @@ class RedisEngine implements LockEngine {
 
   async list({ limit }: { readonly limit: number }): Promise<LockInfo[]> {
     const keys = new Set<string>()
-    // The client puts its own prefix before keys, but neither before a pattern nor away from what is found.
+    // The client adds `keyPrefix` to keys, but does not add it to a pattern or remove it from results.
     const begin = (this.#client.options?.keyPrefix ?? '') + this.#prefix
     const pattern = `${begin.replaceAll(/[*?[\]\\]/g, '\\$&')}*`
     for (let cursor = ''; cursor !== '0'; ) {
-      const [next, found] = await this.#client.scan(cursor || '0', 'MATCH', pattern, 'COUNT', 1_000)
+      const [next, found] = (await SCAN.run(this.#client, [this.#tokenKey, cursor || '0', pattern])) as [
+        string,
+        string[],
+      ]
       for (const key of found) keys.add(key)
       cursor = next
     }
@@ -163,6 +172,11 @@ class RedisEngine implements LockEngine {
     return info
   }
 
+  diagnose(error: unknown): Error | undefined {
+    const found = diagnose('Redis', REDIS_DIAGNOSES, error)
+    return found ?? (this.#client.status === 'end' ? clientClosed('Redis', error) : undefined)
+  }
+
   async close(): Promise<void> {
     this.#subscriber?.disconnect()
     this.#subscriber = undefined
@@ -173,7 +187,7 @@ class RedisEngine implements LockEngine {
     return REMOVE.run(this.#client, args).then(
       (answer) => this.#removed(answer as Removed),
       (error) => {
-        this.#wakeAll() // the answer that was lost may have been somebody's grant
+        this.#wakeAll() // The lost reply may have contained a grant.
         throw error
       },
     )
@@ -183,7 +197,7 @@ class RedisEngine implements LockEngine {
     const [count, ...grants] = Array.isArray(answer) ? answer : [answer]
     const removed = Number(count)
     for (const grant of grants) this.#hear(grant)
-    if (removed === 0) this.#wakeAll() // perhaps the driver sent it again, and the first answer is the one that was lost
+    if (removed === 0) this.#wakeAll() // The driver may have repeated a call whose reply was lost.
     return removed
   }
 
@@ -203,27 +217,32 @@ class RedisEngine implements LockEngine {
     for (const waiter of this.#waiters.values()) waiter.wake()
   }
 
-  /** True when the subscription was made just now. Without one, waiters find out by asking. */
-  async #subscribe(): Promise<boolean> {
-    if (this.#subscribing !== undefined) {
+  /** Returns the longest time until the waiter must repeat its request. */
+  async #subscribe(): Promise<number> {
+    const isNew = this.#subscribing === undefined
+    try {
+      this.#subscribing ??= this.#openSubscriber()
       await this.#subscribing
-      return false
+      // A new subscription has missed earlier grants.
+      return isNew ? 0 : Number.POSITIVE_INFINITY
+    } catch (error) {
+      this.#subscribing = undefined
+      if (this.diagnose(error) !== undefined) throw error
+      return POLL_MS
     }
+  }
+
+  async #openSubscriber(): Promise<void> {
     const subscriber = this.#client.duplicate()
     this.#subscriber = subscriber
     subscriber.on('error', () => {})
     subscriber.on('message', (_channel: string, text: string) => this.#hear(text))
-    // After a connection was lost, everybody looks: what was said meanwhile was not heard.
+    // Grants that were published during a reconnection are lost.
     subscriber.on('ready', () => this.#wakeAll())
-    this.#subscribing = subscriber.subscribe(this.#channels + this.#channel).then(
-      () => {},
-      () => {
-        subscriber.disconnect()
-        this.#subscribing = undefined
-      },
-    )
-    await this.#subscribing
-    return true
+    await subscriber.subscribe(this.#channels + this.#channel).catch((error: unknown) => {
+      subscriber.disconnect()
+      throw error
+    })
   }
 
   /**
@@ -245,7 +264,7 @@ class RedisEngine implements LockEngine {
   }
 }
 
-/** A holder as it stands at the end of an entry: without spaces. */
+/** Encodes a holder without spaces. */
 function wire(holder: string): string {
   return holder.includes(' ') || holder.includes('%')
     ? holder.replaceAll('%', '%25').replaceAll(' ', '%20')
@@ -256,11 +275,11 @@ function unwired(text: string): string {
   return text.replaceAll('%20', ' ').replaceAll('%25', '%')
 }
 
-/** An entry of a queue, in the form that scripts.ts gives; undefined when its lease has ended. */
+/** Parses an entry (see scripts.ts). Returns undefined if it has expired. */
 function toInfo(text: string, nowMs: number): (QueueEntry & LockEntryInfo) | undefined {
-  const [, until, token, mode, limit, , arrived, , holder] =
+  const [, until, token, mode, limit, ttl, arrived, , holder] =
     /^(\d+) (\d+) ([a-z]+) (\d+) (\d+) (\d+) (\S+) (.*)$/s.exec(text) as string[]
-  const leftMs = Number(until) - nowMs
+  const leftMs = Math.min(Number(until) - nowMs, Number(ttl))
   if (leftMs <= 0) return undefined
   return {
     holder: unwired(holder as string),

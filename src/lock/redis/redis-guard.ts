@@ -1,16 +1,10 @@
+import * as v from 'valibot'
 import { HoldfastError } from '../../core/errors.ts'
-import {
-  checkArguments,
-  checkOptions,
-  hasMethods,
-  isList,
-  isName,
-  isObject,
-  isText,
-  optionsOf,
-} from '../../core/options.ts'
+import { resolveOptions, storedName, text, valueThat } from '../../core/option-schemas.ts'
+import { checkArguments, hasMethods, isText } from '../../core/options.ts'
 import { toPresent } from '../../fence/fence.ts'
 import type { FencedLock } from '../../fence/index.ts'
+import { type Diagnoses, diagnose } from '../errors.ts'
 import type { RedisLike } from './redis-client.ts'
 import { Script } from './script.ts'
 
@@ -31,6 +25,19 @@ export interface RedisGuard {
   ): Promise<unknown>
 }
 
+const Options = v.object({ prefix: v.optional(storedName(), 'holdfast:') })
+const list = valueThat<readonly (string | number)[]>('an array', Array.isArray)
+const EvalOptions = v.object({ script: text, keys: list, args: v.optional(list) })
+
+/** Other errors may come from the caller's script, so they pass unchanged. */
+const DIAGNOSES: Diagnoses = [
+  [
+    /^CROSSSLOT\b/,
+    'the fence and the keys are in different slots of the cluster (CROSSSLOT)',
+    'put the same hash tag in the name of the lock and in the keys, such as "{account:42}"',
+  ],
+]
+
 /** Tokens are compared as decimal text, since Lua's numbers end at 2^53. */
 const CHECK = `
 local accepted = redis.call('HMGET', KEYS[1], 'token', 'holder')
@@ -43,17 +50,12 @@ local KEYS, ARGV = {unpack(KEYS, 2)}, {unpack(ARGV, 3)}
 `
 
 /**
- * The guard for writes to Redis: what `fence` is for a store. The accepted token stands in the hash `holdfast:fence:NAME`,
- * in the same instance as what it protects, and is lost with it.
+ * Guards writes to Redis, as `fence` guards writes to a store. The accepted token is in the hash `holdfast:fence:NAME`, in
+ * the same instance as the guarded keys, and is lost with them.
  */
 export function redisGuard(client: RedisLike, options: { readonly prefix?: string } = {}): RedisGuard {
-  checkArguments(
-    'redisGuard',
-    hasMethods('client', client, 'an ioredis client', 'eval', 'evalsha'),
-    isObject('options', options),
-  )
-  const { prefix = 'holdfast:' } = options
-  checkOptions('redisGuard', options, ['prefix'], [isName('prefix', prefix)])
+  checkArguments('redisGuard', hasMethods('client', client, 'an ioredis client', 'eval', 'evalsha'))
+  const { prefix } = resolveOptions('redisGuard', Options, options)
   const scripts = new Map<string, Script>()
   const guard: RedisGuard = {
     async set(lock, key, value) {
@@ -65,13 +67,7 @@ export function redisGuard(client: RedisLike, options: { readonly prefix?: strin
       })
     },
     async eval(lock, call) {
-      const { script, keys, args = [] } = optionsOf('redisGuard.eval', call)
-      checkOptions(
-        'redisGuard.eval',
-        call,
-        ['script', 'keys', 'args'],
-        [isText('script', script), isList('keys', keys), isList('args', args)],
-      )
+      const { script, keys, args = [] } = resolveOptions('redisGuard.eval', EvalOptions, call)
       const { resource, token, holder } = toPresent('redisGuard', lock)
       const id = `${keys.length} ${script}`
       const whole = scripts.get(id) ?? new Script(CHECK + script, keys.length + 1)
@@ -81,7 +77,7 @@ export function redisGuard(client: RedisLike, options: { readonly prefix?: strin
         return await whole.run(client, [fenceKey, ...keys, `${token}`, holder, ...args])
       } catch (error) {
         const current = /^STALE_FENCE (\d+)/.exec((error as Error).message)?.[1]
-        if (current === undefined) throw error
+        if (current === undefined) throw diagnose('Redis', DIAGNOSES, error) ?? error
         throw new HoldfastError('STALE_FENCE', {
           resource,
           presented: token,

@@ -4,18 +4,18 @@ import { Script } from './script.ts'
 /**
  * A lock has one key, in one of two forms.
  *
- * **Alone**: a string, `token mode limit ttl arrived channel holder`, whose expiry is the lease. It is what acquire and
- * release of a lock that nobody else wants read and write, so it has to be cheap: a counter, and SET NX. `arrived` is `-`
- * until the first renewal, which knows it from what is left of the first lease.
+ * **Alone**: a string, `token mode limit ttl arrived channel holder`, that expires with the lease. An uncontended request
+ * costs only a counter and SET NX. `arrived` is `-` until the first renewal computes it from the remaining time.
  *
- * **A queue**, from the second request on: a list in the order of arrival, of `until token mode limit ttl arrived channel
- * holder`, which lives as long as its longest lease. Times are on Redis's own clock in milliseconds, the channel is that on
- * which its process listens, and the holder has no spaces. For exclusive locks, the common case, the head alone is taken
- * apart: an entry behind another never holds, and those that have ended are dropped when they come to the head. The other
- * modes take apart and write the whole queue.
+ * **A queue**, from the second request on: a list of `until token mode limit ttl arrived channel holder` in the order of
+ * arrival, which expires with its longest lease. Times are milliseconds on Redis's clock. The holder's process listens on
+ * `channel`, and `holder` has no spaces. Exclusive requests parse only the head, and drop expired entries when they reach
+ * it. The other modes rewrite the whole queue.
+ *
+ * An entry that has more than its `ttl` left was written while the clock was ahead. The next request shortens it to `ttl`.
  */
 const ALONE = `
--- A queue is no string, and asking for one is then an error.
+-- GET fails on a queue, which is a list.
 local function alone_of(key)
   local text = redis.pcall('GET', key)
   if type(text) ~= 'table' then return text end
@@ -27,10 +27,11 @@ local function clock()
   local t = redis.call('TIME')
   return t[1] * 1000 + math.floor(t[2] / 1000)
 end
--- Who is alone, what is left of the lease, and the entry with the time of arrival.
+-- Returns the only entry with its time of arrival, and the time that it has left.
 local function described(key, text, now)
   local left = redis.call('PTTL', key)
   local head, ttl, arrived, tail = string.match(text, '^(%d+ %a+ %d+ (%d+) )(%S+)( .*)$')
+  left = math.min(left, tonumber(ttl))
   if arrived == '-' then arrived = string.format('%.0f', now - (tonumber(ttl) - left)) end
   return head .. arrived .. tail, left
 end
@@ -48,23 +49,29 @@ end
 local function live(key, ttl)
   if redis.call('PTTL', key) < ttl then redis.call('PEXPIRE', key, ttl) end
 end
--- The head, once those that have ended are gone; nil when nobody is left.
+-- Returns the entries that have not expired. Limits the time that each has left to its ttl.
+local function read(key, now)
+  local queue = {}
+  for i, text in ipairs(redis.call('LRANGE', key, 0, -1)) do
+    local e = unpack_entry(text)
+    if e.till > now + e.ttl then
+      e.till = now + e.ttl
+      redis.call('LSET', key, i - 1, pack_entry(e))
+    end
+    if e.till > now then queue[#queue + 1] = e end
+  end
+  return queue
+end
+-- Drops expired entries from the head. Returns the first other entry, or nil.
 local function head_of(key, now)
   local text = redis.call('LINDEX', key, 0)
   while text do
     local e = unpack_entry(text)
+    if e.till > now + e.ttl then return read(key, now)[1] end
     if e.till > now then return e end
     redis.call('LPOP', key)
     text = redis.call('LINDEX', key, 0)
   end
-end
-local function read(key, now)
-  local queue = {}
-  for _, text in ipairs(redis.call('LRANGE', key, 0, -1)) do
-    local e = unpack_entry(text)
-    if e.till > now then queue[#queue + 1] = e end
-  end
-  return queue
 end
 local function write(key, queue, now)
   redis.call('DEL', key)
@@ -84,17 +91,19 @@ end
 `
 
 /**
- * KEYS: lock, counter. ARGV: ` mode limit ttl - channel holder`, ttl, and `try` for who does not wait. Gives the token of a
- * lock that was free, or {kind, ahead, token, now, when to look: the end of who has to go first}.
+ * KEYS: lock, counter. ARGV: ` mode limit ttl - channel holder`, ttl, and `try` if the caller does not wait. Returns the token
+ * if the lock was free, or {kind, ahead, token, now, the first expiry of an earlier entry}.
  *
- * One counter serves all names, so nothing is left behind by a name that is used once; numbers that are drawn in vain do not
- * matter. The counter is at least the time of day in microseconds, so that tokens still grow after Redis has lost its
- * latest writes or all of them. All of a script is one step.
+ * One counter, `token time`, serves all names, so a released lock leaves no key. Tokens are at least the time in microseconds,
+ * so that they still grow after Redis has lost writes. A counter that is ahead of the clock advances at half its speed, as
+ * in ../store/statements.ts.
  */
 export const ASK = new Script(
   `local time = redis.call('TIME')
-local token = math.max((redis.call('GET', KEYS[2]) or 0) + 1, time[1] * 1000000 + time[2])
-redis.call('SET', KEYS[2], string.format('%.0f', token))
+local micros = time[1] * 1000000 + time[2]
+local last, drawn = string.match(redis.call('GET', KEYS[2]) or '0', '^(%d+) ?(%d*)$')
+local token = math.max(last + 1, last + math.floor((micros - (tonumber(drawn) or micros)) / 2), micros)
+redis.call('SET', KEYS[2], string.format('%.0f %.0f', token, micros))
 if redis.call('SET', KEYS[1], string.format('%.0f', token) .. ARGV[1], 'NX', 'PX', ARGV[2]) then return token end
 local number = token
 token = string.format('%.0f', token)
@@ -107,9 +116,12 @@ local function join()
   redis.call('RPUSH', key, string.format('%.0f %s %s %d %s %.0f %s ', now + ttl, token, mode, limit, ARGV[2], now, channel) .. holder)
 end
 local text = alone_of(key)
-if text and not waits and mode == 'exclusive' and not is_of(text, holder) then return {'refused'} end
 if text then
   local entry, left = described(key, text, now)
+  if not waits and mode == 'exclusive' and not is_of(text, holder) then
+    if redis.call('PTTL', key) > left then redis.call('PEXPIRE', key, left) end
+    return {'refused'}
+  end
   redis.call('DEL', key)
   redis.call('RPUSH', key, string.format('%.0f ', now + left) .. entry)
   redis.call('PEXPIRE', key, left)
@@ -161,7 +173,7 @@ return {'waiting', mine - 1, queue[mine].token, now, first}
   2,
 )
 
-/** KEYS: lock. ARGV: holder, ttl. Gives 1, or 0 when the entry has ended. */
+/** KEYS: lock. ARGV: holder, ttl. Returns 1, or 0 if the entry has expired. */
 export const RENEW = new Script(
   `${ALONE}
 local now, ttl = clock(), tonumber(ARGV[2])
@@ -189,9 +201,9 @@ return 0
 )
 
 /**
- * KEYS: lock. ARGV: `channel prefix-of-channels`, holders… Removes their entries, and hands the lock to those who hold it
- * now: their lease begins, and the message `now token holder` on their channel is the grant. Those who listen on the
- * caller's own channel are told by the answer instead. Gives how many were removed, or {how many, grants…}.
+ * KEYS: lock. ARGV: `channel prefix-of-channels`, holders… Removes their entries and grants the lock to the next holders,
+ * with the message `now token holder` on their channel. Grants for the caller's own channel are part of the reply.
+ * Returns the number of removed entries, or {number, grants…}.
  */
 export const REMOVE = new Script(
   `-- Alone, before anything is defined: a function costs as much as the command.
@@ -205,7 +217,7 @@ end
 ${ALONE}
 ${SHARED}
 local first = redis.call('LRANGE', key, 0, 1)
--- nobody else: the key would have ended with the lease
+-- The only entry has not expired, because the key would have expired with it.
 if #first == 1 and #ARGV == 2 and is_of(first[1], ARGV[2]) then return redis.call('DEL', key) end
 local channel, channels = string.match(ARGV[1], '^(%S+) (.*)$')
 local now, answer = clock(), {0}
@@ -213,7 +225,8 @@ local function grant(e)
   e.till = now + e.ttl
   local text = string.format('%.0f %s ', now, e.token) .. e.holder
   if e.channel == channel then answer[#answer + 1] = text
-  else redis.call('PUBLISH', channels .. e.channel, text) end
+  -- A missing permission for the channel must not interrupt the release. The waiter also polls.
+  else redis.pcall('PUBLISH', channels .. e.channel, text) end
 end
 local head = unpack_entry(first[1])
 if #ARGV == 2 and head.mode == 'exclusive' and head.holder == ARGV[2] then
@@ -249,7 +262,7 @@ return answer
   1,
 )
 
-/** KEYS: lock. Gives {now, entries…}, in the form of a queue also for who is alone. */
+/** KEYS: lock. Returns {now, entries…}, always in the form of a queue. */
 export const READ = new Script(
   `${ALONE}
 local key, now = KEYS[1], clock()
@@ -261,3 +274,6 @@ return {now, string.format('%.0f ', now + left) .. entry}
 `,
   1,
 )
+
+/** KEYS: counter. ARGV: cursor, pattern. The key routes the call to the node of a cluster that has the locks. */
+export const SCAN = new Script("return redis.call('SCAN', ARGV[1], 'MATCH', ARGV[2], 'COUNT', 1000)", 1)

@@ -1,154 +1,138 @@
+/**
+ * Each change of a lock is one statement that reads only the lock's row. On PostgreSQL, a statement that waited for a row
+ * sees the newest version of that row, but all other rows as they were before the wait.
+ *
+ * **Time.** Entries store durations that count from `changed_ms`. Each request and renewal subtracts the elapsed time from
+ * them and sets `changed_ms` to the present. If the clock was set back, the elapsed time counts as zero: no entry expires
+ * early, and the wrong time is gone from the row. The clock must be read after a wait for the row. An older reading would
+ * look like a clock that was set back, and the wait would be subtracted twice.
+ *
+ * **Tokens** are at least the store's time in microseconds, so that they exceed tokens that a failover or a restore has
+ * lost. A token from a clock that was ahead cannot be lowered, because fences have accepted it. It then advances at half
+ * the speed of the clock: it still exceeds lost tokens, and the clock catches up with it.
+ */
 import { type Sql, sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { LockRequest } from '../engine.ts'
 import { ENTRIES_MAX, LIMIT_MAX } from '../queue.ts'
+import type { StoredEntry } from './tables.ts'
 
-/** Of whom, in statements that need no more of a request. */
-type Entry = Pick<LockRequest, 'name' | 'holder'>
+export interface LockRow {
+  readonly token: string
+  readonly entries: string
+}
 
-/**
- * Takes a lock that nobody holds or waits for, or whose only entry has ended; no row when there are others, or when the name
- * is new. A plain update of one row by its key: a third of what the next statement costs the database, which is for what is
- * contended. A wait for the row ends with another look at its newest version.
- */
-export function takeStatement(store: Store, { name, holder, mode, limit, ttlMs }: LockRequest): Sql {
+const ROW = sql.raw('cast(token as text) as token, cast(entries as text) as entries')
+
+/** Does the same as `askStatement` for an existing row with an empty queue, at a third of the cost. Otherwise returns no row. */
+export function askEmptyStatement(store: Store, request: LockRequest): Sql {
   const { greatest, nowMs } = store.dialect
-  return sql`update ${store.table('lock')} set token = ${greatest}(token + 1, ${nowMs} * 1000),
-      changed_ms = ${greatest}(changed_ms, ${nowMs}),
-      until_ms = ${greatest}(changed_ms, ${nowMs}) + ${ttlMs}, holder = ${holder}, mode = ${mode}, holders_max = ${Math.min(limit, LIMIT_MAX)}
-    where name = ${name} and until_ms <= ${greatest}(changed_ms, ${nowMs}) returning cast(token as text) as token`
+  return sql`update ${store.table('lock')}
+    set token = ${greatest}(token + 1, (token / 500 + ${nowMs} - changed_ms) * 500, ${nowMs} * 1000),
+      entries = ${`[${newEntry(request)}]`}, changed_ms = ${nowMs}
+    where name = ${request.name} and entries = '[]' returning cast(token as text) as token`
 }
 
-/** Releases a lock that nobody has joined; no row when somebody has, or when the entry is not there. */
-export function giveStatement(store: Store, { name, holder }: Entry): Sql {
-  return sql`update ${store.table('lock')} set until_ms = 0
-    where name = ${name} and holder = ${holder} and until_ms > 0 returning 1 as released`
+/** Does the same as `removeStatement` if the holder has the only entry. Otherwise returns no row. */
+export function removeOnlyStatement(store: Store, name: string, holder: string): Sql {
+  return sql`update ${store.table('lock')} set entries = '[]'
+    where name = ${name} and entries -> 0 ->> 'holder' = ${holder} and entries -> 1 is null returning 1 as removed`
 }
 
 /**
- * One statement that joins the queue, or keeps the place that is there, and gives the queue as it then is.
- *
- * All that decides stands in the row: on PostgreSQL the conflicting row is locked first and SET is computed from its
- * newest version, while a subquery of another table would see it as of before the wait. The clock is read when the
- * statement begins (`excluded.changed_ms`), so a wait for the row makes entries live a little longer than they should
- * and the own one end a little earlier: both are safe. `greatest` keeps a clock that is set back from reviving anything.
- *
- * `kept` are the entries that still run, as many as `running`, the own one (if it is `mine`) with its new end; `added` says
- * that the own one is new. An entry in the columns moves into the document when another is added, and only then.
- * @see PostgreSQL manual, INSERT, ON CONFLICT Clause
+ * Joins the queue or renews the holder's entry, and returns a `LockRow`. Without `wait` it joins only if it then holds.
+ * @see PostgreSQL manual, INSERT, ON CONFLICT Clause: the row is locked before SET is computed
  */
 export function askStatement(store: Store, request: LockRequest, wait: boolean): Sql {
-  const { name, holder, mode, ttlMs } = request
-  const limit = Math.min(request.limit, LIMIT_MAX)
-  const table = store.table('lock')
-  const { greatest, nowMs } = store.dialect
-  const next = sql`${greatest}(l.token + 1, excluded.token)`
-  if (store.dialect.name === 'sqlite') {
-    return sql`insert into ${table} as l (name, token, entries, changed_ms, until_ms, holder, mode, holders_max)
-      select ${name}, now * 1000, '[]', now, now + ${ttlMs}, ${holder}, ${mode}, ${limit} from (select ${nowMs} as now) where true
-      on conflict (name) do update set (token, entries, changed_ms, until_ms, holder, mode, holders_max) = (
-        select case when added then ${next} else l.token end,
-          case when added and running > 0 then json_insert(kept, '$[#]', json_object('h', ${holder}, 'm', ${mode},
-            'l', ${limit}, 't', cast(${next} as text), 'u', now + ${ttlMs}, 'a', now)) when l.until_ms is null then kept else '[]' end,
-          ${columnsAfter(sql`now + ${ttlMs}`)}
-        from (
-          select now, count(value) as running, coalesce(max(value ->> 'h' = ${holder}), 0) as mine,
-            coalesce(json_group_array(json(case when value ->> 'h' = ${holder}
-              then json_set(value, '$.u', now + ${ttlMs}) else value end)) filter (where value is not null), '[]') as kept,
-            coalesce(max(value ->> 'h' = ${holder}), 0) = 0 and case when ${wait ? 1 : 0} = 1 then count(value) < ${ENTRIES_MAX}
-              else count(value) < ${limit} and coalesce(min(value ->> 'm' = ${mode}), 1) end as added
-          from (select max(l.changed_ms, excluded.changed_ms) as now) left join json_each(${QUEUE.sqlite}) on value ->> 'u' > now
-        )
-      )
-      returning ${QUEUE.sqlite} as queue, changed_ms`
-  }
-  return sql`insert into ${table} as l (name, token, entries, changed_ms, until_ms, holder, mode, holders_max)
-    select ${name}::text, now * 1000, '[]'::jsonb, now, now + ${ttlMs}::bigint, ${holder}::text, ${mode}::text, ${limit}::integer
-    from (select ${nowMs} as now) as clock
-    on conflict (name) do update set (token, entries, changed_ms, until_ms, holder, mode, holders_max) = (
-      select case when added then ${next} else l.token end,
-        case when added and running > 0 then kept || jsonb_build_array(jsonb_build_object('h', ${holder}::text, 'm', ${mode}::text,
-          'l', ${limit}::integer, 't', ${next}::text, 'u', now + ${ttlMs}::bigint, 'a', now)) when l.until_ms is null then kept else '[]' end,
-        ${columnsAfter(sql`now + ${ttlMs}::bigint`)}
-      from (
-        select now, count(value) as running, coalesce(bool_or(value ->> 'h' = ${holder}), false) as mine,
-          coalesce(jsonb_agg(case when value ->> 'h' = ${holder}
-            then jsonb_set(value, '{u}', to_jsonb(now + ${ttlMs}::bigint)) else value end order by place) filter (where value is not null), '[]') as kept,
-          not coalesce(bool_or(value ->> 'h' = ${holder}), false) and case when ${wait} then count(value) < ${ENTRIES_MAX}
-            else count(value) < ${limit} and coalesce(bool_and(value ->> 'm' = ${mode}), true) end as added
-        from (select greatest(l.changed_ms, excluded.changed_ms) as now) as clock
-          left join lateral jsonb_array_elements(${QUEUE.postgres}) with ordinality as e (value, place) on (value ->> 'u')::bigint > now
-        group by now
-      ) as looked
-    )
-    returning (${QUEUE.postgres})::text as queue, changed_ms`
+  const { name, holder, mode, limit } = request
+  const { nowMs } = store.dialect
+  const hasRoom = wait
+    ? sql`count(value) < ${ENTRIES_MAX}`
+    : sql`count(value) < ${Math.min(limit, LIMIT_MAX)} and count(*) filter (where value ->> 'mode' <> ${mode}) = 0`
+  const joins = sql`count(*) filter (where value ->> 'holder' = ${holder}) = 0 and ${hasRoom}`
+  return sql`insert into ${store.table('lock')} as l (name, token, entries, changed_ms)
+    values (${name}, ${nowMs} * 1000, ${`[${newEntry(request)}]`}, ${nowMs})
+    on conflict (name) do update set ${advance(store, request, joins)} returning ${ROW}`
 }
 
-/** The row's queue as a document, wherever it stands. SQLite knows no alias in RETURNING. */
-const QUEUE = {
-  sqlite: sql.raw(`case when until_ms > 0 then json_array(json_object('h', holder, 'm', mode,
-    'l', holders_max, 't', cast(token as text), 'u', until_ms, 'a', changed_ms)) else entries end`),
-  postgres:
-    sql.raw(`case when l.until_ms > 0 then jsonb_build_array(jsonb_build_object('h', l.holder, 'm', l.mode,
-    'l', l.holders_max, 't', l.token::text, 'u', l.until_ms, 'a', l.changed_ms)) else l.entries end`),
+/** Renews the holder's entry unless it has expired, and returns a `LockRow`. After a wait, PostgreSQL computes SET again. */
+export function renewStatement(store: Store, request: LockRequest): Sql {
+  return sql`update ${store.table('lock')} as l set ${advance(store, request, sql`false`)}
+    where name = ${request.name} returning ${ROW}`
 }
 
-/** `changed_ms, until_ms, holder, mode, holders_max` after a request whose lease would end at `until`. */
-function columnsAfter(until: Sql): Sql {
-  return sql`case when l.until_ms is not null and running > 0 and not added then l.changed_ms else now end,
-          case when running = 0 or l.until_ms is not null and mine then ${until} when added then null else l.until_ms end,
-          case when running = 0 then excluded.holder else l.holder end,
-          case when running = 0 then excluded.mode else l.mode end,
-          case when running = 0 then excluded.holders_max else l.holders_max end`
-}
-
-/** Keeps an entry that still runs for another `ttlMs`; changes nothing when it has ended. */
-export function renewStatement(store: Store, { name, holder, ttlMs }: LockRequest): Sql {
-  const table = store.table('lock')
-  const { greatest, nowMs } = store.dialect
-  const now = sql`${greatest}(l.changed_ms, ${nowMs})`
-  if (store.dialect.name === 'sqlite') {
-    return sql`update ${table} as l set until_ms = case when until_ms is not null then ${now} + ${ttlMs} end, entries = (
-        select json_group_array(json(case when value ->> 'h' = ${holder} then json_set(value, '$.u', ${now} + ${ttlMs}) else value end))
-        from json_each(l.entries))
-      where name = ${name} and (l.holder = ${holder} and until_ms > ${now}
-        or exists (select 1 from json_each(l.entries) where value ->> 'h' = ${holder} and value ->> 'u' > ${now}))`
-  }
-  return sql`update ${table} as l set until_ms = case when until_ms is not null then ${now} + ${ttlMs} end, entries = (
-      select coalesce(jsonb_agg(case when value ->> 'h' = ${holder} then jsonb_set(value, '{u}', to_jsonb(${now} + ${ttlMs}::bigint)) else value end order by place), '[]')
-      from jsonb_array_elements(l.entries) with ordinality as e (value, place))
-    where name = ${name} and (l.holder = ${holder} and until_ms > ${now}
-      or exists (select 1 from jsonb_array_elements(l.entries) as e (value) where value ->> 'h' = ${holder} and (value ->> 'u')::bigint > ${now}))`
-}
-
-/** Removes one entry and gives what is left of those in the document; no row when the entry was not there. */
-export function releaseStatement(store: Store, { name, holder }: Entry): Sql {
-  return removeStatement(store, name, [holder])
-}
-
-/** Removes the entries of these holders. When none is left, the columns serve again. */
+/** Removes the entries of these holders. Returns a `LockRow`, or no row if they have no entries. */
 export function removeStatement(store: Store, name: string, holders: readonly string[]): Sql {
-  const table = store.table('lock')
-  const { dialect } = store
-  const alone = sql`until_ms > 0 and ${dialect.isOneOf(sql`l.holder`, 'text', holders)}`
-  const theirs = dialect.isOneOf(sql`value ->> 'h'`, 'text', holders)
-  if (dialect.name === 'sqlite') {
-    return sql`update ${table} as l set (entries, until_ms) = (
-        select json_group_array(json(value)), case when count(*) = 0 then 0 end from json_each(l.entries) where not (${theirs}))
-      where name = ${name} and (${alone} or exists (select 1 from json_each(l.entries) where ${theirs}))
-      returning entries as queue`
-  }
-  return sql`update ${table} as l set (entries, until_ms) = (
-      select coalesce(jsonb_agg(value order by place), '[]'), case when count(*) = 0 then 0 end
-      from jsonb_array_elements(l.entries) with ordinality as e (value, place) where not (${theirs}))
-    where name = ${name} and (${alone} or exists (select 1 from jsonb_array_elements(l.entries) as e (value) where ${theirs}))
-    returning entries::text as queue`
+  const json = jsonSql(store)
+  const isTheirs = store.dialect.isOneOf(sql`value ->> 'holder'`, 'text', holders)
+  return sql`update ${store.table('lock')} as l
+    set entries = (select ${json.collect(sql`value`)} from ${json.entries} where not (${isTheirs}))
+    where name = ${name} and exists (select 1 from ${json.entries} where ${isTheirs}) returning ${ROW}`
 }
 
-/** Queues that are not empty, ascending by name, with the store's clock. */
+/** Returns locks with an entry that has not expired, sorted by name: a `LockRow` with `name` and `elapsed_ms`. */
 export function readStatement(store: Store, where: Sql, limit: number): Sql {
-  const { nowMs, name } = store.dialect
-  const queue = name === 'sqlite' ? QUEUE.sqlite : sql`(${QUEUE.postgres})::text`
-  return sql`select name, ${queue} as queue, ${nowMs} as now_ms from ${store.table('lock')} as l
-    where ${where} and (until_ms > ${nowMs} or until_ms is null and entries <> '[]') order by name limit ${limit}`
+  const { greatest, nowMs } = store.dialect
+  const elapsed = sql`${greatest}(0, ${nowMs} - changed_ms)`
+  return sql`select name, ${ROW}, ${elapsed} as elapsed_ms from ${store.table('lock')} as l
+    where ${where} and entries <> '[]' and exists (select 1 from ${jsonSql(store).entries} where ${LEFT_MS} > ${elapsed})
+    order by name limit ${limit}`
+}
+
+/** Moves row `l` to the present, drops expired entries and renews the holder's entry. Appends an entry if `joins` is true. */
+function advance(store: Store, request: LockRequest, joins: Sql): Sql {
+  const { greatest, nowMs } = store.dialect
+  const json = jsonSql(store)
+  const entry = json.change(sql`
+    'leftMs', case when value ->> 'holder' = ${request.holder} then cast(${request.ttlMs} as bigint) else ${LEFT_MS} - elapsed end,
+    'ageMs', cast(value ->> 'ageMs' as bigint) + elapsed,
+    'behind', cast(value ->> 'behind' as bigint) + (next_token - l.token)`)
+  return sql`(token, entries, changed_ms) = (
+    select next_token, case when joins then ${json.append(sql`kept`, newEntry(request))} else kept end, now
+    from (
+      select now, next_token, ${json.collect(entry)} as kept, ${joins} as joins
+      from (
+        select now, ${greatest}(0, now - l.changed_ms) as elapsed,
+          ${greatest}(l.token + 1, (l.token / 500 + now - l.changed_ms) * 500, now * 1000) as next_token
+        from (select ${nowMs} as now) as clock
+      ) as present left join ${json.entries} on ${LEFT_MS} > elapsed ${json.groupBy(sql`now, next_token`)}
+    ) as queue)`
+}
+
+function newEntry({ holder, mode, limit, ttlMs }: LockRequest): string {
+  const entry: StoredEntry = {
+    holder,
+    mode,
+    limit: Math.min(limit, LIMIT_MAX),
+    leftMs: ttlMs,
+    ageMs: 0,
+    behind: 0,
+  }
+  return JSON.stringify(entry)
+}
+
+function jsonSql({ dialect }: Store) {
+  return dialect.name === 'sqlite' ? JSON_SQL.sqlite : JSON_SQL.postgres
+}
+
+const LEFT_MS = sql.raw("cast(value ->> 'leftMs' as bigint)")
+
+/** `entries` yields each entry of row `l` as `value`. `collect` builds an array in the same order. */
+const JSON_SQL = {
+  postgres: {
+    entries: sql.raw('jsonb_array_elements(l.entries) with ordinality as e (value, place)'),
+    change: (fields: Sql) => sql`value || jsonb_build_object(${fields})`,
+    collect: (entry: Sql) =>
+      sql`coalesce(jsonb_agg(${entry} order by place) filter (where value is not null), '[]')`,
+    append: (array: Sql, entry: string) => sql`${array} || ${entry}::jsonb`,
+    groupBy: (columns: Sql) => sql`group by ${columns}`,
+  },
+  sqlite: {
+    entries: sql.raw('json_each(l.entries)'),
+    change: (fields: Sql) => sql`json_patch(value, json_object(${fields}))`,
+    collect: (entry: Sql) => sql`json_group_array(json(${entry})) filter (where value is not null)`,
+    append: (array: Sql, entry: string) => sql`json_insert(${array}, '$[#]', json(${entry}))`,
+    // SQLite does not need the clause, and its sort could reorder the entries.
+    groupBy: () => sql``,
+  },
 }

@@ -1,49 +1,48 @@
-import { HoldfastError } from '../../core/errors.ts'
-import { type Log, type Logger, toLog } from '../../core/log.ts'
-import { checkArguments, checkOptions, isFunction, isObject } from '../../core/options.ts'
+import * as v from 'valibot'
+import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
+import type { Log, Logger } from '../../core/log.ts'
+import { type EntriesOf, functionOf, log, resolveOptions, TIMER_MAX_MS } from '../../core/option-schemas.ts'
+import { checkArguments } from '../../core/options.ts'
+import { ROUNDING_MS, TTL_MIN_MS } from '../../lease/tenure.ts'
 import { isStore } from '../../store/arguments.ts'
 import { channelOf, Listener, type OpenListenClient } from '../../store/listener.ts'
 import { requireRevision } from '../../store/migrations.ts'
 import { type Sql, sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
+import { URGENT } from '../../store/transaction-options.ts'
 import { FailureLines } from '../../worker/failure-lines.ts'
-import type {
-  Grant,
-  LockAnswer,
-  LockEngine,
-  LockEntryInfo,
-  LockInfo,
-  LockMode,
-  LockRequest,
-} from '../engine.ts'
-import { describeQueue, ENTRIES_MAX, holdsAt, type QueueEntry } from '../queue.ts'
+import type { LockAnswer, LockEngine, LockInfo, LockRequest } from '../engine.ts'
+import { describeQueue, ENTRIES_MAX, holdsAt } from '../queue.ts'
 import {
+  askEmptyStatement,
   askStatement,
-  giveStatement,
+  type LockRow,
   readStatement,
-  releaseStatement,
+  removeOnlyStatement,
   removeStatement,
   renewStatement,
-  takeStatement,
 } from './statements.ts'
-import { lockTables } from './tables.ts'
+import { lockTables, type StoredEntry } from './tables.ts'
 import { wakersOf } from './wakers.ts'
 
 export interface StoreLocksOptions {
   /**
-   * PostgreSQL: opens a client of its own to LISTEN on, so that waiters hear of releases by other processes at once. All
-   * processes should give it or none: who gives it also notifies. Without it, waiters of one process wake each other, and
-   * those of other processes look every 200 ms. Not through a transaction-pooling proxy.
+   * PostgreSQL: opens a client for LISTEN, so that waiters learn immediately of releases in other processes. Without it they
+   * poll every 200 ms. Set it in all processes or in none, because only processes with this option send notifications. The
+   * client must bypass transaction-pooling proxies.
    */
   readonly listen?: OpenListenClient
   /** Receives a warning if the client of `listen` fails. Default: the console. */
   readonly log?: Logger
 }
 
-/** The store's clock is read in whole milliseconds, once when the lease is written and once when it is judged. */
-const ROUNDING_MS = 2
-/** How often a waiter looks whose predecessor is in another process, when nobody tells it. */
-const LOOK_MS = 200
+const Options = v.object({
+  listen: v.optional(functionOf<OpenListenClient>()),
+  log,
+} satisfies EntriesOf<StoreLocksOptions>)
+
+/** The interval at which a waiter polls without LISTEN. */
+const POLL_MS = 200
 
 /**
  * Locks in the store: durable, and safe behind transaction-pooling proxies, since nothing is bound to a connection.
@@ -51,28 +50,14 @@ const LOOK_MS = 200
  * `acquire` of a free lock is one statement and so is its `release`, each committed by itself. A lock survives what its row survives.
  */
 export function storeLocks(store: Store, options: StoreLocksOptions = {}): LockEngine {
-  checkArguments('storeLocks', isStore(store), isObject('options', options))
-  checkOptions(
-    'storeLocks',
-    options,
-    ['listen', 'log'],
-    [options.listen === undefined || isFunction('listen', options.listen)],
-  )
-  if (options.listen !== undefined && store.dialect.notify === undefined) {
+  checkArguments('storeLocks', isStore(store))
+  const { listen, log } = resolveOptions('storeLocks', Options, options)
+  if (listen !== undefined && store.dialect.notify === undefined) {
     throw new HoldfastError('UNSUPPORTED', {
       reason: `storeLocks({ listen }) needs LISTEN/NOTIFY, which ${store.dialect.name} does not have`,
     })
   }
-  return new StoreEngine(store, options.listen, toLog(options.log))
-}
-
-interface StoredEntry {
-  readonly h: string
-  readonly m: LockMode
-  readonly l: number
-  readonly t: string
-  readonly u: number
-  readonly a: number
+  return new StoreEngine(store, listen, log)
 }
 
 class StoreEngine implements LockEngine {
@@ -80,8 +65,8 @@ class StoreEngine implements LockEngine {
   readonly #store: Store
   readonly #listener: Listener | undefined
   readonly #channel: string
-  /** Who was seen beside others, so that the statements for who is alone would be in vain. */
-  readonly #beside = new Set<string>()
+  /** Requests that met other entries. They skip the statements for an uncontended lock. */
+  readonly #contended = new WeakSet<object>()
 
   constructor(store: Store, listen: OpenListenClient | undefined, log: Log) {
     this.name = `${store.dialect.name} locks`
@@ -108,61 +93,48 @@ class StoreEngine implements LockEngine {
   }
 
   ttlBounds() {
-    // Below this, the rounding of the store's clock is no longer small beside the lease.
-    return { minMs: 50, maxMs: 2_147_483_647 }
+    return { minMs: TTL_MIN_MS, maxMs: TIMER_MAX_MS }
   }
 
   async ask(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockAnswer> {
-    const sentAtMs = this.clock.monotonic()
-    if (!this.#beside.has(request.holder)) {
-      const [taken] = await this.#once<{ token: string }>(takeStatement(this.#store, request))
-      if (taken !== undefined) {
-        const { ttlMs } = request
-        return {
-          kind: 'held',
-          token: BigInt(taken.token),
-          ttlMs,
-          validUntilMs: sentAtMs + ttlMs - ROUNDING_MS,
-        }
-      }
+    const { holder, ttlMs } = request
+    const validUntilMs = this.clock.monotonic() + ttlMs - ROUNDING_MS
+    if (!this.#contended.has(request)) {
+      const [row] = await this.#write<{ token: string }>(askEmptyStatement(this.#store, request))
+      if (row !== undefined) return { kind: 'held', token: BigInt(row.token), ttlMs, validUntilMs }
     }
-    const [row] = await this.#once<{ queue: string; changed_ms: string | number }>(
-      askStatement(this.#store, request, wait),
-    )
-    const stored = JSON.parse(row?.queue ?? '[]') as StoredEntry[]
-    const queue = stored.map(toEntry)
-    const index = queue.findIndex((entry) => entry.holder === request.holder)
-    if (queue.length > 1) this.#beside.add(request.holder)
-    if (index < 0) return wait ? { kind: 'full', entriesMax: ENTRIES_MAX } : { kind: 'refused' }
-    if (holdsAt(queue, index))
-      return { kind: 'held', ...grantOf(stored[index] as StoredEntry, request, sentAtMs) }
-    const endsMs = Math.min(...stored.slice(0, index).map((entry) => entry.u))
-    const lookInMs = Math.max(1, endsMs - Number(row?.changed_ms) + 1)
+    const [row] = await this.#write<LockRow>(askStatement(this.#store, request, wait))
+    const queue = queueOf(row)
+    const index = queue.findIndex((entry) => entry.holder === holder)
+    const mine = queue[index]
+    if (mine === undefined) return wait ? { kind: 'full', entriesMax: ENTRIES_MAX } : { kind: 'refused' }
+    if (queue.length > 1) this.#contended.add(request)
+    if (holdsAt(queue, index)) return { kind: 'held', token: mine.token, ttlMs, validUntilMs }
+    const expiryMs = Math.min(...queue.slice(0, index).map((entry) => entry.leftMs)) + 1
     return {
       kind: 'waiting',
       ahead: index,
-      lookInMs: this.#listener?.working ? lookInMs : Math.min(lookInMs, LOOK_MS),
+      lookInMs: this.#listener?.working ? expiryMs : Math.min(expiryMs, POLL_MS),
     }
   }
 
   async renew(request: LockRequest): Promise<{ validUntilMs: number } | undefined> {
-    const sentAtMs = this.clock.monotonic()
-    const changed = await this.#store.transaction((tx) => tx.execute(renewStatement(this.#store, request)), {
-      isolation: 'read-committed',
+    const { holder, ttlMs } = request
+    const validUntilMs = this.clock.monotonic() + ttlMs - ROUNDING_MS
+    const [row] = await this.#store.autocommit<LockRow>(renewStatement(this.#store, request), {
       urgent: true,
-      timeoutMs: Math.max(50, request.ttlMs / 3),
+      timeoutMs: Math.min(Math.max(TTL_MIN_MS, ttlMs / 3), URGENT.timeoutMs),
     })
-    return changed === 1 ? { validUntilMs: sentAtMs + request.ttlMs - ROUNDING_MS } : undefined
+    return queueOf(row).some((entry) => entry.holder === holder) ? { validUntilMs } : undefined
   }
 
   async release(request: Pick<LockRequest, 'name' | 'holder'>): Promise<boolean> {
-    if (!this.#beside.delete(request.holder)) {
-      const given = await this.#once(giveStatement(this.#store, request))
-      if (given.length === 1) return true
+    const { name, holder } = request
+    if (!this.#contended.delete(request)) {
+      const removed = await this.#write(removeOnlyStatement(this.#store, name, holder))
+      if (removed.length === 1) return true
     }
-    const rows = await this.#once<{ queue: string }>(releaseStatement(this.#store, request))
-    this.#tell(request.name, rows[0]?.queue)
-    return rows.length === 1
+    return this.#remove(name, [holder])
   }
 
   watch(request: LockRequest, wake: () => void): () => void {
@@ -183,9 +155,13 @@ class StoreEngine implements LockEngine {
     const info = await this.show(name)
     if (info === undefined || info.holders.length === 0) return info
     const holders = info.holders.map((entry) => entry.holder)
-    const [row] = await this.#once<{ queue: string }>(removeStatement(this.#store, name, holders))
-    this.#tell(name, row?.queue)
+    await this.#remove(name, holders)
     return info
+  }
+
+  /** The errors of the store already contain their remedy. */
+  diagnose(error: unknown): Error | undefined {
+    return isLasting(error) ? error : undefined
   }
 
   async close(): Promise<void> {
@@ -193,74 +169,76 @@ class StoreEngine implements LockEngine {
   }
 
   async #read(where: Sql, limit: number): Promise<LockInfo[]> {
-    const rows = await this.#ask(
-      this.#store.read<{ name: string; queue: string; now_ms: string | number }>(
-        readStatement(this.#store, where, limit),
-      ),
-    )
+    const rows = await this.#store
+      .read<LockRow & { name: string; elapsed_ms: string | number }>(readStatement(this.#store, where, limit))
+      .catch(this.#explain)
     return rows
-      .map((row) => {
-        const nowMs = Number(row.now_ms)
-        const running = (JSON.parse(row.queue) as StoredEntry[]).filter((entry) => entry.u > nowMs)
-        return describeQueue(
-          row.name,
-          running.map((entry) => toInfo(entry, nowMs)),
-        )
-      })
+      .map((row) => describeQueue(row.name, queueOf(row, Number(row.elapsed_ms))))
       .filter((info) => info.holders.length > 0)
   }
 
-  /**
-   * One statement, committed by itself. On PostgreSQL `read` sends it without BEGIN and COMMIT around it, which is one
-   * round trip instead of two.
-   */
-  #once<R extends object>(statement: Sql): Promise<R[]> {
-    const store = this.#store
-    return this.#ask(store.dialect.singleWriter ? store.query<R>(statement) : store.read<R>(statement))
+  /** Urgent, because the transactions that fill the pool may be waiting for this statement. */
+  #write<R extends object>(statement: Sql): Promise<R[]> {
+    return this.#store.autocommit<R>(statement, URGENT).catch(this.#explain)
   }
 
-  /** Where the tables are of another revision, the database refuses our statements: says which, and what to do. */
-  async #ask<R>(sent: Promise<R[]>): Promise<R[]> {
-    try {
-      return await sent
-    } catch (error) {
-      if ((error as { code?: string }).code !== 'STATEMENT_FAILED') throw error
-      const unfit = await this.#store.transaction((tx) => requireRevision(tx, lockTables)).catch((e) => e)
-      throw unfit?.code === 'SCHEMA_REVISION' ? unfit : error
-    }
+  /** Throws SCHEMA_REVISION if the statement failed on tables of another revision, and otherwise `error`. */
+  readonly #explain = async (error: unknown): Promise<never> => {
+    if (!isHoldfastError(error, 'STATEMENT_FAILED')) throw error
+    const found = await this.#store
+      .transaction((tx) => requireRevision(tx, lockTables), URGENT)
+      .catch((thrown: unknown) => thrown)
+    throw isHoldfastError(found, 'SCHEMA_REVISION') ? found : error
   }
 
-  /** Wakes those whose turn it may be now. */
-  #tell(name: string, queue: string | undefined): void {
-    if (queue === undefined || queue === '[]') return
-    wakersOf(this.#store).wake(name, turns(JSON.parse(queue) as StoredEntry[]))
+  async #remove(name: string, holders: readonly string[]): Promise<boolean> {
+    const [row] = await this.#write<LockRow>(removeStatement(this.#store, name, holders))
+    const queue = queueOf(row)
+    if (queue.length > 0) this.#wake(name, queue)
+    return row !== undefined
+  }
+
+  /** Wakes the new holders, and the first waiter in case they have expired. */
+  #wake(name: string, queue: readonly Entry[]): void {
+    const next = queue
+      .filter((_, i) => holdsAt(queue, i) || holdsAt(queue, i - 1))
+      .map((entry) => entry.holder)
+    wakersOf(this.#store).wake(name, next)
     const { notify } = this.#store.dialect
     if (this.#listener === undefined || notify === undefined) return
-    // After the commit and outside of it: a NOTIFY inside takes a lock of the whole database. A lost one is found by asking.
-    this.#store.read(notify.send(this.#channel, name)).catch(() => {})
+    // A NOTIFY within the release would hold a database-wide lock during its commit. If it is lost, the waiters poll.
+    this.#store.autocommit(notify.send(this.#channel, name), URGENT).catch(() => {})
   }
 }
 
-/** Who holds by the rule, whether it knows or not, and the first whose predecessors may have ended. */
-function turns(stored: readonly StoredEntry[]): string[] {
-  const queue = stored.map(toEntry)
-  const holders = queue.filter((_, i) => holdsAt(queue, i))
-  return [...holders, ...queue.slice(holders.length, holders.length + 1)].map((entry) => entry.holder)
+type Entry = Omit<StoredEntry, 'behind'> & { readonly token: bigint }
+
+/** Returns the entries that have not expired `elapsedMs` after the row's `changed_ms`. */
+function queueOf(row: LockRow | undefined, elapsedMs = 0): Entry[] {
+  if (row === undefined) return []
+  const token = BigInt(row.token)
+  return (JSON.parse(row.entries) as StoredEntry[])
+    .filter(({ leftMs }) => leftMs > elapsedMs)
+    .map(({ holder, mode, limit, leftMs, ageMs, behind }) => ({
+      holder,
+      mode,
+      limit,
+      token: token - BigInt(behind),
+      leftMs: leftMs - elapsedMs,
+      ageMs: ageMs + elapsedMs,
+    }))
 }
 
-function toEntry({ h, m, l }: StoredEntry): QueueEntry {
-  return { holder: h, mode: m, limit: l }
+/** A read-only server (25006) is retried, because a failover may be in progress. */
+function isLasting(error: unknown): error is Error {
+  if (isHoldfastError(error, 'STATEMENT_FAILED')) return error.details.sqlState !== '25006'
+  if (!isHoldfastError(error, 'STORE_UNAVAILABLE'))
+    return isHoldfastError(error, 'SCHEMA_REVISION') || isHoldfastError(error, 'CONSTRAINT_VIOLATED')
+  const { code, message } = (error.cause ?? {}) as { code?: unknown; message?: unknown }
+  return LASTING_CODE.test(String(code)) || LASTING_MESSAGE.test(String(message))
 }
 
-function toInfo(entry: StoredEntry, nowMs: number): QueueEntry & LockEntryInfo {
-  return {
-    ...toEntry(entry),
-    token: BigInt(entry.t),
-    ageMs: Math.max(0, nowMs - entry.a),
-    leftMs: Math.max(0, entry.u - nowMs),
-  }
-}
-
-function grantOf(entry: StoredEntry, { ttlMs }: LockRequest, sentAtMs: number): Grant {
-  return { token: BigInt(entry.t), ttlMs, validUntilMs: sentAtMs + ttlMs - ROUNDING_MS }
-}
+/** A refused login, a missing database, a malformed address. */
+const LASTING_CODE = /^(28...|3D000|ERR_INVALID_URL)$/
+/** Errors for which the drivers have no common code. */
+const LASTING_MESSAGE = /^SASL|does not support SSL|certificate|unable to open|not a database|is malformed/i

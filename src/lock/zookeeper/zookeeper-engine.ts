@@ -1,42 +1,42 @@
+import * as v from 'valibot'
 import { type Clock, systemClock } from '../../core/clock.ts'
 import { HoldfastError } from '../../core/errors.ts'
-import { checkArguments, checkOptions, isFunction, isName, isObject, show } from '../../core/options.ts'
+import { clock, type EntriesOf, resolveOptions, storedName, valueThat } from '../../core/option-schemas.ts'
+import { checkArguments, isFunction } from '../../core/options.ts'
 import type { LockAnswer, LockEngine, LockEntryInfo, LockInfo, LockRequest } from '../engine.ts'
+import { clientClosed, diagnose } from '../errors.ts'
 import { describeQueue, holdsAt, predecessorOf } from '../queue.ts'
 import { entryStart, type NodeEntry, nameOf, nodeOf, toEntries } from './nodes.ts'
 import type { ZookeeperLike } from './zookeeper-client.ts'
+import { ZOOKEEPER_DIAGNOSES } from './zookeeper-errors.ts'
 import { isExpired, ZookeeperSession } from './zookeeper-session.ts'
 
 export interface ZookeeperLocksOptions {
-  /** The node below which the locks stand. Default `/holdfast/locks`. */
+  /** The parent node of all locks. Default `/holdfast/locks`. */
   readonly root?: string
   readonly clock?: Clock
 }
 
+const rootPath = valueThat<string>(
+  'a path like /holdfast/locks',
+  (root) => v.is(storedName(), root) && /^(\/(?!\.\.?(\/|$))[^/]+)+$/.test(root),
+)
+
+const Options = v.object({
+  root: v.optional(rootPath, '/holdfast/locks'),
+  clock: v.optional(clock, systemClock),
+} satisfies EntriesOf<ZookeeperLocksOptions>)
+
 /**
- * Locks in ZooKeeper: a place in the queue is an ephemeral sequential node, and its czxid is the token.
+ * Stores locks in ZooKeeper. An entry is an ephemeral sequential node, and its czxid is the token.
  *
- * What it survives: with three nodes the loss of one, and a partition on the side of the majority. The lease is the
- * session's: `ttlMs` below the session's timeout is refused, and what is granted is that timeout. `open` makes a client; it
- * is called again when the session has expired. The engine connects and closes what it gives.
+ * With three servers, locks survive the loss of one server, and a partition on the side of the majority. The time to live
+ * is the session's timeout, and a lower `ttlMs` is refused. `open` returns a new client, and is called again when the
+ * session has expired. The engine connects and closes these clients.
  */
 export function zookeeperLocks(open: () => ZookeeperLike, options: ZookeeperLocksOptions = {}): LockEngine {
-  checkArguments(
-    'zookeeperLocks',
-    isFunction('the first argument, which opens a client,', open),
-    isObject('options', options),
-  )
-  const { root = '/holdfast/locks', clock = systemClock } = options
-  checkOptions(
-    'zookeeperLocks',
-    options,
-    ['root', 'clock'],
-    [
-      isName('root', root),
-      (typeof root === 'string' && /^(\/[^/]+)+$/.test(root)) ||
-        `root must be a path like /holdfast/locks, got ${show(root)}`,
-    ],
-  )
+  checkArguments('zookeeperLocks', isFunction('the first argument, which opens a client,', open))
+  const { root, clock } = resolveOptions('zookeeperLocks', Options, options)
   return new ZookeeperEngine(open, root, clock)
 }
 
@@ -53,7 +53,7 @@ class ZookeeperEngine implements LockEngine {
   readonly #waiters = new Map<string, Waiter>()
   /** The session in which each holder asked. A node of an earlier session may end at any moment, so it counts for nothing. */
   readonly #asked = new Map<string, ZookeeperSession>()
-  /** What could not be removed when it was released: its node lives as long as the session, so this must not be left. */
+  /** Lock names by holder, for releases that failed. They are retried, because a node lives as long as its session. */
   readonly #leaving = new Map<string, string>()
   #sweeping = false
   #session: ZookeeperSession | undefined
@@ -85,8 +85,12 @@ class ZookeeperEngine implements LockEngine {
     const first = before === undefined
     if (before !== undefined && before !== session) await this.#remove(name, holder)
     this.#asked.set(holder, session)
+    const failedWithoutNode = (error: unknown): never => {
+      if (first && this.diagnose(error) !== undefined) this.#asked.delete(holder)
+      throw error
+    }
     if (!wait && first) {
-      const queue = await this.#queue(session, name)
+      const queue = await this.#queue(session, name).catch(failedWithoutNode)
       if (!holdsAt([...queue, request], queue.length)) {
         this.#asked.delete(holder)
         return { kind: 'refused' }
@@ -94,8 +98,8 @@ class ZookeeperEngine implements LockEngine {
     }
     let queue = first ? [] : await this.#queue(session, name)
     if (!queue.some((entry) => entry.holder === holder)) {
-      await session.createNumbered(nodeOf(this.#root, name), entryStart(request))
-      // Sent at last after a connection was lost, when whoever asked had already given up.
+      await session.createNumbered(nodeOf(this.#root, name), entryStart(request)).catch(failedWithoutNode)
+      // The driver sent the request after a reconnection, and the caller has already withdrawn it.
       if (!this.#asked.has(holder)) {
         await this.release(request)
         return { kind: 'waiting', ahead: 0, lookInMs: ttlMs }
@@ -135,10 +139,11 @@ class ZookeeperEngine implements LockEngine {
   }
 
   async release({ name, holder }: Pick<LockRequest, 'name' | 'holder'>): Promise<boolean> {
-    this.#asked.delete(holder)
+    const mayHaveNode = this.#asked.delete(holder)
     try {
       return await this.#remove(name, holder)
     } catch (error) {
+      if (!mayHaveNode && this.diagnose(error) !== undefined) throw error
       this.#leaving.set(holder, name)
       void this.#sweep()
       throw error
@@ -150,12 +155,12 @@ class ZookeeperEngine implements LockEngine {
     const mine = (await this.#queue(session, name)).filter((entry) => entry.holder === holder)
     let removed = false
     for (const { path } of mine) removed = (await session.remove(path)) || removed
-    // The node of a name that nobody uses goes; it is made again, and czxids grow across names.
+    // The node of an unused name can be deleted, because czxids grow across all nodes.
     session.removeIfEmpty(nodeOf(this.#root, name))
     return removed
   }
 
-  /** Until all is removed, or the session that they belong to is over and took them along. Never rejects. */
+  /** Retries failed releases until they succeed or their session ends. Never rejects. */
   async #sweep(): Promise<void> {
     if (this.#sweeping) return
     this.#sweeping = true
@@ -171,7 +176,7 @@ class ZookeeperEngine implements LockEngine {
       }
       await this.clock.sleep(100)
     }
-    if (this.#session !== session) this.#leaving.clear()
+    if (this.#session !== session || session?.over) this.#leaving.clear()
     this.#sweeping = false
   }
 
@@ -216,8 +221,12 @@ class ZookeeperEngine implements LockEngine {
     return info
   }
 
+  diagnose(error: unknown): Error | undefined {
+    return this.#closed ? clientClosed('ZooKeeper', error) : diagnose('ZooKeeper', ZOOKEEPER_DIAGNOSES, error)
+  }
+
   async close(): Promise<void> {
-    this.#closed = true // who asks again, also to take something back, is not to connect anew
+    this.#closed = true // Later calls must not reconnect.
     this.#session?.close()
     this.#session = undefined
   }

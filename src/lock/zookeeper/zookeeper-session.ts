@@ -11,7 +11,7 @@ const CONNECT_MS = 5_000
 export interface ZookeeperSessionOptions {
   readonly client: ZookeeperLike
   readonly clock: Clock
-  /** The connection was lost, or the session is over: watches that were set may not be heard of any more. */
+  /** Called if the connection is lost or the session ends. Watches may then never fire. */
   readonly onInterrupted: () => void
 }
 
@@ -30,6 +30,8 @@ export class ZookeeperSession {
   #connected = false
   #refuse: (error: Error) => void = () => {}
   #over = false
+  /** Replaces the errors of all calls, which would only report a lost connection. */
+  #loginFailure: Error | undefined
 
   constructor({ client, clock, onInterrupted }: ZookeeperSessionOptions) {
     this.#client = client
@@ -51,7 +53,10 @@ export class ZookeeperSession {
     )
     this.ready.catch(() => this.close())
     client.on('expired', () => this.#giveUp())
-    client.on('authenticationFailed', () => this.#giveUp())
+    client.on('authenticationFailed', () => {
+      this.#loginFailure = new Error('ZooKeeper reported AUTH_FAILED')
+      this.#giveUp()
+    })
     client.on('disconnected', () => {
       this.#connected = false
       onInterrupted()
@@ -68,7 +73,7 @@ export class ZookeeperSession {
     return this.#client.getSessionTimeout()
   }
 
-  /** Ends it: the server then removes its nodes, at once where it is connected and else when the session's time is over. */
+  /** Ends the session. The server removes its nodes immediately if it is connected, and otherwise after the timeout. */
   close(): void {
     this.#over = true
     if (this.#connected) this.#client.close()
@@ -86,12 +91,14 @@ export class ZookeeperSession {
         return
       } catch (error) {
         if (codeOf(error) !== NO_NODE) throw error
-        await this.#call<string>((done) => this.#client.mkdirp(parent, done))
+        await this.#call<string>((done) => this.#client.mkdirp(parent, done)).catch((cause: unknown) => {
+          throw codeOf(cause) === NO_NODE ? new Error('the chroot does not exist', { cause }) : cause
+        })
       }
     }
   }
 
-  /** None where the node itself is missing. */
+  /** Returns an empty array if the node does not exist. */
   async children(path: string): Promise<string[]> {
     try {
       return await this.#call<string[]>((done) => this.#client.getChildren(path, done))
@@ -131,7 +138,7 @@ export class ZookeeperSession {
 
   #call<T>(start: (done: (error: unknown, value: T) => void) => void): Promise<T> {
     const answer = new Promise<T>((resolve, reject) =>
-      start((error, value) => (error ? reject(error) : resolve(value))),
+      start((error, value) => (error ? reject(this.#loginFailure ?? error) : resolve(value))),
     )
     return within(this.#clock, this.timeoutMs, answer, () => {
       this.#giveUp()

@@ -1,0 +1,20 @@
+import type { Diagnoses } from '../errors.ts'
+
+export const FOREIGN_VALUE = 'a key under the prefix is not an entry of a lock'
+
+/** "invalid auth token" is retried, because the driver then logs in again. */
+export const ETCD_DIAGNOSES: Diagnoses = [
+  [/authentication failed|user name is empty/, 'the login was refused', 'check user and password'],
+  [
+    /authentication is not enabled/,
+    'the server does not use logins',
+    'remove user and password from the client',
+  ],
+  [/permission denied/, 'the user lacks a permission', 'grant its role readwrite on the prefix'],
+  [
+    /database space exceeded/,
+    'its database is full',
+    'compact and defragment it, then run "etcdctl alarm disarm"',
+  ],
+  [new RegExp(FOREIGN_VALUE), FOREIGN_VALUE, 'use a prefix that no other program uses'],
+]

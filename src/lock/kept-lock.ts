@@ -1,0 +1,116 @@
+import { backoffMs } from '../core/backoff.ts'
+import { asOwnWork } from '../core/channels.ts'
+import { HoldfastError } from '../core/errors.ts'
+import type { Log } from '../core/log.ts'
+import { within } from '../core/timer.ts'
+import { Tenure, type Tenures } from '../lease/tenure.ts'
+import type { Contact } from './contact.ts'
+import type { Grant, LockEngine, LockMode, LockRequest } from './engine.ts'
+import { lastingError } from './errors.ts'
+import type { HeldLock } from './held-lock.ts'
+import { ANSWER_MS } from './withdraw.ts'
+
+/** The parts that all locks of one `createLocks` share. */
+export interface LockKeeper {
+  readonly engine: LockEngine
+  readonly log: Log
+  readonly tenures: Tenures<KeptLock>
+}
+
+/** A held lock. It renews itself after a third of its time to live, and retries until its deadline. */
+export class KeptLock extends Tenure implements HeldLock {
+  readonly name: string
+  readonly mode: LockMode
+  readonly holder: string
+  readonly token: bigint
+  readonly #keeper: LockKeeper
+  readonly #request: LockRequest
+  readonly #contact: Contact | undefined
+  /** Infinite while a renewal is in flight. */
+  #renewAtMs: number
+  #failures = 0
+  #releasing: Promise<boolean> | undefined
+
+  constructor(keeper: LockKeeper, request: LockRequest, grant: Grant, contact: Contact | undefined) {
+    super(keeper.tenures, grant)
+    this.name = request.name
+    this.mode = request.mode
+    this.holder = request.holder
+    this.token = grant.token
+    this.#keeper = keeper
+    this.#request = request
+    this.#contact = contact
+    this.#renewAtMs = this.#renewalTime(grant.validUntilMs)
+  }
+
+  override get dueAtMs(): number {
+    return Math.min(this.#renewAtMs, this.usableUntilMs)
+  }
+
+  override onDue(): void {
+    this.#renewAtMs = Number.POSITIVE_INFINITY
+    void asOwnWork(() => this.#renew())
+  }
+
+  release(): Promise<boolean> {
+    this.#releasing ??= this.#release()
+    return this.#releasing
+  }
+
+  /** Never rejects, so that it does not hide an error of the block. */
+  async [Symbol.asyncDispose](): Promise<void> {
+    await this.release().catch((error: unknown) => {
+      this.#keeper.log.warn('could not release a lock; it expires by itself', { lock: this.name, error })
+    })
+  }
+
+  protected lostError(reason: string, options: ErrorOptions): Error {
+    return new HoldfastError('LOCK_LOST', { name: this.name, token: this.token, reason }, options)
+  }
+
+  async #renew(): Promise<void> {
+    const { engine, log, tenures } = this.#keeper
+    const { clock } = engine
+    try {
+      const renewal = await within(clock, Math.ceil(this.ttlMs / 3), engine.renew(this.#request))
+      this.#contact?.succeeded()
+      if (renewal === undefined) return this.end('it has expired at the engine, or was released by force')
+      this.renewed(renewal)
+      this.#failures = 0
+      this.#renewAtMs = this.#renewalTime(renewal.validUntilMs)
+    } catch (cause) {
+      const error = lastingError(engine, cause) ?? cause
+      this.renewalFailed(error)
+      this.#failures += 1
+      this.#renewAtMs =
+        clock.monotonic() + backoffMs(this.#failures, { baseMs: 25, capMs: this.ttlMs / 6 }, clock)
+      if (this.#contact !== undefined) this.#contact.failed(error)
+      else if (this.#failures === 1) log.warn('could not renew a lock; retrying', { lock: this.name, error })
+    }
+    tenures.watch(this)
+  }
+
+  async #release(): Promise<boolean> {
+    const wasHeld = this.isHeld()
+    this.end('it was released')
+    const { engine } = this.#keeper
+    try {
+      // A lock that has ended here may still exist at the engine.
+      const existed = await within(
+        engine.clock,
+        Math.min(ANSWER_MS, this.ttlMs),
+        engine.release(this.#request),
+      )
+      return wasHeld && existed
+    } catch (cause) {
+      throw (
+        lastingError(engine, cause) ??
+        new HoldfastError('LOCK_ENGINE_UNAVAILABLE', { action: 'release', name: this.name }, { cause })
+      )
+    }
+  }
+
+  #renewalTime(validUntilMs: number): number {
+    return validUntilMs - (this.ttlMs * 2) / 3
+  }
+}

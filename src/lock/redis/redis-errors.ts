@@ -1,0 +1,39 @@
+import type { Diagnoses } from '../errors.ts'
+
+/** LOADING, BUSY, CLUSTERDOWN, TRYAGAIN, MASTERDOWN, NOREPLICAS and OOM can end by themselves, so they are retried. */
+export const REDIS_DIAGNOSES: Diagnoses = [
+  [/^(NOAUTH|WRONGPASS|DENIED)\b|^ERR invalid password/, 'the login was refused', 'check user and password'],
+  [
+    /^NOPERM\b|ACL failure|The user executing the script/,
+    'the user lacks a permission',
+    'allow scripts and their commands on the keys and channels of the prefix in its ACL',
+  ],
+  [
+    /^CROSSSLOT\b/,
+    'the keys are in different slots of the cluster (CROSSSLOT)',
+    'use a prefix with a hash tag, such as "{app}:"',
+  ],
+  [
+    /^MOVED\b/,
+    'another node of the cluster has the keys (MOVED)',
+    'connect with Redis.Cluster, or to that node',
+  ],
+  // Sentinel disconnects the clients of a former primary, and a cluster redirects them. Other clients stay on the replica.
+  [/\bREADONLY\b/, 'the server is a read-only replica', 'connect to the primary'],
+  [/\bMISCONF\b/, 'the server refuses writes because it cannot save (MISCONF)', 'check its disk and its log'],
+  [
+    /^ERR unknown command|Unknown Redis command/,
+    'a command is disabled',
+    'use a server that allows Lua scripts and their commands',
+  ],
+  [
+    /subscriber mode|only \(P.*SUBSCRIBE/,
+    'the client is in subscriber mode',
+    'pass a client without subscriptions',
+  ],
+  [
+    /\bWRONGTYPE\b|user_script:\d+: (attempt to|bad argument)/,
+    'a key under the prefix has a value of the wrong type',
+    'use a prefix that no other program uses',
+  ],
+]

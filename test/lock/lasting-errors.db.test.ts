@@ -1,0 +1,194 @@
+import { randomUUID } from 'node:crypto'
+import { promisify } from 'node:util'
+import { Etcd3 } from 'etcd3'
+import { silentLog } from 'holdfast'
+import { etcdLocks } from 'holdfast/etcd'
+import { createLocks, election, type LockEngine, storeLocks } from 'holdfast/lock'
+import { redisGuard, redisLocks } from 'holdfast/redis'
+import { zookeeperLocks } from 'holdfast/zookeeper'
+import { Cluster, Redis, type RedisOptions } from 'ioredis'
+import zookeeper from 'node-zookeeper-client'
+import { describe, expect, it, onTestFinished, vi } from 'vitest'
+import { aborted } from '../../src/core/abort.ts'
+import { freePorts } from '../support/ports.ts'
+import {
+  describeWith,
+  findBinary,
+  type OwnServer,
+  ownEtcd,
+  ownRedis,
+  zookeeperServer,
+} from '../support/servers.ts'
+import { openStoreAt } from '../support/store-at.ts'
+import { freshStore } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
+
+async function expectNoRetry(
+  engine: LockEngine,
+  message: RegExp,
+  code = 'LOCK_ENGINE_UNUSABLE',
+): Promise<void> {
+  await using locks = createLocks(engine)
+  const ask = vi.spyOn(engine, 'ask')
+  await expect(locks.acquire('job', { waitMs: 5_000 })).rejects.toMatchObject({
+    code,
+    message: expect.stringMatching(message),
+  })
+  expect(ask).toHaveBeenCalledTimes(1)
+}
+
+const installed = (name: string) =>
+  findBinary(name) === undefined ? { missing: `${name} is not installed` } : { url: '' }
+
+async function forThisTest(starting: Promise<OwnServer | undefined>): Promise<string> {
+  const server = (await starting) as OwnServer
+  onTestFinished(() => server.kill())
+  return server.url
+}
+
+describe('acquire on PostgreSQL', () => {
+  it.each([
+    [{ username: 'unknown_user' }, /refused the login/, 'STORE_UNAVAILABLE'],
+    [{ pathname: '/unknown_database' }, /no database/, 'STORE_UNAVAILABLE'],
+    [{ search: 'options=-c%20role%3Dpg_monitor' }, /lacks a right/, 'STATEMENT_FAILED'],
+  ])('fails without a retry with %o', async (change, message, code) => {
+    await using opened = await freshStore('postgres')
+    await using wrong = openStoreAt(Object.assign(new URL(opened.at), change).href)
+    await expectNoRetry(storeLocks(wrong.store), message, code)
+  })
+})
+
+describeWith(installed('redis-server'), 'acquire on Redis', () => {
+  function connect(url: string, options: RedisOptions = {}): Redis {
+    const client = new Redis(url, options).on('error', () => {})
+    onTestFinished(() => client.disconnect())
+    return client
+  }
+
+  it.each([
+    ['config set requirepass secret', /check user and password/],
+    ['acl setuser default -@scripting', /ACL/],
+    ['acl setuser default -time', /ACL/],
+    ['acl setuser default resetkeys', /ACL/],
+    ['replicaof 127.0.0.1 1', /connect to the primary/],
+    ['hset {holdfast}:lock:job a b', /wrong type/],
+    ['set {holdfast}:lock:job foreign', /wrong type/],
+    ['set {holdfast}:token foreign', /wrong type/],
+  ])('fails without a retry after "%s"', async (line, message) => {
+    const url = await forThisTest(ownRedis())
+    const [command = '', ...args] = line.split(' ')
+    await connect(url).call(command, ...args)
+    await expectNoRetry(redisLocks(connect(url)), message)
+  })
+
+  it('leaves the queue if it may not subscribe', async () => {
+    const client = connect(await forThisTest(ownRedis()))
+    await client.call('acl', 'setuser', 'default', 'resetchannels')
+    await using locks = createLocks(redisLocks(client))
+    await locks.acquire('job')
+    await expectNoRetry(redisLocks(client), /channels/)
+    expect((await locks.show('job'))?.waiters).toEqual([])
+  })
+
+  it('fails without a retry with a wrong password or a closed client', async () => {
+    const client = connect(await forThisTest(ownRedis()), { username: 'ann', password: 'wrong' })
+    await expectNoRetry(redisLocks(client), /check user and password/)
+    const closed = connect('redis://127.0.0.1:1', { lazyConnect: true })
+    closed.disconnect()
+    await expectNoRetry(redisLocks(closed), /closed/)
+  })
+
+  it('is repeated by a candidate until an operator has fixed the cause', async () => {
+    const client = connect(await forThisTest(ownRedis()))
+    await client.call('acl', 'setuser', 'default', '-@scripting')
+    await using locks = createLocks(redisLocks(client))
+    const log = { ...silentLog, warn: vi.fn() }
+    await using candidate = election(locks, 'job', { log }).run((term) => aborted(term.signal))
+    await until(() => log.warn.mock.calls.length > 0)
+    await client.call('acl', 'setuser', 'default', '+@all')
+    await until(() => candidate.term)
+  })
+
+  it('works on a cluster with the default prefix, and names the remedy for other prefixes', async () => {
+    const busPorts = await freePorts(2)
+    const urls: string[] = []
+    for (const port of busPorts)
+      urls.push(await forThisTest(ownRedis(['--cluster-enabled', 'yes', '--cluster-port', `${port}`])))
+    const [one, two] = urls.map((url) => connect(url)) as [Redis, Redis]
+    await one.call('cluster', 'addslotsrange', 0, 0)
+    await two.call('cluster', 'addslotsrange', 1, 16_383)
+    await one.call('cluster', 'meet', '127.0.0.1', `${two.options.port}`, `${busPorts[1]}`)
+    for (const node of [one, two])
+      await until(async () => (await node.cluster('INFO')).includes('cluster_state:ok'))
+    const cluster = new Cluster(urls)
+    onTestFinished(() => cluster.disconnect())
+
+    await using ann = createLocks(redisLocks(cluster))
+    await using ben = createLocks(redisLocks(cluster))
+    const first = await ann.acquire('{a}', { ttlMs: 600_000 })
+    const waiting = ben.acquire('{a}', { ttlMs: 600_000 })
+    await until(async () => (await ann.show('{a}'))?.waiters.length === 1)
+    // A command without a key would go to a random node.
+    for (let i = 0; i < 20; i++) expect(await ann.list()).toMatchObject([{ name: '{a}' }])
+    await first.release()
+    await redisGuard(cluster).set(await waiting, '{a}:value', '1')
+
+    await expect(redisGuard(cluster).set(await waiting, 'value', '1')).rejects.toThrow(/same hash tag/)
+    await expectNoRetry(redisLocks(cluster, { prefix: 'app:' }), /prefix with a hash tag/)
+    await expectNoRetry(redisLocks(one), /Redis.Cluster/)
+  })
+})
+
+describeWith(installed('etcd'), 'acquire on etcd', () => {
+  it('fails without a retry on foreign keys, wrong logins, missing permissions and a closed client', async () => {
+    const hosts = await forThisTest(ownEtcd())
+    const connect = (password?: string): Etcd3 => {
+      const client = new Etcd3({ hosts, ...(password && { auth: { username: 'ann', password } }) })
+      onTestFinished(() => client.close())
+      return client
+    }
+    const admin = connect()
+    await admin.put('holdfast/locks/job/x').value('foreign')
+    await expectNoRetry(etcdLocks(admin), /no other program/)
+    expect(await admin.getAll().keys()).toEqual(['holdfast/locks/job/x'])
+    await admin.user('ann').create('secret')
+    await (await admin.user('root').create('secret')).addRole('root')
+    await admin.auth.authEnable()
+    await expectNoRetry(etcdLocks(connect()), /check user and password/)
+    await expectNoRetry(etcdLocks(connect('wrong')), /check user and password/)
+    await expectNoRetry(etcdLocks(connect('secret')), /readwrite/)
+    admin.close()
+    await expectNoRetry(etcdLocks(admin), /closed/)
+  })
+})
+
+describeWith(await zookeeperServer(), 'acquire on ZooKeeper', (url) => {
+  const open = (chroot = '') => zookeeper.createClient(url + chroot, { sessionTimeout: 10_000 })
+  const { ACL, CreateMode } = zookeeper as unknown as Record<'ACL' | 'CreateMode', Record<string, unknown>>
+
+  it.each([
+    ['read-only', ACL.READ_ACL_UNSAFE, /ACL of the root/],
+    ['ephemeral', CreateMode.EPHEMERAL, /ephemeral/],
+  ])('fails without a retry if the root is %s', async (_, setting, message) => {
+    const [admin, root] = [open(), `/${randomUUID()}`]
+    admin.connect()
+    onTestFinished(() => admin.close())
+    await promisify((done: (error: unknown) => void) => admin.create(root, setting as never, done))()
+    await expectNoRetry(zookeeperLocks(open, { root }), message)
+  })
+
+  it('fails without a retry if the chroot does not exist', () =>
+    expectNoRetry(
+      zookeeperLocks(() => open('/missing')),
+      /create that node/,
+    ))
+
+  it('fails without a retry if the login is refused', async () => {
+    const engine = zookeeperLocks(() => {
+      const client = open()
+      client.addAuthInfo('unknown-scheme', Buffer.from('ann'))
+      return client
+    })
+    await expectNoRetry(engine, /addAuthInfo/)
+  })
+})

@@ -1,0 +1,94 @@
+import { randomUUID } from 'node:crypto'
+import { Etcd3 } from 'etcd3'
+import { etcdLocks } from 'holdfast/etcd'
+import { createLocks, type LockEngine, storeLocks } from 'holdfast/lock'
+import { redisLocks } from 'holdfast/redis'
+import { zookeeperLocks } from 'holdfast/zookeeper'
+import { Redis } from 'ioredis'
+import zookeeper from 'node-zookeeper-client'
+import { describe, expect, it, onTestFinished } from 'vitest'
+import { describeWith, etcdServer, redisServer, zookeeperServer } from '../support/servers.ts'
+import { freshStore } from '../support/stores.ts'
+import { request } from './stored-lock.ts'
+
+it('requests, renews and releases locks while transactions fill the pool', async () => {
+  await using opened = await freshStore('postgres', { pool: { max: 10 } })
+  const engine = storeLocks(opened.store)
+  const work = (name: string) =>
+    opened.store.transaction(
+      async (tx) => {
+        await tx.query('select 1')
+        const mine = request(name)
+        const { kind } = await engine.ask(mine, { wait: true })
+        return [kind, (await engine.renew(mine)) !== undefined, await engine.release(mine)]
+      },
+      { timeoutMs: 15_000 },
+    )
+  const results = await Promise.all(Array.from({ length: 12 }, (_, i) => work(`order/${i}`)))
+  expect(results).toEqual(Array(12).fill(['held', true, true]))
+})
+
+function itForgetsRefusals(open: () => Promise<LockEngine>): void {
+  it('a refused tryAcquire leaves its holder in no map or set', async () => {
+    const [engine, name] = [await open(), randomUUID()]
+    await using locks = createLocks(engine, { owner: 'refused' })
+    for (let i = 0; i < 2; i++) await engine.ask(request(name), { wait: true })
+    const touched = await collectionsChangedBy(async () =>
+      expect(await locks.tryAcquire(name)).toBeUndefined(),
+    )
+    const keys = touched.flatMap((collection) => [...collection.keys()])
+    expect(keys.filter((key) => typeof key === 'string' && key.startsWith('refused:'))).toEqual([])
+  })
+}
+
+describe('the store', () =>
+  itForgetsRefusals(async () => {
+    const opened = await freshStore('sqlite')
+    onTestFinished(async () => opened[Symbol.asyncDispose]())
+    return storeLocks(opened.store)
+  }))
+
+describeWith(await redisServer(), 'Redis', (url) =>
+  itForgetsRefusals(async () => {
+    const client = new Redis(url)
+    onTestFinished(() => client.disconnect())
+    return redisLocks(client, { prefix: randomUUID() })
+  }),
+)
+
+describeWith(await etcdServer(), 'etcd', (hosts) =>
+  itForgetsRefusals(async () => {
+    const client = new Etcd3({ hosts })
+    onTestFinished(() => client.close())
+    return etcdLocks(client, { prefix: `${randomUUID()}/` })
+  }),
+)
+
+describeWith(await zookeeperServer(), 'ZooKeeper', (url) =>
+  itForgetsRefusals(async () =>
+    zookeeperLocks(() => zookeeper.createClient(url, { sessionTimeout: 10_000 }), {
+      root: `/${randomUUID()}`,
+    }),
+  ),
+)
+
+/** Finds private collections too. Measuring the heap instead would need thousands of requests. */
+async function collectionsChangedBy(work: () => Promise<void>) {
+  const changed: (Map<unknown, unknown> | Set<unknown>)[] = []
+  const [set, add] = [Map.prototype.set, Set.prototype.add]
+  Map.prototype.set = function (key, value) {
+    changed.push(this)
+    return set.call(this, key, value)
+  }
+  Set.prototype.add = function (value) {
+    changed.push(this)
+    return add.call(this, value)
+  }
+  try {
+    await work()
+  } finally {
+    Map.prototype.set = set
+    Set.prototype.add = add
+  }
+  return changed
+}

@@ -1,0 +1,142 @@
+import type { Store } from 'holdfast'
+import { type LockEngine, type LockRequest, storeLocks } from 'holdfast/lock'
+import { seededRandom } from 'holdfast/testing'
+import { afterAll, beforeAll, beforeEach, describe, expect, it, vi } from 'vitest'
+import { freshStore, storeKinds } from '../support/stores.ts'
+import { type ModelEntry, ModelLock } from './model-lock.ts'
+import { AHEAD, lockAhead, passTime, request, storedHolders, TTL_MS } from './stored-lock.ts'
+
+describe.each(storeKinds)('a lock on %s', (kind) => {
+  let opened: Awaited<ReturnType<typeof freshStore>>
+  let store: Store
+  /** As two processes have them. */
+  let a: LockEngine
+  let b: LockEngine
+  let name: string
+  beforeAll(async () => {
+    opened = await freshStore(kind)
+    store = opened.store
+  })
+  afterAll(() => opened[Symbol.asyncDispose]())
+  beforeEach(async () => {
+    a = storeLocks(store)
+    b = storeLocks(store)
+    name = await lockAhead(store)
+  })
+  const join = { wait: true }
+  const grant = async (engine: LockEngine, asked: LockRequest): Promise<bigint> => {
+    const answer = await engine.ask(asked, join)
+    if (answer.kind !== 'held') throw new Error(answer.kind)
+    return answer.token
+  }
+
+  it('needs one statement to acquire a free lock and one to release it', async () => {
+    using sent = vi.spyOn(store, 'autocommit')
+    const mine = request(name)
+    await grant(a, mine)
+    expect(await a.release(mine)).toBe(true)
+    expect(sent).toHaveBeenCalledTimes(2)
+    expect(await storedHolders(store, name)).toEqual([])
+  })
+
+  it('renews only the entry of the caller, and keeps all ages', async () => {
+    const [one, two] = [request(name), request(name)]
+    const times = async () => {
+      const { holders = [], waiters = [] } = (await a.show(name)) ?? {}
+      return [...holders, ...waiters].map(({ ageMs, leftMs }) =>
+        [ageMs, leftMs].map((ms) => Math.round(Number(ms) / 10_000)),
+      )
+    }
+    await grant(a, one)
+    await passTime(store, 30_000)
+    await b.ask(two, join)
+    await passTime(store, 10_000)
+    expect(await times()).toEqual([
+      [4, 2],
+      [1, 5],
+    ])
+    await a.renew(one)
+    expect(await times()).toEqual([
+      [4, 6],
+      [1, 5],
+    ])
+  })
+
+  it('does not count expired locks against the limit of a list', async () => {
+    await grant(a, request('!expired'))
+    await passTime(store, TTL_MS + 1)
+    await grant(a, request(name))
+    expect(await a.list({ limit: 1 })).toMatchObject([{ name }])
+  })
+
+  it('names the revision if a newer version has changed the table', async () => {
+    await using newer = await freshStore(kind)
+    await newer.store.execute('alter table holdfast_lock rename column entries to other')
+    await newer.store.execute(
+      "update holdfast_revision set revision = 2, readable_from = 2 where capability = 'lock'",
+    )
+    await expect(storeLocks(newer.store).ask(request(name), join)).rejects.toMatchObject({
+      code: 'SCHEMA_REVISION',
+    })
+  })
+
+  const seeds = kind === 'sqlite' ? 60 : 25
+  it(`answers as the rule says, whatever is asked in which order (${seeds} random sequences)`, async () => {
+    for (let seed = 1; seed <= seeds; seed++) await sequence(seed)
+  })
+
+  async function sequence(seed: number): Promise<void> {
+    const random = seededRandom(seed)
+    const pick = <T>(from: readonly T[]): T => from[Math.floor(random() * from.length)] as T
+    const own = await lockAhead(store)
+    const model = new ModelLock()
+    // The model numbers its tokens from 1. A token that was not seen before must exceed all others.
+    const tokens = [AHEAD]
+    const rank = (token: bigint): bigint => {
+      if (token > (tokens.at(-1) as bigint)) tokens.push(token)
+      return BigInt(tokens.indexOf(token))
+    }
+    const kinds = [
+      { mode: 'exclusive', limit: 1 },
+      { mode: 'shared', limit: 1_000_000_000 },
+      { mode: 'semaphore', limit: 2 },
+    ] as const
+    const holders = ['h1', 'h2', 'h3', 'h4'].map((holder) => ({
+      ...request(own, { holder }),
+      ...pick(kinds),
+    }))
+    const done: string[] = []
+    for (let step = 0; step < 25; step++) {
+      const mine = pick(holders)
+      const engine = pick([a, b])
+      const wait = random() < 0.6
+      const what = pick(['ask', 'ask', 'ask', 'release', 'release', 'renew', 'expel', 'time'] as const)
+      done.push(`${what} ${mine.holder} ${mine.mode} ${wait}`)
+      const said = `seed ${seed}: ${done.join(', ')}`
+      if (what === 'ask') {
+        const { kind: answered, ...rest } = await engine.ask(mine, { wait })
+        const token = 'token' in rest ? rank(rest.token) : undefined
+        expect({ answered, token }, said).toEqual(model.ask(mine, wait))
+      }
+      if (what === 'release') expect(await engine.release(mine), said).toBe(model.release(mine))
+      if (what === 'renew') expect((await engine.renew(mine)) !== undefined, said).toBe(model.renew(mine))
+      if (what === 'expel') {
+        const info = await engine.expel(own)
+        expect(info?.holders.map(({ holder }) => holder) ?? [], said).toEqual(model.expel())
+      }
+      if (what === 'time') {
+        const ms = pick([25_000, 40_000])
+        await passTime(store, ms)
+        model.passTime(ms)
+      }
+      const info = await engine.show(own)
+      const shown = [...(info?.holders ?? []), ...(info?.waiters ?? [])].map((entry) => ({
+        ...entry,
+        token: rank(entry.token),
+      }))
+      const brief = ({ holder, mode, token }: Pick<ModelEntry, 'holder' | 'mode' | 'token'>) =>
+        `${holder} ${mode} ${token}`
+      expect(shown.map(brief).sort(), said).toEqual(model.running().map(brief).sort())
+    }
+  }
+})

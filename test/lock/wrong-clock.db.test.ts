@@ -1,0 +1,162 @@
+/** The server's clock was an hour ahead and is correct again. The tests move the stored times instead of the clock. */
+import { randomUUID } from 'node:crypto'
+import { sql } from 'holdfast'
+import { acquireLease, keepLeases } from 'holdfast/lease'
+import { createLocks, election, type LockEngine, storeLocks } from 'holdfast/lock'
+import { redisLocks } from 'holdfast/redis'
+import { Redis } from 'ioredis'
+import { describe, expect, it } from 'vitest'
+import { aborted } from '../../src/core/abort.ts'
+import { keepStore } from '../support/go-back.ts'
+import { describeWith, redisServer } from '../support/servers.ts'
+import { freshStore, type StoreKind, storeKinds } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
+import { passTime, request } from './stored-lock.ts'
+
+const HOUR_MS = 3_600_000
+const NAME = 'election/job'
+const ttlMs = 500
+const SOON = { deadlineMs: 15_000 }
+
+interface Scene extends AsyncDisposable {
+  readonly engine: LockEngine
+  /** Makes the lock look as if it had been written an hour ahead. */
+  wasAhead(): Promise<unknown>
+  /** Returns a function that loses all later writes. */
+  keep(): Promise<() => Promise<unknown>>
+}
+
+function itRecovers(open: () => Promise<Scene>): void {
+  it.each([
+    ['tryAcquire', 1],
+    ['tryAcquire', 3],
+    ['tryAcquireShared', 1],
+    ['tryAcquireShared', 3],
+  ] as const)(
+    '%s succeeds after the deadlines of %i killed callers, and not before',
+    async (method, killed) => {
+      await using scene = await open()
+      await using locks = createLocks(scene.engine)
+      const beganMs = performance.now()
+      for (let i = 0; i < killed; i++) await scene.engine.ask(request(NAME, { ttlMs }), { wait: true })
+      await scene.wasAhead()
+      await until(async () => locks[method](NAME), SOON)
+      expect(performance.now() - beganMs).toBeGreaterThanOrEqual(ttlMs - 2)
+    },
+  )
+
+  it('an election replaces a killed leader', async () => {
+    await using scene = await open()
+    await using locks = createLocks(scene.engine)
+    await scene.engine.ask(request(NAME, { ttlMs }), { wait: true })
+    await scene.wasAhead()
+    await using candidate = election(locks, 'job').run((term) => aborted(term.signal))
+    await until(() => candidate.term, SOON)
+  })
+
+  it('a running holder keeps its lock', async () => {
+    await using scene = await open()
+    const holder = request(NAME)
+    await scene.engine.ask(holder, { wait: true })
+    await scene.wasAhead()
+    for (let round = 0; round < 2; round++) {
+      expect(await scene.engine.ask(request(NAME), { wait: false })).toEqual({ kind: 'refused' })
+      expect(await scene.engine.renew(holder)).toBeDefined()
+    }
+  })
+
+  it('tokens still grow, even if the server then loses writes', async () => {
+    await using scene = await open()
+    const first = await nextToken(scene.engine)
+    await scene.wasAhead()
+    let last = await nextToken(scene.engine)
+    expect(last).toBeGreaterThan(first + BigInt(HOUR_MS * 1_000))
+    const goBack = await scene.keep()
+    for (let i = 0; i < 20; i++) last = await nextToken(scene.engine)
+    const lostAtMs = Date.now()
+    await goBack()
+    await until(() => Date.now() > lostAtMs + 2)
+    expect(await nextToken(scene.engine)).toBeGreaterThan(last)
+  })
+}
+
+describe.each(storeKinds)('after the clock of %s was ahead', (kind) => {
+  itRecovers(() => storeScene(kind))
+
+  it('the clock catches up with the tokens', async () => {
+    await using scene = await storeScene(kind)
+    const first = await nextToken(scene.engine)
+    // The token of three hours ago was an hour ahead.
+    await scene.store.execute(sql`update holdfast_lock set token = token - ${2 * HOUR_MS * 1_000}`)
+    await passTime(scene.store, 3 * HOUR_MS)
+    expect((await nextToken(scene.engine)) - first).toBeLessThan(60_000_000n)
+  })
+
+  it('acquireLease takes over from a killed holder, but does not shorten a longer lease', async () => {
+    await using scene = await storeScene(kind)
+    const acquire = (name: string, owner: string, ttlMs: number) =>
+      acquireLease(scene.store, { scope: 's', name, owner, ttlMs })
+    await acquire('short', 'killed', ttlMs)
+    await acquire('long', 'running', 600_000)
+    await scene.wasAhead()
+    expect(await acquire('long', 'next', 50)).toBeUndefined()
+    expect(await until(() => acquire('short', 'next', 60_000), SOON)).toMatchObject({ epoch: 2n })
+    expect(await acquire('long', 'next', 50)).toBeUndefined()
+  })
+
+  it('keepLeases takes over the leases and the share of a killed member', async () => {
+    await using scene = await storeScene(kind)
+    const { store } = scene
+    await acquireLease(store, { scope: 's', name: 'a', owner: 'killed', ttlMs })
+    await acquireLease(store, { scope: 's/members', name: 'killed', owner: 'killed', ttlMs })
+    await scene.wasAhead()
+    await using keeper = keepLeases(store, { scope: 's', names: ['a', 'b'], lookEveryMs: 50, onGained() {} })
+    await until(() => keeper.held.length === 2, SOON)
+  })
+})
+
+describeWith(await redisServer(), 'after the clock of Redis was ahead', (url) => {
+  itRecovers(async () => {
+    const client = new Redis(url)
+    const prefix = `${randomUUID()}:`
+    const counter = `${prefix}token`
+    return {
+      engine: redisLocks(client, { prefix }),
+      wasAhead: () => client.eval(MOVE_AHEAD, 2, `${prefix}lock:${NAME}`, counter),
+      async keep() {
+        const kept = String(await client.get(counter))
+        return () => client.set(counter, kept)
+      },
+      [Symbol.asyncDispose]: async () => client.disconnect(),
+    }
+  })
+})
+
+const MOVE_AHEAD = `
+local function add(by) return function(n) return string.format('%.0f', n + by) end end
+redis.call('SET', KEYS[2], (string.gsub(redis.call('GET', KEYS[2]), '%d+', add(${HOUR_MS * 1_000}))))
+redis.call('PEXPIRE', KEYS[1], redis.call('PTTL', KEYS[1]) + ${HOUR_MS})
+if redis.call('TYPE', KEYS[1]).ok ~= 'list' then return end
+for i, entry in ipairs(redis.call('LRANGE', KEYS[1], 0, -1)) do
+  redis.call('LSET', KEYS[1], i - 1, (string.gsub(entry, '^%d+', add(${HOUR_MS}))))
+end`
+
+async function storeScene(kind: StoreKind) {
+  const opened = await freshStore(kind)
+  const { store } = opened
+  return {
+    ...opened,
+    engine: storeLocks(store),
+    keep: () => keepStore(opened),
+    async wasAhead() {
+      await passTime(store, -HOUR_MS)
+      await store.execute(sql`update holdfast_lock set token = token + ${HOUR_MS * 1_000}`)
+      await store.execute(sql`update holdfast_lease set until_ms = until_ms + ${HOUR_MS}`)
+    },
+  }
+}
+
+async function nextToken(engine: LockEngine): Promise<bigint> {
+  await using lock = await createLocks(engine).acquire(NAME)
+  return lock.token
+}
