@@ -1,4 +1,4 @@
-/** The server's clock was an hour ahead and is correct again. The tests move the stored times instead of the clock. */
+/** The server's clock was wrong and is correct again. The tests move the stored times instead of the clock. */
 import { randomUUID } from 'node:crypto'
 import { sql } from 'holdfast'
 import { acquireLease, keepLeases } from 'holdfast/lease'
@@ -22,6 +22,8 @@ interface Scene extends AsyncDisposable {
   readonly engine: LockEngine
   /** Makes the lock look as if it had been written an hour ahead. */
   wasAhead(): Promise<unknown>
+  /** Makes the last token look as if it had been drawn while the clock showed 1970. */
+  wasBehind(): Promise<unknown>
   /** Returns a function that loses all later writes. */
   keep(): Promise<() => Promise<unknown>>
 }
@@ -65,6 +67,19 @@ function itRecovers(open: () => Promise<Scene>): void {
     }
   })
 
+  it.each(['free', 'expired'])(
+    'a clock that was behind does not move the token of a lock ahead (%s)',
+    async (state) => {
+      await using scene = await open()
+      const first = await nextToken(scene.engine)
+      if (state === 'expired') await scene.engine.ask(request(NAME, { ttlMs: 50 }), { wait: true })
+      const drawnAtMs = Date.now()
+      await scene.wasBehind()
+      await until(() => Date.now() > drawnAtMs + 2)
+      expect((await nextToken(scene.engine)) - first).toBeLessThan(60_000_000n)
+    },
+  )
+
   it('tokens still grow, even if the server then loses writes', async () => {
     await using scene = await open()
     const first = await nextToken(scene.engine)
@@ -80,7 +95,7 @@ function itRecovers(open: () => Promise<Scene>): void {
   })
 }
 
-describe.each(storeKinds)('after the clock of %s was ahead', (kind) => {
+describe.each(storeKinds)('after the clock of %s was wrong', (kind) => {
   itRecovers(() => storeScene(kind))
 
   it('the clock catches up with the tokens', async () => {
@@ -115,7 +130,7 @@ describe.each(storeKinds)('after the clock of %s was ahead', (kind) => {
   })
 })
 
-describeWith(await redisServer(), 'after the clock of Redis was ahead', (url) => {
+describeWith(await redisServer(), 'after the clock of Redis was wrong', (url) => {
   itRecovers(async () => {
     const client = new Redis(url)
     const prefix = `${randomUUID()}:`
@@ -123,6 +138,7 @@ describeWith(await redisServer(), 'after the clock of Redis was ahead', (url) =>
     return {
       engine: redisLocks(client, { prefix }),
       wasAhead: () => client.eval(MOVE_AHEAD, 2, `${prefix}lock:${NAME}`, counter),
+      wasBehind: async () => client.set(counter, String(await client.get(counter)).replace(/ \d+$/, ' 0')),
       async keep() {
         const kept = String(await client.get(counter))
         return () => client.set(counter, kept)
@@ -148,6 +164,7 @@ async function storeScene(kind: StoreKind) {
     ...opened,
     engine: storeLocks(store),
     keep: () => keepStore(opened),
+    wasBehind: () => store.execute('update holdfast_lock set changed_ms = 0'),
     async wasAhead() {
       await passTime(store, -HOUR_MS)
       await store.execute(sql`update holdfast_lock set token = token + ${HOUR_MS * 1_000}`)

@@ -102,7 +102,8 @@ export const ASK = new Script(
   `local time = redis.call('TIME')
 local micros = time[1] * 1000000 + time[2]
 local last, drawn = string.match(redis.call('GET', KEYS[2]) or '0', '^(%d+) ?(%d*)$')
-local token = math.max(last + 1, last + math.floor((micros - (tonumber(drawn) or micros)) / 2), micros)
+local token = micros
+if last + 1 > micros then token = last + math.max(1, math.floor((micros - (tonumber(drawn) or micros)) / 2)) end
 redis.call('SET', KEYS[2], string.format('%.0f %.0f', token, micros))
 if redis.call('SET', KEYS[1], string.format('%.0f', token) .. ARGV[1], 'NX', 'PX', ARGV[2]) then return token end
 local number = token

@@ -9,7 +9,8 @@
  *
  * **Tokens** are at least the store's time in microseconds, so that they exceed tokens that a failover or a restore has
  * lost. A token from a clock that was ahead cannot be lowered, because fences have accepted it. It then advances at half
- * the speed of the clock: it still exceeds lost tokens, and the clock catches up with it.
+ * the speed of the clock: it still exceeds lost tokens, and the clock catches up with it. This rule applies only while
+ * the token is ahead. Otherwise the correction of a clock that was years behind would move the token years ahead.
  */
 import { type Sql, sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
@@ -24,11 +25,12 @@ export interface LockRow {
 
 const ROW = sql.raw('cast(token as text) as token, cast(entries as text) as entries')
 
-/** Does the same as `askStatement` for an existing row with an empty queue, at a third of the cost. Otherwise returns no row. */
+/** Does the same as `askStatement` for an existing row with an empty queue, but is cheaper. Otherwise returns no row. */
 export function askEmptyStatement(store: Store, request: LockRequest): Sql {
   const { greatest, nowMs } = store.dialect
   return sql`update ${store.table('lock')}
-    set token = ${greatest}(token + 1, (token / 500 + ${nowMs} - changed_ms) * 500, ${nowMs} * 1000),
+    set token = ${greatest}(token + 1,
+        case when token < ${nowMs} * 1000 then ${nowMs} * 1000 else (token / 500 + ${nowMs} - changed_ms) * 500 end),
       entries = ${`[${newEntry(request)}]`}, changed_ms = ${nowMs}
     where name = ${request.name} and entries = '[]' returning cast(token as text) as token`
 }
@@ -93,7 +95,8 @@ function advance(store: Store, request: LockRequest, joins: Sql): Sql {
       select now, next_token, ${json.collect(entry)} as kept, ${joins} as joins
       from (
         select now, ${greatest}(0, now - l.changed_ms) as elapsed,
-          ${greatest}(l.token + 1, (l.token / 500 + now - l.changed_ms) * 500, now * 1000) as next_token
+          ${greatest}(l.token + 1,
+            case when l.token < now * 1000 then now * 1000 else (l.token / 500 + now - l.changed_ms) * 500 end) as next_token
         from (select ${nowMs} as now) as clock
       ) as present left join ${json.entries} on ${LEFT_MS} > elapsed ${json.groupBy(sql`now, next_token`)}
     ) as queue)`
