@@ -11,8 +11,8 @@ import { describeWith, etcdServer, redisServer, zookeeperServer } from '../suppo
 import { freshStore } from '../support/stores.ts'
 import { request } from './stored-lock.ts'
 
-it('requests, renews and releases locks while transactions fill the pool', async () => {
-  await using opened = await freshStore('postgres', { pool: { max: 10 } })
+it.each([1, 10])('requests, renews and releases locks while transactions fill a pool of %i', async (max) => {
+  await using opened = await freshStore('postgres', { pool: { max } })
   const engine = storeLocks(opened.store)
   const work = (name: string) =>
     opened.store.transaction(
