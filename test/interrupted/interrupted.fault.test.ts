@@ -25,8 +25,9 @@ it.runIf(process.platform === 'linux').each([
     for (const stream of [run.stdout, run.stderr]) stream.on('data', (text) => (output += String(text)))
     const ended = new Promise((resolve) => run.once('exit', resolve))
 
-    await until(() => existsSync(report) || run.exitCode !== null, { what: 'the run to start its servers' })
-    expect(existsSync(report), output).toBe(true)
+    await expect
+      .poll(() => existsSync(report) || `ended by ${run.signalCode ?? run.exitCode}, with output: ${output}`)
+      .toBe(true)
     const started = JSON.parse(readFileSync(report, 'utf8')) as Started
     const all = [...started.pids, ...started.groups.map((group) => -group)]
     expect(all.filter(isAlive)).toEqual(all)
