@@ -9,6 +9,9 @@ export type IfMatch =
   | { readonly kind: 'any' }
   | { readonly kind: 'tags'; readonly tags: readonly { readonly value: string; readonly weak: boolean }[] }
 
+/** Proxies append the content coding to a tag: `-gzip` (Apache, Caddy), `--gzip` (Jetty). A chain appends several. */
+const CODING_SUFFIX = /(?:(?:--?|;)(?:gzip|br|brotli|deflate|zstd|compress)){1,3}$/i
+
 /** The entity tag of a version: `"42"`; of a timestamp, its text with everything but plain characters escaped. */
 export function toEtag(version: Version): string {
   checkArguments('toEtag', isVersion(version))
@@ -16,9 +19,10 @@ export function toEtag(version: Version): string {
 }
 
 /**
- * Reads an `If-Match` header (If-None-Match has the same form).
- * @throws PAYLOAD_INVALID when it is neither `*` nor a list of entity tags
- * @see RFC 9110, 8.8.3 and 13.1.1
+ * Parses an `If-Match` or `If-None-Match` header. Removes suffixes such as `-gzip`, which compressing proxies add to
+ * tags.
+ * @throws PAYLOAD_INVALID if it is neither `*` nor a list of entity tags
+ * @see RFC 9110, 8.8.3, 13.1.1 and 13.1.2
  */
 export function parseIfMatch(header: string | undefined): IfMatch {
   if (header !== undefined && header !== null && typeof header !== 'string')
@@ -41,22 +45,23 @@ export function parseIfMatch(header: string | undefined): IfMatch {
         issues: [{ path: '$', message: `not a list of entity tags at character ${at + 1}` }],
       })
     }
-    tags.push({ value: match[2] as string, weak: match[1] !== undefined })
+    tags.push({ value: (match[2] as string).replace(CODING_SUFFIX, ''), weak: match[1] !== undefined })
   }
   return { kind: 'tags', tags }
 }
 
 /**
- * Whether the row's version fulfils the condition; `version` is undefined when there is no row. An absent condition is
- * fulfilled: demand one yourself (status 428).
+ * Returns whether the row's version fulfils the condition. `version` is undefined if the row does not exist. An absent
+ * condition is fulfilled, so require the header yourself (status 428).
  *
- * The comparison is the strong one that `If-Match` asks for: a weak tag matches nothing.
+ * Weak tags match too, although RFC 9110 prescribes strong comparison for `If-Match`. Compressing proxies weaken every
+ * tag, and a version identifies one state of the row in any encoding.
  */
 export function fulfilsIfMatch(condition: IfMatch, version: Version | undefined): boolean {
   checkArguments(
     'fulfilsIfMatch',
     ['absent', 'any', 'tags'].includes(condition?.kind) ||
-      `condition must be what parseIfMatch gives, got ${show(condition)}`,
+      `condition must be the result of parseIfMatch, got ${show(condition)}`,
     version === undefined || isVersion(version),
   )
   switch (condition.kind) {
@@ -65,9 +70,7 @@ export function fulfilsIfMatch(condition: IfMatch, version: Version | undefined)
     case 'any':
       return version !== undefined
     case 'tags':
-      return (
-        version !== undefined && condition.tags.some(({ value, weak }) => !weak && value === tagOf(version))
-      )
+      return version !== undefined && condition.tags.some(({ value }) => value === tagOf(version))
   }
 }
 
@@ -75,10 +78,13 @@ function isVersion(version: unknown): Check {
   return (
     typeof version === 'bigint' ||
     typeof version === 'string' ||
-    `version must be what readVersioned gives, got ${show(version)}`
+    `version must be a bigint or a string, got ${show(version)}`
   )
 }
 
+/** Escapes a hyphen that could be mistaken for the beginning of a proxy's suffix. */
 function tagOf(version: Version): string {
-  return typeof version === 'bigint' ? version.toString() : encodeURIComponent(version)
+  return typeof version === 'bigint'
+    ? version.toString()
+    : encodeURIComponent(version).replace(/-(?=[a-z]*$)/i, '%2D')
 }

@@ -47,7 +47,9 @@ describe('the ETag handler', () => {
   it.each([
     ['none', undefined, 428],
     ['a stale one', '"0"', 412],
-    ['a weak one', 'W/"1"', 412],
+    ['a weak one', 'W/"1"', 200],
+    ['a compressed one', '"1-gzip"', 200],
+    ['a stale compressed one', 'W/"0-gzip"', 412],
     ['a list with the right one', '"0", "1"', 200],
     ['any', '*', 200],
     ['nonsense', '1', 400],

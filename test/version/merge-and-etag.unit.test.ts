@@ -69,10 +69,19 @@ describe('entity tags', () => {
     for (const version of [1n, 2n ** 53n + 1n, '2024-05-06 07:08:09.123456+00']) {
       expect(fulfilsIfMatch(parseIfMatch(toEtag(version)), version)).toBe(true)
       expect(fulfilsIfMatch(parseIfMatch(`"other", ${toEtag(version)}`), version)).toBe(true)
-      expect(fulfilsIfMatch(parseIfMatch(`W/${toEtag(version)}`), version)).toBe(false)
+      expect(fulfilsIfMatch(parseIfMatch(`W/${toEtag(version)}`), version)).toBe(true)
       expect(fulfilsIfMatch(parseIfMatch('"other"'), version)).toBe(false)
     }
   })
+
+  it.each(['-gzip', '--gzip', ';gzip', '-br', '-zstd', '-deflate', '-gzip-br'])(
+    'ignores the suffix %s of a proxy, but not of a version',
+    (suffix) => {
+      for (const version of [42n, -1n, '2024-05-06 07:08:09-05', `a${suffix}`, 'a-'])
+        expect(fulfilsIfMatch(parseIfMatch(`${toEtag(version).slice(0, -1)}${suffix}"`), version)).toBe(true)
+      expect(fulfilsIfMatch(parseIfMatch(toEtag(`a${suffix}`)), 'a')).toBe(false)
+    },
+  )
 
   it('any needs a row; absent is fulfilled', () => {
     expect(fulfilsIfMatch(parseIfMatch('*'), undefined)).toBe(false)
