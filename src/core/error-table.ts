@@ -478,6 +478,102 @@ export interface ErrorRecord {
   readonly outcome?: Outcome
 }
 
+const ids = {
+  ID_STATE_INVALID: {
+    outcome: 'not-applied',
+    message: (d: { readonly kind: 'file' | 'key'; readonly path: string; readonly problem: string }) =>
+      `id state ${d.kind} ${JSON.stringify(d.path)}: ${d.problem}`,
+    cause:
+      'A state file is damaged, is behind the reserved numbers, is a link, or cannot be written. Also a key in Redis or etcd that does not hold a number.',
+    remedy: 'Repair the file or key in `path` as the message describes. Never empty it.',
+  },
+  ID_COUNTER_UNAVAILABLE: {
+    outcome: 'not-applied',
+    message: (d: { readonly server: string; readonly reason: string }) =>
+      `could not reserve a block of ids in ${d.server} (${d.reason})`,
+    cause: 'A request to Redis or etcd failed. A block may have been reserved; it stays unused.',
+    remedy: 'Check the server and retry.',
+  },
+  ID_IN_USE: {
+    outcome: 'not-applied',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause:
+      'Another running generator owns the file, all instance numbers are leased, or too many generators compete for one etcd key.',
+    remedy: 'Use one file and one instance number per generator, or raise `count` or `blockSize`.',
+  },
+  ID_EXHAUSTED: {
+    outcome: 'not-applied',
+    message: (d: { readonly first: number; readonly count: number }) =>
+      `the sequence numbers of this instance are used up: ${d.count} from ${d.first} on do not fit below 2^48`,
+    cause: 'The 2^48 sequence numbers of an instance are used up.',
+    remedy: 'Continue with another instance number.',
+  },
+  IDS_STOPPED: {
+    outcome: 'not-applied',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause: 'The generator was closed, or it lost the lease on its instance number.',
+    remedy: 'Create a new generator.',
+  },
+} as const satisfies Record<string, ErrorKind>
+
+const replicas = {
+  REPLICA_STALE_CONTEXT: {
+    outcome: 'not-applied',
+    message: (d: { readonly collection: string }) =>
+      `the record of "${d.collection}" was changed or deleted since it was read; read it again`,
+    cause: 'The record was changed or deleted after the writer read it. Over HTTP: 412.',
+    remedy: 'Read the record again, and write with the new context.',
+  },
+  REPLICA_BEHIND: {
+    outcome: 'not-applied',
+    message: (d: { readonly collection: string; readonly replica: string }) =>
+      `replica "${d.replica}" has not received the version of a record of "${d.collection}" that the caller has seen; retry later`,
+    cause: 'The caller has seen a version that has not reached this replica. Over HTTP: 503.',
+    remedy: 'Retry later, or use the replica that returned the context.',
+  },
+  REPLICA_SIBLINGS: {
+    outcome: 'not-applied',
+    message: (d: { readonly collection: string; readonly siblings: number }) =>
+      `a record of "${d.collection}" has ${d.siblings} concurrent versions; read it and write with that context`,
+    cause:
+      'The record has `siblingsMax` concurrent versions, and the write would add another. Over HTTP: 409.',
+    remedy: 'Read the record, and write with that context.',
+  },
+  REPLICA_MERGE_FAILED: {
+    outcome: 'not-applied',
+    message: () => 'the merge function of the collection threw; the versions are unchanged',
+    cause: 'Your merge function threw while a record was read. The versions are unchanged.',
+    remedy: 'Correct the function. Its error is the `cause`.',
+  },
+  REPLICA_NOT_CONFIRMED: {
+    outcome: 'unknown',
+    message: (d: {
+      readonly members: readonly string[]
+      readonly wanted: number
+      readonly waitedMs: number
+    }) =>
+      `${d.members.length} of ${d.wanted} members are known to have the write after ${d.waitedMs} ms (${d.members.join(', ')}); it may still reach the others`,
+    cause: 'Too few members are known to have the write. `members` lists them. The write is not undone.',
+    remedy: 'Call `confirmed` again, or read the record at the other members.',
+  },
+  REPLICA_PEER_UNAVAILABLE: {
+    outcome: 'not-applied',
+    message: (d: { readonly peer: string }) => `could not pull from peer "${d.peer}"`,
+    cause: 'A request to a peer failed, or another replica responded at its address.',
+    remedy: 'Check the peer and its link. A running replica retries the pull.',
+  },
+} as const satisfies Record<string, ErrorKind>
+
+const causality = {
+  CLOCK_DRIFT: {
+    outcome: 'not-applied',
+    message: (d: { readonly replica: string; readonly aheadMs: number; readonly driftMaxMs: number }) =>
+      `the stamp of ${JSON.stringify(d.replica)} is ${d.aheadMs} ms ahead of this clock, but only ${d.driftMaxMs} ms are allowed; compare the clocks of both machines`,
+    cause: 'A stamp of another replica is more than `driftMaxMs` ahead of this clock.',
+    remedy: 'Correct the wrong clock. If it was ahead, write the record again at that replica.',
+  },
+} as const satisfies Record<string, ErrorKind>
+
 const sagas = {
   SAGA_FAILED: {
     outcome: 'not-applied',
@@ -605,6 +701,9 @@ export const ERROR_SECTIONS = {
   'Leases, effects, fences': ownership,
   Locks: locks,
   'Outbox, inbox, brokers': messages,
+  Ids: ids,
+  Replicas: replicas,
+  'Values that merge': causality,
   Sagas: sagas,
   Thrift: thrift,
 } as const
@@ -617,6 +716,9 @@ export const ERRORS = {
   ...ownership,
   ...locks,
   ...messages,
+  ...ids,
+  ...replicas,
+  ...causality,
   ...sagas,
   ...thrift,
 } as const
