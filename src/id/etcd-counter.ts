@@ -1,6 +1,8 @@
-import { checkOptions, isName, optionsOf } from '../core/options.ts'
-import { IdInUseError, IdStateError } from './errors.ts'
-import { isSequence } from './layout.ts'
+import * as v from 'valibot'
+import { HoldfastError } from '../core/errors.ts'
+import { resolveOptions, storedName } from '../core/option-schemas.ts'
+import { checkArguments, hasMethods } from '../core/options.ts'
+import { sequenceNumber } from './layout.ts'
 import { answered, checkFits, type SequenceSource } from './source.ts'
 
 /** The part of an `etcd3` client that this counter calls. */
@@ -16,33 +18,24 @@ export interface EtcdCounterClient {
   ): { then(...operations: any[]): { commit(): Promise<{ succeeded: boolean }> } }
 }
 
-export interface EtcdCounterOptions {
+const EtcdCounterOptions = v.object({
   /** The key is `KEY/INSTANCE`. Default `holdfast/ids`. */
-  readonly key?: string
-  /** Reserve nothing below this. */
-  readonly notBelow?: bigint
-}
+  key: v.optional(storedName(), 'holdfast/ids'),
+  /** The lowest number to reserve, for example after a restore or a move from another counter. */
+  notBelow: v.optional(sequenceNumber, 0n),
+})
+export type EtcdCounterOptions = v.InferInput<typeof EtcdCounterOptions>
 
 const TRIES_MAX = 100
 
 /**
- * A counter per instance in etcd, moved on by compare-and-put: durable on a majority of the nodes before it answers.
- * A put whose answer was lost may have been applied; its block is then left unused.
+ * A counter per instance in etcd, advanced by compare-and-put. A block is durable on a majority of the nodes before it
+ * is used. If the response to a put is lost, the block stays unused.
  * @throws CONFIG_INVALID
  */
 export function etcdCounter(client: EtcdCounterClient, options: EtcdCounterOptions = {}): SequenceSource {
-  const { key = 'holdfast/ids', notBelow = 0n } = optionsOf('etcdCounter', options)
-  checkOptions(
-    'etcdCounter',
-    options,
-    ['key', 'notBelow'],
-    [
-      (typeof client?.get === 'function' && typeof client.if === 'function') ||
-        'client must be an etcd3 client',
-      isName('key', key),
-      isSequence('notBelow', notBelow),
-    ],
-  )
+  checkArguments('etcdCounter', hasMethods('client', client, 'an etcd3 client', 'get', 'if'))
+  const { key, notBelow } = resolveOptions('etcdCounter', EtcdCounterOptions, options)
   return {
     shared: true,
     open: async (instance) => ({
@@ -61,7 +54,11 @@ async function reserve(
   for (let tries = 0; tries < TRIES_MAX; tries++) {
     const seen = await client.get(key).string()
     if (seen !== null && !/^[0-9]{1,15}$/.test(seen))
-      throw new IdStateError(key, 'does not hold a number', { kind: 'key' })
+      throw new HoldfastError('ID_STATE_INVALID', {
+        kind: 'key',
+        path: key,
+        problem: 'does not hold a number',
+      })
     const stored = BigInt(seen ?? 0)
     const first = stored < notBelow ? notBelow : stored
     checkFits(first, count)
@@ -69,7 +66,7 @@ async function reserve(
     const put = client.put(key).value((first + BigInt(count)).toString())
     if ((await unchanged.then(put).commit()).succeeded) return Number(first)
   }
-  throw new IdInUseError(
-    `etcd key ${key} was changed by others ${TRIES_MAX} times in a row; reserve larger blocks`,
-  )
+  throw new HoldfastError('ID_IN_USE', {
+    reason: `etcd key ${key} was changed by others ${TRIES_MAX} times in a row; reserve larger blocks`,
+  })
 }

@@ -1,36 +1,31 @@
-import { checkOptions, isCount, optionsOf } from '../core/options.ts'
-import { checkId, ID_MAX, isId } from './layout.ts'
+import * as v from 'valibot'
+import { count, resolveOptions } from '../core/option-schemas.ts'
+import { checkId, ID_MAX, permutationKey } from './layout.ts'
 import type { Permutation } from './permutation.ts'
 
-export interface FeistelKeys {
-  /** 1 to 2^64 - 1; 0 would make every round key 0. */
-  readonly key: bigint
+const FeistelKeys = v.object({
+  /** 1 to 2^64 - 1. */
+  key: v.pipe(
+    permutationKey,
+    v.check((key) => key !== 0n, 'must not be 0: every round key would be 0'),
+  ),
   /** 2 to 32. Default 6. */
-  readonly rounds?: number
-}
+  rounds: v.optional(count(2, 32), 6),
+})
+export type FeistelKeys = v.InferInput<typeof FeistelKeys>
 
 const PUBLIC: FeistelKeys = { key: 0xdeadbeefcafebaben }
 
 /**
- * A Feistel network over two halves of 32 bits: ids that follow each other look unrelated. Still no encryption; the
- * round function is a quick mixer that nobody has analysed.
+ * A Feistel network over two halves of 32 bits: consecutive ids look unrelated. This is not encryption, because the
+ * round function is a fast mixer without cryptanalysis.
  *
- * Without keys, or with `'public'`, the key is that of Python's permid64.
+ * Without keys, or with `'public'`, it uses the key of Python's permid64.
  * @throws CONFIG_INVALID for keys out of range
  */
 export function feistel(keys?: FeistelKeys | 'public'): Permutation {
   const given = keys === undefined || keys === 'public' ? PUBLIC : keys
-  const { key, rounds = 6 } = optionsOf('feistel', given)
-  checkOptions(
-    'feistel',
-    given,
-    ['key', 'rounds'],
-    [
-      isId('key', key),
-      key !== 0n || 'key must not be 0: every round key would be 0',
-      isCount('rounds', rounds, 2, 32),
-    ],
-  )
+  const { key, rounds } = resolveOptions('feistel', FeistelKeys, given)
   const roundKeys = roundKeysOf(key, rounds)
   const last = rounds - 1
   const one = new Uint32Array(2)

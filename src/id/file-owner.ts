@@ -1,24 +1,32 @@
-import { HoldfastError } from '../core/errors.ts'
 /**
- * One live owner per file, on one machine: threads, processes, and containers that share the folder.
+ * One running owner per file, among the threads, processes and containers of one machine.
  *
- * Node has no flock. A lock file with a process number in it is right neither after kill -9 and a reused number nor
- * between containers, where numbers repeat. A listening unix socket is what the kernel itself takes back when its
- * process dies, and another container that sees the folder can ask it: `connect` succeeds while the owner lives (also
- * while it is stopped, or its event loop is busy), and is refused when it is dead.
+ * Node has no flock, and a process id in a lock file can be reused after kill -9 or in another container. So the owner
+ * listens on a unix socket, which the kernel closes when the process ends. `connect` succeeds while the owner exists,
+ * even if it is suspended or busy.
  *
- * A dead socket's name stays. It is not replaced, since between finding it dead and replacing it another may have done
- * so; instead the next owner takes the next number: `FILE.owner.1`, `FILE.owner.2`, … by `link`, which fails where the
- * name exists. Who has linked its number looks again, and gives up if there is a higher one. The highest name is never
- * removed, so numbers do not come back and who was delayed in between finds that it is late.
+ * The name of a closed socket remains. Replacing it would race with other candidates, so the next owner creates the
+ * next number (`FILE.owner.1`, `FILE.owner.2`, …) with `link`, which fails if the name exists. It then reads the
+ * folder again and withdraws if there is a higher number. The highest name is never removed, so a delayed candidate
+ * always notices that it is late.
  */
 
 import { randomUUID } from 'node:crypto'
-import { constants, type FileHandle, link, open, readdir, realpath, rm, statfs } from 'node:fs/promises'
+import {
+  constants,
+  type FileHandle,
+  link,
+  lstat,
+  open,
+  readdir,
+  realpath,
+  rm,
+  statfs,
+} from 'node:fs/promises'
 import net from 'node:net'
 import { basename, dirname, join } from 'node:path'
+import { HoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
-import { IdInUseError } from './errors.ts'
 
 export interface FileOwner {
   release(): Promise<void>
@@ -26,7 +34,7 @@ export interface FileOwner {
 
 /**
  * Becomes the only owner of `path`, whose folder must exist.
- * @throws IdInUseError while another owner lives; UNSUPPORTED on Windows and on network file systems, where a
+ * @throws ID_IN_USE while another owner lives; UNSUPPORTED on Windows and on network file systems, where a
  *   socket cannot be asked from another machine; a system error when the folder cannot be written
  */
 export async function ownFile(path: string): Promise<FileOwner> {
@@ -94,8 +102,11 @@ class Place {
     )
   }
 
-  isAlive(number: number): Promise<boolean> {
-    return answers(this.socketPath(`${this.#name}${number}`))
+  /** Connects only to a socket, because a link could lead to the socket of any other service. */
+  async isAlive(number: number): Promise<boolean> {
+    const path = this.socketPath(`${this.#name}${number}`)
+    const found = await lstat(path).catch(() => undefined)
+    return found?.isSocket() !== false && answers(path)
   }
 
   async take(temporary: string): Promise<number> {
@@ -133,10 +144,10 @@ class Place {
   }
 }
 
-function inUse(what: string): IdInUseError {
-  return new IdInUseError(
-    `another generator that is alive has ${what.replace(/\.owner\.$/, '')}; give each its own file and instance`,
-  )
+function inUse(what: string): HoldfastError<'ID_IN_USE'> {
+  return new HoldfastError('ID_IN_USE', {
+    reason: `another running generator owns ${what.replace(/\.owner\.$/, '')}; give each its own file and instance`,
+  })
 }
 
 function listen(path: string): Promise<net.Server> {
@@ -152,7 +163,7 @@ function listen(path: string): Promise<net.Server> {
   })
 }
 
-/** Refused means that no process listens; every other answer is taken for life. */
+/** Returns false only if it is certain that no process listens. */
 function answers(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = net.connect(path)

@@ -1,63 +1,88 @@
 /**
  * The two files of a counter: the state, as Python's permid64 writes it (the next number not yet reserved, in ASCII
  * digits; absent or empty means 0), and beside it a record of how far it was, with a checksum. A state file that was
- * cut, emptied, removed or brought back from a backup still looks like a good one; the record shows that it is behind.
+ * cut, emptied, removed or restored from a backup still looks like a good one; the record shows that it is behind.
+ *
+ * Other users may have write access to the folder, so no file is opened through a link.
  */
+
 import { createHash } from 'node:crypto'
-import { closeSync, fsyncSync, openSync, readSync, renameSync, writeSync } from 'node:fs'
-import { readFile } from 'node:fs/promises'
+import {
+  closeSync,
+  constants,
+  fstatSync,
+  fsyncSync,
+  openSync,
+  readSync,
+  renameSync,
+  unlinkSync,
+  writeSync,
+} from 'node:fs'
 import { dirname } from 'node:path'
-import { IdStateError } from './errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { SEQUENCE_MAX } from './layout.ts'
 
 const DIGITS_MAX = 32
 const SLOT_BYTES = 512
 
 /**
- * The next number not yet reserved, 0 where there is no file.
- * @throws IdStateError when it is no number, or less than what is known to be reserved
+ * Returns the first number that is not reserved, or 0 if the file does not exist.
+ * @throws ID_STATE_INVALID if the state is not a number, or is behind the record
  */
-export async function readState(path: string): Promise<bigint> {
-  const text = await readOrEmpty(path)
-  if (text.length > DIGITS_MAX)
-    throw new IdStateError(path, 'is too long for a number; is it the right file?')
+export function readState(path: string): bigint {
+  const text = readOrEmpty(path)
+  if (text.length > DIGITS_MAX) throw invalidState(path, 'is too long for a number; is it the right file?')
   const trimmed = text.trim()
   if (!/^[0-9]*$/.test(trimmed))
-    throw new IdStateError(path, 'does not hold a number; restore it, never empty it')
+    throw invalidState(path, 'does not hold a number; restore it, never empty it')
   const next = BigInt(trimmed || 0)
-  if (next > SEQUENCE_MAX + 1n) throw new IdStateError(path, 'holds a number above 2^48, which no state is')
-  const known = await readRecord(path)
+  if (next > SEQUENCE_MAX + 1n) throw invalidState(path, 'holds a number above 2^48; is it the right file?')
+  const known = readRecord(path)
   if (next < known)
-    throw new IdStateError(
+    throw invalidState(
       path,
       `says ${trimmed === '' ? 'nothing' : next}, but numbers up to ${known - 1n} were reserved: it was cut, removed or ` +
-        `brought back from a backup. Write ${known} (or more) into it to go on.`,
+        `restored from a backup. Write ${known} (or more) into it to continue.`,
     )
   return next
+}
+
+export function invalidState(
+  path: string,
+  problem: string,
+  options?: ErrorOptions,
+): HoldfastError<'ID_STATE_INVALID'> {
+  return new HoldfastError('ID_STATE_INVALID', { kind: 'file', path, problem }, options)
 }
 
 export function recordPath(path: string): string {
   return `${path}.reserved`
 }
 
-async function readRecord(path: string): Promise<bigint> {
-  const text = await readOrEmpty(recordPath(path))
+function readRecord(path: string): bigint {
+  const text = readOrEmpty(recordPath(path))
   if (text === '') return 0n
   const values = [text.slice(0, SLOT_BYTES), text.slice(SLOT_BYTES)].flatMap((slot) => {
     const [, digits, sum] = /^([0-9]{1,15}) ([0-9a-f]{16})\n/.exec(slot) ?? []
     return digits !== undefined && sum === checksum(digits) ? [BigInt(digits)] : []
   })
   if (values.length === 0)
-    throw new IdStateError(recordPath(path), 'is damaged; remove it only if you are sure of the state file')
+    throw invalidState(recordPath(path), 'is damaged; remove it only if you are sure of the state file')
   return values.reduce((a, b) => (a > b ? a : b))
 }
 
-async function readOrEmpty(path: string): Promise<string> {
+function readOrEmpty(path: string): string {
   try {
-    return await readFile(path, 'latin1')
+    const file = openRegular(path, constants.O_RDONLY)
+    try {
+      const bytes = Buffer.alloc(2 * SLOT_BYTES)
+      return bytes.toString('latin1', 0, readSync(file, bytes))
+    } finally {
+      closeSync(file)
+    }
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code === 'ENOENT') return ''
-    throw new IdStateError(path, `cannot be read: ${(error as Error).message}`, { cause: error })
+    throw invalidState(path, `cannot be read: ${(error as Error).message}`, { cause: error })
   }
 }
 
@@ -66,15 +91,15 @@ function checksum(digits: string): string {
 }
 
 /**
- * Moves the state on, durably: a new file is synced, takes the old one's place, and the folder is synced. Then the
- * record, in place and in two slots by turns, so that a torn write leaves the other. The order matters: the record may
- * be behind the state, never before it.
- * @throws IdStateError; it is then unknown what a later start reads, and what was to be reserved must not be used
+ * Advances the state durably: syncs a new file, renames it over the old one, and syncs the folder. Then updates the
+ * record in place, alternating between two slots, so that a torn write leaves one valid. In this order the record is
+ * never ahead of the state.
+ * @throws ID_STATE_INVALID: the stored state is unknown, and the block must not be used
  */
 export function writeState(path: string, next: bigint): void {
   try {
     const temporary = `${path}.new`
-    const file = openSync(temporary, 'w', 0o644)
+    const file = createAnew(temporary)
     try {
       writeAll(file, Buffer.from(next.toString()), 0)
       fsyncSync(file)
@@ -85,7 +110,7 @@ export function writeState(path: string, next: bigint): void {
     syncFolder(path)
     writeRecord(path, next)
   } catch (error) {
-    throw new IdStateError(path, `cannot be written: ${(error as Error).message}`, { cause: error })
+    throw invalidState(path, `cannot be written: ${(error as Error).message}`, { cause: error })
   }
 }
 
@@ -107,10 +132,36 @@ function writeRecord(path: string, next: bigint): void {
 
 function openRecord(path: string): { file: number; made: boolean } {
   try {
-    return { file: openSync(path, 'r+'), made: false }
+    return { file: openRegular(path, constants.O_RDWR), made: false }
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
     return { file: openSync(path, 'wx+', 0o644), made: true }
+  }
+}
+
+/** Exclusive creation never follows a link. An entry that a crash or another user has left is removed first. */
+function createAnew(path: string): number {
+  try {
+    return openSync(path, 'wx', 0o644)
+  } catch (error) {
+    if ((error as NodeJS.ErrnoException).code !== 'EEXIST') throw error
+    unlinkSync(path)
+    return openSync(path, 'wx', 0o644)
+  }
+}
+
+/** Checks the open file instead of its name, which can be replaced. Without O_NONBLOCK, opening a pipe would wait. */
+function openRegular(path: string, access: number): number {
+  const file = openSync(path, access | constants.O_NOFOLLOW | constants.O_NONBLOCK)
+  try {
+    const found = fstatSync(file)
+    if (!found.isFile()) throw new Error(`${path} is not a regular file`)
+    if (access !== constants.O_RDONLY && found.nlink > 1)
+      throw new Error(`${path} is a hard link; replace it with a copy`)
+    return file
+  } catch (error) {
+    closeSync(file)
+    throw error
   }
 }
 
@@ -131,7 +182,7 @@ function writeAll(file: number, bytes: Buffer, position: number): void {
 }
 
 function syncFolder(path: string): void {
-  const folder = openSync(dirname(path), 'r')
+  const folder = openSync(dirname(path), constants.O_RDONLY | constants.O_DIRECTORY)
   try {
     fsyncSync(folder)
   } finally {

@@ -1,27 +1,30 @@
-import { checkOptions, optionsOf, show } from '../core/options.ts'
+import * as v from 'valibot'
+import { flag, oneOf, resolveOptions } from '../core/option-schemas.ts'
+import { checkArguments } from '../core/options.ts'
 import type { StandardSchemaV1 } from '../core/standard-schema.ts'
 import { base62, crockford32, notAnId } from './text.ts'
 
 declare const brand: unique symbol
 
-/** `ORD_0hwTUAmRwNk`: text that only `IdType<'ORD'>` makes, so that the id of a customer is no id of an order. */
+/** Text such as `ORD_0hwTUAmRwNk`. The compiler refuses the id of a customer in place of the id of an order. */
 export type TypedId<Prefix extends string> = `${Prefix}_${string}` & { readonly [brand]: Prefix }
 
-export interface IdTypeOptions {
+const IdTypeOptions = v.object({
   /** Default base62. */
-  readonly text?: 'base62' | 'crockford32'
+  text: v.optional(oneOf('base62', 'crockford32'), 'base62'),
   /** Default false. */
-  readonly checkDigit?: boolean
-}
+  checkDigit: v.optional(flag, false),
+})
+export type IdTypeOptions = v.InferInput<typeof IdTypeOptions>
 
 /** Ids of one kind of thing, as text with its prefix. Also a Standard Schema, for topics and request bodies. */
 export interface IdType<Prefix extends string> extends StandardSchemaV1<unknown, TypedId<Prefix>> {
   readonly prefix: Prefix
-  /** @throws CONFIG_INVALID when `id` is no unsigned 64-bit integer */
+  /** @throws CONFIG_INVALID when `id` is not an unsigned 64-bit integer */
   encode(id: bigint): TypedId<Prefix>
   /** @throws PAYLOAD_INVALID for another prefix, form or a check digit that does not fit */
   decode(text: string): bigint
-  /** Checks text from outside and gives it in its one canonical form. @throws PAYLOAD_INVALID */
+  /** Validates the text and returns its canonical form. @throws PAYLOAD_INVALID */
   parse(text: string): TypedId<Prefix>
   /** True for text in canonical form. */
   is(text: unknown): text is TypedId<Prefix>
@@ -35,18 +38,12 @@ export function idType<const Prefix extends string>(
   prefix: Prefix,
   options: IdTypeOptions = {},
 ): IdType<Prefix> {
-  const { text = 'base62', checkDigit = false } = optionsOf('idType', options)
-  checkOptions(
+  checkArguments(
     'idType',
-    options,
-    ['text', 'checkDigit'],
-    [
-      (typeof prefix === 'string' && /^[A-Za-z][A-Za-z0-9]{0,15}$/.test(prefix)) ||
-        'prefix must be a letter and at most 15 more letters or digits',
-      ['base62', 'crockford32'].includes(text) || `text must be base62 or crockford32, got ${show(text)}`,
-      typeof checkDigit === 'boolean' || 'checkDigit must be true or false',
-    ],
+    (typeof prefix === 'string' && /^[A-Za-z][A-Za-z0-9]{0,15}$/.test(prefix)) ||
+      'prefix must be a letter and at most 15 more letters or digits',
   )
+  const { text, checkDigit } = resolveOptions('idType', IdTypeOptions, options)
   const codec = text === 'base62' ? base62 : crockford32
   const encode = (id: bigint): TypedId<Prefix> =>
     `${prefix}_${checkDigit ? codec.encodeChecked(id) : codec.encode(id)}` as TypedId<Prefix>

@@ -1,6 +1,8 @@
-import { type Check, checkOptions, optionsOf, show } from '../core/options.ts'
+import * as v from 'valibot'
+import { valueThat } from '../core/option-schemas.ts'
+import { type Check, checkArguments, isObject, show } from '../core/options.ts'
 
-/** What an id says once it is decoded: which generator made it, and how many that one had made before. */
+/** The parts of a decoded id: its generator, and its position in that generator's sequence. */
 export interface IdParts {
   /** 0 to 65 535. */
   readonly instance: number
@@ -12,27 +14,39 @@ export const INSTANCE_MAX = 0xffff
 export const SEQUENCE_MAX = 2n ** 48n - 1n
 export const ID_MAX = 2n ** 64n - 1n
 
+/** Keys are secret, so the message does not repeat the value. */
+export const permutationKey = v.custom<bigint>(
+  (value) => isId('key', value) === true,
+  'must be a bigint from 0 to 2^64 - 1',
+)
+
+export const sequenceNumber = valueThat<bigint>(
+  'a bigint from 0 to 2^48 - 1',
+  (value) => isSequence('sequence', value) === true,
+)
+
 /**
  * `instance << 48 | sequence`: the value that goes through the permutation.
  * @throws CONFIG_INVALID for a part out of range; nothing is ever cut off to fit
  */
 export function composeRaw(parts: IdParts): bigint {
-  const { instance, sequence } = optionsOf('id', parts)
-  checkOptions('id', {}, [], [isInstance('instance', instance), isSequence('sequence', sequence)])
+  checkArguments('id', isObject('parts', parts))
+  const { instance, sequence } = parts
+  checkArguments('id', isInstance('instance', instance), isSequence('sequence', sequence))
   return (BigInt(instance) << 48n) | sequence
 }
 
-/** @throws CONFIG_INVALID when `raw` is no unsigned 64-bit integer */
+/** @throws CONFIG_INVALID when `raw` is not an unsigned 64-bit integer */
 export function splitRaw(raw: bigint): IdParts {
   checkId('raw', raw)
   return { instance: Number(raw >> 48n), sequence: raw & SEQUENCE_MAX }
 }
 
 export function checkId(name: string, id: bigint): void {
-  checkOptions('id', {}, [], [isId(name, id)])
+  checkArguments('id', isId(name, id))
 }
 
-export function isId(name: string, id: unknown): Check {
+function isId(name: string, id: unknown): Check {
   return (
     (typeof id === 'bigint' && id >= 0n && id <= ID_MAX) ||
     `${name} must be a bigint from 0 to 2^64 - 1, got ${typeof id === 'bigint' ? id : typeof id}`
@@ -46,7 +60,7 @@ export function isInstance(name: string, instance: unknown): Check {
   )
 }
 
-export function isSequence(name: string, sequence: unknown): Check {
+function isSequence(name: string, sequence: unknown): Check {
   return (
     (typeof sequence === 'bigint' && sequence >= 0n && sequence <= SEQUENCE_MAX) ||
     `${name} must be a bigint from 0 to 2^48 - 1, got ${typeof sequence === 'bigint' ? sequence : typeof sequence}`

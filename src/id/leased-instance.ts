@@ -1,12 +1,14 @@
-import { type Log, type Logger, toLog } from '../core/log.ts'
-import { checkOptions, isCount, isDuration, isName, optionsOf } from '../core/options.ts'
+import * as v from 'valibot'
+import { HoldfastError } from '../core/errors.ts'
+import type { Log } from '../core/log.ts'
+import { count, durationMs, log, resolveOptions, storedName } from '../core/option-schemas.ts'
+import { checkArguments } from '../core/options.ts'
 import { acquireLease, type HeldLease, listLeases } from '../lease/index.ts'
 import { KeptLeases } from '../lease/keep-leases.ts'
 import { uniqueOwner } from '../lease/owner.ts'
 import { isStore } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'
 import { background } from '../worker/background.ts'
-import { IdInUseError } from './errors.ts'
 import { INSTANCE_MAX } from './layout.ts'
 
 /** An instance number that is held for as long as its lease runs. */
@@ -14,56 +16,46 @@ export interface HeldInstance {
   readonly instance: number
   /** Fires before another machine can have the number. */
   readonly signal: AbortSignal
-  /** Looks at the clock, also when no timer has fired yet. */
+  /** Reads the clock, so the result is correct even if timers are late. */
   isHeld(): boolean
   release(): Promise<void>
 }
 
-/** Where a generator gets its instance number when it starts. */
+/** Supplies a generator with its instance number. */
 export interface InstanceSource {
   acquire(): Promise<HeldInstance>
 }
 
-export interface LeasedInstanceOptions {
-  /** Default `ids`. Generators of one scope have numbers that differ. */
-  readonly scope?: string
-  /** Numbers 0 to `count - 1` are given out. Default 1 024. */
-  readonly count?: number
-  /** A killed machine's number is free again after this. Default 30 000. */
-  readonly ttlMs?: number
-  readonly log?: Logger
-}
+const LeasedInstanceOptions = v.object({
+  /** Generators of one scope get different numbers. Default `ids`. */
+  scope: v.optional(storedName(150), 'ids'),
+  /** The numbers range from 0 to `count - 1`. Default 1,024. */
+  count: v.optional(count(1, INSTANCE_MAX + 1), 1024),
+  /** How long a crashed process keeps its number. Default 30,000. */
+  ttlMs: v.optional(durationMs(), 30_000),
+  log,
+})
+export type LeasedInstanceOptions = v.InferInput<typeof LeasedInstanceOptions>
 
 /**
- * An instance number of its own for each machine, leased in the store and renewed. When the lease is lost, the generator
- * stops. It goes with a counter that all machines share (`storeCounter`, `redisCounter`, `etcdCounter`), since the next
- * holder of a number has to go on where the former one was.
+ * Leases an instance number in the store and renews it. If the lease is lost, the generator stops. Requires a shared
+ * counter (`storeCounter`, `redisCounter`, `etcdCounter`), because the next holder continues the sequence.
  * @throws CONFIG_INVALID
  */
 export function leasedInstance(store: Store, options: LeasedInstanceOptions = {}): InstanceSource {
-  const { scope = 'ids', count = 1024, ttlMs = 30_000 } = optionsOf('leasedInstance', options)
-  checkOptions(
-    'leasedInstance',
-    options,
-    ['scope', 'count', 'ttlMs', 'log'],
-    [
-      isStore(store),
-      isName('scope', scope, 150),
-      isCount('count', count, 1, INSTANCE_MAX + 1),
-      isDuration('ttlMs', ttlMs),
-    ],
-  )
+  checkArguments('leasedInstance', isStore(store))
+  const { scope, count, ttlMs, log } = resolveOptions('leasedInstance', LeasedInstanceOptions, options)
   const leaseScope = `id/${scope}`
   return {
     async acquire() {
       const owner = uniqueOwner()
       const instance = await findFree(store, { scope: leaseScope, owner, count, ttlMs })
-      return hold(store, { scope: leaseScope, owner, instance, ttlMs, log: toLog(options.log) })
+      return hold(store, { scope: leaseScope, owner, instance, ttlMs, log })
     },
   }
 }
 
-/** From a random number on, so that many that start at once do not all try the same one. */
+/** Starts at a random number, so that concurrent generators rarely compete for the same one. */
 async function findFree(
   store: Store,
   { scope, owner, count, ttlMs }: { scope: string; owner: string; count: number; ttlMs: number },
@@ -76,10 +68,12 @@ async function findFree(
     const lease = await acquireLease(store, { scope, name: String(instance), owner, ttlMs })
     if (lease !== undefined) return instance
   }
-  throw new IdInUseError(`all ${count} instance numbers of ${scope} are held; raise count, or wait for one`)
+  throw new HoldfastError('ID_IN_USE', {
+    reason: `all ${count} instance numbers of ${scope} are held; raise count, or wait for one`,
+  })
 }
 
-/** Hands the lease on to a keeper, which finds it as its owner's own and renews it. */
+/** Starts a keeper with the same owner, which renews the lease. */
 async function hold(
   store: Store,
   given: { scope: string; owner: string; instance: number; ttlMs: number; log: Log },
@@ -111,7 +105,9 @@ async function hold(
       store.clock.sleep(ttlMs, late.signal).then(() => undefined),
     ])
     if (held === undefined)
-      throw new IdInUseError(`instance ${instance} of ${scope} could not be held within ${ttlMs} ms`)
+      throw new HoldfastError('ID_IN_USE', {
+        reason: `instance ${instance} of ${scope} could not be held within ${ttlMs} ms`,
+      })
     return { instance, signal: held.signal, isHeld: () => held.isHeld(), release: () => keeper.stop() }
   } catch (error) {
     await keeper.stop()

@@ -1,39 +1,31 @@
-import { checkOptions, optionsOf } from '../core/options.ts'
-import { checkId, ID_MAX, isId } from './layout.ts'
+import * as v from 'valibot'
+import { resolveOptions } from '../core/option-schemas.ts'
+import { checkId, ID_MAX, permutationKey } from './layout.ts'
 import type { Permutation } from './permutation.ts'
 
-export interface MultiplicativeKeys {
-  /** Odd, 0 to 2^64 - 1. */
-  readonly multiplier: bigint
+const MultiplicativeKeys = v.object({
+  /** Odd, 1 to 2^64 - 1. */
+  multiplier: v.pipe(
+    permutationKey,
+    v.check((key) => key % 2n === 1n, 'must be odd, or it has no inverse'),
+  ),
   /** 0 to 2^64 - 1. */
-  readonly offset: bigint
-}
+  offset: permutationKey,
+})
+export type MultiplicativeKeys = v.InferInput<typeof MultiplicativeKeys>
 
 const PUBLIC: MultiplicativeKeys = { multiplier: 0x9e3779b185ebca87n, offset: 0x6a09e667f3bcc909n }
 
 /**
- * `id = multiplier * raw + offset` modulo 2^64. The fastest, and the weakest: ids that follow each other differ by the
- * multiplier, so that two of them give it away.
+ * `id = multiplier * raw + offset` modulo 2^64. The fastest and weakest permutation: the difference of two consecutive
+ * ids reveals the multiplier.
  *
- * Without keys, or with `'public'`, these are the constants of Python's permid64 (which says so aloud unless you ask
- * for `'public'`).
+ * Without keys it uses the constants of Python's permid64, and the generator warns. `'public'` omits the warning.
  * @throws CONFIG_INVALID for an even multiplier, which has no inverse, and for keys out of range
  */
 export function multiplicative(keys?: MultiplicativeKeys | 'public'): Permutation {
   const given = keys === undefined || keys === 'public' ? PUBLIC : keys
-  const { multiplier, offset } = optionsOf('multiplicative', given)
-  checkOptions(
-    'multiplicative',
-    given,
-    ['multiplier', 'offset'],
-    [
-      isId('multiplier', multiplier),
-      isId('offset', offset),
-      typeof multiplier !== 'bigint' ||
-        (multiplier & 1n) === 1n ||
-        'multiplier must be odd, or it has no inverse',
-    ],
-  )
+  const { multiplier, offset } = resolveOptions('multiplicative', MultiplicativeKeys, given)
   const inverse = inverseOf(multiplier)
   const stepLow = Number(multiplier & 0xffffffffn)
   const stepHigh = Number(multiplier >> 32n)

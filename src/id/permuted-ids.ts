@@ -1,36 +1,43 @@
-import { type Log, type Logger, toLog } from '../core/log.ts'
-import { checkOptions, isCount, optionsOf } from '../core/options.ts'
-import { IdsStoppedError } from './errors.ts'
-import { composeRaw, type IdParts, isInstance, splitRaw } from './layout.ts'
+import * as v from 'valibot'
+import { HoldfastError } from '../core/errors.ts'
+import { type Logger, toLog } from '../core/log.ts'
+import { count, flag, log, objectWith, resolveOptions, valueThat } from '../core/option-schemas.ts'
+import { checkArguments, isCount } from '../core/options.ts'
+import { composeRaw, type IdParts, INSTANCE_MAX, isInstance, splitRaw } from './layout.ts'
 import type { HeldInstance, InstanceSource } from './leased-instance.ts'
 import { multiplicative } from './multiplicative.ts'
 import type { Permutation } from './permutation.ts'
 import { type OpenSource, RESERVE_MAX, type SequenceSource } from './source.ts'
 
-export interface PermutedIdsOptions {
-  /** A number of 0 to 65 535 that no other generator with the same permutation has, or `leasedInstance(store)`. */
-  readonly instance: number | InstanceSource
+const PermutedIdsOptions = v.object({
+  /** A number from 0 to 65,535 that no other generator with the same permutation has, or `leasedInstance(store)`. */
+  instance: valueThat<number | InstanceSource>(
+    `a whole number from 0 to ${INSTANCE_MAX} or a leased instance`,
+    (value) =>
+      isInstance('instance', value) === true || typeof (value as InstanceSource)?.acquire === 'function',
+  ),
   /** `fileCounter`, `storeCounter`, `redisCounter` or `etcdCounter`. */
-  readonly source: SequenceSource
+  source: objectWith<SequenceSource>('a counter, such as fileCounter(path),', 'open'),
   /** Default `multiplicative()`, with a warning that its keys are public. */
-  readonly permutation?: Permutation
-  /** Numbers reserved at a time; a crash skips at most two blocks. Default 4 096. */
-  readonly blockSize?: number
-  /** True (the default) reserves the next block while the last quarter of one is used. */
-  readonly prefetch?: boolean
+  permutation: v.optional(objectWith<Permutation>('a permutation', 'fill'), () => multiplicative()),
+  /** Numbers reserved at a time; a crash skips at most two blocks. Default 4,096. */
+  blockSize: v.optional(count(1, RESERVE_MAX), 4096),
+  /** True (the default) reserves the next block while the last quarter of a block is used. */
+  prefetch: v.optional(flag, true),
   /** Receives warnings. Default: the console, and `process.emitWarning` for the warning about public keys. */
-  readonly log?: Logger
-}
+  log,
+})
+export type PermutedIdsOptions = v.InferInput<typeof PermutedIdsOptions>
 
-/** Makes unsigned 64-bit ids. Reversible by whoever has the keys, and no secret: see `Permutation`. */
+/** Generates unsigned 64-bit ids. They are not secret: see `Permutation`. */
 export interface PermutedIds extends AsyncDisposable {
   /**
    * The next id.
-   * @throws IdStateError, IdInUseError, IdExhaustedError, IdsStoppedError, IdCounterError, or an error of the store; no id was used
+   * @throws ID_STATE_INVALID, ID_IN_USE, ID_EXHAUSTED, IDS_STOPPED, ID_COUNTER_UNAVAILABLE, or an error of the store; no id was used
    */
   next(): Promise<bigint>
 
-  /** The next id if one is reserved, without waiting; else undefined, and `next` will reserve. @throws IdsStoppedError */
+  /** The next id if one is reserved, without waiting; else undefined, and `next` will reserve. @throws IDS_STOPPED */
   tryNext(): bigint | undefined
 
   /**
@@ -39,7 +46,7 @@ export interface PermutedIds extends AsyncDisposable {
    */
   fill(ids: BigUint64Array): Promise<void>
 
-  /** @throws CONFIG_INVALID when `id` is no unsigned 64-bit integer */
+  /** @throws CONFIG_INVALID when `id` is not an unsigned 64-bit integer */
   decode(id: bigint): IdParts
 
   /** The id of `parts`, for recipes that keep the sequence as the key and permute at the edge. @throws CONFIG_INVALID */
@@ -48,52 +55,38 @@ export interface PermutedIds extends AsyncDisposable {
   /** Fires when the lease on the instance number is lost or the generator is closed. */
   readonly signal: AbortSignal
 
-  /** Gives up file and lease. What was reserved and not used is a gap. Twice is fine. */
+  /** Releases the file and the lease. Unused reserved numbers become a gap. Idempotent. */
   close(): Promise<void>
 }
 
 /**
- * Ids from a persistent counter through a permutation: unique without a clock, and no one can read the volume off them.
+ * Generates ids from a persistent counter and a permutation. They are unique without a clock, and do not show their
+ * count.
  *
- * Guarantee: no id twice, as far as the source keeps what it has reserved, and as long as no two generators have the
- * same instance, permutation and different sources. Opens its source at the first id.
- * Index: as a primary key they scatter inserts as random ids do. Keep the sequence as the key and `encode` at the edge.
- * @throws CONFIG_INVALID with every problem of the options
+ * Ids are unique if the source keeps its reservations, and if generators with the same instance and permutation use
+ * the same source. The first id opens the source.
+ * As primary keys, the ids scatter inserts like random ids. Prefer the sequence as the key, and `encode` it in your
+ * API.
+ * @throws CONFIG_INVALID with all problems of the options
  */
 export function permutedIds(options: PermutedIdsOptions): PermutedIds {
-  const { instance, source, blockSize = 4096, prefetch = true, log } = optionsOf('permutedIds', options)
-  const permutation = options.permutation ?? multiplicative()
-  checkOptions(
+  const resolved = resolveOptions('permutedIds', PermutedIdsOptions, options)
+  const { instance, source, permutation } = resolved
+  checkArguments(
     'permutedIds',
-    options,
-    ['instance', 'source', 'permutation', 'blockSize', 'prefetch', 'log'],
-    [
-      typeof (instance as InstanceSource)?.acquire === 'function' || isInstance('instance', instance),
-      typeof source?.open === 'function' || 'source must be a counter, such as fileCounter(path)',
-      typeof permutation?.fill === 'function' || 'permutation must be multiplicative(…) or feistel(…)',
-      typeof instance === 'number' ||
-        source?.shared !== false ||
-        'a leased instance needs a counter that all machines share: the next holder goes on where this one was',
-      isCount('blockSize', blockSize, 1, RESERVE_MAX),
-      typeof prefetch === 'boolean' || 'prefetch must be true or false',
-    ],
+    typeof instance === 'number' ||
+      source.shared !== false ||
+      'a leased instance needs a counter that all machines share, because its next holder continues the sequence',
   )
-  if (permutation.warnPublicKeys) warnOfPublicKeys(permutation, log)
-  return new Generator({ instance, source, permutation, blockSize, prefetch, log: toLog(log) })
+  if (permutation.warnPublicKeys) warnOfPublicKeys(permutation, options.log)
+  return new Generator(resolved)
 }
 
 const WINDOW = 256
 const FILL_MAX = 2 ** 24
 const TWO_32 = 2 ** 32
 
-interface Resolved {
-  readonly instance: number | InstanceSource
-  readonly source: SequenceSource
-  readonly permutation: Permutation
-  readonly blockSize: number
-  readonly prefetch: boolean
-  readonly log: Log
-}
+type Resolved = v.InferOutput<typeof PermutedIdsOptions>
 
 interface Opened {
   readonly source: OpenSource
@@ -148,14 +141,10 @@ class Generator implements PermutedIds {
   }
 
   async fill(ids: BigUint64Array): Promise<void> {
-    checkOptions(
+    checkArguments(
       'fill',
-      {},
-      [],
-      [
-        ids instanceof BigUint64Array || 'ids must be a BigUint64Array',
-        isCount('ids.length', ids?.length, 0, FILL_MAX),
-      ],
+      ids instanceof BigUint64Array || 'ids must be a BigUint64Array',
+      isCount('ids.length', ids?.length, 0, FILL_MAX),
     )
     const halves = new Uint32Array(ids.buffer, ids.byteOffset, ids.length * 2)
     for (let done = 0; done < ids.length; ) {
@@ -174,7 +163,7 @@ class Generator implements PermutedIds {
   }
 
   close(): Promise<void> {
-    this.#closing ??= this.#close(new IdsStoppedError('the generator was closed'))
+    this.#closing ??= this.#close(new HoldfastError('IDS_STOPPED', { reason: 'the generator was closed' }))
     return this.#closing
   }
 
@@ -186,7 +175,7 @@ class Generator implements PermutedIds {
     throw this.#stop.signal.reason
   }
 
-  /** Looks at the clock as well: a process that was asleep must not hand out ids before its timers have fired. */
+  /** Reads the clock too, because a suspended process resumes before its timers fire. */
   #checkHeld(): void {
     if (this.#opened?.held?.isHeld() === false) this.#lose(this.#opened.held.signal.reason)
     if (this.#stop.signal.aborted) this.#refuse()
@@ -208,7 +197,7 @@ class Generator implements PermutedIds {
     return true
   }
 
-  /** Writes up to `count` ids of the current block from index `at` on and gives how many. */
+  /** Writes up to `count` ids of the current block, starting at index `at`. Returns their number. */
   #take(halves: Uint32Array, at: number, count: number): number {
     const block = this.#block
     const taken = Math.min(count, block.left)
@@ -224,12 +213,12 @@ class Generator implements PermutedIds {
       block.left * 4 < blockSize &&
       this.#reserving === undefined
     ) {
-      this.#reserve().catch(() => {}) // `next` meets the same trouble, and tells
+      this.#reserve().catch(() => {}) // `next` retries and reports the error
     }
     return taken
   }
 
-  /** One reservation at a time; all who wait share it. */
+  /** Concurrent callers share one reservation. */
   #reserve(atLeast = 1): Promise<void> {
     this.#reserving ??= this.#reserveBlock(
       Math.min(RESERVE_MAX, Math.max(this.#options.blockSize, atLeast)),
@@ -289,11 +278,15 @@ class Generator implements PermutedIds {
 
   #lose(cause: unknown): void {
     this.#closing ??= this.#close(
-      new IdsStoppedError('the lease on the instance number is lost; make a new generator', { cause }),
+      new HoldfastError(
+        'IDS_STOPPED',
+        { reason: 'the lease on the instance number is lost; make a new generator' },
+        { cause },
+      ),
     )
   }
 
-  async #close(reason: IdsStoppedError): Promise<void> {
+  async #close(reason: HoldfastError<'IDS_STOPPED'>): Promise<void> {
     this.#stop.abort(reason)
     const opened = await this.#opening?.catch(() => undefined)
     await this.#reserving?.catch(() => {})

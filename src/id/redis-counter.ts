@@ -1,6 +1,8 @@
-import { checkOptions, isName, optionsOf } from '../core/options.ts'
-import { IdStateError } from './errors.ts'
-import { isSequence } from './layout.ts'
+import * as v from 'valibot'
+import { HoldfastError } from '../core/errors.ts'
+import { resolveOptions, storedName } from '../core/option-schemas.ts'
+import { checkArguments, hasMethods } from '../core/options.ts'
+import { sequenceNumber } from './layout.ts'
 import { answered, checkFits, type SequenceSource } from './source.ts'
 
 /** The part of an ioredis client that this counter calls. */
@@ -8,20 +10,21 @@ export interface RedisCounterClient {
   eval(script: string, keys: number, ...args: (string | number)[]): Promise<unknown>
 }
 
-export interface RedisCounterOptions {
+const RedisCounterOptions = v.object({
   /** The key is `KEY:{INSTANCE}`. Default `holdfast:ids`. */
-  readonly key?: string
-  /** Reserve nothing below this. */
-  readonly notBelow?: bigint
-}
+  key: v.optional(storedName(), 'holdfast:ids'),
+  /** The lowest number to reserve, for example after a restore or a move from another counter. */
+  notBelow: v.optional(sequenceNumber, 0n),
+})
+export type RedisCounterOptions = v.InferInput<typeof RedisCounterOptions>
 
 /**
- * Raises and adds in one step. The numbers stay below 2^48, which a Lua number holds whole. What is no such number is left
- * as it is: taken for one, '-5' would begin at 0 again. Nor is anything reserved that does not fit.
+ * Raises and advances the counter atomically. Lua numbers are exact below 2^48. Refuses a value such as '-5', which
+ * would restart the counter at 0. Does not reserve a block that exceeds the range.
  */
 const RESERVE = `
 local stored = redis.call('get', KEYS[1]) or '0'
-if not string.find(stored, '^%d+$') or #stored > 15 then return redis.error_reply('ID_STATE is no number') end
+if not string.find(stored, '^%d+$') or #stored > 15 then return redis.error_reply('ID_STATE is not a number') end
 local next = tonumber(stored)
 if next < tonumber(ARGV[2]) then next = tonumber(ARGV[2]) end
 if next + tonumber(ARGV[1]) > 2 ^ 48 then return string.format('%.0f', next) end
@@ -31,23 +34,13 @@ return string.format('%.0f', next)`
 /**
  * A counter per instance in Redis.
  *
- * Never repeats as far as Redis never forgets: that asks for `appendonly yes` with `appendfsync always`, a
- * `maxmemory-policy` that evicts nothing, and no failover to a replica that was behind. Otherwise take the store, etcd,
- * or a file.
+ * Numbers are unique only if Redis loses no write. That requires `appendonly yes` with `appendfsync always`, a
+ * `maxmemory-policy` without eviction, and no failover to a lagging replica. Otherwise use the store, etcd or a file.
  * @throws CONFIG_INVALID
  */
 export function redisCounter(client: RedisCounterClient, options: RedisCounterOptions = {}): SequenceSource {
-  const { key = 'holdfast:ids', notBelow = 0n } = optionsOf('redisCounter', options)
-  checkOptions(
-    'redisCounter',
-    options,
-    ['key', 'notBelow'],
-    [
-      typeof client?.eval === 'function' || 'client must be an ioredis client',
-      isName('key', key),
-      isSequence('notBelow', notBelow),
-    ],
-  )
+  checkArguments('redisCounter', hasMethods('client', client, 'an ioredis client', 'eval'))
+  const { key, notBelow } = resolveOptions('redisCounter', RedisCounterOptions, options)
   return {
     shared: true,
     open: async (instance) => ({
@@ -56,7 +49,11 @@ export function redisCounter(client: RedisCounterClient, options: RedisCounterOp
         const answer = await answered('Redis', () =>
           client.eval(RESERVE, 1, at, count, notBelow.toString()).catch((error: unknown) => {
             if (!/^(?:ID_STATE|WRONGTYPE)/.test((error as Error).message)) throw error
-            throw new IdStateError(at, 'does not hold a number', { kind: 'key', cause: error })
+            throw new HoldfastError(
+              'ID_STATE_INVALID',
+              { kind: 'key', path: at, problem: 'does not hold a number' },
+              { cause: error },
+            )
           }),
         )
         const first = Number(answer)

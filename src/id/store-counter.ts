@@ -1,34 +1,31 @@
-import { checkOptions, isName, optionsOf } from '../core/options.ts'
+import * as v from 'valibot'
+import { resolveOptions, storedName } from '../core/option-schemas.ts'
+import { checkArguments } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { OwnTransaction } from '../store/transaction.ts'
-import { isSequence } from './layout.ts'
+import { sequenceNumber } from './layout.ts'
 import { checkFits, type SequenceSource } from './source.ts'
 
-export interface StoreCounterOptions {
-  /** Which counter of the store. Default `ids`. */
-  readonly name?: string
-  /** Reserve nothing below this: for moving on from a state file (`inspectFileCounter`) or another counter. */
-  readonly notBelow?: bigint
-}
+const StoreCounterOptions = v.object({
+  /** The name of the counter. Default `ids`. */
+  name: v.optional(storedName(), 'ids'),
+  /** The lowest number to reserve, for example after a restore or a move from another counter. */
+  notBelow: v.optional(sequenceNumber, 0n),
+})
+export type StoreCounterOptions = v.InferInput<typeof StoreCounterOptions>
 
 /**
- * A counter per instance in the store's table `id_counter`, one short transaction per block. Any number of generators
- * may share it, even under one instance number: each block is given out once.
+ * A counter per instance in the table `id_counter`, with one short transaction per block. Generators may share it,
+ * even with one instance number, because each block is reserved once.
  *
- * Where the answer to COMMIT is lost, the block is left unused. A database restored from a backup has the numbers of
- * its day: raise them by `notBelow`.
+ * If the reply to COMMIT is lost, the block stays unused. After a restore from a backup, pass `notBelow`.
  * @throws CONFIG_INVALID
  */
 export function storeCounter(store: Store, options: StoreCounterOptions = {}): SequenceSource {
-  const { name = 'ids', notBelow = 0n } = optionsOf('storeCounter', options)
-  checkOptions(
-    'storeCounter',
-    options,
-    ['name', 'notBelow'],
-    [isStore(store), isName('name', name), isSequence('notBelow', notBelow)],
-  )
+  checkArguments('storeCounter', isStore(store))
+  const { name, notBelow } = resolveOptions('storeCounter', StoreCounterOptions, options)
   return {
     shared: true,
     open: async (instance) => ({
@@ -59,7 +56,7 @@ async function reserve(tx: OwnTransaction, { name, instance, count, notBelow }: 
         where name = ${name} and instance = ${instance}`,
     )
   if ((await move()) === 0) {
-    // The unique key decides between two that begin at once; whoever came second then moves the first one's row.
+    // If two generators start concurrently, one inserts the row and both advance it.
     await tx.execute(
       tx.store.dialect.insertRows(
         table,

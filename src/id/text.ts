@@ -5,7 +5,7 @@ import { checkId, ID_MAX } from './layout.ts'
 /** A way to write an id as text, of fixed length unless it is decimal. */
 export interface IdText {
   readonly name: 'decimal' | 'base62' | 'crockford32'
-  /** @throws CONFIG_INVALID when `id` is no unsigned 64-bit integer */
+  /** @throws CONFIG_INVALID when `id` is not an unsigned 64-bit integer */
   encode(id: bigint): string
   /** As `encode`, and a check digit at the end. @throws CONFIG_INVALID for decimal, which has none */
   encodeChecked(id: bigint): string
@@ -15,7 +15,7 @@ export interface IdText {
   decodeChecked(text: string): bigint
 }
 
-/** Digits only: what JSON should carry, since a number there is rounded above 2^53. */
+/** Digits only. Use it in JSON, where numbers above 2^53 are rounded. */
 export const decimal: IdText = {
   name: 'decimal',
   encode(id) {
@@ -61,9 +61,9 @@ export const base62: IdText = fixed({
 const CROCKFORD = '0123456789ABCDEFGHJKMNPQRSTVWXYZ'
 
 /**
- * 13 characters of Crockford's base 32, upper case; what is read may be lower case, with I and L for 1, O for 0, and
- * hyphens between. The check digit (14 characters, modulo 37) finds every single wrong character and every two
- * neighbours that were exchanged.
+ * 13 characters of Crockford's base 32, in upper case. Decoding also accepts lower case, I and L for 1, O for 0, and
+ * hyphens, but only ASCII. The check digit (14 characters, modulo 37) detects one wrong character or two swapped
+ * neighbours.
  * @see https://www.crockford.com/base32.html
  */
 export const crockford32: IdText = fixed({
@@ -72,7 +72,8 @@ export const crockford32: IdText = fixed({
   length: 13,
   normalize: (text) =>
     text
-      .toUpperCase()
+      // Only ASCII: `toUpperCase` also converts letters such as U+017F and U+0131 into letters of the alphabet.
+      .replace(/[a-z]+/g, (letters) => letters.toUpperCase())
       .replace(/(?<=.)-(?=[^-])/g, '')
       .replace(/[IL]/g, '1')
       .replace(/O/g, '0'),
@@ -104,7 +105,7 @@ function fixed(form: {
     if (text.length !== length) throw notAnId(`${length} characters of ${name}, got ${text.length}`)
     const digits = [...text].map((character, at) => {
       const value = values.get(character)
-      if (value === undefined) throw notAnId(`${name}, character ${at + 1} is none of its characters`)
+      if (value === undefined) throw notAnId(`${name}, but character ${at + 1} is not in its alphabet`)
       return value
     })
     return { id: inRange(digits.reduce((id, digit) => id * radix + BigInt(digit), 0n)), digits }
@@ -157,13 +158,13 @@ export interface ReadId {
   readonly text: 'decimal' | 'base62' | 'crockford32'
   /** Without the underscore. */
   readonly prefix: string | undefined
-  /** True where there was a check digit, and it fitted. */
+  /** True if the text had a check digit. */
   readonly checked: boolean
 }
 
 /**
- * Reads an id in any of the forms: decimal, base62 (11 characters, 12 with check digit), Crockford (13 or 14), each also
- * after a prefix like `ORD_`. The length says which; what could be two forms is refused rather than guessed.
+ * Reads an id as decimal, base62 (11 characters, 12 with check digit) or Crockford (13 or 14), with an optional prefix
+ * such as `ORD_`. The length selects the form. Ambiguous text is refused.
  * @throws PAYLOAD_INVALID
  */
 export function readId(given: string, form?: ReadId['text']): ReadId {
@@ -177,19 +178,14 @@ export function readId(given: string, form?: ReadId['text']): ReadId {
   const candidates = form === undefined ? forms : [form]
   if (candidates.length > 1)
     throw notAnId(`clear: these digits are both ${candidates.join(' and ')}; say which form it is`)
-  const [text0] = candidates
-  if (text0 === undefined)
+  const [name] = candidates
+  if (name === undefined)
     throw notAnId('decimal, 11 or 12 characters of base62, or 13 or 14 of Crockford base 32')
   if (form !== undefined)
     checkArguments('readId', isOneOf('form', form, ['decimal', 'base62', 'crockford32']))
-  const codec = { decimal, base62, crockford32 }[text0]
-  if (codec === undefined)
-    throw new HoldfastError('CONFIG_INVALID', {
-      subject: 'readId',
-      problems: ['the form must be decimal, base62 or crockford32'],
-    })
-  const checked = { decimal: false, base62: text.length === 12, crockford32: plain === 14 }[text0]
-  return { id: checked ? codec.decodeChecked(text) : codec.decode(text), text: text0, prefix, checked }
+  const codec = { decimal, base62, crockford32 }[name]
+  const checked = { decimal: false, base62: text.length === 12, crockford32: plain === 14 }[name]
+  return { id: checked ? codec.decodeChecked(text) : codec.decode(text), text: name, prefix, checked }
 }
 
 function crockfordLength(text: string): number {

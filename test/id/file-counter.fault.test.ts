@@ -1,6 +1,8 @@
 import { execFileSync, spawnSync } from 'node:child_process'
+import { once } from 'node:events'
 import {
   chmodSync,
+  linkSync,
   lstatSync,
   mkdirSync,
   readdirSync,
@@ -10,6 +12,7 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs'
+import { createServer } from 'node:net'
 import { basename, dirname } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { Worker } from 'node:worker_threads'
@@ -114,18 +117,43 @@ describe('the state file', () => {
     expect(await next(generator())).toBe(200n)
   })
 
-  it('is one file by whatever links it is named', async () => {
-    const links = ['a.state', 'b.state'].map((name) => folder.file(name))
-    for (const link of links) symlinkSync(path, link)
-    await expect(generator(10, links[0]).next()).rejects.toThrow('is a link that leads nowhere')
-    writeFileSync(path, '40')
-    const first = generator(10, links[0])
-    expect(await next(first)).toBe(40n)
-    await expect(generator(10, links[1]).next()).rejects.toMatchObject({ code: 'ID_IN_USE' })
-    await first.close()
-    expect(state()).toBe('50')
-    expect(await next(generator(10, links[1]))).toBe(50n)
-    expect(links.map((link) => lstatSync(link).isSymbolicLink())).toEqual([true, true])
+  it('is one file, also through a link to its folder', async () => {
+    symlinkSync(folder.path, folder.file('link'))
+    expect(await next(generator(10, folder.file('link/ids.state')))).toBe(0n)
+    await expect(generator().next()).rejects.toMatchObject({ code: 'ID_IN_USE' })
+  })
+
+  describe.each([
+    ['symbolic', symlinkSync],
+    ['hard', linkSync],
+  ])('with a planted %s link', (_kind, plant) => {
+    it.each(
+      ['', '.new', '.reserved'].flatMap((suffix) => [
+        [suffix, 'before'],
+        [suffix, 'after'],
+      ]),
+    )('at FILE%s %s the first id, leaves the target unchanged', async (suffix, when) => {
+      const ids = generator(1)
+      if (when === 'after') await ids.next()
+      const target = folder.file('target')
+      writeFileSync(target, '') // a valid state and a valid record
+      rmSync(path + suffix, { force: true })
+      plant(target, path + suffix)
+      await ids.next().catch((error) => expect(error).toMatchObject({ code: 'ID_STATE_INVALID' }))
+      expect(readFileSync(target, 'utf8')).toBe('')
+    })
+  })
+
+  it('refuses a pipe as its record without waiting for a writer', async () => {
+    execFileSync('mkfifo', [`${path}.reserved`])
+    await expect(generator().next()).rejects.toThrow('is not a regular file')
+  })
+
+  it('does not follow a planted link to the socket of another service', async () => {
+    await using service = createServer((socket) => socket.destroy()).listen(folder.file('s'))
+    await once(service, 'listening')
+    symlinkSync(folder.file('s'), `${path}.owner.1`)
+    expect(await next(generator())).toBe(0n)
   })
 
   it.each([

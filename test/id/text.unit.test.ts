@@ -140,3 +140,12 @@ it('bigintsAsText keeps what JSON would round', () => {
     '{"id":"18446744073709551615","n":1}',
   )
 })
+
+it.each([decimal, base62, crockford32])('$name accepts only ASCII', (codec) => {
+  const text = codec.encode(1_000n)
+  // Letters and digits that case conversion or normalization turns into one or two ASCII characters.
+  for (const foreign of '\u017f\u0131\u212a\u00df\ufb00\ufb06\uff11\u0661') {
+    for (const replaced of [1, 2])
+      expect(() => codec.decode(text.slice(0, -replaced) + foreign)).toThrow(invalid)
+  }
+})
