@@ -1,69 +1,37 @@
-import {
-  type Clock,
-  checkArguments,
-  checkOptions,
-  HoldfastError,
-  isDurationOrZero,
-  isName,
-  OlderError,
-  optionsOf,
-  show,
-  systemClock,
-} from '../core/index.ts'
+import * as v from 'valibot'
+import { systemClock } from '../core/clock.ts'
+import { HoldfastError } from '../core/errors.ts'
+import { clock, durationMs, resolveOptions, storedName, valueThat } from '../core/option-schemas.ts'
+import { checkArguments, isObject, show } from '../core/options.ts'
 import { assertStamp, LOGICAL_MAX, type Stamp, WALL_MS_MAX } from './stamp.ts'
-import type { ReplicaId } from './version-vector.ts'
 
-export interface HybridClockOptions {
-  readonly replica: ReplicaId
-  /** How far ahead of this machine's clock a stamp from elsewhere may be. Default 60,000. */
-  readonly driftMaxMs?: number
-  /** The latest stamp that this replica stored, so that its clock does not go back over a restart. */
-  readonly last?: Stamp
-  readonly clock?: Clock
-}
+const HybridClockOptions = v.object({
+  replica: storedName(),
+  /** How far a stamp of another replica may be ahead of this machine's clock. Default 60,000. */
+  driftMaxMs: v.optional(durationMs({ min: 0 }), 60_000),
+  /** The latest stamp that this replica stored, so that stamps keep growing after a restart. */
+  last: v.optional(valueThat<Stamp>('a stamp', (value) => isObject('last', value) === true)),
+  clock: v.optional(clock, systemClock),
+})
+export type HybridClockOptions = v.InferInput<typeof HybridClockOptions>
 
-/** Gives stamps that only grow, whatever the machine's clock does. */
+/** Returns increasing stamps, even if the machine's clock goes back. */
 export interface HybridClock {
   /** The stamp of an event here: above every stamp given or seen before. @throws CONFIG_INVALID in the year 10889 */
   tick(): Stamp
   /**
-   * Takes note of a stamp from elsewhere, so that what happens here afterwards comes after it.
-   * @throws ClockDriftError when it is more than `driftMaxMs` ahead, PAYLOAD_INVALID when it is no stamp; the clock is then as before
+   * Records a stamp of another replica, so that later stamps of this clock exceed it.
+   * @throws CLOCK_DRIFT if it is more than `driftMaxMs` ahead, PAYLOAD_INVALID if it is malformed; the clock is
+   * unchanged
    */
   observe(remote: Stamp): void
   /** The latest stamp given or seen. Store it with what it stamped. */
   readonly last: Stamp
 }
 
-/** A stamp from elsewhere is too far ahead: following it would drag this clock, and every replica's, into the future. */
-export class ClockDriftError extends OlderError {
-  static {
-    this.prototype.name = 'ClockDriftError'
-  }
-  readonly code = 'CLOCK_DRIFT'
-  readonly outcome = 'not-applied'
-  readonly remote: Stamp
-  readonly aheadMs: number
-
-  constructor(remote: Stamp, aheadMs: number, driftMaxMs: number) {
-    super(
-      `the stamp of ${JSON.stringify(remote.replica)} is ${aheadMs} ms ahead of this clock, ${driftMaxMs} are allowed: ` +
-        'compare the clocks of both machines',
-    )
-    this.remote = remote
-    this.aheadMs = aheadMs
-  }
-}
-
-/** A hybrid logical clock. @throws CONFIG_INVALID; PAYLOAD_INVALID when `last` is no stamp */
+/** Creates a hybrid logical clock. @throws CONFIG_INVALID; PAYLOAD_INVALID if `last` is malformed */
 export function hybridClock(options: HybridClockOptions): HybridClock {
-  const { replica, driftMaxMs = 60_000, clock = systemClock } = optionsOf('hybridClock', options)
-  checkOptions(
-    'hybridClock',
-    options,
-    ['replica', 'driftMaxMs', 'last', 'clock'],
-    [isName('replica', replica), isDurationOrZero('driftMaxMs', driftMaxMs)],
-  )
+  const { replica, driftMaxMs, clock } = resolveOptions('hybridClock', HybridClockOptions, options)
   if (options.last !== undefined) assertStamp(options.last)
   let last: Stamp = options.last ? { ...options.last, replica } : { wallMs: 0, logical: 0, replica }
   return {
@@ -73,8 +41,7 @@ export function hybridClock(options: HybridClockOptions): HybridClock {
     },
     observe(remote) {
       assertStamp(remote)
-      const aheadMs = remote.wallMs - clock.now()
-      if (aheadMs > driftMaxMs) throw new ClockDriftError(remote, aheadMs, driftMaxMs)
+      checkDrift(remote, { nowMs: clock.now(), driftMaxMs })
       if (isLater(remote, last)) last = { wallMs: remote.wallMs, logical: remote.logical, replica }
     },
     get last() {
@@ -93,6 +60,15 @@ export function nextStamp(last: Stamp, nowMs: number): Stamp {
   if (last.logical < LOGICAL_MAX) return { wallMs: last.wallMs, logical: last.logical + 1, replica }
   // more than 65,536 events in a millisecond: borrow from the next one
   return checked({ wallMs: last.wallMs + 1, logical: 0, replica })
+}
+
+/** Accepting a stamp from the far future would move all later stamps there. @throws CLOCK_DRIFT */
+export function checkDrift(
+  { wallMs, replica }: Stamp,
+  { nowMs, driftMaxMs }: { readonly nowMs: number; readonly driftMaxMs: number },
+): void {
+  const aheadMs = wallMs - nowMs
+  if (aheadMs > driftMaxMs) throw new HoldfastError('CLOCK_DRIFT', { replica, aheadMs, driftMaxMs })
 }
 
 function isLater(a: Stamp, b: Stamp): boolean {

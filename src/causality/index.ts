@@ -5,7 +5,6 @@ export { type GrowCounter, growCounter, type UpDownCounter, upDownCounter } from
 export { compareVersions, type DottedVersion, dottedVersion } from './dotted-version.ts'
 // Time that follows cause.
 export {
-  ClockDriftError,
   type HybridClock,
   type HybridClockOptions,
   hybridClock,

@@ -1,21 +1,23 @@
+import * as v from 'valibot'
 import type { StandardSchemaV1 } from '../core/index.ts'
-import { type Check, isCount, isName, isSchema, show } from '../core/options.ts'
+import { count, type EntriesOf, flag, oneOf, valueThat } from '../core/option-schemas.ts'
+import { isSchema } from '../core/options.ts'
 import { isMergeable, type MergePolicy } from './policy.ts'
 
 /** How the records of one collection behave. The same at every member; values that differ show as different readings. */
 // biome-ignore lint/suspicious/noExplicitAny: without a type argument, a collection of any values is meant
 export interface CollectionOptions<T = any> {
   readonly merge: MergePolicy<T>
-  /** What a value must fit, here and when it arrives from a member. Not for a `Mergeable`, which checks its own states. */
+  /** Validates local and received values. Not for a `Mergeable`, which checks its own states. */
   readonly schema?: StandardSchemaV1<unknown, T>
   /**
-   * A write whose context has not seen all that is here: `refuse` it, or keep it as a `sibling`. Default: `refuse`, but
-   * `sibling` for `multi-value` and for a `Mergeable`, where the write is merged with what is here.
+   * Whether to `refuse` a write with an outdated context or to keep it as a `sibling`. Default: `sibling` for
+   * `multi-value` and a `Mergeable`, otherwise `refuse`. Such a write is always refused if the record was deleted.
    */
   readonly onStale?: 'refuse' | 'sibling'
-  /** Whether versions that met unseen are noted. Default: true, but for a `Mergeable`, which loses neither. */
+  /** Whether conflicts are logged. Default: true, except for a `Mergeable`, which keeps both sides. */
   readonly logConflicts?: boolean
-  /** The most versions beside one another that a stale write may add to. Default 16. */
+  /** A stale write is refused if the record has this many concurrent versions. Default 16. */
   readonly siblingsMax?: number
 }
 
@@ -33,12 +35,12 @@ export interface Collection extends Required<Omit<CollectionOptions, 'schema'>> 
   readonly schema: StandardSchemaV1 | undefined
 }
 
-/** Says what the values of a collection are, where neither a schema nor its merge does: `collection<Cart>({ merge: … })`. */
+/** Declares the type of the values if it cannot be inferred: `collection<Cart>({ merge: … })`. */
 export function collection<T>(options: CollectionOptions<T>): CollectionOptions<T> {
   return options
 }
 
-export function resolveCollection(name: string, given: CollectionOptions): Collection {
+export function resolveCollection(name: string, given: v.InferOutput<typeof CollectionOptions>): Collection {
   return Object.freeze({
     name,
     merge: given.merge,
@@ -46,37 +48,28 @@ export function resolveCollection(name: string, given: CollectionOptions): Colle
     onStale:
       given.onStale ?? (given.merge === 'multi-value' || isMergeable(given.merge) ? 'sibling' : 'refuse'),
     logConflicts: given.logConflicts ?? !isMergeable(given.merge),
-    siblingsMax: given.siblingsMax ?? 16,
+    siblingsMax: given.siblingsMax,
   })
 }
 
-export function collectionChecks(name: string, given: CollectionOptions): Check[] {
-  const at = `collections[${JSON.stringify(name)}]`
-  if (typeof given !== 'object' || given === null) return [`${at} must be an object with merge`]
-  const { merge, schema, onStale, logConflicts, siblingsMax } = given
-  return [
-    isName('a collection', name, 100),
-    ...Object.keys(given)
-      .filter((key) => !KNOWN.includes(key))
-      .map((key) => `unknown option ${at}.${key} (known: ${KNOWN.join(', ')})`),
-    isPolicy(merge) ||
-      `${at}.merge must be last-writer-wins, multi-value, a Mergeable or a function, got ${show(merge)}`,
-    schema === undefined || isSchema(`${at}.schema`, schema),
-    schema === undefined ||
-      !isPolicy(merge) ||
-      !isMergeable(merge) ||
-      `${at}.schema is of no use to a Mergeable`,
-    onStale === undefined ||
-      ['refuse', 'sibling'].includes(onStale) ||
-      `${at}.onStale must be refuse or sibling, got ${show(onStale)}`,
-    logConflicts === undefined ||
-      typeof logConflicts === 'boolean' ||
-      `${at}.logConflicts must be true or false`,
-    siblingsMax === undefined || isCount(`${at}.siblingsMax`, siblingsMax, 1, 1_000),
-  ]
-}
-
-const KNOWN = ['merge', 'schema', 'onStale', 'logConflicts', 'siblingsMax']
+export const CollectionOptions = v.pipe(
+  v.object(
+    {
+      merge: valueThat<MergePolicy>('last-writer-wins, multi-value, a Mergeable or a function', isPolicy),
+      schema: v.optional(
+        valueThat<StandardSchemaV1>('a Standard Schema', (value) => isSchema('schema', value) === true),
+      ),
+      onStale: v.optional(oneOf('refuse', 'sibling')),
+      logConflicts: v.optional(flag),
+      siblingsMax: v.optional(count(1, 1_000), 16),
+    } satisfies EntriesOf<CollectionOptions>,
+    'must be an object with merge',
+  ),
+  v.check(
+    ({ merge, schema }) => schema === undefined || !isMergeable(merge),
+    'cannot have a schema, because a Mergeable checks its own states',
+  ),
+)
 
 function isPolicy(merge: unknown): merge is MergePolicy {
   if (merge === 'last-writer-wins' || merge === 'multi-value' || typeof merge === 'function') return true

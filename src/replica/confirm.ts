@@ -1,10 +1,12 @@
+import * as v from 'valibot'
 import type { ReplicaId } from '../causality/index.ts'
 import { throwIfAborted } from '../core/abort.ts'
-import { checkArguments, checkOptions, isCount, isDuration, isObject, show } from '../core/options.ts'
+import { HoldfastError } from '../core/errors.ts'
+import { abortSignal, count, durationMs, resolveOptions } from '../core/option-schemas.ts'
+import { checkArguments, isCount, show } from '../core/options.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
-import { NotConfirmedError } from './errors.ts'
 import { readPeers, readStoreNow } from './members.ts'
 import { isHere } from './read.ts'
 import { recordState } from './record.ts'
@@ -12,13 +14,14 @@ import { loadRecord } from './records.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 import type { Change } from './write.ts'
 
-export interface ConfirmOptions {
-  /** Members that must have it, this one included. */
-  readonly writtenBy: number
-  /** Default 5 000. */
-  readonly timeoutMs?: number
-  readonly signal?: AbortSignal
-}
+const ConfirmOptions = v.object({
+  /** The number of members that must have the change, including this one. */
+  writtenBy: count(1, Number.MAX_SAFE_INTEGER),
+  /** Default 5,000. */
+  timeoutMs: v.optional(durationMs(), 5_000),
+  signal: v.optional(abortSignal),
+})
+export type ConfirmOptions = v.InferInput<typeof ConfirmOptions>
 
 /** Notes that `replica` has merged and committed a change of this store. */
 export async function noteAck(tx: Transaction, { change, replica }: { change: string; replica: ReplicaId }) {
@@ -34,9 +37,9 @@ export async function noteAck(tx: Transaction, { change, replica }: { change: st
 }
 
 /**
- * Waits until that many members are known to have the change: those that said so, and those that have pulled from here
- * since. Gives their names. Call it after the COMMIT.
- * @throws NotConfirmedError, outcome `unknown`
+ * Waits until enough members have acknowledged the change or have pulled it. Returns their names. Call it after
+ * COMMIT.
+ * @throws REPLICA_NOT_CONFIRMED, outcome `unknown`
  */
 export async function waitForMembers(
   store: Store,
@@ -46,16 +49,10 @@ export async function waitForMembers(
 ): Promise<readonly ReplicaId[]> {
   checkArguments(
     'replica.confirmed',
-    typeof change?.id === 'string' || `change must be what a write gave, got ${show(change)}`,
-    isObject('options', given),
+    typeof change?.id === 'string' || `change must be the result of a write, got ${show(change)}`,
   )
-  const { writtenBy, timeoutMs = 5_000, signal } = given
-  checkOptions(
-    'replica.confirmed',
-    given,
-    ['writtenBy', 'timeoutMs', 'signal'],
-    [isCount('writtenBy', writtenBy, 1, members.length), isDuration('timeoutMs', timeoutMs)],
-  )
+  const { writtenBy, timeoutMs, signal } = resolveOptions('replica.confirmed', ConfirmOptions, given)
+  checkArguments('replica.confirmed', isCount('writtenBy', writtenBy, 1, members.length))
   throwIfAborted(signal)
   const { clock } = store
   const endMs = clock.monotonic() + timeoutMs
@@ -67,11 +64,12 @@ export async function waitForMembers(
       : []
     if (having.length >= writtenBy) return having
     const leftMs = endMs - clock.monotonic()
-    if (leftMs <= 0) throw new NotConfirmedError(having, writtenBy, timeoutMs)
+    const details = { members: having, wanted: writtenBy, waitedMs: Math.round(timeoutMs - leftMs) }
+    if (leftMs <= 0) throw new HoldfastError('REPLICA_NOT_CONFIRMED', details)
     try {
       await clock.sleep(Math.min(pauseMs, leftMs), signal)
     } catch (cause) {
-      throw new NotConfirmedError(having, writtenBy, timeoutMs - leftMs, { cause })
+      throw new HoldfastError('REPLICA_NOT_CONFIRMED', details, { cause })
     }
   }
 }

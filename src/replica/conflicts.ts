@@ -1,7 +1,9 @@
 import { createHash } from 'node:crypto'
+import * as v from 'valibot'
 import { isHoldfastError } from '../core/errors.ts'
 import { canonicalJson } from '../core/index.ts'
-import { checkArguments, checkOptions, isCount, isObject, isText } from '../core/options.ts'
+import { count, resolveOptions, text } from '../core/option-schemas.ts'
+import { checkArguments, isText } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
@@ -20,11 +22,11 @@ export interface ConflictSide {
   readonly value?: unknown
 }
 
-/** What the policy made of the sides. */
+/** The policy's decision between the sides. */
 export type Decision =
   | { readonly kind: 'value'; readonly value: unknown }
   | { readonly kind: 'deleted' }
-  /** `multi-value`: all stand, until somebody who has seen them writes. */
+  /** `multi-value`: all versions remain until a write replaces them. */
   | { readonly kind: 'siblings'; readonly values: readonly unknown[] }
   /** Your merge function threw. */
   | { readonly kind: 'failed'; readonly message: string }
@@ -39,7 +41,7 @@ export interface Conflict extends RecordId {
   readonly decision: Decision
 }
 
-/** The versions that stand beside one another, and what the policy makes of them. Pure. */
+/** Describes the concurrent versions and the policy's decision. Pure. */
 export function describeConflict(
   record: RecordId,
   state: RecordState,
@@ -64,7 +66,7 @@ function decide(state: RecordState, policy: Collection['merge']): Decision {
   try {
     reading = readRecord(state, policy)
   } catch (error) {
-    // Only the text: what a user's function throws may hold anything.
+    // Only the message, because the thrown value may contain anything.
     return { kind: 'failed', message: isHoldfastError(error) ? error.message : String(error) }
   }
   if (!reading.exists) return { kind: 'deleted' }
@@ -72,7 +74,7 @@ function decide(state: RecordState, policy: Collection['merge']): Decision {
   return { kind: 'value', value: encodeValue(policy, reading.value) }
 }
 
-/** Notes that versions met. The same meeting, seen again after another route, is one row. */
+/** Logs a conflict. The same conflict is stored once, however often it arrives. */
 export async function logConflict(tx: Transaction, conflict: Omit<Conflict, 'atMs'>): Promise<void> {
   const { dialect } = tx.store
   const { id, collection, key, policy, sides, decision } = conflict
@@ -86,27 +88,18 @@ export async function logConflict(tx: Transaction, conflict: Omit<Conflict, 'atM
   )
 }
 
-export interface ConflictFilter {
-  readonly collection?: string
-  readonly key?: string
+const ConflictFilter = v.object({
+  collection: v.optional(text),
+  key: v.optional(text),
   /** Default 100. */
-  readonly limit?: number
-}
+  limit: v.optional(count(1, 1_000_000), 100),
+})
+export type ConflictFilter = v.InferInput<typeof ConflictFilter>
 
 /** Newest first. */
 export async function listConflicts(store: Store, filter: ConflictFilter = {}): Promise<Conflict[]> {
-  checkArguments('replica.conflicts', isStore(store), isObject('filter', filter))
-  const { collection, key, limit = 100 } = filter
-  checkOptions(
-    'replica.conflicts',
-    filter,
-    ['collection', 'key', 'limit'],
-    [
-      collection === undefined || isText('collection', collection),
-      key === undefined || isText('key', key),
-      isCount('limit', limit, 1, 1_000_000),
-    ],
-  )
+  checkArguments('replica.conflicts', isStore(store))
+  const { collection, key, limit } = resolveOptions('replica.conflicts', ConflictFilter, filter)
   const where = [
     sql`1 = 1`,
     ...(collection === undefined ? [] : [sql`collection = ${collection}`]),

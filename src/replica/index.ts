@@ -2,14 +2,6 @@ export { type CollectionOptions, type Collections, collection, type ValueOf } fr
 export type { ConfirmOptions } from './confirm.ts'
 export type { Conflict, ConflictFilter, ConflictSide, Decision } from './conflicts.ts'
 export { listConflicts, showConflict } from './conflicts.ts'
-export {
-  MergeFunctionError,
-  NotConfirmedError,
-  PeerUnavailableError,
-  ReplicaBehindError,
-  SiblingsError,
-  StaleContextError,
-} from './errors.ts'
 export { answerPeerRequest } from './http/answer-peer.ts'
 export {
   answerRecord,

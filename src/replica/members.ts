@@ -1,14 +1,15 @@
 /** The statements on the table of members, one per function. */
+
 import type { ReplicaId, VersionVector } from '../causality/index.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
 
-/** What this store knows of one peer. Null: never. */
+/** The state of one peer. Null: the event has not happened, or its time is unknown. */
 export interface PeerStatus {
   readonly replica: ReplicaId
-  /** Since anything came from it. */
+  /** The time since the last contact. */
   readonly heardAgoMs: number | null
   /** Every read here contains all that the peer held so long ago. */
   readonly pulledAgoMs: number | null
@@ -16,19 +17,20 @@ export interface PeerStatus {
   readonly hasOursAgoMs: number | null
 }
 
-type Instant = 'heard_at_ms' | 'pulled_at_ms' | 'has_ours_at_ms'
+const INSTANTS = ['heard_at_ms', 'pulled_at_ms', 'has_ours_at_ms'] as const
+type Instant = (typeof INSTANTS)[number]
 
 /**
- * Makes sure that this store is the replica `id`, and makes it so at the first time. Gives false where it was made just
- * now, which a rollback may undo.
- * @throws CONFIG_INVALID where the store is another replica
+ * Checks that this store is the replica `id`, and stores the id on first use. Returns false in that case, because a
+ * rollback may undo it.
+ * @throws CONFIG_INVALID if the store is another replica
  */
 export async function identify(tx: Transaction, id: ReplicaId): Promise<boolean> {
   const found = await readOwnId(tx)
   if (found !== undefined) return assertSelf(found, id)
   const { dialect } = tx.store
   const table = tx.store.table('replica_member')
-  // Of two processes that give two ids at once, the partial unique index lets one through.
+  // If two processes store different ids concurrently, the partial unique index accepts one.
   await tx.execute(
     dialect.insertSelect(table, ['replica', 'is_self'], sql`select ${id}, 1 where 1 = 1`, {
       onConflict: 'ignore',
@@ -80,7 +82,7 @@ export async function raiseFloors(tx: Transaction, pruned: VersionVector): Promi
   }
 }
 
-/** Notes an instant of a peer; instants only grow. `atMs` undefined: now, on the store's clock. */
+/** Stores a time of a peer (default: the store's clock). A stored time only grows, unless it is in the future. */
 export async function notePeer(
   on: Store | Transaction,
   { replica, instant, atMs }: { replica: ReplicaId; instant: Instant; atMs?: number },
@@ -92,11 +94,21 @@ export async function notePeer(
   await on.execute(
     sql`insert into ${table} as member (replica, ${column}) values (${replica}, ${at})
       on conflict (replica) do update set ${column} = excluded.${column}
-      where member.${column} is null or member.${column} < excluded.${column}`,
+      where member.${column} is null or member.${column} < excluded.${column}
+        or member.${column} > ${store.dialect.nowMs}`,
   )
 }
 
-/** All but the own one, members or not, by name. */
+/** Deletes times from the future. Once the clock reached them, they would count as proof of a recent pull. */
+export async function deleteFutureInstants(store: Store): Promise<void> {
+  for (const column of INSTANTS.map((instant) => sql.ident(instant))) {
+    await store.execute(
+      sql`update ${store.table('replica_member')} set ${column} = null where ${column} > ${store.dialect.nowMs}`,
+    )
+  }
+}
+
+/** Returns all known peers, including former members, sorted by name. */
 export async function readPeers(
   store: Store,
 ): Promise<(PeerStatus & { readonly hasOursAtMs: number | null })[]> {
@@ -105,14 +117,15 @@ export async function readPeers(
       from ${store.table('replica_member')} where is_self = 0 order by replica`,
   )
   return rows.map((row) => {
+    // A time from the future does not show when the event happened, so it counts as unknown.
     const ago = (at: unknown): number | null =>
-      at === null ? null : Math.max(0, Number(row.now_ms) - Number(at))
+      at === null || Number(at) > Number(row.now_ms) ? null : Number(row.now_ms) - Number(at)
     return {
       replica: String(row.replica),
       heardAgoMs: ago(row.heard_at_ms),
       pulledAgoMs: ago(row.pulled_at_ms),
       hasOursAgoMs: ago(row.has_ours_at_ms),
-      hasOursAtMs: row.has_ours_at_ms === null ? null : Number(row.has_ours_at_ms),
+      hasOursAtMs: ago(row.has_ours_at_ms) === null ? null : Number(row.has_ours_at_ms),
     }
   })
 }

@@ -1,4 +1,5 @@
-import { ClockDriftError, decodeStamp, type Stamp } from '../causality/index.ts'
+import { checkDrift } from '../causality/hybrid-clock.ts'
+import { decodeStamp, type Stamp } from '../causality/index.ts'
 import { checkSchema } from '../core/index.ts'
 import type { Transaction } from '../store/transaction.ts'
 import type { Collection } from './collection.ts'
@@ -14,7 +15,7 @@ export interface Incoming {
   readonly state: RecordState
   /** A message that was written longer ago is not merged into a record that is not there: it may have been pruned. */
   readonly oldest?: { readonly at: Stamp; readonly ageMaxMs: number }
-  /** Brought by a pull, which may meet what is pruned here: a deletion makes no record then. */
+  /** A pulled deletion does not create a row, because this store may have pruned it. */
   readonly pulled?: boolean
 }
 
@@ -22,18 +23,18 @@ export type Merged =
   | { readonly kind: 'merged' }
   /** Nothing that was not here already. */
   | { readonly kind: 'known' }
-  /** Not merged: too old for a record that is not here. A pull brings what is true. */
+  /** The message is too old to create a record. A pull fetches the current state. */
   | { readonly kind: 'too-old' }
 
 export interface MergeSettings {
   readonly options: ResolvedReplica
-  /** Told when a member knows more of this replica's own writes than its store does. */
+  /** Called if a member has writes of this replica that its store has lost. */
   readonly onForgotten: (record: RecordId) => void
 }
 
 /**
- * Merges what another store holds of a record.
- * @throws ClockDriftError for a version stamped too far ahead; PAYLOAD_INVALID for one that does not fit the collection
+ * Merges another store's state of a record.
+ * @throws CLOCK_DRIFT for a stamp that is too far ahead; PAYLOAD_INVALID for a value that does not fit the collection
  */
 export async function mergeIncoming(
   settings: MergeSettings,
@@ -70,7 +71,7 @@ function isTooOld(tx: Transaction, { oldest }: Incoming): boolean {
   return oldest !== undefined && tx.store.clock.now() - oldest.at.wallMs > oldest.ageMaxMs
 }
 
-/** Following a stamp from the far future would make every later write of the record look older than it. */
+/** Validates the stamp and the value of each version. */
 async function checkVersions(
   tx: Transaction,
   { options }: MergeSettings,
@@ -79,9 +80,7 @@ async function checkVersions(
 ): Promise<void> {
   const nowMs = tx.store.clock.now()
   for (const { value } of state.alive) {
-    const at = decodeStamp(value.at)
-    const aheadMs = at.wallMs - nowMs
-    if (aheadMs > options.driftMaxMs) throw new ClockDriftError(at, aheadMs, options.driftMaxMs)
+    checkDrift(decodeStamp(value.at), { nowMs, driftMaxMs: options.driftMaxMs })
     if (collection === undefined || 'deleted' in value) continue
     decodeValue(collection.merge, value.value)
     if (collection.schema !== undefined) {

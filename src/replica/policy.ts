@@ -1,11 +1,11 @@
 import type { Mergeable, ReplicaId, Stamp } from '../causality/index.ts'
 import { compareStamps, decodeStamp } from '../causality/index.ts'
-import { MergeFunctionError } from './errors.ts'
+import { HoldfastError } from '../core/errors.ts'
 import type { RecordState } from './record.ts'
 
 /** One version of a record that no other write has replaced. */
 export interface Version<T = unknown> {
-  /** Where it was written. */
+  /** The replica that wrote it. */
   readonly replica: ReplicaId
   readonly count: number
   /** When, on that replica's hybrid clock. */
@@ -27,9 +27,9 @@ export type MergePolicy<T = any> = 'last-writer-wins' | 'multi-value' | Mergeabl
 /** How a record reads under its policy. */
 export interface Reading<T = unknown> {
   readonly exists: boolean
-  /** The value the policy gives. Undefined where there is none, and with `multi-value` while there are several. */
+  /** Undefined if the record does not exist, or if `multi-value` has several values. */
   readonly value: T | undefined
-  /** The values that stand beside one another: several only with `multi-value`. */
+  /** The concurrent values. Only `multi-value` can have several. */
   readonly values: readonly T[]
   /** Everything that no other write has replaced, deletions included. */
   readonly versions: readonly Version<T>[]
@@ -43,7 +43,7 @@ export function nameOfPolicy(policy: MergePolicy): string {
 
 /**
  * Reads the siblings under the policy. Pure, and the same at every replica that has the same siblings.
- * @throws MergeFunctionError when your own function throws; PAYLOAD_INVALID for a state that its kind does not know
+ * @throws REPLICA_MERGE_FAILED when your own function throws; PAYLOAD_INVALID for a state that its kind does not know
  */
 export function readRecord<T>(state: RecordState, policy: MergePolicy<T>): Reading<T> {
   const versions = versionsOf(state, policy)
@@ -66,7 +66,7 @@ function merged<T>(kept: readonly Version<T>[], policy: Mergeable<T> | MergeFunc
   try {
     return policy(kept)
   } catch (cause) {
-    throw new MergeFunctionError({ cause })
+    throw new HoldfastError('REPLICA_MERGE_FAILED', undefined, { cause })
   }
 }
 
@@ -92,7 +92,7 @@ export function encodeValue<T>(policy: MergePolicy<T>, value: T): unknown {
   return isMergeable(policy) ? policy.encode(value) : value
 }
 
-/** @throws PAYLOAD_INVALID where the policy is a Mergeable and this is none of its states */
+/** @throws PAYLOAD_INVALID if the policy is a Mergeable that cannot decode the value */
 export function decodeValue<T>(policy: MergePolicy<T>, json: unknown): T {
   return isMergeable(policy) ? policy.decode(json) : (json as T)
 }

@@ -2,7 +2,7 @@ import { emptyVector, mergeVectors, type ReplicaId, type VersionVector } from '.
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
-import { raiseFloors, readPeers } from './members.ts'
+import { deleteFutureInstants, raiseFloors, readPeers } from './members.ts'
 import { decodeContextColumn } from './records.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
@@ -18,9 +18,8 @@ const ACK_KEPT_MS = 86_400_000
 const BATCH = 500
 
 /**
- * The instant on this store's clock before which a record must have been deleted to go; undefined while a member has
- * never pulled from here. By then every member has pulled the deletion, after the last message that may still be merged
- * into a record that is not there had been written. Pure.
+ * Returns the store's time before which deleted records can be pruned, or undefined if a member's last pull is
+ * unknown. Every member has pulled such a deletion, and earlier messages are too old to create the record again. Pure.
  */
 export function pruneBefore(
   peers: readonly { readonly replica: ReplicaId; readonly hasOursAtMs: number | null }[],
@@ -33,7 +32,7 @@ export function pruneBefore(
   return Math.min(...(instants as number[])) - messageAgeMaxMs - PRUNE_MARGIN_MS
 }
 
-/** Forgets deleted records that nobody can bring back, old conflicts and old confirmations, in bounded batches. */
+/** Prunes deleted records that cannot return, old conflicts and old confirmations, in batches. */
 export async function prune(
   store: Store,
   { members, id }: ResolvedReplica,
@@ -44,6 +43,7 @@ export async function prune(
   },
 ): Promise<Pruned> {
   const { messageAgeMaxMs, conflictsKeptMs, signal } = given
+  await deleteFutureInstants(store)
   const beforeMs = pruneBefore(await readPeers(store), { members, id, messageAgeMaxMs })
   let tombstones = 0
   for (let gone = BATCH; beforeMs !== undefined && gone === BATCH; tombstones += gone) {
@@ -58,9 +58,8 @@ export async function prune(
 }
 
 /**
- * The floors go up in the transaction that deletes the rows, so a writer either waits for the row that goes, finds none
- * and reads the floor after it, or has locked it first: then it is no longer dead when its lock ends, or was never
- * among the rows, since locked ones are left for the next round.
+ * Deletes the rows and raises the floors in one transaction. A concurrent writer either waits, finds no row and reads
+ * the new floor, or locks the row first, in which case this batch skips it.
  */
 async function pruneBatch(tx: Transaction, beforeMs: number): Promise<number> {
   const { store } = tx

@@ -1,11 +1,10 @@
 import { compareVectors, type ReplicaId } from '../causality/index.ts'
 import { orAbort } from '../core/abort.ts'
-import { isHoldfastError } from '../core/errors.ts'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import type { Log } from '../core/log.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import { readSums } from './answer.ts'
-import { PeerUnavailableError } from './errors.ts'
 import { notePeer } from './members.ts'
 import { type MergeSettings, mergeIncoming } from './merge-incoming.ts'
 import {
@@ -25,9 +24,9 @@ export interface PullReport {
   readonly peer: ReplicaId
   /** Buckets whose sums differed. */
   readonly differing: number
-  /** Records that the peer had something new of, and that are merged here now. */
+  /** Records that this pull has changed. */
   readonly merged: number
-  /** Records that could not be taken (stamped too far ahead, not fitting their schema); the pull does not count as finished. */
+  /** Records with a stamp too far ahead or an invalid value. If there are any, the pull does not count as finished. */
   readonly refused: number
 }
 
@@ -40,7 +39,7 @@ export interface PullSettings extends MergeSettings {
 }
 
 type Ask = (question: QuestionBody) => Promise<unknown>
-/** A question without who asks. */
+/** A question without its sender. */
 type QuestionBody = PeerQuestion extends infer Q
   ? Q extends PeerQuestion
     ? Omit<Q, 'v' | 'set' | 'from'>
@@ -48,20 +47,24 @@ type QuestionBody = PeerQuestion extends infer Q
   : never
 
 /**
- * Brings what a peer has and this store has not, and tells the peer when all of it is here.
+ * Fetches the versions that only the peer has, and notifies the peer when all are merged.
  *
- * Bounds: one question while the stores are equal; else one for each page of vectors of a bucket that differs, and one
- * for each hundred records. Each such batch is one transaction.
- * @throws PeerUnavailableError; errors of this store
+ * Sends one request if the stores are equal. Otherwise it sends one per page of vectors in a differing bucket, and one
+ * per hundred records. Each batch of records is one transaction.
+ * @throws REPLICA_PEER_UNAVAILABLE; errors of this store
  */
 export async function pull(settings: PullSettings): Promise<PullReport> {
   const { store, peer } = settings
   const ask = asker(settings)
-  // What the peer commits after this instant may be missing, and nothing that it committed before.
+  // The pull includes everything that the peer committed before this instant.
   const ours = await readSums(store)
   const theirs = decodeSums(await ask({ ask: 'sums' }))
   if (theirs.replica !== peer) {
-    throw new PeerUnavailableError(peer, { cause: new Error(`"${theirs.replica}" answers there`) })
+    throw new HoldfastError(
+      'REPLICA_PEER_UNAVAILABLE',
+      { peer },
+      { cause: new Error(`"${theirs.replica}" answers there`) },
+    )
   }
   await notePeer(store, { replica: peer, instant: 'heard_at_ms' })
   const buckets = differing(ours.sums, theirs.sums)
@@ -128,7 +131,7 @@ async function missing(store: Store, page: VectorsAnswer['records']): Promise<Re
   })
 }
 
-/** One transaction for all; where one of them cannot be taken, each by itself, so that the others are. */
+/** Merges all states in one transaction. If one is refused, merges each separately. */
 async function mergeStates(
   settings: PullSettings,
   states: readonly (RecordId & { readonly state: Parameters<typeof mergeIncoming>[2]['state'] })[],
@@ -159,7 +162,7 @@ async function mergeStates(
     } catch (error) {
       if (!isRefusal(error)) throw error
       refused++
-      settings.log.warn('a record of a peer cannot be taken', {
+      settings.log.warn('could not merge a record of a peer', {
         peer: settings.peer,
         collection: one.collection,
         error,
@@ -182,9 +185,9 @@ function asker({ link, peer, options, signal }: PullSettings): Ask {
       return await orAbort(Promise.resolve(answer), signal)
     } catch (cause) {
       if (signal.aborted) throw signal.reason
-      throw isHoldfastError(cause) && cause.code === 'REPLICA_PEER_UNAVAILABLE'
+      throw isHoldfastError(cause, 'REPLICA_PEER_UNAVAILABLE')
         ? cause
-        : new PeerUnavailableError(peer, { cause })
+        : new HoldfastError('REPLICA_PEER_UNAVAILABLE', { peer }, { cause })
     }
   }
 }

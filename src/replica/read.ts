@@ -1,27 +1,29 @@
+import * as v from 'valibot'
 import type { ReplicaId } from '../causality/index.ts'
 import { throwIfAborted } from '../core/abort.ts'
-import { checkOptions, isDurationOrZero, isText } from '../core/options.ts'
+import { HoldfastError } from '../core/errors.ts'
+import { abortSignal, durationMs, resolveOptions, text } from '../core/option-schemas.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
 import type { Collection } from './collection.ts'
 import { decodeContext, encodeContext, standing } from './context.ts'
-import { ReplicaBehindError } from './errors.ts'
 import { readFloors } from './members.ts'
 import { type Reading, readRecord } from './policy.ts'
 import { type RecordId, type RecordState, recordState } from './record.ts'
 import { loadRecord } from './records.ts'
 
-export interface ReadOptions {
-  /** What the reader has seen already, as an earlier read or change gave it, here or at another replica. */
-  readonly atLeast?: string | undefined
-  /** How long to wait for it. Default 0. */
-  readonly waitMs?: number
-  readonly signal?: AbortSignal
-}
+const ReadOptions = v.object({
+  /** The context of an earlier read or write at any replica. The result is at least as new. */
+  atLeast: v.optional(text),
+  /** How long to wait for `atLeast`. Default 0. */
+  waitMs: v.optional(durationMs({ min: 0 }), 0),
+  signal: v.optional(abortSignal),
+})
+export type ReadOptions = v.InferInput<typeof ReadOptions>
 
 /** A record as this store has it. */
 export interface Found<T = unknown> extends Reading<T> {
-  /** What the reader has now seen: hand it to the write that follows. Also where the record does not exist. */
+  /** Pass it to the following write. A record that does not exist has a context too. */
   readonly context: string
 }
 
@@ -32,13 +34,7 @@ export async function readHere(
   { id, record, collection }: { id: ReplicaId; record: RecordId; collection: Collection },
   given: ReadOptions,
 ): Promise<Found> {
-  const { atLeast, waitMs = 0, signal } = given
-  checkOptions(
-    'replica.get',
-    given,
-    ['atLeast', 'waitMs', 'signal'],
-    [atLeast === undefined || isText('atLeast', atLeast), isDurationOrZero('waitMs', waitMs)],
-  )
+  const { atLeast, waitMs, signal } = resolveOptions('replica.get', ReadOptions, given)
   const { clock } = 'store' in on ? on.store : on
   const endMs = clock.monotonic() + waitMs
   for (;;) {
@@ -48,7 +44,7 @@ export async function readHere(
       return { ...readRecord(state, collection.merge), context: encodeContext(record, state.context) }
     }
     const leftMs = endMs - clock.monotonic()
-    if (leftMs <= 0) throw new ReplicaBehindError(record, id)
+    if (leftMs <= 0) throw new HoldfastError('REPLICA_BEHIND', { collection: collection.name, replica: id })
     await clock.sleep(Math.min(POLL_MS, leftMs), signal)
   }
 }

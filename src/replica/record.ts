@@ -15,15 +15,12 @@ import {
 } from '../causality/index.ts'
 import { mergeDots } from '../causality/live-dots.ts'
 
-/** What a write left: a value in its JSON form, or the mark that it deletes. `at` is an encoded stamp. */
+/** A value in its JSON form, or a deletion. `at` is an encoded stamp. */
 export type StoredVersion =
   | { readonly at: string; readonly value: unknown }
   | { readonly at: string; readonly deleted: true }
 
-/**
- * The state of a record, whatever its policy: what has been seen of it, and the versions that no other write has
- * replaced.
- */
+/** The context of a record, and the versions that no other write has replaced. Independent of the merge policy. */
 export type RecordState = MultiValue<StoredVersion>
 
 export const recordState = multiValue<StoredVersion>()
@@ -36,21 +33,31 @@ export interface RecordId {
 export interface Write {
   readonly replica: ReplicaId
   readonly nowMs: number
-  /** What the writer had seen, within what the record has. Default: all of the record. */
+  /** The writer's context. Default: the context of the record. */
   readonly past?: VersionVector | undefined
   /** Undefined deletes. */
   readonly value: { readonly json: unknown } | undefined
   /** At least the highest count of `replica` in a pruned record or a lost commit: no dot may come twice. */
   readonly countFloor: number
+  /** Other members refuse stamps that are further ahead. Default: no limit. */
+  readonly driftMaxMs?: number
 }
 
 /**
- * One write at one replica. Its stamp is above every stamp in the record, so that a write that has seen another one is
- * later than it, whatever the clocks say. Pure.
+ * Applies one write. Pure. Its stamp exceeds the stamps in the record, so a write is later than the writes that it has
+ * seen.
+ *
+ * The exception is a replaced version from a clock that was far ahead. Following its stamp would make the other
+ * members refuse every later write of the record.
  */
 export function writeRecord(state: RecordState, write: Write): RecordState {
-  const { replica, nowMs, value, countFloor, past = state.context } = write
-  const at = encodeStamp(nextStamp({ ...lastStamp(state, replica), replica }, nowMs))
+  const { replica, nowMs, value, countFloor, past = state.context, driftMaxMs = Infinity } = write
+  const earlier = state.alive.flatMap((dot) => {
+    const stamp = decodeStamp(dot.value.at)
+    const isReplaced = dot.count <= (past.get(dot.replica) ?? 0)
+    return isReplaced && stamp.wallMs > nowMs + driftMaxMs ? [] : [stamp]
+  })
+  const at = encodeStamp(nextStamp({ ...lastStamp(earlier, replica), replica }, nowMs))
   const version: StoredVersion = value === undefined ? { at, deleted: true } : { at, value: value.json }
   return recordState.write(aboveFloor(state, replica, countFloor), replica, version, past)
 }
@@ -61,14 +68,12 @@ function aboveFloor(state: RecordState, replica: ReplicaId, floor: number): Reco
   return { ...state, context: new Map(state.context).set(replica, floor) }
 }
 
-function lastStamp(state: RecordState, replica: ReplicaId): Stamp {
-  return state.alive
-    .map(({ value }) => decodeStamp(value.at))
-    .reduce((last, stamp) => (compareStamps(stamp, last) > 0 ? stamp : last), {
-      wallMs: 0,
-      logical: 0,
-      replica,
-    })
+function lastStamp(stamps: readonly Stamp[], replica: ReplicaId): Stamp {
+  return stamps.reduce((last, stamp) => (compareStamps(stamp, last) > 0 ? stamp : last), {
+    wallMs: 0,
+    logical: 0,
+    replica,
+  })
 }
 
 /**
@@ -91,7 +96,7 @@ export function isDead(state: RecordState): boolean {
 
 export const BUCKETS = 256
 
-/** Where the record stands in a comparison of stores, and what its vector and dots add to the sum there. */
+/** Returns the record's bucket in a comparison of stores, and its contribution to the bucket's sum. */
 export function digestOf(
   { collection, key }: RecordId,
   { context, alive }: RecordState,

@@ -1,32 +1,27 @@
+import * as v from 'valibot'
 import type { ReplicaId } from '../causality/index.ts'
 import { HoldfastError } from '../core/errors.ts'
-import {
-  checkArguments,
-  checkOptions,
-  isCount,
-  isDurationOrZero,
-  isList,
-  isName,
-  isObject,
-  show,
-} from '../core/options.ts'
-import { type Collection, type Collections, collectionChecks, resolveCollection } from './collection.ts'
+import type { Log, Logger } from '../core/log.ts'
+import { count, durationMs, type EntriesOf, log, resolveOptions, storedName } from '../core/option-schemas.ts'
+import { isObject, show } from '../core/options.ts'
+import { type Collection, CollectionOptions, type Collections, resolveCollection } from './collection.ts'
 
 export interface ReplicaOptions<C extends Collections> {
-  /** The name of this store among the members, at most 60 characters. A store keeps it; no two stores have one. */
+  /** The permanent, unique name of this store among the members. At most 60 characters. */
   readonly id: ReplicaId
   /**
-   * All replicas, this one included. Deleted records are kept until each of these has seen the deletion, so a member that
-   * is gone for good must be taken out, everywhere.
+   * All replicas, including this one. Deleted records are kept until every member has seen the deletion, so remove a
+   * retired member from this list at all replicas.
    */
   readonly members: readonly ReplicaId[]
   readonly collections: C
-  /** Tells several sets of replicas on one broker apart, at most 40 characters. Default `default`. */
+  /** Separates sets of replicas on one broker. At most 40 characters. Default `default`. */
   readonly set?: string
   /** The largest value, in bytes as JSON. Default 64 KiB; at most 1 MiB. */
   readonly valueLimitBytes?: number
-  /** How far ahead of this machine's clock a write from elsewhere may be stamped; what is further is refused. Default 60 000. */
+  /** A received write is refused if its stamp is further ahead of this machine's clock. Default 60,000. */
   readonly driftMaxMs?: number
+  readonly log?: Logger
 }
 
 export interface ResolvedReplica {
@@ -36,39 +31,45 @@ export interface ResolvedReplica {
   readonly set: string
   readonly valueLimitBytes: number
   readonly driftMaxMs: number
+  readonly log: Log
 }
 
 /** @throws CONFIG_INVALID with every problem */
 export function resolveReplicaOptions(given: ReplicaOptions<Collections>): ResolvedReplica {
-  const { id, members = [], collections = {}, set = 'default' } = given
-  checkArguments('createReplica', isList('members', members), isObject('collections', collections))
-  const { valueLimitBytes = 65_536, driftMaxMs = 60_000 } = given
-  checkOptions(
-    'createReplica',
-    given,
-    ['id', 'members', 'collections', 'set', 'valueLimitBytes', 'driftMaxMs'],
-    [
-      isName('id', id, 60),
-      isName('set', set, 40),
-      ...members.map((member) => isName('a member', member, 60)),
-      new Set(members).size === members.length || 'members names one twice',
-      members.includes(id) || `members must name all replicas, ${show(id)} included`,
-      Object.keys(collections).length > 0 || 'collections is empty',
-      ...Object.entries(collections).flatMap(([name, options]) => collectionChecks(name, options)),
-      isCount('valueLimitBytes', valueLimitBytes, 1, 1_048_576),
-      isDurationOrZero('driftMaxMs', driftMaxMs),
-    ],
+  const names = isObject('collections', given.collections) === true ? Object.keys(given.collections) : []
+  const options = resolveOptions('createReplica', schemaOf(given.id, names), given)
+  const collections = Object.entries(options.collections).map(
+    ([name, one]) => [name, resolveCollection(name, one)] as const,
   )
   return Object.freeze({
-    id,
-    members: Object.freeze([...members]),
-    collections: new Map(
-      Object.entries(collections).map(([name, options]) => [name, resolveCollection(name, options)]),
-    ),
-    set,
-    valueLimitBytes,
-    driftMaxMs,
+    ...options,
+    members: Object.freeze(options.members),
+    collections: new Map(collections),
   })
+}
+
+/** Each collection has its own entry, so that its unknown options are reported too. */
+function schemaOf(id: ReplicaId, names: readonly string[]) {
+  return v.object({
+    id: storedName(60),
+    members: v.pipe(
+      v.array(storedName(60), 'must be an array'),
+      v.check((members) => new Set(members).size === members.length, 'must not name a replica twice'),
+      v.check((members) => members.includes(id), `must name all replicas, including ${show(id)}`),
+    ),
+    collections: v.pipe(
+      v.object(Object.fromEntries(names.map((name) => [name, CollectionOptions])), 'must be an object'),
+      v.check(() => names.length > 0, 'must not be empty'),
+      v.check(
+        () => names.every((name) => name !== '__proto__' && v.is(storedName(100), name)),
+        'must have names of 1 to 100 characters without NUL and unpaired surrogates, other than __proto__',
+      ),
+    ),
+    set: v.optional(storedName(40), 'default'),
+    valueLimitBytes: v.optional(count(1, 1_048_576), 65_536),
+    driftMaxMs: v.optional(durationMs({ min: 0 }), 60_000),
+    log,
+  } satisfies EntriesOf<ReplicaOptions<Collections>>)
 }
 
 /** @throws CONFIG_INVALID for a collection that is not declared */

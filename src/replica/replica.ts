@@ -1,17 +1,8 @@
+import * as v from 'valibot'
 import type { ReplicaId } from '../causality/index.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { type Log, type Logger, toLog } from '../core/log.ts'
-import {
-  type Check,
-  checkArguments,
-  checkOptions,
-  isAge,
-  isBoolean,
-  isFunction,
-  isName,
-  isObject,
-  show,
-} from '../core/options.ts'
+import { ageMs, resolveOptions } from '../core/option-schemas.ts'
+import { checkArguments, isFunction, isName, isObject } from '../core/options.ts'
 import { createOutbox, type Outbox } from '../outbox/index.ts'
 import { isStore, isStoreOrTransaction, isTransaction } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'
@@ -35,7 +26,10 @@ import {
 import { type Running, startReplica } from './running.ts'
 import type { StartOptions } from './start-options.ts'
 import { type ReplicaStatus, readStaleness, readStatus, type Staleness } from './status.ts'
-import { type Change, type Decide, type WriteOptions, write } from './write.ts'
+import { type Change, type Decide, WriteOptions, write } from './write.ts'
+
+const ReceiveOptions = v.object({ messageAgeMaxMs: v.optional(ageMs) })
+type ReceiveOptions = v.InferInput<typeof ReceiveOptions>
 
 /** Records kept in several stores, of which this is one. */
 // biome-ignore lint/suspicious/noExplicitAny: without a type argument, a replica of any collections is meant
@@ -44,9 +38,9 @@ export interface Replica<C extends Collections = any> {
   readonly members: readonly ReplicaId[]
 
   /**
-   * Writes a record in the caller's transaction, and publishes the change in it. It replaces what the writer has seen:
-   * all that this store has, or what `context` says. With a `Mergeable`, it is merged with what is here.
-   * @throws StaleContextError, ReplicaBehindError, SiblingsError, PAYLOAD_INVALID. All: nothing was written.
+   * Writes a record and publishes the change, both in the caller's transaction. Replaces the versions in `context`
+   * (default: all stored versions). The value of a `Mergeable` is merged with them.
+   * @throws REPLICA_STALE_CONTEXT, REPLICA_BEHIND, REPLICA_SIBLINGS, PAYLOAD_INVALID: nothing was written
    */
   put<Name extends keyof C & string>(
     tx: Transaction,
@@ -57,8 +51,8 @@ export interface Replica<C extends Collections = any> {
   ): Promise<Change>
 
   /**
-   * Writes what `change` makes of the record as it reads here (undefined where there is none), under its row lock. A
-   * `Mergeable` is handed its empty state in place of undefined.
+   * Locks the record, calls `change` with its value and writes the result. If the record does not exist, the value is
+   * undefined, or the empty state of a `Mergeable`.
    */
   update<Name extends keyof C & string>(
     tx: Transaction,
@@ -68,7 +62,7 @@ export interface Replica<C extends Collections = any> {
     options?: Omit<WriteOptions, 'context' | 'onStale'>,
   ): Promise<Change>
 
-  /** Removes what the writer has seen of the record. Undefined where there is nothing to remove. */
+  /** Deletes the versions that the writer has seen. Returns undefined if there is nothing to delete. */
   delete<Name extends keyof C & string>(
     tx: Transaction,
     collection: Name,
@@ -78,7 +72,7 @@ export interface Replica<C extends Collections = any> {
 
   /**
    * Reads a record as this store has it, with the context that the next write needs.
-   * @throws ReplicaBehindError when `atLeast` has not come here within `waitMs`; MergeFunctionError
+   * @throws REPLICA_BEHIND when `atLeast` has not come here within `waitMs`; REPLICA_MERGE_FAILED
    */
   get<Name extends keyof C & string>(
     on: Store | Transaction,
@@ -88,22 +82,18 @@ export interface Replica<C extends Collections = any> {
   ): Promise<Found<ValueOf<C, Name>>>
 
   /**
-   * Waits, after the COMMIT, until that many members are known to have the change. Ask with `confirm: true` in the
-   * write, or it is known only from the next pull.
-   * @throws NotConfirmedError, outcome `unknown`: the write stands here, and may still reach the others
+   * Waits until enough members are known to have the change. Call it after COMMIT. Without `confirm: true` in the
+   * write, it waits for their next pulls.
+   * @throws REPLICA_NOT_CONFIRMED, outcome `unknown`: the write is not undone, and may still reach the others
    */
   confirmed(change: Change, options: ConfirmOptions): Promise<readonly ReplicaId[]>
 
   /**
-   * Takes one message of a member in the caller's transaction. `start` does it for what a broker brings; merging twice
-   * does no harm. `messageAgeMaxMs` as in `start`.
-   * @throws PAYLOAD_INVALID, ClockDriftError: not merged
+   * Merges one message of a member in the caller's transaction. Idempotent. `start` calls it for the broker's
+   * messages.
+   * @throws PAYLOAD_INVALID, CLOCK_DRIFT: not merged
    */
-  receive(
-    tx: Transaction,
-    payload: unknown,
-    options?: { readonly messageAgeMaxMs?: number | undefined },
-  ): Promise<Merged | undefined>
+  receive(tx: Transaction, payload: unknown, options?: ReceiveOptions): Promise<Merged | undefined>
 
   /** Answers a question of a peer that catches up: mount it behind your own authentication. JSON in, JSON out. */
   answer(question: unknown): Promise<object>
@@ -111,9 +101,9 @@ export interface Replica<C extends Collections = any> {
   /** Starts to send, receive, catch up and prune, until it is stopped. */
   start(options: StartOptions): Running
 
-  /** How old what is read here may be. One statement, so that it can go with each answer. */
+  /** Returns how outdated reads can be. Costs one statement. */
   staleness(): Promise<Staleness>
-  /** The same, with counts and what waits to be sent. */
+  /** Returns the staleness, the counts of records and the backlog of changes. */
   status(): Promise<ReplicaStatus>
   conflicts(filter?: ConflictFilter): Promise<Conflict[]>
   conflict(id: string): Promise<Conflict | undefined>
@@ -128,11 +118,10 @@ export interface Replica<C extends Collections = any> {
  */
 export function createReplica<const C extends Collections>(
   store: Store,
-  options: ReplicaOptions<C> & { readonly log?: Logger },
+  options: ReplicaOptions<C>,
 ): Replica<C> {
   checkArguments('createReplica', isStore(store), isObject('options', options))
-  const { log: logger, ...given } = options
-  return new StoreReplica(store, resolveReplicaOptions(given), toLog(logger)) as unknown as Replica<C>
+  return new StoreReplica(store, resolveReplicaOptions(options)) as unknown as Replica<C>
 }
 
 class StoreReplica implements Replica {
@@ -141,13 +130,11 @@ class StoreReplica implements Replica {
   readonly outbox: Outbox
   readonly #store: Store
   readonly #options: ResolvedReplica
-  readonly #log: Log
   #identified = false
 
-  constructor(store: Store, options: ResolvedReplica, log: Log) {
+  constructor(store: Store, options: ResolvedReplica) {
     this.#store = store
     this.#options = options
-    this.#log = log
     this.id = options.id
     this.members = options.members
     this.outbox = createOutbox(store, {
@@ -189,7 +176,7 @@ class StoreReplica implements Replica {
       if (next === undefined)
         throw new HoldfastError('CONFIG_INVALID', {
           subject: 'replica.update',
-          problems: ['the change gave undefined; use delete'],
+          problems: ['the change returned undefined; use delete'],
         })
       return { value: next }
     }
@@ -211,17 +198,12 @@ class StoreReplica implements Replica {
     tx: Transaction,
     subject: string,
     record: RecordId,
-    given: WriteOptions,
+    options: WriteOptions,
     decide: Decide,
   ): Promise<Change | undefined> {
-    checkArguments(subject, isTransaction(tx), isObject('options', given))
-    this.#check(subject, record, tx.store, given, [
-      given.context === undefined || typeof given.context === 'string' || 'context must be a text',
-      given.confirm === undefined || isBoolean('confirm', given.confirm),
-      given.onStale === undefined ||
-        ['refuse', 'sibling'].includes(given.onStale) ||
-        `onStale must be refuse or sibling, got ${show(given.onStale)}`,
-    ])
+    checkArguments(subject, isTransaction(tx))
+    this.#check(subject, record, tx.store)
+    const given = resolveOptions(subject, WriteOptions, options)
     const collection = collectionOf(this.#options, record.collection)
     await this.#identify(tx)
     return write({ options: this.#options, outbox: this.outbox }, tx, { collection, record, given }, decide)
@@ -234,8 +216,8 @@ class StoreReplica implements Replica {
     options: ReadOptions = {},
   ): Promise<Found<never>> {
     const record = { collection: name, key }
-    checkArguments('replica.get', isStoreOrTransaction(on), isObject('options', options))
-    this.#check('replica.get', record, 'store' in on ? on.store : on, {}, [])
+    checkArguments('replica.get', isStoreOrTransaction(on))
+    this.#check('replica.get', record, 'store' in on ? on.store : on)
     const found = await readHere(
       on,
       { id: this.id, record, collection: collectionOf(this.#options, name) },
@@ -251,16 +233,10 @@ class StoreReplica implements Replica {
   async receive(
     tx: Transaction,
     payload: unknown,
-    options: { readonly messageAgeMaxMs?: number | undefined } = {},
+    options: ReceiveOptions = {},
   ): Promise<Merged | undefined> {
-    checkArguments('replica.receive', isTransaction(tx), isObject('options', options))
-    const { messageAgeMaxMs } = options
-    checkOptions(
-      'replica.receive',
-      options,
-      ['messageAgeMaxMs'],
-      [messageAgeMaxMs === undefined || isAge('messageAgeMaxMs', messageAgeMaxMs)],
-    )
+    checkArguments('replica.receive', isTransaction(tx))
+    const { messageAgeMaxMs } = resolveOptions('replica.receive', ReceiveOptions, options)
     const message = decodeMessage(payload)
     const { from } = message
     if (from === this.id) return undefined
@@ -293,11 +269,9 @@ class StoreReplica implements Replica {
   }
 
   start(options: StartOptions): Running {
-    checkArguments('replica.start', isObject('options', options))
     return startReplica(this, options, {
       store: this.#store,
       options: this.#options,
-      log: options.log === undefined ? this.#log : toLog(options.log),
       onForgotten: this.#onForgotten,
       identify: (tx) => this.#identify(tx),
     })
@@ -324,22 +298,17 @@ class StoreReplica implements Replica {
   }
 
   readonly #onForgotten = ({ collection }: RecordId): void => {
-    this.#log.error(
+    this.#options.log.error(
       'a member has writes of this replica that its store has lost, because it failed over or was restored from a backup; merging them again',
       { replica: this.id, collection },
     )
   }
 
-  #check(subject: string, { key }: RecordId, store: Store, given: object, checks: readonly Check[]): void {
-    checkOptions(
+  #check(subject: string, { key }: RecordId, store: Store): void {
+    checkArguments(
       subject,
-      given,
-      ['context', 'confirm', 'onStale'],
-      [
-        store === this.#store || 'the transaction belongs to another store than the replica',
-        isName('key', key),
-        ...checks,
-      ],
+      store === this.#store || 'the transaction belongs to another store than the replica',
+      isName('key', key),
     )
   }
 }

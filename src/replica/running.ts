@@ -34,7 +34,7 @@ export interface RunningFigures {
 }
 
 export interface Running extends Background {
-  /** Pulls from the peer now. @throws PeerUnavailableError */
+  /** Pulls from the peer now. @throws REPLICA_PEER_UNAVAILABLE */
   pull(peer: ReplicaId): Promise<PullReport>
   figures(): RunningFigures
 }
@@ -47,8 +47,13 @@ export interface RunningParts extends MergeSettings {
 }
 
 /** @throws CONFIG_INVALID with all problems */
-export function startReplica(replica: Replica, given: StartOptions, parts: RunningParts): Running {
-  return new RunningReplica(replica, resolveStartOptions(given, parts.options), parts)
+export function startReplica(
+  replica: Replica,
+  given: StartOptions,
+  parts: Omit<RunningParts, 'log'>,
+): Running {
+  const options = resolveStartOptions(given, parts.options)
+  return new RunningReplica(replica, options, { ...parts, log: options.log ?? parts.options.log })
 }
 
 class RunningReplica implements Running {

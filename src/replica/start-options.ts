@@ -1,92 +1,71 @@
+import * as v from 'valibot'
 import type { Broker } from '../broker/index.ts'
 import type { ReplicaId } from '../causality/index.ts'
-import type { Logger } from '../core/log.ts'
-import { checkOptions, isAge, isBoolean, isCount, isDuration, isObject } from '../core/options.ts'
+import {
+  abortSignal,
+  ageMs,
+  count,
+  durationMs,
+  flag,
+  log,
+  objectWith,
+  resolveOptions,
+  valueThat,
+} from '../core/option-schemas.ts'
+import { checkArguments, hasMethods, isObject } from '../core/options.ts'
 import type { PeerLink } from './peer-link.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
-export interface StartOptions {
-  /** What carries the changes. Without one, they travel by pulls alone. */
-  readonly broker?: Broker
-  /** A link to each other member. Without links nothing is caught up but by the broker, and no deleted record is pruned. */
-  readonly peers?: Readonly<Record<ReplicaId, PeerLink>>
-  /** Between two pulls from a peer, about. Default 10 000. */
-  readonly pullEveryMs?: number
-  /** Bound of one pull. Default 300 000. */
-  readonly pullTimeoutMs?: number
-  /** Between two signs of life over the broker. Default 5 000. */
-  readonly pulseEveryMs?: number
+const StartOptions = v.object({
+  /** Carries the changes. Without a broker, they travel only by pulls. */
+  broker: v.optional(objectWith<Broker>('a broker', 'publish')),
+  /** A link to each other member. Without links, the replica does not pull, and deleted records are not pruned. */
+  peers: v.optional(
+    valueThat<Readonly<Record<ReplicaId, PeerLink>>>(
+      'an object',
+      (value) => isObject('peers', value) === true,
+    ),
+    {},
+  ),
+  /** The average time between two pulls from a peer. Default 10,000. */
+  pullEveryMs: v.optional(durationMs(), 10_000),
+  /** The time limit of one pull. Default 300,000. */
+  pullTimeoutMs: v.optional(durationMs(), 300_000),
+  /** The time between two heartbeats over the broker. Default 5,000. */
+  pulseEveryMs: v.optional(durationMs(), 5_000),
   /**
-   * The longest age at which a message is merged into a record that is not here. The longer, the longer deleted records
-   * are kept. The same at all members. Default: one day.
+   * An older message does not create a record. Deleted records are kept at least this long. Must be equal at all members.
+   * Default: one day.
    */
-  readonly messageAgeMaxMs?: number
+  messageAgeMaxMs: v.optional(ageMs, 86_400_000),
   /** How long conflicts are kept. Default: 30 days. */
-  readonly conflictsKeptMs?: number
-  /** Default 60 000. */
-  readonly pruneEveryMs?: number
-  /** Messages merged at once. Default 16. */
-  readonly concurrency?: number
-  /** How long a process that died keeps others from its partitions. Default 10 000. */
-  readonly ttlMs?: number
-  readonly log?: Logger
-  readonly autostart?: boolean
-  readonly signal?: AbortSignal
-}
+  conflictsKeptMs: v.optional(ageMs, 2_592_000_000),
+  /** Default 60,000. */
+  pruneEveryMs: v.optional(durationMs(), 60_000),
+  /** Messages that are merged concurrently. Default 16. */
+  concurrency: v.optional(count(1, 10_000), 16),
+  /** How long a crashed process keeps its partitions. Default 10,000. */
+  ttlMs: v.optional(durationMs(), 10_000),
+  /** Default: the logger of the replica. */
+  log: v.optional(log.wrapped),
+  autostart: v.optional(flag, true),
+  signal: v.optional(abortSignal),
+})
+export type StartOptions = v.InferInput<typeof StartOptions>
 
-export type ResolvedStart = ReturnType<typeof resolveStartOptions>
+export type ResolvedStart = v.InferOutput<typeof StartOptions>
 
-const KNOWN = [
-  'broker',
-  'peers',
-  'pullEveryMs',
-  'pullTimeoutMs',
-  'pulseEveryMs',
-  'messageAgeMaxMs',
-  'conflictsKeptMs',
-  'pruneEveryMs',
-  'concurrency',
-  'ttlMs',
-  'log',
-  'autostart',
-  'signal',
-]
-
-/** @throws CONFIG_INVALID with every problem */
-export function resolveStartOptions(given: StartOptions, { id, members }: ResolvedReplica) {
-  const { broker, peers = {}, pullEveryMs = 10_000, pullTimeoutMs = 300_000, pulseEveryMs = 5_000 } = given
-  const { messageAgeMaxMs = 86_400_000, conflictsKeptMs = 2_592_000_000, pruneEveryMs = 60_000 } = given
-  const { concurrency = 16, ttlMs = 10_000, autostart = true, signal } = given
-  checkOptions('replica.start', given, KNOWN, [
-    broker === undefined || typeof broker?.publish === 'function' || 'broker must be a Broker',
-    isObject('peers', peers),
-    broker !== undefined || Object.keys(peers ?? {}).length > 0 || 'give a broker, links to peers, or both',
-    ...Object.entries(peers ?? {}).flatMap(([peer, link]) => [
-      (peer !== id && members.includes(peer)) || `peers names "${peer}", which is no other member`,
-      typeof link?.ask === 'function' || `peers["${peer}"] must be a PeerLink`,
+/** @throws CONFIG_INVALID */
+export function resolveStartOptions(given: StartOptions, { id, members }: ResolvedReplica): ResolvedStart {
+  const options = resolveOptions('replica.start', StartOptions, given)
+  const peers = Object.entries(options.peers)
+  checkArguments(
+    'replica.start',
+    options.broker !== undefined || peers.length > 0 || 'pass a broker, links to peers, or both',
+    ...peers.flatMap(([peer, link]) => [
+      (peer !== id && members.includes(peer)) || `peers names "${peer}", which is not another member`,
+      hasMethods(`peers["${peer}"]`, link, 'a PeerLink', 'ask'),
     ]),
-    isDuration('pullEveryMs', pullEveryMs),
-    isDuration('pullTimeoutMs', pullTimeoutMs),
-    isDuration('pulseEveryMs', pulseEveryMs),
-    isAge('messageAgeMaxMs', messageAgeMaxMs),
-    isAge('conflictsKeptMs', conflictsKeptMs),
-    isDuration('pruneEveryMs', pruneEveryMs),
-    isCount('concurrency', concurrency, 1, 10_000),
-    isDuration('ttlMs', ttlMs),
-    isBoolean('autostart', autostart),
-  ])
-  return Object.freeze({
-    broker,
-    peers,
-    pullEveryMs,
-    pullTimeoutMs,
-    pulseEveryMs,
-    messageAgeMaxMs,
-    conflictsKeptMs,
-    pruneEveryMs,
-    concurrency,
-    ttlMs,
-    autostart,
-    signal,
-  })
+  )
+  return options
 }

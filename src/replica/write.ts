@@ -1,36 +1,36 @@
 import { randomUUID } from 'node:crypto'
-import { decodeStamp, emptyVector, type VersionVector } from '../causality/index.ts'
+import * as v from 'valibot'
+import { compareVectors, decodeStamp, emptyVector, type VersionVector } from '../causality/index.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { checkSchema, encodeJson } from '../core/index.ts'
+import { flag, oneOf, text } from '../core/option-schemas.ts'
 import type { Outbox } from '../outbox/index.ts'
 import type { Transaction } from '../store/transaction.ts'
 import type { Collection } from './collection.ts'
 import { describeConflict, logConflict } from './conflicts.ts'
 import { decodeContext, encodeContext, standing } from './context.ts'
-import { ReplicaBehindError, SiblingsError, StaleContextError } from './errors.ts'
 import { readCountFloor, readFloors } from './members.ts'
 import { encodeMessage, topicOf } from './message.ts'
-import { decodeValue, encodeValue, isMergeable } from './policy.ts'
+import { decodeValue, encodeValue, isMergeable, readRecord } from './policy.ts'
 import { hashOf, isDead, type RecordId, type RecordState, recordState, writeRecord } from './record.ts'
 import { changeRecord } from './records.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
-export interface WriteOptions {
-  /**
-   * What the writer has seen of the record, as `get` or an earlier change gave it. Default: all that this store has,
-   * under the record's row lock.
-   */
-  readonly context?: string | undefined
-  /** Asks the members to say that they have merged it, so that `confirmed` hears of it at once. Default false. */
-  readonly confirm?: boolean
-  /** Overrides the collection's. */
-  readonly onStale?: 'refuse' | 'sibling'
-}
+export const WriteOptions = v.object({
+  /** The context of the read or write on which this write is based. Default: the current state, under its row lock. */
+  context: v.optional(text),
+  /** Asks the members to acknowledge the change, so that `confirmed` need not wait for a pull. Default false. */
+  confirm: v.optional(flag),
+  /** Overrides the option of the collection. */
+  onStale: v.optional(oneOf('refuse', 'sibling')),
+})
+export type WriteOptions = v.InferInput<typeof WriteOptions>
 
 /** A write as it will be committed. */
 export interface Change extends RecordId {
   readonly id: string
   readonly replica: string
-  /** What its writer has now seen: hand it to the next read or write of the record, wherever that is. */
+  /** Pass it to the next read or write of the record, at any replica. */
   readonly context: string
 }
 
@@ -39,22 +39,19 @@ export interface Writer {
   readonly outbox: Outbox
 }
 
-/**
- * What is to be written, given what is there, once that is locked. Undefined leaves the record; a value of undefined
- * deletes.
- */
+/** Returns the new value for the locked state. A result of undefined changes nothing; a `value` of undefined deletes. */
 export type Decide = (
   here: RecordState,
 ) => Promise<{ readonly value: unknown } | undefined> | { readonly value: unknown } | undefined
 
-/** One write: the new state under the record's lock, the conflict it makes, and the message that tells the others. */
+/** Stores the new state under the record's lock, logs a conflict if there is one, and publishes the change. */
 export async function write(
   { options, outbox }: Writer,
   tx: Transaction,
   { collection, record, given }: { collection: Collection; record: RecordId; given: WriteOptions },
   decide: Decide,
 ): Promise<Change | undefined> {
-  const { id: replica } = options
+  const { id: replica, driftMaxMs } = options
   let after: RecordState | undefined
   let seen = emptyVector
   const before = await changeRecord(tx, record, async (found) => {
@@ -63,14 +60,23 @@ export async function write(
     const past = await pastOf(tx, { here, collection, record, given, replica })
     const decided = await decide(here)
     if (decided === undefined) return undefined
+    if (decided.value !== undefined && missesDeletion(past, here, collection))
+      throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection: collection.name })
     const value =
       decided.value === undefined
         ? undefined
         : { json: await storable(options, collection, withHere(collection, here, decided.value)) }
     const countFloor = await readCountFloor(tx, replica)
-    // What is merged with all that is here has seen it, whatever the caller had seen.
+    // A merged value includes all stored versions, whatever the caller has seen.
     seen = isMergeable(collection.merge) && value !== undefined ? here.context : past
-    after = writeRecord(here, { replica, nowMs: tx.store.clock.now(), past: seen, value, countFloor })
+    after = writeRecord(here, {
+      replica,
+      nowMs: tx.store.clock.now(),
+      past: seen,
+      value,
+      countFloor,
+      driftMaxMs,
+    })
     return after
   })
   if (after === undefined) return undefined
@@ -98,8 +104,8 @@ export async function write(
 }
 
 /**
- * What the writer has seen once it has written. A vector cannot say "this write, and not the one before it of the same
- * replica": where the writer had not seen that one, it keeps what it had, and must read to see its own write.
+ * Returns the writer's context after the write. A vector cannot include a write without the earlier writes of the same
+ * replica. A writer that has missed one of them keeps its old context, and must read to see its own write.
  */
 function seenAfter(
   after: RecordState,
@@ -111,7 +117,7 @@ function seenAfter(
   return new Map(seen).set(replica, after.context.get(replica) as number)
 }
 
-/** Notes it when versions stand beside one another that did not before. */
+/** Logs a conflict if the record has a new set of concurrent versions. */
 export async function noteConflict(
   tx: Transaction,
   collection: Collection | undefined,
@@ -125,7 +131,7 @@ export async function noteConflict(
   await logConflict(tx, describeConflict(record, after, collection))
 }
 
-/** What the writer has seen, once it is known that this replica can act on it. */
+/** Returns the writer's context. @throws REPLICA_BEHIND, REPLICA_STALE_CONTEXT, REPLICA_SIBLINGS */
 async function pastOf(
   tx: Transaction,
   to: {
@@ -140,17 +146,27 @@ async function pastOf(
   if (given.context === undefined) return here.context
   const past = given.context === '' ? emptyVector : decodeContext(record, given.context)
   const stands = standing(past, here.context, await readFloors(tx))
-  if (stands === 'ahead') throw new ReplicaBehindError(record, replica)
+  if (stands === 'ahead') throw new HoldfastError('REPLICA_BEHIND', { collection: collection.name, replica })
   if (stands === 'stale') {
-    if ((given.onStale ?? collection.onStale) === 'refuse') throw new StaleContextError(record)
+    if ((given.onStale ?? collection.onStale) === 'refuse')
+      throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection: collection.name })
     if (here.alive.length >= collection.siblingsMax && !isMergeable(collection.merge)) {
-      throw new SiblingsError(record, here.alive.length)
+      throw new HoldfastError('REPLICA_SIBLINGS', {
+        collection: collection.name,
+        siblings: here.alive.length,
+      })
     }
   }
   return past
 }
 
-/** A state that merges is written merged with what is here, so that no write of it can undo another. */
+/** Returns whether the record was deleted after the writer read it. Even as a sibling, the write would restore it. */
+function missesDeletion(past: VersionVector, here: RecordState, { merge }: Collection): boolean {
+  if (past.size === 0 || compareVectors(past, here.context) === 'equal') return false
+  return merge === 'last-writer-wins' ? !readRecord(here, merge).exists : isDead(here)
+}
+
+/** Merges the value of a `Mergeable` with the stored versions, so that one write cannot undo another. */
 function withHere({ merge }: Collection, here: RecordState, value: unknown): unknown {
   if (!isMergeable(merge)) return value
   return here.alive.reduce(

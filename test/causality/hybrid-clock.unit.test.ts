@@ -65,7 +65,11 @@ describe('hybrid clocks', () => {
     expect(clock.tick()).toEqual({ wallMs: 10_500, logical: 4, replica: 'a' })
     const before = clock.last
     expect(() => clock.observe({ wallMs: 10_501, logical: 0, replica: 'b' })).toThrow(
-      expect.objectContaining({ code: 'CLOCK_DRIFT', outcome: 'not-applied', aheadMs: 501 }),
+      expect.objectContaining({
+        code: 'CLOCK_DRIFT',
+        outcome: 'not-applied',
+        details: { replica: 'b', aheadMs: 501, driftMaxMs: 500 },
+      }),
     )
     expect(clock.last).toBe(before)
     nowMs = 10_501

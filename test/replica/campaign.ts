@@ -120,6 +120,8 @@ class Campaign {
       amount,
       context: stale?.context,
     }).catch((error: { code?: string }) => {
+      const isDeleted = this.#model.standing(site.id, record).every((op) => op.deleted)
+      if (error.code === 'REPLICA_STALE_CONTEXT' && stale !== undefined && isDeleted) return
       // The bound of siblings holds; anything else is a finding.
       if (error.code !== 'REPLICA_SIBLINGS') throw error
     })

@@ -73,6 +73,34 @@ describe('records over HTTP', () => {
     ])
   })
 
+  it.each([
+    ['weakens tags', (tag: string) => `W/${tag}`],
+    ['adds a suffix', (tag: string) => `${tag.slice(0, -1)}-gzip"`],
+  ])('evaluates conditions behind a proxy that %s', async (_name, proxied) => {
+    await using opened = await freshStore('sqlite')
+    const { ask } = open(opened, 'berlin')
+    const old = proxied((await ask('PUT', { 'if-none-match': '*' }, [])).etag)
+    const tag = proxied((await ask('PUT', { 'if-match': old }, ['pear'])).etag)
+    for (const [method, headers, status] of [
+      ['GET', { 'replica-context': tag }, 200],
+      ['GET', { 'if-none-match': `${old}, ${tag}` }, 304],
+      ['GET', { 'if-none-match': '*' }, 304],
+      ['GET', { 'if-none-match': old }, 200],
+      ['GET', { 'if-none-match': 'malformed' }, 200],
+      ['GET', { 'if-match': old, 'if-none-match': tag }, 412],
+      ['HEAD', { 'if-none-match': tag }, 304],
+      ['PUT', { 'if-match': old }, 412],
+      ['PUT', { 'if-match': `"x", ${old}` }, 412],
+      ['PUT', { 'if-match': '*', 'if-none-match': tag }, 412],
+      ['DELETE', { 'if-match': `${old}, ${tag}` }, 204],
+      ['GET', { 'if-none-match': '*' }, 404],
+      ['PUT', { 'if-match': '*', 'if-none-match': '*' }, 412],
+    ] as const) {
+      const answer = await ask(method, headers, method === 'PUT' ? [] : undefined)
+      expect(answer.status, `${method} ${JSON.stringify(headers)}`).toBe(status)
+    }
+  })
+
   it('a client that goes to another replica never misses its own write', async () => {
     await using one = await freshStore('sqlite')
     await using two = await freshStore('sqlite')

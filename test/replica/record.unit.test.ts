@@ -127,7 +127,7 @@ describe('a context', () => {
     [{ a: 1 }, { a: 2 }, {}, 'stale'],
     [{ a: 3 }, { a: 2 }, {}, 'ahead'],
     [{ a: 1, b: 1 }, { a: 2 }, {}, 'ahead'],
-    [{ a: 3 }, {}, { a: 3 }, 'covers'],
+    [{ a: 3 }, {}, { a: 3 }, 'stale'],
     [{ a: 1, b: 1 }, { a: 2 }, { b: 4 }, 'stale'],
   ])('%j, where %j is here and %j was pruned, %s', (past, here, floors, wanted) => {
     const vector = (counts: Record<string, number>) => new Map(Object.entries(counts))

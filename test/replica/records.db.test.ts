@@ -263,7 +263,7 @@ describe('createReplica', () => {
         sett: 'x',
       } as never)
     expect(make).toThrow(
-      /sett.*id must.*twice.*must name all.*x"\].size.*merge must.*onStale.*valueLimitBytes.*driftMaxMs/,
+      /x\.size.*sett.*id must.*twice.*must name all.*merge must.*onStale.*valueLimitBytes.*driftMaxMs/,
     )
   })
 

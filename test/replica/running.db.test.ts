@@ -74,7 +74,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     await expect(berlin.replica.confirmed(change, { writtenBy: 2, timeoutMs: 50 })).rejects.toMatchObject({
       code: 'REPLICA_NOT_CONFIRMED',
       outcome: 'unknown',
-      members: ['berlin'],
+      details: { members: ['berlin'] },
     })
     expect(await berlin.replica.confirmed(change, { writtenBy: 1 })).toEqual(['berlin'])
     await expect(berlin.replica.confirmed(change, { writtenBy: 4 })).rejects.toMatchObject({
@@ -120,6 +120,34 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
       .poll(() => berlin.store.read('select replica from holdfast_replica_ack'))
       .toEqual([{ replica: 'oslo' }])
   })
+
+  it.each([
+    ['customer', 'refuse'],
+    ['customer', 'sibling'],
+    ['cart', 'sibling'],
+  ] as const)(
+    'an old context does not restore a deleted %s (%s), before or after pruning',
+    async (name, onStale) => {
+      await using berlin = await openSite('berlin', kind)
+      await using oslo = await openSite('oslo')
+      const { store, replica } = berlin
+      const put = (context?: string) =>
+        store.transaction((tx) => replica.put(tx, name, 'k', [], { context, onStale }))
+      const { context } = await put()
+      await store.transaction((tx) => replica.delete(tx, name, 'k'))
+      await expect(put(context)).rejects.toMatchObject({ code: 'REPLICA_STALE_CONTEXT' })
+
+      await store.execute('update holdfast_replica_record set changed_at_ms = 1')
+      for (const from of ['oslo', 'paris'])
+        await replica.answer({ v: 1, set: 'default', from, ask: 'pulled', atMs: Date.now() - 60_000 })
+      await using _running = replica.start({ peers: links(oslo) })
+      await until(async () => (await replica.status()).tombstones === 0)
+      await expect(put(context)).rejects.toMatchObject({ code: 'REPLICA_STALE_CONTEXT' })
+      const absent = await replica.get(store, name, 'k')
+      expect(absent.exists).toBe(false)
+      await put(absent.context)
+    },
+  )
 
   it('a deleted record goes once all have pulled it, and does not come back by an old message', async () => {
     await using berlin = await openSite('berlin', kind)

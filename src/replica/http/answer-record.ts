@@ -1,14 +1,23 @@
+import * as v from 'valibot'
 import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
-import { checkArguments, hasMethods, isObject, isText } from '../../core/options.ts'
+import {
+  durationMs,
+  flag,
+  objectWith,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../../core/option-schemas.ts'
+import { checkArguments, hasMethods, isText } from '../../core/options.ts'
 import { isStore } from '../../store/arguments.ts'
 import type { Store } from '../../store/store.ts'
-import { StaleContextError } from '../errors.ts'
+import { parseIfMatch } from '../../version/index.ts'
 import type { Found } from '../read.ts'
 import type { Replica } from '../replica.ts'
 import type { Change } from '../write.ts'
-import { etagOf, readIfMatch } from './etag.ts'
+import { etagOf, matches, readIfMatch } from './etag.ts'
 
-/** A request as every framework has it. `body`: its text, or what the framework made of its JSON. */
+/** A request of any framework. `body` is its text or its parsed JSON. */
 export interface RecordRequest {
   readonly method: string
   readonly key: string
@@ -19,49 +28,56 @@ export interface RecordRequest {
 export interface RecordAnswer {
   readonly status: number
   readonly headers: Readonly<Record<string, string>>
-  /** JSON; empty with 204 and 304. */
+  /** JSON. Empty for HEAD and with status 204 or 304. */
   readonly body: string
 }
 
-export interface RecordEndpoint {
-  readonly replica: Replica
-  readonly store: Store
-  readonly collection: string
-  /** How long a read or a write waits for what its caller has seen elsewhere. Default 2 000. */
-  readonly waitMs?: number
-  /** Writes without `If-Match` replace whatever is here. Default false: they are answered 428. */
-  readonly allowBlind?: boolean
-}
+const RecordEndpoint = v.object({
+  replica: objectWith<Replica>('a replica', 'put', 'get', 'staleness'),
+  store: valueThat<Store>('a store', (value) => isStore(value) === true),
+  collection: storedName(100),
+  /** How long a request waits for a version that its client has seen at another replica. Default 2,000. */
+  waitMs: v.optional(durationMs({ min: 0 }), 2_000),
+  /** Lets writes without `If-Match` replace any version. Default false: they get status 428. */
+  allowBlind: v.optional(flag, false),
+})
+export type RecordEndpoint = v.InferInput<typeof RecordEndpoint>
+
+type Endpoint = v.InferOutput<typeof RecordEndpoint>
 
 /**
- * Answers GET, PUT and DELETE of one record, with its context as the ETag. Rejects for no request of a client's.
+ * Handles GET, HEAD, PUT and DELETE of one record, with its context as the ETag. Errors of the client become
+ * responses.
  *
- * GET: 200 with the value; 300 with `{ values }` where several stand; 404; 304 for `If-None-Match`. With
- * `Replica-Context`, the ETag of an earlier answer, it is at least as new as that, or 503 with `Retry-After`.
- * PUT, DELETE: `If-Match` with the ETag replaces what was read; a stale one is 412, or makes a sibling where the
- * collection says so. `If-None-Match: *` creates. Every answer names the replica, and how old it may be.
- * @see RFC 9110, sections 13.1.1, 13.1.2 and 15.4.1; RFC 6585, section 3
+ * GET: 200 with the value, 300 with `{ values }` if there are several, 404, or 304 if `If-None-Match` matches. With an
+ * earlier ETag in `Replica-Context`, the result is at least as new, or 503 with `Retry-After`.
+ * PUT, DELETE: `If-Match` replaces the versions that the client has read. An outdated tag gets 412 or creates a
+ * sibling, depending on the collection. `If-None-Match: *` creates a record. Tags that a compressing proxy has changed
+ * still match.
+ * @see RFC 9110, sections 13.1.1, 13.1.2, 13.2 and 15.4.1; RFC 6585, section 3
  */
-export async function answerRecord(endpoint: RecordEndpoint, request: RecordRequest): Promise<RecordAnswer> {
-  checkArguments('answerRecord', isObject('endpoint', endpoint), isObject('request', request))
+export async function answerRecord(given: RecordEndpoint, request: RecordRequest): Promise<RecordAnswer> {
+  const endpoint = resolveOptions('answerRecord', RecordEndpoint, given)
   checkArguments(
     'answerRecord',
-    hasMethods('replica', endpoint.replica, 'what createReplica gives', 'put', 'get', 'staleness'),
-    isStore(endpoint.store),
     hasMethods('request', request, 'a method, a key and a way to read headers', 'header'),
-    isText('collection', endpoint.collection),
-    isText('method', request.method),
+    isText('method', request?.method),
   )
   const { replica } = endpoint
-  const answer = await (request.method === 'GET' ? read : write)(endpoint, request).catch(answerOf)
-  // What the store does not answer is not known of it either.
+  const isHead = request.method === 'HEAD'
+  const answer = await (isHead || request.method === 'GET' ? read : write)(endpoint, request).catch(answerOf)
+  // If the store is unavailable, the staleness is unknown.
   const staleness = await replica.staleness().catch(() => undefined)
   const headers = { replica: replica.id, 'replica-stale-ms': String(staleness?.staleMs ?? 'unknown') }
-  return { ...answer, headers: { ...answer.headers, ...headers } }
+  return {
+    status: answer.status,
+    headers: { ...answer.headers, ...headers },
+    body: isHead ? '' : answer.body,
+  }
 }
 
 async function read(
-  { replica, store, collection, waitMs = 2_000 }: RecordEndpoint,
+  { replica, store, collection, waitMs }: Endpoint,
   { key, header }: RecordRequest,
 ): Promise<RecordAnswer> {
   const seen = readIfMatch(header('replica-context'))
@@ -73,32 +89,45 @@ async function read(
   )
   const headers = { etag: etagOf(found) }
   if (!found.exists) return json(404, { error: 'NOT_FOUND' }, headers)
-  if (header('if-none-match') === headers.etag) return { status: 304, headers, body: '' }
-  return found.values.length > 1
-    ? json(300, { values: found.values }, headers)
+  if (found.values.length > 1) return json(300, { values: found.values }, headers)
+  const ifMatch = parseIfMatch(header('if-match'))
+  if (ifMatch.kind !== 'absent' && !matches(ifMatch, found))
+    throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection })
+  return isCached(header('if-none-match'), found)
+    ? { status: 304, headers, body: '' }
     : json(200, found.value, headers)
 }
 
-async function write(endpoint: RecordEndpoint, request: RecordRequest): Promise<RecordAnswer> {
-  const { replica, store, collection, waitMs = 2_000, allowBlind = false } = endpoint
+function isCached(ifNoneMatch: string | undefined, found: Found): boolean {
+  try {
+    return matches(parseIfMatch(ifNoneMatch), found)
+  } catch {
+    return false // a full response is correct whatever the malformed header meant
+  }
+}
+
+async function write(endpoint: Endpoint, request: RecordRequest): Promise<RecordAnswer> {
+  const { replica, store, collection, waitMs, allowBlind } = endpoint
   const { key, method, header } = request
   if (method !== 'PUT' && method !== 'DELETE')
-    return json(405, { error: 'METHOD' }, { allow: 'GET, PUT, DELETE' })
-  const seen = readIfMatch(header('if-match'))
-  const creates = header('if-none-match')?.trim() === '*'
-  if (seen.kind === 'absent' && !creates && !allowBlind) return json(428, { error: 'IF_MATCH_REQUIRED' })
+    return json(405, { error: 'METHOD' }, { allow: 'GET, HEAD, PUT, DELETE' })
+  const ifMatch = parseIfMatch(header('if-match'))
+  const ifNoneMatch = parseIfMatch(header('if-none-match'))
+  if (ifMatch.kind === 'absent' && ifNoneMatch.kind !== 'any' && !allowBlind)
+    return json(428, { error: 'IF_MATCH_REQUIRED' })
   const value = method === 'PUT' ? readBody(request) : undefined
-  // Outside of the transaction: nothing is held while what the caller has seen is on its way.
-  if (seen.kind === 'context') await replica.get(store, collection, key, { atLeast: seen.context, waitMs })
+  // A single tag is the context of the write. A list does not say which version the client has seen.
+  const context = ifMatch.kind === 'tags' && ifMatch.tags.length === 1 ? ifMatch.tags[0]?.value : undefined
+  // Waits outside the transaction, so that it holds no lock.
+  if (context !== undefined) await replica.get(store, collection, key, { atLeast: context, waitMs })
+  const mustMatch = ifMatch.kind !== 'absent' && context === undefined
   const written = await store.transaction(async (tx): Promise<Change | Found> => {
     const found: Found = await replica.get(tx, collection, key)
-    if (creates ? found.exists : seen.kind === 'any' && !found.exists) {
-      throw new StaleContextError({ collection, key })
-    }
-    const options =
-      seen.kind === 'context'
-        ? { context: seen.context }
-        : { context: found.context, ...(allowBlind && !creates ? {} : { onStale: 'refuse' as const }) }
+    if ((mustMatch && !matches(ifMatch, found)) || matches(ifNoneMatch, found))
+      throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection })
+    // The read did not lock the record. If a condition depends on it, the write must find the same state.
+    const onStale = mustMatch || ifNoneMatch.kind !== 'absent' ? ('refuse' as const) : undefined
+    const options = { context: context ?? found.context, onStale }
     if (method === 'PUT') return replica.put(tx, collection, key, value as never, options)
     return (await replica.delete(tx, collection, key, options)) ?? found
   })

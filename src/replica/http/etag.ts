@@ -1,34 +1,40 @@
 import { HoldfastError } from '../../core/errors.ts'
-import { checkArguments, isText, optionsOf } from '../../core/options.ts'
-import { parseIfMatch } from '../../version/index.ts'
+import { checkArguments, isText } from '../../core/options.ts'
+import { type IfMatch, parseIfMatch } from '../../version/index.ts'
+import type { Found } from '../read.ts'
 
-/** What a request says that it has seen of the record. */
+/** The state of the record that a client has seen. */
 export type Seen =
   | { readonly kind: 'absent' }
-  /** `*`: whatever is there, but it must be there. */
+  /** `*`: any version, but the record must exist. */
   | { readonly kind: 'any' }
   | { readonly kind: 'context'; readonly context: string }
 
 /** The entity tag of a record as it was read or written: its context, which only a replica can read. */
 export function etagOf(read: { readonly context: string }): string {
-  const { context } = optionsOf('etagOf', read)
-  checkArguments('etagOf', isText('context', context))
-  return `"${context}"`
+  checkArguments('etagOf', isText('context', read?.context))
+  return `"${read.context}"`
 }
 
 /**
- * Reads `If-Match`, or another header of that form.
- * @throws PAYLOAD_INVALID when it is not `*` or one strong entity tag
+ * Reads the context in `If-Match` or `Replica-Context`, also if a compressing proxy has changed the tag.
+ * @throws PAYLOAD_INVALID if the header is neither `*` nor one entity tag
  */
 export function readIfMatch(header: string | undefined): Seen {
   const condition = parseIfMatch(header)
   if (condition.kind !== 'tags') return condition
   const [tag, ...others] = condition.tags
-  if (tag === undefined || tag.weak || others.length > 0) {
+  if (tag === undefined || others.length > 0) {
     throw new HoldfastError('PAYLOAD_INVALID', {
       subject: 'If-Match',
-      issues: [{ path: '$', message: 'must be one strong entity tag' }],
+      issues: [{ path: '$', message: 'must be one entity tag' }],
     })
   }
   return { kind: 'context', context: tag.value }
+}
+
+/** Returns whether the record exists and the header names it, by `*` or by one of its tags. */
+export function matches(condition: IfMatch, { exists, context }: Found): boolean {
+  if (!exists || condition.kind === 'absent') return false
+  return condition.kind === 'any' || condition.tags.some(({ value }) => value === context)
 }

@@ -1,26 +1,30 @@
+import * as v from 'valibot'
 import { anySignal } from '../../core/abort.ts'
-import { checkOptions, isDuration, isUrl, optionsOf } from '../../core/options.ts'
+import { durationMs, functionOf, resolveOptions, valueThat } from '../../core/option-schemas.ts'
+import { isObject, isUrl } from '../../core/options.ts'
 import type { PeerLink } from '../peer-link.ts'
 
-export interface HttpPeerOptions {
-  /** Where the peer's application answers with `answerPeerRequest`. */
-  readonly url: string
-  /** Sent with each question, for your authentication. */
-  readonly headers?: Readonly<Record<string, string>>
-  /** Bound of one question. Default 30 000. */
-  readonly timeoutMs?: number
-  readonly fetch?: typeof fetch
-}
+const HttpPeerOptions = v.object({
+  /** The address at which the peer's application calls `answerPeerRequest`. */
+  url: valueThat<string>('an absolute URL', (value) => isUrl('url', value) === true),
+  /** Sent with each request, for your authentication. */
+  headers: v.optional(
+    valueThat<Readonly<Record<string, string>>>('an object', (value) => isObject('headers', value) === true),
+  ),
+  /** The time limit of one request. Default 30,000. */
+  timeoutMs: v.optional(durationMs(), 30_000),
+  fetch: v.optional(functionOf<typeof fetch>()),
+})
+export type HttpPeerOptions = v.InferInput<typeof HttpPeerOptions>
 
 /** A link to a peer over HTTP: each question is the body of a POST. @throws CONFIG_INVALID */
 export function httpPeer(options: HttpPeerOptions): PeerLink {
-  const { url, headers = {}, timeoutMs = 30_000, fetch: call = fetch } = optionsOf('httpPeer', options)
-  checkOptions(
-    'httpPeer',
-    options,
-    ['url', 'headers', 'timeoutMs', 'fetch'],
-    [isUrl('url', url), isDuration('timeoutMs', timeoutMs)],
-  )
+  const {
+    url,
+    headers,
+    timeoutMs,
+    fetch: call = fetch,
+  } = resolveOptions('httpPeer', HttpPeerOptions, options)
   return {
     async ask(question, { signal }) {
       const response = await call(url, {
