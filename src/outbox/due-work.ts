@@ -7,12 +7,13 @@
  * - Partitions take turns with their retries. A retry that achieves nothing is followed by a rest, so a refused
  *   topic does not occupy the process and the database.
  */
+import { CLOCK_TOLERANCE_MS } from '../core/clock-tolerance.ts'
 import { failpoint } from '../core/failpoint.ts'
 import { replanned } from '../store/replanned.ts'
 import { type SqlValue, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Activity } from '../worker/background.ts'
-import { moveInTransaction, type PartitionName } from './parking.ts'
+import { advanceLanes, moveInTransaction, type PartitionName } from './parking.ts'
 import type { Partition } from './partition.ts'
 import type { Publisher } from './publisher.ts'
 import type { RelayContext } from './relay-context.ts'
@@ -60,6 +61,11 @@ export class DueWork {
     )
   }
 
+  /** A lane that waits longer was postponed while the store's clock was ahead. */
+  get waitMaxMs(): number {
+    return Math.ceil(this.#context.options.retry.capMs) + CLOCK_TOLERANCE_MS
+  }
+
   startDrain(): void {
     this.#drainStartedMs = this.#now()
   }
@@ -86,8 +92,8 @@ export class DueWork {
   }
 
   async #round(): Promise<void> {
-    const { store, outbox, partitions } = this.#context
-    const rows = await store.read<DueTimes>(readDueTimes(store, outbox.name, [...partitions.keys()]))
+    const { partitions } = this.#context
+    const rows = await this.#readDueTimes()
     const nowMs = this.#now()
     const toTime = (waitMs: SqlValue): number => (waitMs === null ? NEVER : nowMs + Number(waitMs))
     const times = rows.flatMap(({ partition_no, delayed_ms, parked_ms }) => {
@@ -99,6 +105,17 @@ export class DueWork {
     ))
       this.#retry(partition, retryAtMs)
     for (const { partition, moveAtMs } of times) await this.#move(partition, moveAtMs)
+  }
+
+  /** Corrects lanes that wait too long before it returns their times. */
+  async #readDueTimes(): Promise<readonly DueTimes[]> {
+    const { store, outbox, partitions } = this.#context
+    const statement = readDueTimes(store, outbox.name, [...partitions.keys()])
+    const rows = await store.read<DueTimes>(statement)
+    const misdated = rows.filter((row) => Number(row.parked_max_ms) > this.waitMaxMs)
+    for (const row of misdated)
+      await advanceLanes(store, { name: outbox.name, partition: Number(row.partition_no) }, this.waitMaxMs)
+    return misdated.length === 0 ? rows : store.read<DueTimes>(statement)
   }
 
   #retry(partition: Partition, dueAtMs: number): void {

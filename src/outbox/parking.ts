@@ -132,6 +132,19 @@ export function storeRetry(
   })
 }
 
+const ADVANCED_LANES_MAX = 1_000
+
+/** Makes lanes due that would wait longer than `waitMaxMs`. Skips locked lanes, so it cannot deadlock with a retry. */
+export async function advanceLanes(store: Store, at: PartitionName, waitMaxMs: number): Promise<void> {
+  const { dialect } = store
+  const lanes = store.table('outbox_lane')
+  // 1 is the earliest time of a failing lane; 0 would mark the lane as flowing.
+  const update = sql`update ${lanes} set due_at_ms = 1 where name = ${at.name} and lane in (
+    select lane from ${lanes} where partition_no = ${at.partition} and name = ${at.name} and due_at_ms > (select ${dialect.nowMs} + ${waitMaxMs})
+    limit ${ADVANCED_LANES_MAX}${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
+  await moveInTransaction(store, at, (tx) => tx.execute(replanned(update)))
+}
+
 /** Limits of one retry. Small, because new messages share the process and the database with it. */
 const RETRY_LANES_MAX = 50
 const RETRY_MESSAGES_MAX = 200

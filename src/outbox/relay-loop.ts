@@ -370,6 +370,7 @@ export class RelayLoop implements LocalRelay {
       const dueAtMs = store.clock.monotonic() + Number(waitMs)
       context.nextDueAtMs = Math.min(context.nextDueAtMs, dueAtMs)
     }
+    if (Number(seen?.parked_max_ms) > this.#due.waitMaxMs) context.nextDueAtMs = 0
     const isReady = Number(seen?.ready) === 1
     if (!isReady) counts.emptyReads++
     return isReady

@@ -120,14 +120,17 @@ export interface DueTimes {
   readonly partition_no: number
   readonly delayed_ms: SqlValue
   readonly parked_ms: SqlValue
+  /** The same for the last lane. */
+  readonly parked_max_ms: SqlValue
 }
 
-/** Returns one row of `DueTimes` per partition, with two index searches each. */
+/** Returns one row of `DueTimes` per partition, with three index searches each. */
 export function readDueTimes(store: Store, name: string, partitions: readonly number[]): Sql {
-  const first = (table: string): Sql =>
-    sql`(select due_at_ms from ${store.table(table)} where partition_no = served.id and name = ${name} order by due_at_ms limit 1) - ${store.dialect.nowMs}`
+  const first = (table: string, order = sql`asc`): Sql =>
+    sql`(select due_at_ms from ${store.table(table)} where partition_no = served.id and name = ${name} order by due_at_ms ${order} limit 1) - ${store.dialect.nowMs}`
   return replanned(
-    sql`select served.id as partition_no, ${first('outbox_later')} as delayed_ms, ${first('outbox_lane')} as parked_ms from ${served(store, partitions)}`,
+    sql`select served.id as partition_no, ${first('outbox_later')} as delayed_ms, ${first('outbox_lane')} as parked_ms,
+      ${first('outbox_lane', sql`desc`)} as parked_max_ms from ${served(store, partitions)}`,
   )
 }
 
@@ -140,8 +143,8 @@ export interface Glance extends Omit<DueTimes, 'partition_no'> {
 export function glance(store: Store, name: string, partitions: readonly number[]): Sql {
   const any = readReady(store, { name, partitions, limit: 1, except: [] })
   return replanned(
-    sql`select case when exists (${any}) then 1 else 0 end as ready, min(delayed_ms) as delayed_ms, min(parked_ms) as parked_ms
-      from (${readDueTimes(store, name, partitions)}) as due`,
+    sql`select case when exists (${any}) then 1 else 0 end as ready, min(delayed_ms) as delayed_ms, min(parked_ms) as parked_ms,
+      max(parked_max_ms) as parked_max_ms from (${readDueTimes(store, name, partitions)}) as due`,
   )
 }
 

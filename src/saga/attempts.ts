@@ -1,3 +1,4 @@
+import { CLOCK_TOLERANCE_MS } from '../core/clock-tolerance.ts'
 import { isHoldfastError } from '../core/errors.ts'
 import { never } from './activity.ts'
 import { AbortedError, type AttemptContext, attemptOnce, nameOf, type Phase } from './attempt.ts'
@@ -47,7 +48,7 @@ export async function attempts<T>(
   const isForward = row.stage === STAGE.begun
   let unknown = isForward && row.outcome === 'failed'
   for (;;) {
-    while (!signal.aborted && row.dueAtMs !== null && row.dueAtMs > env.nowMs())
+    while (!signal.aborted && row.dueAtMs !== null && isPending(row.dueAtMs - env.nowMs(), policy))
       await run.wait(row.dueAtMs, `retry of ${phase} "${step}"`, signal).catch(() => {})
     await run.durable()
     if (!isForward && run.mustPark()) return never()
@@ -100,4 +101,9 @@ async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
   )
   run.lose(error)
   return true
+}
+
+/** A wait that is longer than the policy allows comes from a clock that was ahead. */
+function isPending(leftMs: number, { capMs }: { readonly capMs: number }): boolean {
+  return leftMs > 0 && leftMs <= capMs + CLOCK_TOLERANCE_MS
 }

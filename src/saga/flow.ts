@@ -1,5 +1,6 @@
 /** Limits over all processes: how many sagas of one name run concurrently, in total and for each key, and how many begin in a time. */
 
+import { CLOCK_TOLERANCE_MS } from '../core/clock-tolerance.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { OwnTransaction, Transaction } from '../store/transaction.ts'
@@ -104,7 +105,7 @@ async function takeFromRate(
   )
   const nowMs = Number(row?.now_ms)
   const windowAtMs = Number(row?.window_at_ms)
-  const isNew = nowMs >= windowAtMs + perMs
+  const isNew = nowMs >= windowAtMs + perMs || windowAtMs > nowMs + CLOCK_TOLERANCE_MS
   const used = isNew ? 0 : Number(row?.used)
   if (used >= limit) return Math.ceil(windowAtMs + perMs)
   await tx.execute(

@@ -11,6 +11,7 @@ import { emptyQueue } from './flow.ts'
 import type { Guard } from './journal-statements.ts'
 import { partitionsOf, scopeOf } from './rows.ts'
 import type { ResolvedRunner } from './runner-options.ts'
+import { wakeMisdated } from './wake-misdated.ts'
 
 export interface PartitionEvents {
   /** Sagas of a former holder were released, so this runner may load them. */
@@ -146,6 +147,7 @@ export class Partitions {
         await failpoint('saga.takeover')
         await release(this.#store, [lease])
         await emptyQueue(this.#store, lease.name)
+        await wakeMisdated(this.#store, lease.name)
         activity.succeeded()
         break
       } catch (error) {

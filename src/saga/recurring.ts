@@ -1,4 +1,5 @@
 import { Cron } from 'croner'
+import { CLOCK_TOLERANCE_MS } from '../core/clock-tolerance.ts'
 import { isPermanent } from '../core/errors.ts'
 import { type Check, isName, isObject, show } from '../core/options.ts'
 import { sql } from '../store/sql.ts'
@@ -88,6 +89,11 @@ export async function startRecurring(life: Life, store: Store, recurring: Recurr
     let waitMs: number
     try {
       const { lastMs, nowMs } = await readLastTick(store, name)
+      if (lastMs > nowMs + CLOCK_TOLERANCE_MS) {
+        // Slightly before now, because this process may have woken up for a tick.
+        await rewindLastTick(store, name, { fromMs: lastMs, toMs: nowMs - CLOCK_TOLERANCE_MS })
+        continue
+      }
       const tick = latestTick(recurring, lastMs, nowMs)
       if (tick !== undefined) {
         const id = `${name}@${tick.toISOString()}`
@@ -135,5 +141,16 @@ async function writeLastTick(store: Store, name: string, tick: Date): Promise<vo
   const ms = tick.getTime()
   await store.execute(
     sql`update ${store.table('saga_schedule')} set last_tick_ms = ${ms} where name = ${name} and last_tick_ms < ${ms}`,
+  )
+}
+
+/** A tick from a clock that was ahead would suspend the schedule. Changes nothing if another process was first. */
+async function rewindLastTick(
+  store: Store,
+  name: string,
+  { fromMs, toMs }: { readonly fromMs: number; readonly toMs: number },
+): Promise<void> {
+  await store.execute(
+    sql`update ${store.table('saga_schedule')} set last_tick_ms = ${toMs} where name = ${name} and last_tick_ms = ${fromMs}`,
   )
 }

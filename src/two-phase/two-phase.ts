@@ -195,8 +195,8 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
           }),
         )
       } catch (error) {
-        if (attempt > retries || !mayRunAgain(error) || clock.monotonic() >= untilMs) throw error
         if (isLate(error)) opening = undefined // our clock has jumped, so it is compared anew
+        if (attempt > retries || !mayRunAgain(error) || clock.monotonic() >= untilMs) throw error
         await clock.sleep(backoffMs(attempt, RETRY_BACKOFF, clock), signal)
       }
     }

@@ -78,12 +78,15 @@ async function findBoundary(
   const { store } = tx
   const limit = min(end, first + BigInt(BATCH))
   const message = store.table('queue_message')
+  // Messages from the future would block the partition's retention. They are at least as old as the next message.
+  const next = sql`from ${message} where partition_id = ${id} and log_offset >= ${first} and appended_at_ms <= ${store.dialect.nowMs} order by log_offset limit 1`
+  const appendedAtMs = sql`case when log_offset < (select log_offset ${next}) then (select appended_at_ms ${next}) else appended_at_ms end`
   // The batch ends before the first message that must stay.
   const mustStay = [
-    sql`(log_offset < ${consumed} and appended_at_ms > ${store.dialect.nowMs} - ${Math.ceil(retentionMs)})`,
+    sql`(log_offset < ${consumed} and ${appendedAtMs} > ${store.dialect.nowMs} - ${Math.ceil(retentionMs)})`,
     retentionMaxMs === undefined
       ? sql`log_offset >= ${consumed}`
-      : sql`(log_offset >= ${consumed} and appended_at_ms > ${store.dialect.nowMs} - ${Math.ceil(retentionMaxMs)})`,
+      : sql`(log_offset >= ${consumed} and ${appendedAtMs} > ${store.dialect.nowMs} - ${Math.ceil(retentionMaxMs)})`,
   ]
   const [row] = await tx.query<{ stay: string | null }>(
     sql`select min(log_offset) as stay from ${message} where partition_id = ${id} and log_offset >= ${first} and log_offset < ${limit} and (${sql.join(mustStay, ' or ')})`,

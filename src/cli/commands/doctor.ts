@@ -3,6 +3,7 @@ import { parseAge } from '../age.ts'
 import { type Command, EXIT, flag, type Given, textValue } from '../command.ts'
 import { judgeClock, measureClock } from '../doctor/clock-difference.ts'
 import type { Finding } from '../doctor/finding.ts'
+import { findFutureRows } from '../doctor/future-rows.ts'
 import { judgePostgres } from '../doctor/judge-postgres.ts'
 import { judgeLosses, judgeRevisions } from '../doctor/judge-revisions.ts'
 import { readPostgresFacts } from '../doctor/postgres-facts.ts'
@@ -78,13 +79,13 @@ async function examine(opened: OpenedStore, { schema, ...plan }: Plan): Promise<
   // First, because the store explains why it cannot be reached.
   const found = await readRevisions(store, allTables)
   const revisions = [...judgeRevisions(found), ...judgeLosses(await readLosses(store, allTables, found))]
-  const clock = judgeClock(await measureClock(store))
+  const clock = [judgeClock(await measureClock(store)), ...(await findFutureRows(store))]
   const unattended = judgeUnattended(await readUnattended(store))
   const sagas = judgeSagas(await readSagaFacts(store))
   if (opened.kind === 'sqlite') {
     return [
       ...revisions,
-      clock,
+      ...clock,
       ...unattended,
       ...sagas,
       ...judgeSqlite(await readSqliteFacts(store, opened.path)),
@@ -92,7 +93,7 @@ async function examine(opened: OpenedStore, { schema, ...plan }: Plan): Promise<
   }
   const proxy = judgeProxy(await readProxyFacts(opened.pool))
   const facts = await readPostgresFacts(opened.pool, { prefix: store.tableName(''), schema })
-  return [...revisions, clock, ...unattended, ...sagas, proxy, ...judgePostgres(facts, plan)]
+  return [...revisions, ...clock, ...unattended, ...sagas, proxy, ...judgePostgres(facts, plan)]
 }
 
 interface Plan {

@@ -1,0 +1,103 @@
+import { CLOCK_TOLERANCE_MS } from '../../core/clock-tolerance.ts'
+import { isHoldfastError } from '../../core/errors.ts'
+import { type Store, sql } from '../../store/index.ts'
+import { printAge } from '../age.ts'
+import { type Finding, note, ok, warning } from './finding.ts'
+
+interface StoredTimes {
+  /** The columns that name a row for an operator. */
+  readonly key: readonly string[]
+  /** Times of events that have happened. */
+  readonly past?: readonly string[]
+  /** Deadlines that are usually near. Delays and sleeps are not listed, because they can have any length. */
+  readonly near?: readonly string[]
+  /** The column with the intended distance of the deadline, if there is one. */
+  readonly ttl?: string
+}
+
+export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
+  witness: { key: ['id'], past: ['decided_at_ms'] },
+  lease: { key: ['scope', 'name'], near: ['until_ms'], ttl: 'ttl_ms' },
+  lock: { key: ['name'], past: ['changed_ms'] },
+  effect: { key: ['scope', 'id'], past: ['recorded_at_ms'] },
+  outbox: { key: ['message_id'], past: ['published_at_ms'] },
+  outbox_later: { key: ['message_id'], past: ['published_at_ms'] },
+  outbox_parked: { key: ['message_id'], past: ['published_at_ms'] },
+  outbox_lane: { key: ['name', 'lane'], near: ['due_at_ms'] },
+  dead_letter: { key: ['id'], past: ['failed_at_ms'] },
+  inbox_attempt: { key: ['scope', 'id'], past: ['started_at_ms'] },
+  inbox_parked: { key: ['message_id'], past: ['parked_at_ms'] },
+  queue_message: { key: ['message_id'], past: ['appended_at_ms'] },
+  two_phase: { key: ['id'], past: ['decided_at_ms', 'finished_at_ms'] },
+  saga: { key: ['id'], past: ['started_at_ms', 'ended_at_ms'] },
+  saga_call: { key: ['incarnation', 'step'], past: ['began_at_ms', 'settled_at_ms', 'finished_at_ms'] },
+  saga_signal: { key: ['saga_id', 'name'], past: ['sent_at_ms'] },
+  saga_schedule: { key: ['name'], past: ['last_tick_ms'] },
+  saga_flow: { key: ['flow_key'], past: ['window_at_ms'] },
+  replica_record: { key: ['collection', 'record_key'], past: ['changed_at_ms'] },
+  replica_member: { key: ['replica'], past: ['heard_at_ms', 'pulled_at_ms', 'has_ours_at_ms'] },
+  replica_conflict: { key: ['id'], past: ['at_ms'] },
+  replica_ack: { key: ['change_id'], past: ['at_ms'] },
+}
+
+const CHECK = 'future-rows'
+const NEAR_MS = 900_000
+const COUNTED_MAX = 1_000
+const NAMED_MAX = 3
+/** Most of these columns have no index, so the search scans the table. */
+const TIMEOUT_MS = 5_000
+
+/** Returns one finding for each table that has rows from the future or could not be searched. Reads only. */
+export async function findFutureRows(store: Store): Promise<Finding[]> {
+  const findings: Finding[] = []
+  for (const [table, times] of Object.entries(STORED_TIMES)) {
+    const name = store.tableName(table)
+    try {
+      const rows = await readFutureRows(store, table, times)
+      if (rows.length > 0) findings.push(describeRows(name, times, rows))
+    } catch (error) {
+      if (!isHoldfastError(error)) throw error
+      // Another check reports missing tables.
+      if (error.code !== 'SCHEMA_REVISION')
+        findings.push(note(CHECK, `could not check the times in ${name}`, error.message))
+    }
+  }
+  return findings.length > 0 ? findings : [ok(CHECK, "stored times agree with the store's clock")]
+}
+
+type Row = Readonly<Record<string, unknown>>
+
+function readFutureRows(
+  store: Store,
+  table: string,
+  { key, past = [], near = [], ttl }: StoredTimes,
+): Promise<readonly Row[]> {
+  const now = sql`(select ${store.dialect.nowMs})`
+  const columns = [...key, ...past, ...near].map((column) => sql.ident(column))
+  const nearMs = ttl === undefined ? sql`${NEAR_MS}` : sql`${sql.ident(ttl)} + ${CLOCK_TOLERANCE_MS}`
+  const conditions = [
+    ...past.map((column) => sql`${sql.ident(column)} > ${now} + ${CLOCK_TOLERANCE_MS}`),
+    ...near.map((column) => sql`${sql.ident(column)} > ${now} + ${nearMs}`),
+  ]
+  const select = sql`select ${sql.join(columns, ', ')}, ${now} as now_ms from ${store.table(table)}
+    where ${sql.join(conditions, ' or ')} limit ${COUNTED_MAX}`
+  return store.transaction((tx) => tx.query<Row>(select), { readOnly: true, timeoutMs: TIMEOUT_MS })
+}
+
+function describeRows(
+  table: string,
+  { key, past = [], near = [], ttl }: StoredTimes,
+  rows: readonly Row[],
+): Finding {
+  const examples = rows.slice(0, NAMED_MAX).map((row) => {
+    const aheadMs = Math.max(...[...past, ...near].map((column) => Number(row[column]))) - Number(row.now_ms)
+    return `${JSON.stringify(key.map((column) => row[column]).join('/'))} (${printAge(aheadMs)} ahead)`
+  })
+  const count = rows.length === COUNTED_MAX ? `at least ${COUNTED_MAX}` : rows.length
+  const unless = near.length > 0 && ttl === undefined ? 'unless you have configured such a long time, ' : ''
+  return warning(
+    CHECK,
+    `rows from the future in ${table}: ${count}, for example ${examples.join(', ')}`,
+    `${unless}a clock was ahead or the store's clock is behind; correct it, then see docs/explanation/wrong-clocks.md`,
+  )
+}

@@ -1,0 +1,29 @@
+import { CLOCK_TOLERANCE_MS } from '../core/clock-tolerance.ts'
+import { sql } from '../store/sql.ts'
+import type { Store } from '../store/store.ts'
+
+const BATCH = 1_000
+
+/**
+ * Makes sagas due that may wait only because the clock was ahead: sagas that were started without a delay, and parked sagas
+ * with a distant retry or with a call from the future. If the wait was intended, the replay parks the saga again.
+ */
+export async function wakeMisdated(store: Store, partition: string): Promise<void> {
+  const { dialect, table } = store
+  const future = sql`(select ${dialect.nowMs} + ${CLOCK_TOLERANCE_MS})`
+  const isWaiting = sql`partition_name = ${partition} and poll_at_ms is not null and due_at_ms > ${future}`
+  for (let after = ''; ; ) {
+    const rows = await store.read<{ id: string }>(
+      sql`select id from ${table('saga')} as s where ${isWaiting} and id > ${after}
+        and (due_at_ms <= started_at_ms or exists (select 1 from ${table('saga_call')} as c where c.incarnation = s.incarnation
+          and (c.began_at_ms > ${future} or (c.attempts > 0 and c.due_at_ms > ${future}))))
+        order by id limit ${BATCH}`,
+    )
+    const ids = rows.map(({ id }) => id)
+    if (ids.length === 0) return
+    await store.execute(
+      sql`update ${table('saga')} set due_at_ms = ${dialect.nowMs} where ${isWaiting} and ${dialect.isOneOf(sql`id`, 'text', ids)}`,
+    )
+    after = ids.at(-1) as string
+  }
+}

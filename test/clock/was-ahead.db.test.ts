@@ -1,0 +1,211 @@
+/** A clock was an hour ahead and is correct again. A test cannot set the database's clock, so it changes the stored times. */
+import { type Store, silentLog } from 'holdfast'
+import { directBroker } from 'holdfast/broker'
+import { acquireLease } from 'holdfast/lease'
+import { createOutbox } from 'holdfast/outbox'
+import { type SagaContext, saga } from 'holdfast/saga'
+import { storeQueue } from 'holdfast/store-queue'
+import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
+import { sweep } from '../../src/broker/store-queue/retention.ts'
+import { STORED_TIMES } from '../../src/cli/doctor/future-rows.ts'
+import { holdfast } from '../cli/run.ts'
+import { openSite, siteOf } from '../replica/world.ts'
+import { startRunner } from '../saga/stores.ts'
+import type { StoreAt } from '../support/store-at.ts'
+import { freshStore, storeKinds } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
+import { move, openWorld } from '../two-phase/world.ts'
+
+const HOUR_MS = 3_600_000
+
+afterEach(() => vi.restoreAllMocks())
+
+function advance({ clock }: Store, method: 'now' | 'monotonic', ms: number) {
+  const read = clock[method].bind(clock)
+  return vi.spyOn(clock, method).mockImplementation(() => read() + ms)
+}
+
+describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
+  let opened: StoreAt
+  let store: Store
+  beforeEach(async () => {
+    opened = await freshStore(kind)
+    store = opened.store
+    return () => opened[Symbol.asyncDispose]()
+  })
+
+  const misdate = (table: string, column: string, where = '1 = 1') =>
+    store.execute(`update holdfast_${table} set ${column} = ${Date.now() + HOUR_MS} where ${where}`)
+  const count = async (rows: string) => (await store.read(`select 1 from holdfast_${rows}`)).length
+  const untilEnded = (sagas: number) =>
+    until(async () => (await count('saga where ended_at_ms is not null')) >= sagas)
+
+  it('the relay retries a parked message, but keeps an intended back-off', async () => {
+    const outbox = createOutbox(store)
+    for (const key of ['a', 'b'])
+      await store.transaction((tx) => outbox.publish(tx, { topic: 't', key, payload: 1 }))
+    const handle = vi.fn().mockRejectedValue(new Error('refused'))
+    await using relay = outbox.relay({
+      broker: directBroker({ handle }),
+      manual: true,
+      retry: { baseMs: 600_000, capMs: 600_000 },
+      log: silentLog,
+    })
+    await relay.drainOnce()
+    await misdate('outbox_lane', 'due_at_ms', "lane = 'key/a'")
+    handle.mockResolvedValue(undefined)
+    expect(await relay.drainOnce()).toBe(1)
+    expect(await store.read('select lane from holdfast_outbox_lane')).toEqual([{ lane: 'key/b' }])
+  })
+
+  it('the queue prunes a message from the future together with the next message', async () => {
+    await using queue = storeQueue(store)
+    const { signal } = new AbortController()
+    await queue.publish(
+      ['a', 'b', 'c', 'd'].map((id) => ({
+        id,
+        topic: 't',
+        key: 'k',
+        payload: '1',
+        headers: {},
+        publishedAtMs: 1,
+      })),
+      { signal },
+    )
+    await misdate('queue_message', 'appended_at_ms', "message_id in ('a', 'c')")
+    await store.execute("update holdfast_queue_message set appended_at_ms = 1 where message_id = 'b'")
+    for (let i = 0; i < 2; i++) await sweep(store, { retentionMs: HOUR_MS, retentionMaxMs: HOUR_MS }, signal)
+    expect(await store.read('select message_id as id from holdfast_queue_message order by 1')).toEqual([
+      { id: 'c' },
+      { id: 'd' },
+    ])
+  })
+
+  it('a schedule continues', async () => {
+    const tick = saga('tick', async () => {})
+    await store.execute(`insert into holdfast_saga_schedule values ('often', ${Date.now() + HOUR_MS})`)
+    await using _runner = await startRunner(store, [tick], {
+      recurring: [{ name: 'often', cron: '* * * * * *', saga: tick }],
+    })
+    await untilEnded(1)
+  })
+
+  it('a rate limit starts a new window', async () => {
+    const limited = saga('limited', async () => {}, { rate: { limit: 1, perMs: 1_000 } })
+    await using _runner = await startRunner(store, [limited])
+    await limited.start(store, undefined)
+    await untilEnded(1)
+    await misdate('saga_flow', 'window_at_ms')
+    await limited.start(store, undefined)
+    await untilEnded(2)
+  })
+
+  it('a saga without a delay starts, and keeps its sleep', async () => {
+    const sleeper = saga('sleeper', (s: SagaContext) => s.sleep('rest', HOUR_MS / 2))
+    await sleeper.start(store, undefined, { priority: 1 })
+    await sleeper.start(store, undefined)
+    await misdate('saga', 'due_at_ms')
+    await misdate('saga', 'started_at_ms')
+    await using _runner = await startRunner(store, [sleeper])
+    await until(async () => (await count(`saga where begun = 1 and poll_at_ms > ${Date.now()}`)) === 2)
+  })
+
+  it('a runner retries a step when it sees the clock go back', async () => {
+    const work = vi.fn().mockRejectedValueOnce(new Error('once'))
+    const retried = saga('retried', (s: SagaContext) =>
+      s.step('work', work, { retry: { baseMs: 600_000, capMs: 600_000 } }),
+    )
+    // The leases outlast the jump, so that no takeover wakes the saga.
+    await using _runner = await startRunner(store, [retried], { ttlMs: HOUR_MS })
+    await retried.start(store, undefined)
+    await until(async () => (await count('saga where begun = 1 and held_epoch is null')) === 1)
+    for (const table of ['saga', 'saga_call']) await misdate(table, 'due_at_ms')
+    advance(store, 'monotonic', 300_000) // relative to it, the store's clock goes back
+    await untilEnded(1)
+    expect(work).toHaveBeenCalledTimes(2)
+  })
+
+  it('a pull from the future confirms no write, and is replaced or deleted', async () => {
+    const { replica } = siteOf('berlin', opened)
+    const pulled = (from: string, atMs: number) =>
+      replica.answer({ v: 1, set: 'default', from, ask: 'pulled', atMs })
+    for (const from of ['oslo', 'paris']) await pulled(from, Date.now() + HOUR_MS)
+    await misdate('replica_member', 'pulled_at_ms')
+    const change = await store.transaction((tx) => replica.put(tx, 'cart', 'k', []))
+    await expect(replica.confirmed(change, { writtenBy: 2, timeoutMs: 1 })).rejects.toMatchObject({
+      code: 'REPLICA_NOT_CONFIRMED',
+    })
+    expect((await replica.staleness()).staleMs).toBeNull()
+    await pulled('oslo', 1)
+    expect(await count('replica_member where has_ours_at_ms = 1')).toBe(1)
+    await using oslo = await openSite('oslo')
+    await using _running = replica.start({ peers: { oslo: oslo.link } })
+    await until(async () => (await count('replica_member where has_ours_at_ms > 1')) === 0)
+  })
+
+  it('the next write of a record reaches the other members', async () => {
+    const berlin = siteOf('berlin', opened)
+    await using paris = await openSite('paris')
+    const put = () => store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', []))
+    const ahead = advance(store, 'now', HOUR_MS)
+    await put()
+    ahead.mockRestore()
+    await put()
+    const [first, second] = await berlin.sent()
+    await expect(paris.receive(first)).rejects.toMatchObject({ code: 'CLOCK_DRIFT' })
+    expect(await paris.receive(second)).toBe('merged')
+  })
+
+  it('doctor names rows from the future, but not intended delays', async () => {
+    const findings = async () => {
+      const outcome = await holdfast([
+        'doctor',
+        '--json',
+        '--store',
+        kind === 'sqlite' ? `sqlite:${opened.at}` : opened.at,
+      ])
+      return outcome.json().findings.filter(({ check }: { check: string }) => check === 'future-rows')
+    }
+    await store.transaction((tx) =>
+      createOutbox(store).publish(tx, { id: 'm1', topic: 't', payload: 1, deliverAfterMs: HOUR_MS }),
+    )
+    await acquireLease(store, { scope: 'jobs', name: 'nightly', owner: 'a', ttlMs: HOUR_MS / 2 })
+    expect(await findings()).toMatchObject([{ level: 'ok' }])
+    await misdate('outbox_later', 'published_at_ms')
+    await misdate('lease', 'until_ms')
+    expect(await findings()).toMatchObject([
+      { level: 'warning', found: expect.stringContaining('holdfast_lease: 1, for example "jobs/nightly"') },
+      { level: 'warning', found: expect.stringContaining('holdfast_outbox_later: 1, for example "m1"') },
+    ])
+  })
+})
+
+it('doctor knows every table that stores a time, and only columns that exist', async () => {
+  await using opened = await freshStore('sqlite')
+  const rows = await opened.store.read<{ name: string; field: string }>(
+    "select replace(t.name, 'holdfast_', '') as name, c.name as field from sqlite_master t, pragma_table_info(t.name) c where t.type = 'table'",
+  )
+  const timed = rows.filter(({ field }) => field.endsWith('_ms')).map(({ name }) => name)
+  expect(new Set(Object.keys(STORED_TIMES))).toEqual(new Set(timed))
+  for (const [name, columns] of Object.entries(STORED_TIMES))
+    for (const field of Object.values(columns).flat()) expect(rows).toContainEqual({ name, field })
+})
+
+it('a coordinator that started while its clock was ahead commits after the correction', async () => {
+  await using world = await openWorld('apart')
+  await using twoPhase = world.coordinator()
+  const ahead = advance(world.log, 'now', HOUR_MS)
+  await move(twoPhase, world, 'a')
+  ahead.mockRestore()
+  const withoutRetry = () =>
+    twoPhase(
+      [world.orders, world.payments],
+      async (txs) => {
+        for (const tx of txs) await tx.execute("insert into moved (id) values ('b')")
+      },
+      { retries: 0 },
+    )
+  await expect(withoutRetry()).rejects.toMatchObject({ outcome: 'not-applied' })
+  await withoutRetry()
+  expect((await world.audit()).orders).toEqual(['a', 'b'])
+})
