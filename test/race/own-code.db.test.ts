@@ -2,7 +2,7 @@
  * The explorer over the code of this project: each promise holds in every schedule. And the same code with one statement
  * changed on its way to the server, so that the mechanism is out: the explorer has to find that, and say what broke.
  */
-import { migrate, type Store, sql } from 'holdfast'
+import { migrate, type Sql, type Store, sql } from 'holdfast'
 import { effectTables } from 'holdfast/effects'
 import { fence, fenceTables } from 'holdfast/fence'
 import { createInbox } from 'holdfast/inbox'
@@ -12,7 +12,7 @@ import { createOutbox, outboxTables } from 'holdfast/outbox'
 import { postgres } from 'holdfast/postgres'
 import { testMessage } from 'holdfast/testing'
 import { readVersioned, updateVersioned } from 'holdfast/version'
-import { afterAll, beforeAll, describe, expect, it } from 'vitest'
+import { afterAll, beforeAll, describe, expect, it, onTestFinished } from 'vitest'
 import { acquireAll } from '../../src/lease/acquire.ts'
 import { moveDue } from '../../src/outbox/due-work.ts'
 import { park, storeRetry } from '../../src/outbox/parking.ts'
@@ -277,4 +277,30 @@ it('does not fire the limit of a COMMIT that waits for a publish without await',
   )
   expect(report.finding && renderReport(report)).toBeUndefined()
   expect(report.coverage.exhaustive).toBe(true)
+})
+
+it.each([1, 2])('explores urgent statements while transactions fill a pool of %i', async (max) => {
+  const small = await freshPool({ max })
+  onTestFinished(() => small.drop())
+  await small.pool.query('create table counter (id int primary key, n int)')
+  const store = postgres(small.pool)
+  const urgently = (statement: Sql) => store.autocommit<{ n: number }>(statement, { urgent: true })
+  function look(add: () => Promise<unknown>) {
+    const task = () => store.transaction(async () => void (await add()))
+    const definition = race('urgent', {
+      store: small.pool,
+      setup: (on) => on.query('delete from counter; insert into counter values (1, 0)'),
+      tasks: { ann: task, ben: task },
+      invariant: thereIs('select from counter where n = 2'),
+    })
+    return explore(definition, { schedules: 60, remedies: false })
+  }
+  const atomic = await look(() => urgently(sql`update counter set n = n + 1`))
+  expect(atomic.finding && renderReport(atomic)).toBeUndefined()
+  const { finding } = await look(async () => {
+    const [row] = await urgently(sql`select n from counter`)
+    await urgently(sql`update counter set n = ${Number(row?.n) + 1}`)
+  })
+  // One connection runs the transactions one after the other.
+  expect(finding?.anomaly).toBe(max === 1 ? undefined : 'lost update')
 })

@@ -1,7 +1,8 @@
+import { once } from 'node:events'
 import { sql } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import type pg from 'pg'
-import { expect, it } from 'vitest'
+import { expect, it, vi } from 'vitest'
 import { freshPool } from '../support/postgres.ts'
 import { until } from '../support/wait.ts'
 
@@ -100,4 +101,28 @@ it('does not bypass a connect method of the application', async () => {
   await expect(postgres(pool).autocommit(PID, URGENT)).rejects.toMatchObject({
     cause: { message: 'no tenant' },
   })
+})
+
+it('does not bypass a connect method that is replaced later', async () => {
+  await using full = await fullPool()
+  Object.assign(full.pool, { connect: () => Promise.reject(new Error('no tenant')) })
+  await expect(full.store.autocommit(PID, URGENT)).rejects.toMatchObject({ cause: { message: 'no tenant' } })
+})
+
+it('retries the own connection after a refusal', async () => {
+  await using full = await fullPool()
+  Object.assign(full.pool.options, { onConnect: vi.fn().mockRejectedValueOnce(new Error('refused')) })
+  expect(await full.store.autocommit(PID, { ...URGENT, timeoutMs: 10_000 })).toHaveLength(1)
+})
+
+it('closes the own connection with the last connection of the pool, whose end then has no event', async () => {
+  await using full = await fullPool({ maxUses: 3 })
+  const opened = once(full.pool, 'connect')
+  await full.store.autocommit(PID, URGENT)
+  const end = vi.spyOn((await opened)[0], 'end')
+  full.release()
+  const removed = once(full.pool, 'remove')
+  await full.pool.query('select 1')
+  await removed
+  expect(end).toHaveBeenCalled()
 })

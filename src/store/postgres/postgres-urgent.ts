@@ -36,6 +36,7 @@ export interface UrgentConnections {
 }
 
 const IDLE_MS = 10_000
+const RETRY_MS = 250
 const ofPool = new WeakMap<PgPoolLike, UrgentConnections>()
 
 /** Returns the same object for all stores on one pool. */
@@ -61,19 +62,21 @@ class PoolOrOwnConnection implements UrgentConnections {
   readonly #requested = new Set<PgPool>()
   /** A pool of one connection. */
   #own: PgPool | undefined
+  #retry: NodeJS.Timeout | undefined
 
   constructor(pool: PgPool, Pool: PoolClass) {
     this.#pool = pool
     this.#Pool = Pool
-    // A pool has no event for its end, but it removes its connections then.
+    // A pool has no event for its end, but it removes its connections then. An empty pool would end unnoticed.
     pool.on('remove', () => {
-      if (pool.ending) this.close()
+      if (pool.ending || pool.totalCount === 0) this.close()
     })
   }
 
   connect(expiry: Expiry): Promise<PgClientLike> {
     const { options, totalCount, idleCount, waitingCount, ending } = this.#pool
     if (ending || options.max - totalCount + idleCount > waitingCount) return this.#pool.connect()
+    if (this.#pool.connect !== this.#Pool.prototype.connect) return this.#pool.connect()
     if (expiry.fired) return Promise.reject(expiry.reason)
     let stopWatching: () => void
     return new Promise<PgClientLike>((resolve, reject) => {
@@ -120,11 +123,19 @@ class PoolOrOwnConnection implements UrgentConnections {
       },
       (error: unknown) => {
         this.#requested.delete(source)
-        if (this.#requested.size > 0) return // the other source may still succeed
+        if (this.#requested.size > 0) return this.#retryLater()
         for (const waiter of this.#waiters) waiter.reject(error)
         this.#waiters.clear()
       },
     )
+  }
+
+  /** The other source may still succeed, but it may also be waiting for these statements. */
+  #retryLater(): void {
+    this.#retry ??= setTimeout(() => {
+      this.#retry = undefined
+      this.#serveWaiters()
+    }, RETRY_MS).unref()
   }
 
   #openOwn(): PgPool {
