@@ -43,8 +43,13 @@ export function standing(
   if (order === 'before') return 'stale'
   const reached = compareVectors(past, mergeVectors(here, floors))
   if (reached === 'after' || reached === 'concurrent') return 'ahead'
-  // If the record was pruned, the floors cannot show whether the caller has seen its deletion.
-  return order === 'after' && here.size > 0 ? 'covers' : 'stale'
+  return covers(past, here) ? 'covers' : 'stale'
+}
+
+/** Returns whether the caller has seen all stored writes. After pruning, nothing shows whether it has seen the deletion. */
+export function covers(past: VersionVector, here: VersionVector): boolean {
+  const order = compareVectors(past, here)
+  return order === 'equal' || (order === 'after' && here.size > 0)
 }
 
 function malformed(message: string): HoldfastError<'PAYLOAD_INVALID'> {

@@ -1,6 +1,6 @@
 import { randomUUID } from 'node:crypto'
 import * as v from 'valibot'
-import { compareVectors, decodeStamp, emptyVector, type VersionVector } from '../causality/index.ts'
+import { decodeStamp, emptyVector, type VersionVector } from '../causality/index.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { checkSchema, encodeJson } from '../core/index.ts'
 import { flag, oneOf, text } from '../core/option-schemas.ts'
@@ -8,7 +8,7 @@ import type { Outbox } from '../outbox/index.ts'
 import type { Transaction } from '../store/transaction.ts'
 import type { Collection } from './collection.ts'
 import { describeConflict, logConflict } from './conflicts.ts'
-import { decodeContext, encodeContext, standing } from './context.ts'
+import { covers, decodeContext, encodeContext, standing } from './context.ts'
 import { readCountFloor, readFloors } from './members.ts'
 import { encodeMessage, topicOf } from './message.ts'
 import { decodeValue, encodeValue, isMergeable, readRecord } from './policy.ts'
@@ -162,7 +162,7 @@ async function pastOf(
 
 /** Returns whether the record was deleted after the writer read it. Even as a sibling, the write would restore it. */
 function missesDeletion(past: VersionVector, here: RecordState, { merge }: Collection): boolean {
-  if (past.size === 0 || compareVectors(past, here.context) === 'equal') return false
+  if (past.size === 0 || covers(past, here.context)) return false
   return merge === 'last-writer-wins' ? !readRecord(here, merge).exists : isDead(here)
 }
 

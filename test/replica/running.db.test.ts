@@ -1,5 +1,6 @@
 import { memoryBroker } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
+import { decodeContext, encodeContext } from '../../src/replica/context.ts'
 import { PRUNE_MARGIN_MS, pruneBefore } from '../../src/replica/prune.ts'
 import type { StoreKind } from '../support/stores.ts'
 import { until } from '../support/wait.ts'
@@ -148,6 +149,20 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
       await put(absent.context)
     },
   )
+
+  it('a context that includes the deletion and pruned writes creates the record again', async () => {
+    await using berlin = await openSite('berlin', kind)
+    const { store, replica } = berlin
+    const record = { collection: 'customer', key: 'k' }
+    await store.transaction((tx) => replica.put(tx, 'customer', 'k', { name: 'Ann' }))
+    await store.transaction((tx) => replica.delete(tx, 'customer', 'k'))
+    // Another member has not yet pruned an earlier record with this key, so its contexts still name that writer.
+    await store.execute("insert into holdfast_replica_member (replica, count_floor) values ('oslo', 2)")
+    const deleted = decodeContext(record, (await replica.get(store, 'customer', 'k')).context)
+    const context = encodeContext(record, new Map(deleted).set('oslo', 2))
+    await store.transaction((tx) => replica.put(tx, 'customer', 'k', { name: 'Ann' }, { context }))
+    expect((await replica.get(store, 'customer', 'k')).exists).toBe(true)
+  })
 
   it('a deleted record goes once all have pulled it, and does not come back by an old message', async () => {
     await using berlin = await openSite('berlin', kind)
