@@ -37,6 +37,7 @@ def check_fence(
     reason = "belongs to another holder" if current == token else f"is stale; {current} has been accepted"
     raise HoldfastError(
         "STALE_FENCE",
-        f'fencing token {token} of "{resource}" {reason}',
+        f'fencing token {token} of "{resource}" {reason}'
+        ' (if new holders are refused too, see "holdfast fences reset")',
         details={"resource": resource, "presented": token, "current": current},
     )
