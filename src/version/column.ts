@@ -16,6 +16,8 @@ export interface VersionSql {
   readonly next: Sql
   readonly isExpected: Sql
   readonly isGreater: Sql
+  /** True if a trigger stored `now()`, the start of this transaction, and a younger one had written the expected version. */
+  readonly isOvertaken?: Sql | undefined
   /** Selects `after` if a trigger may change the row after RETURNING, `instead` if one replaces the update, else null. */
   readonly trigger: Sql
 }
@@ -29,15 +31,21 @@ export function* versionSql(
   const name = sql.ident(at.column)
   if (tx.store.dialect.name === 'sqlite') return inSqlite(name, expected)
   const table = sql`${compileSql(tableOf(at), tx.store.dialect).text}::text::regclass`
-  const { type, next } =
+  const { type, next, digits } =
     at.kind === 'counter'
-      ? { type: NUMERIC, next: sql`${name} + 1` }
+      ? { type: NUMERIC, next: sql`${name} + 1`, digits: 0 }
       : yield* postgresTimestamp(tx, at, table)
   const value = sql`${String(expected)}::text::${type}`
+  const rounded = (instant: Sql) => sql`${instant}::${type}(${sql.raw(String(digits))})`
   return {
     next,
     isExpected: sql`${name} = ${value}`,
     isGreater: sql`${name} > ${value}`,
+    // With whole seconds, a retry would store the same value.
+    isOvertaken:
+      digits === 0
+        ? undefined
+        : sql`${name} = ${rounded(sql`now()`)} and ${value} <> now() and ${value} <= ${rounded(sql`clock_timestamp()`)}`,
     // The bits of tgtype: 2 is BEFORE, 16 is UPDATE, 64 is INSTEAD OF.
     trigger: sql`(select max(case when tgtype & 64 = 0 then 'after' else 'instead' end) from pg_trigger where tgrelid = ${table} and tgtype & 18 = 16 and not tgisinternal)`,
   }
@@ -91,7 +99,11 @@ export function unfit(
 }
 
 /** The type is not cached, because a migration or another search path can change it. */
-function* postgresTimestamp(tx: Transaction, at: VersionColumn, table: Sql): Steps<{ type: Sql; next: Sql }> {
+function* postgresTimestamp(
+  tx: Transaction,
+  at: VersionColumn,
+  table: Sql,
+): Steps<{ type: Sql; next: Sql; digits: number }> {
   const [found] = yield* query<{ name: string; modifier: number }>(
     tx,
     sql`with recursive chain (id, modifier) as (
@@ -105,7 +117,7 @@ function* postgresTimestamp(tx: Transaction, at: VersionColumn, table: Sql): Ste
   const digits = found.modifier < 0 ? 6 : Number(found.modifier)
   const now = sql.raw(`clock_timestamp()::${found.name}(${digits})`)
   const step = sql.raw(`interval '${10 ** (6 - digits)} microseconds'`)
-  return { type: sql.raw(found.name), next: sql`greatest(${now}, ${sql.ident(at.column)} + ${step})` }
+  return { type: sql.raw(found.name), next: sql`greatest(${now}, ${sql.ident(at.column)} + ${step})`, digits }
 }
 
 function inSqlite(name: Sql, expected: bigint | string): VersionSql {

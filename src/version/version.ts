@@ -87,7 +87,7 @@ function* read<R extends object = Row>(
  *
  * Guarantee: of several updates with one expected version, at most one is applied. The transaction stays usable after a
  * conflict. At repeatable read and above, the database reports the conflict itself, as SERIALIZATION_FAILURE, which
- * `store.transaction` retries.
+ * `store.transaction` retries. The error is the same if a `now()` trigger would undo the version of a younger transaction.
  * @throws VERSION_CONFLICT with the row's current version
  * @throws STATEMENT_FAILED if a trigger or row security skipped the update
  * @throws CONFIG_INVALID if the key fits several rows or the column cannot carry versions. Let this error end the
@@ -119,7 +119,7 @@ function* update(
   const at = { table, ...resolveOptions('updateVersioned', Options, options) }
   checkUpdate(at, key, expected, changes)
 
-  const { next, isExpected, isGreater, trigger } = yield* versionSql(tx, at, expected)
+  const { next, isExpected, isGreater, isOvertaken, trigger } = yield* versionSql(tx, at, expected)
   const text = versionText(tx, at)
   const versionAnd = (condition: Sql) =>
     sql`${text} as version, case when ${condition} then 'yes' end as matches`
@@ -140,6 +140,10 @@ function* update(
         : yield* compare(tx, at, keyAfter(key, changes), versionAnd(isGreater))
     const version = stored && toVersion(at, stored.version)
     if (stored?.matches) return version
+    if (isOvertaken && (yield* compare(tx, at, keyAfter(key, changes), versionAnd(isOvertaken)))?.matches) {
+      const cause = new Error(`a trigger of "${table}" stored now(), which is not later than the version`)
+      throw new HoldfastError('SERIALIZATION_FAILURE', undefined, { cause })
+    }
     throw unfit(at, "the update did not store a greater version; check the table's triggers")
   })
   if (version !== undefined) return version

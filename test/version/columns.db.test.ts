@@ -179,3 +179,29 @@ it('undoes only the refused update in a synchronous transaction', async () => {
   db.close()
   expect(await store.query(`select distinct body from ${table}`)).toEqual([{ body: 'earlier' }])
 })
+
+const SETS_NOW = trigger('before', 'new.version = now(); return new')
+
+it.each(['timestamptz', 'timestamp(3)'])(
+  'retries if a now() trigger stores an earlier %s than a younger transaction did',
+  async (type) => {
+    const { store, table, update } = await tableWith('postgres', `${type} default '${INSTANT}'`, SETS_NOW)
+    const stored = await store.transaction(async (tx) => {
+      await tx.query('select pg_sleep(0.002)')
+      if (tx.attempt === 1) await store.execute(`update ${table} set body = 'younger'`)
+      return update(tx, await versionOf(store, table, 'timestamp'))
+    })
+    expect(stored).toBe(await versionOf(store, table, 'timestamp'))
+  },
+)
+
+it.each([
+  ['a second update in one transaction', 'timestamptz', INSTANT],
+  ['a version from the future', 'timestamptz', '2999-01-01 00:00:00'],
+  ['whole seconds', 'timestamptz(0)', INSTANT],
+])('does not retry a now() trigger for %s', async (_, type, first) => {
+  const { store, update } = await tableWith('postgres', `${type} default '${first}'`, SETS_NOW)
+  await expect(store.transaction(async (tx) => update(tx, await update(tx, first)))).rejects.toMatchObject({
+    code: 'CONFIG_INVALID',
+  })
+})

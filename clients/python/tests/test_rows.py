@@ -103,6 +103,29 @@ def test_reports_a_trigger_that_skips_the_update_or_keeps_the_version(stack, cod
 
 
 @on("plain-psycopg")
+def test_a_now_trigger_that_a_younger_transaction_overtook_is_retriable(stack):
+    with_version(stack, "timestamptz", "now()")
+    stack.sql(
+        "create or replace function f() returns trigger language plpgsql as"
+        " 'begin new.version = now(); return new; end';"
+        "create trigger t before update on item for each row execute function f()"
+    )
+
+    def update(cursor):
+        seen = read_versioned(cursor, "item", KEY, kind="timestamp").version
+        update_versioned(cursor, "item", KEY, seen, {"n": 1}, kind="timestamp")
+
+    with stack.transaction() as cursor, raises("SERIALIZATION_FAILURE"):
+        cursor.execute("select 1")
+        stack.sql("update item set n = 2")
+        update(cursor)
+    with stack.transaction() as cursor:
+        update(cursor)
+        with raises("CONFIG_INVALID"):
+            update(cursor)
+
+
+@on("plain-psycopg")
 def test_row_security_is_not_a_conflict(stack, monkeypatch):
     with_version(stack, "integer", 1)
     stack.sql("alter table item enable row level security; create policy p on item for select using (true)")

@@ -11,6 +11,7 @@ from collections.abc import Mapping
 from typing import Any, Literal, NamedTuple, TypeVar, cast
 
 from ._checks import INT64_MAX, check, invalid, is_count, is_name, is_one_of
+from ._driver_errors import store_error
 from ._drivers import Driver, Sqlite
 from ._layers import layer_of
 from .errors import HoldfastError
@@ -71,6 +72,8 @@ def update_versioned(
             raise _not_updated(table, expected, versions.read(key, expected))
         after = versions.read({name: changes.get(name, value) for name, value in key.items()}, expected)
         if after is None or not after.is_greater:
+            if after is not None and versions.is_overtaken(after.version, expected):
+                raise store_error("SERIALIZATION_FAILURE")
             raise versions.unfit("the update did not store a greater version; check the table's triggers")
         return cast(V, after.version)
 
@@ -121,6 +124,17 @@ class _Column:
         where, values = db.equal_to({**key, self._column: expected})
         text = f"update {self._from} set {assignments}, {self._name} = {following} where {where}"
         return self._is_one(db.run(text, *changes.values(), *values).changed)
+
+    def is_overtaken(self, stored: int | str, expected: int | str) -> bool:
+        """True if a trigger stored now(), this transaction's start, over the version of a younger one."""
+        if isinstance(self._db, Sqlite) or self._kind == "counter":
+            return False
+        type_name, modifier = self._postgres_type()
+        value, rounded = f"?::{type_name}", f"{type_name}({6 if modifier < 0 else modifier})"
+        condition = f"{value} = now()::{rounded} and {value} <> now()"
+        select = f"select 1 where {condition} and {value} <= clock_timestamp()::{rounded}"
+        # With whole seconds, a retry would store the same value.
+        return modifier != 0 and bool(self._db.run(select, stored, expected, expected).rows)
 
     def unfit(self, reason: str) -> HoldfastError:
         return invalid("version", f'"{self._column}" of "{self._table}" cannot carry versions: {reason}')
