@@ -5,6 +5,7 @@ import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { tempFolder } from '../support/files.ts'
 import { freshDatabase } from '../support/postgres.ts'
 import { openSqlite } from '../support/sqlite.ts'
+import { freshStore } from '../support/stores.ts'
 import { holdfast } from './run.ts'
 
 const folder = tempFolder('cli')
@@ -242,3 +243,9 @@ async function runScript(url: string, script: string): Promise<void> {
     await client.end()
   }
 }
+
+it('doctor counts the connection outside each pool', async () => {
+  await using opened = await freshStore('postgres')
+  const { out } = await holdfast(['doctor', '--store', opened.at, '--pool-size', '10', '--processes', '4'])
+  expect(out).toContain('may open 44')
+})

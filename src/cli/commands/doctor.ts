@@ -109,7 +109,8 @@ function readPlan(given: Given): Plan {
   const processes = wholeNumber(given, 'processes', COUNT) ?? 1
   return {
     leaseMs: lease === undefined ? LEASE_MS : parseAge('lease', lease),
-    poolConnections: poolSize === undefined ? undefined : poolSize * processes,
+    // Holdfast opens one connection outside a full pool.
+    poolConnections: poolSize === undefined ? undefined : (poolSize + 1) * processes,
     schema: textValue(given, 'schema'),
   }
 }

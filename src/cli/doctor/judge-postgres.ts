@@ -141,7 +141,7 @@ function connections(facts: PostgresFacts, { poolConnections }: PoolPlan): Findi
   if (poolConnections !== undefined && poolConnections > usable) {
     return problem(
       'connections',
-      `${found}; your pools may open ${poolConnections}`,
+      `${found}; your processes may open ${poolConnections} (each its pool and one more)`,
       'when all are busy the last ones are refused: lower the size of the pools, raise max_connections, or put a proxy in between',
     )
   }
@@ -154,7 +154,9 @@ function connections(facts: PostgresFacts, { poolConnections }: PoolPlan): Findi
   }
   return ok(
     'connections',
-    poolConnections === undefined ? found : `${found}; your pools may open ${poolConnections}`,
+    poolConnections === undefined
+      ? found
+      : `${found}; your processes may open ${poolConnections} (each its pool and one more)`,
   )
 }
 
