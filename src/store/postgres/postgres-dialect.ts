@@ -18,7 +18,8 @@ export const postgresDialect: Dialect = {
   singleWriter: false,
   lateral: true,
   writableCte: true,
-  nowMs: sql.raw('(extract(epoch from clock_timestamp()) * 1000)::bigint'),
+  // `extract` would compute with the slower type numeric.
+  nowMs: sql.raw("(date_part('epoch', clock_timestamp()) * 1000)::bigint"),
   greatest: sql.raw('greatest'),
 
   insertRows(table, columns, rows, options = {}) {
