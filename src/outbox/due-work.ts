@@ -23,7 +23,7 @@ import { type DueTimes, MOVED_COLUMNS, readDueTimes } from './relay-statements.t
 export const DUE_POLL_MS = 1_000
 
 /** Delayed messages that one transaction makes ready. */
-const MOVE_MAX = 100
+const MOVE_MAX = 50
 
 /** The rest after a full portion, or after a retry that achieved nothing, as a multiple of its duration. */
 const REST_FACTOR = 4
