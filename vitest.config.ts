@@ -45,7 +45,7 @@ export const systems = {
     name: 'systems',
     server: { deps: { inline: ['drizzle-orm'] } },
     include: ['test/**/*.{db,fault,e2e}.test.ts'],
-    exclude: [...defaultExclude, 'test/python/**'],
+    exclude: [...defaultExclude, 'test/python/**', 'test/kafka/**'],
     globalSetup: 'test/support/global-setup.ts',
   },
 }

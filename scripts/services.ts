@@ -1,8 +1,9 @@
 /**
- * Starts what is installed of PostgreSQL, Redis, etcd, ZooKeeper, NATS and RabbitMQ on free ports of 127.0.0.1, with data in
+ * Starts what is installed of PostgreSQL, Redis, etcd, ZooKeeper, NATS, RabbitMQ and Kafka on free ports of 127.0.0.1, with data in
  * a temporary folder, and prints the variables that the tests read. Ctrl-C stops all of it. `--docker` prints the variables
  * for compose.yaml instead.
  */
+import { kafkaServer } from '../test/support/kafka.ts'
 import { startPostgres } from '../test/support/postgres-server.ts'
 import { openRunFolder } from '../test/support/run-folder.ts'
 import {
@@ -47,6 +48,9 @@ if (more.length > 0 || (option !== undefined && option !== '--docker')) {
     ZOOKEEPER: zookeeperServer(),
     NATS: natsServer(),
     RABBITMQ: rabbitmqServer(),
+    KAFKA: kafkaServer().catch((error: unknown) => ({
+      missing: `did not start: ${String(error).split('\n')[0]}`,
+    })),
   }
   for (const [name, server] of Object.entries(starting)) print(name, await server)
   process.stdout.write('# running until Ctrl-C\n')

@@ -1,5 +1,5 @@
 // The parts have entries of their own: holdfast/outbox, holdfast/inbox, holdfast/version, holdfast/lease, …
-// Stores: holdfast/postgres, holdfast/sqlite. Brokers: holdfast/store-queue, holdfast/rabbitmq, holdfast/nats.
+// Stores: holdfast/postgres, holdfast/sqlite. Brokers: holdfast/store-queue, holdfast/rabbitmq, holdfast/nats, holdfast/kafka.
 
 // Subscribers of `node:diagnostics_channel` receive these.
 export type { ChannelCalls, ContextChange, TracedMessage } from './core/channel-calls.ts'

@@ -118,6 +118,7 @@ class Demo<Mechanism extends string> {
       seed,
       faults: FAULT_LEVELS[faults],
       killAt: mode === 'holdfast' ? killAt : [],
+      kafkaNodes: this.#options.kafkaNodes,
       storage: { postgresUrl, keepFolder: keepFolder === undefined ? undefined : resolve(keepFolder) },
       history: this.#history,
       onProgress: (progress) => this.#screen.show(name, progress),

@@ -17,6 +17,7 @@ export interface Edition<Mechanism extends string> {
 export interface DemoOptions<Mechanism extends string> extends CommonOptions<Mechanism> {
   readonly killAt: readonly string[]
   readonly postgresUrl: string | undefined
+  readonly kafkaNodes: string[] | undefined
   readonly ablation: boolean
   readonly keepFolder: string | undefined
   readonly htmlFile: string | undefined
@@ -43,6 +44,7 @@ Usage: ${own.usage} [options]
 ${own.options ?? ''}  --kill-at NAMES    end each service's first life at the first of these failpoints, its second at the second, and
                      so on (Holdfast only), as a crash at that very line: inbox.handle.worked,outbox.relay.published
   --store URL        postgres://…: five databases on that server, removed at the end; default: SQLite files
+  --broker URL       kafka://HOST:PORT: four topics in that cluster, removed at the end; default: the embedded queue
   --only MODE        run only "holdfast" or only "naive"
   --without NAME     run with Holdfast less one mechanism: ${own.mechanisms.join(', ')}
   --ablation         run with Holdfast less each mechanism in turn, and say what each one prevents
@@ -64,6 +66,7 @@ const OPTIONS = {
   ...COMMON_OPTIONS,
   'kill-at': { type: 'string' },
   store: { type: 'string' },
+  broker: { type: 'string' },
   ablation: { type: 'boolean' },
   keep: { type: 'string' },
   html: { type: 'string' },
@@ -116,9 +119,18 @@ export function readOptions<Mechanism extends string>(
     ...common,
     killAt: given.failpoints('kill-at'),
     postgresUrl: given.postgresUrl('store', 'SQLite files'),
+    kafkaNodes: kafkaNodesOf(given.text('broker')),
     ablation,
     keepFolder: given.text('keep'),
     htmlFile,
     historyFile: given.text('history'),
   }
+}
+
+function kafkaNodesOf(url: string | undefined): string[] | undefined {
+  if (url === undefined) return undefined
+  const [, nodes] = /^kafka:\/\/([^/@,]+:\d+(?:,[^/@,]+:\d+)*)\/?$/.exec(url) ?? []
+  if (nodes === undefined)
+    throw new UsageError('--broker must be kafka://HOST:PORT; leave it out for the embedded queue')
+  return nodes.split(',')
 }

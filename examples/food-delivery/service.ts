@@ -12,6 +12,7 @@ import type { ServiceName } from './shared/domain.ts'
 import type { FaultRates, FaultReport } from './shared/faults.ts'
 import { faultyTransport } from './shared/faulty-transport.ts'
 import { type Request, serve } from './shared/http.ts'
+import { type KafkaAddress, openKafkaQueue } from './shared/kafka-queue.ts'
 import { openQueue } from './shared/queue.ts'
 import { chance } from './shared/random.ts'
 import type { Service } from './shared/service.ts'
@@ -22,6 +23,8 @@ export interface ServiceConfig {
   readonly version: Version
   readonly database: DatabaseAddress
   readonly queue: DatabaseAddress
+  /** Replaces `queue`. */
+  readonly kafka?: KafkaAddress | undefined
   readonly seed: number
   /** 1 at the first start, one more after each kill. */
   readonly life: number
@@ -80,9 +83,9 @@ runAsChild<ServiceConfig, ServiceOrder, ServiceMessage>(async (config, parent) =
   parent.onOrder((order) => {
     if (order.kind === 'address') addresses.set(order.service, order.url)
   })
-  const pause = pauser(parent, [config.database, config.queue])
+  const pause = pauser(parent, config.kafka ? [config.database] : [config.database, config.queue])
 
-  const queue = await openQueue(config.queue)
+  const queue = await (config.kafka ? openKafkaQueue(config.kafka) : openQueue(config.queue))
   const broker = faultyTransport(queue.broker, faults, seed, report)
   const running = await start()
 

@@ -224,6 +224,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     storeLocks: [STORE, options()],
   },
   './metrics': { createMetrics: [STORE, options()] },
+  './kafka': { kafka: [must(driver), required({ bootstrapBrokers: ['localhost:9092'] })] },
   './nats': { nats: [must({ jetstream: driver, headers: () => {} }), options()] },
   './opentelemetry': { instrument: [must(openTelemetry), options()] },
   './nestjs': {

@@ -34,6 +34,14 @@ export async function openBroker(
     const broker = nats({ jetstream: jetstream(connection), headers }, given)
     return { broker, close: () => connection.close() }
   }
+  if (url.startsWith('kafka:')) {
+    const [driver, { kafka }] = await Promise.all([
+      import('@platformatic/kafka'),
+      import('../../src/broker/kafka/index.ts'),
+    ])
+    const broker = kafka(driver, { ...options, bootstrapBrokers: url.slice('kafka://'.length).split(',') })
+    return { broker, close: () => broker.close() }
+  }
   const { store, close } = openStore(url)
   return { broker: storeQueue(store, given), close }
 }

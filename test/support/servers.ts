@@ -313,7 +313,7 @@ export async function shared(name: string, start: (folder: string) => Promise<St
   }
 }
 
-function runFolder(): string {
+export function runFolder(): string {
   const folder = process.env[RUN_FOLDER]
   if (folder === undefined)
     throw new Error('name the test file .db, .fault or .e2e: unit tests have no servers')

@@ -1,3 +1,4 @@
+import { randomBytes } from 'node:crypto'
 import { setMaxListeners } from 'node:events'
 import { setTimeout as sleep } from 'node:timers/promises'
 import { type Anomalies, type AuditResult, audit } from '../audit/audit.ts'
@@ -5,6 +6,7 @@ import { ordersToPauseIn } from '../saga/pause.ts'
 import type { DatabaseAddress } from '../shared/database.ts'
 import { SERVICES, type ServiceName } from '../shared/domain.ts'
 import type { FaultRates } from '../shared/faults.ts'
+import { type KafkaAddress, withTopics } from '../shared/kafka-queue.ts'
 import { chance } from '../shared/random.ts'
 import type { Version } from '../version.ts'
 import { type CustomersRecord, runCustomers, runManager } from './customers.ts'
@@ -26,6 +28,8 @@ export interface RunOptions {
   /** Each service's first life ends at the first of these failpoints, its second life at the second, and so on. */
   readonly killAt: readonly string[]
   readonly storage: StorageOptions
+  /** `host:port` of the Kafka nodes that replace the embedded queue. */
+  readonly kafkaNodes?: string[] | undefined
   readonly history: History
   readonly onProgress: (progress: Progress) => void
   readonly signal: AbortSignal
@@ -84,7 +88,11 @@ export async function run(options: RunOptions): Promise<RunResult> {
   const { name, workload, signal } = options
   const storage = await createStorage(name, workload, options.storage)
   try {
-    const lived = await live(options, storage)
+    const prefix = `holdfast-demo-${randomBytes(6).toString('hex')}`
+    const kafka = options.kafkaNodes && { bootstrapBrokers: options.kafkaNodes, prefix }
+    const lived = await (kafka
+      ? withTopics(kafka, () => live(options, storage, kafka))
+      : live(options, storage))
     options.onProgress(lived.progress('auditing'))
     const audited = await audit(placesOf(storage), { answered: lived.customers.answered })
     for (const [key, atMs] of audited.endedAtMs) {
@@ -105,7 +113,7 @@ interface Lived {
   progress(phase: Progress['phase']): Progress
 }
 
-async function live(options: RunOptions, storage: Storage): Promise<Lived> {
+async function live(options: RunOptions, storage: Storage, kafka?: KafkaAddress): Promise<Lived> {
   const { name, version, workload, seed, faults, killAt, history, onProgress, signal } = options
   const timeline = new Timeline()
   const proxy = await startProxy(options, timeline)
@@ -120,6 +128,7 @@ async function live(options: RunOptions, storage: Storage): Promise<Lived> {
       version,
       database: through(storage.addresses[service]),
       queue: storage.addresses.queue,
+      kafka,
       seed,
       life,
       faults,

@@ -1,4 +1,5 @@
-import { queueTables, type StoreQueue, storeQueue } from 'holdfast/store-queue'
+import type { Broker } from 'holdfast/broker'
+import { queueTables, storeQueue } from 'holdfast/store-queue'
 import type { DatabaseAddress } from './database.ts'
 import type { ServiceName } from './domain.ts'
 import { prepareTables } from './prepare.ts'
@@ -6,7 +7,7 @@ import { openStore } from './store.ts'
 
 /** The queue between the services: a database of its own, the same for both versions. */
 export interface Queue {
-  readonly broker: StoreQueue
+  readonly broker: Broker
   /** Messages that the service has not acknowledged. */
   unread(service: ServiceName): Promise<number>
   close(): Promise<void>

@@ -1,0 +1,40 @@
+import { kafka } from 'holdfast/kafka'
+import type { Queue } from './queue.ts'
+
+export interface KafkaAddress {
+  readonly bootstrapBrokers: string[]
+  /** Keeps the topics and groups of one run apart from all others. */
+  readonly prefix: string
+}
+
+const TOPICS = ['orders', 'dispatch', 'answers', 'tickets']
+
+export async function openKafkaQueue(address: KafkaAddress): Promise<Queue & { declare(): Promise<void> }> {
+  const broker = kafka(await import('@platformatic/kafka'), { ...address, partitions: 4 })
+  return {
+    broker,
+    async declare() {
+      await Promise.all(TOPICS.map((topic) => broker.declare({ topic })))
+    },
+    async unread(group) {
+      const backlogs = await Promise.all(TOPICS.map((topic) => broker.backlog({ topic, group })))
+      return backlogs.reduce((sum, backlog) => sum + backlog)
+    },
+    close: () => broker.close(),
+  }
+}
+
+/** Creates the topics of a run, and deletes them after `work`. Kafka deletes the groups' offsets with them. */
+export async function withTopics<T>(address: KafkaAddress, work: () => Promise<T>): Promise<T> {
+  const queue = await openKafkaQueue(address)
+  await queue.declare().finally(queue.close)
+  try {
+    return await work()
+  } finally {
+    const { Admin } = await import('@platformatic/kafka')
+    const admin = new Admin({ clientId: 'holdfast-demo', bootstrapBrokers: address.bootstrapBrokers })
+    await admin
+      .deleteTopics({ topics: TOPICS.map((topic) => `${address.prefix}.${topic}`) })
+      .finally(() => admin.close())
+  }
+}

@@ -1,0 +1,121 @@
+import { orAbort } from '../../core/abort.ts'
+import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
+import { OncePerKey } from '../once.ts'
+import { brokerUnavailable } from '../unavailable.ts'
+import { explain, hasCode, replyIn } from './errors.ts'
+import type { Address, Replies } from './kafka-client.ts'
+import { textOf, Wire, type WireOptions } from './wire.ts'
+
+/** Shorter than the time in which a subscription must open, so that its error names the reason. */
+const RETRY_MS = 8_000
+const PAUSE_MIN_MS = 20
+const PAUSE_MAX_MS = 500
+
+/** The nodes of a cluster, and the connections that publishers and subscriptions share. */
+export class Cluster {
+  readonly options: WireOptions
+  readonly label: string
+  readonly #bootstrap: readonly Address[]
+  readonly #wires = new Map<string, Wire>()
+  readonly #coordinators = new OncePerKey<Address>()
+  #nodes: readonly Address[] = []
+  #preferred: Address | undefined
+  #isClosed = false
+
+  constructor(bootstrap: readonly Address[], options: WireOptions) {
+    this.options = options
+    this.label = `kafka at ${bootstrap.map(textOf).join(',')}`
+    this.#bootstrap = bootstrap
+  }
+
+  /** Each purpose has its own connection, because a write that waits for replicas delays the requests behind it. */
+  wire(purpose: 'metadata' | 'produce' | 'offsets', address: Address): Wire {
+    if (this.#isClosed) throw new HoldfastError('BROKER_CLOSED', { broker: 'kafka' })
+    const key = `${purpose} ${textOf(address)}`
+    const known = this.#wires.get(key)
+    if (known?.isClosed === false) return known
+    const wire = new Wire(address, this.options)
+    this.#wires.set(key, wire)
+    return wire
+  }
+
+  learn(nodes: readonly Address[]): void {
+    if (nodes.length > 0) this.#nodes = nodes
+  }
+
+  /** Asks a random node next. A node that is cut off from its cluster keeps replying with outdated leaders. */
+  rotate(): void {
+    this.#preferred = this.#nodes[Math.floor(this.options.clock.random() * this.#nodes.length)]
+  }
+
+  /** @throws BROKER_UNAVAILABLE if no node replies */
+  async onAnyNode<T>(ask: (wire: Wire) => Promise<T>): Promise<T> {
+    const candidates = [this.#preferred ?? [], this.#nodes, this.#bootstrap].flat()
+    const reasons: string[] = []
+    for (const address of new Map(candidates.map((node) => [textOf(node), node])).values()) {
+      const wire = this.wire('metadata', address)
+      this.#preferred = address
+      try {
+        return await ask(wire)
+      } catch (error) {
+        if (replyIn(error) !== undefined) throw error
+        reasons.push(explain(error))
+      }
+    }
+    throw brokerUnavailable(this.label, new Error(reasons.join('; ')))
+  }
+
+  async askCoordinator<Name extends keyof Replies>(
+    group: string,
+    name: Name,
+    ...args: unknown[]
+  ): Promise<Replies[Name]> {
+    try {
+      const address = await this.#coordinators.run(group, async () => {
+        const reply = await this.onAnyNode((wire) => wire.request('findCoordinatorV4', 0, [group]))
+        return reply.coordinators[0]
+      })
+      return await this.wire('offsets', address).request(name, ...args)
+    } catch (error) {
+      this.#coordinators.forget(group)
+      throw error
+    }
+  }
+
+  /** Repeats `attempt` while the cluster elects a leader or loads a group. Does not wait for a cluster that is unreachable. */
+  async retry<T>(attempt: () => Promise<T>, signal?: AbortSignal): Promise<T> {
+    const { clock } = this.options
+    const endMs = clock.monotonic() + RETRY_MS
+    for (let failures = 0; ; failures++) {
+      try {
+        return await orAbort(attempt(), signal)
+      } catch (error) {
+        signal?.throwIfAborted()
+        if (isHoldfastError(error)) throw error
+        if (
+          clock.monotonic() > endMs ||
+          hasCode(error, 'GROUP_AUTHORIZATION_FAILED', 'TOPIC_AUTHORIZATION_FAILED')
+        )
+          throw this.unavailable(error)
+      }
+      await this.backOff(failures, signal)
+    }
+  }
+
+  async backOff(failures: number, signal: AbortSignal | undefined): Promise<void> {
+    const { clock } = this.options
+    const pauseMs = Math.min(PAUSE_MAX_MS, PAUSE_MIN_MS * 2 ** failures)
+    if (pauseMs === PAUSE_MAX_MS) this.rotate()
+    await clock.sleep(pauseMs * (0.5 + clock.random() / 2), signal)
+  }
+
+  unavailable(cause: unknown): Error {
+    if (isHoldfastError(cause)) return cause
+    return new HoldfastError('BROKER_UNAVAILABLE', { broker: this.label, reason: explain(cause) }, { cause })
+  }
+
+  close(): void {
+    this.#isClosed = true
+    for (const wire of this.#wires.values()) wire.close()
+  }
+}

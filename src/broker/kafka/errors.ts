@@ -1,0 +1,51 @@
+/** @see https://kafka.apache.org/protocol#protocol_error_codes */
+export const CODES = {
+  NONE: 0,
+  OFFSET_OUT_OF_RANGE: 1,
+  UNKNOWN_TOPIC_OR_PARTITION: 3,
+  MESSAGE_TOO_LARGE: 10,
+  INVALID_TOPIC_EXCEPTION: 17,
+  RECORD_LIST_TOO_LARGE: 18,
+  TOPIC_AUTHORIZATION_FAILED: 29,
+  GROUP_AUTHORIZATION_FAILED: 30,
+  INVALID_TIMESTAMP: 32,
+  TOPIC_ALREADY_EXISTS: 36,
+  POLICY_VIOLATION: 44,
+  OUT_OF_ORDER_SEQUENCE_NUMBER: 45,
+  INVALID_PRODUCER_EPOCH: 47,
+  UNKNOWN_PRODUCER_ID: 59,
+  INVALID_RECORD: 87,
+} as const
+
+export type CodeName = keyof typeof CODES
+
+export function nameOfCode(code: number | undefined): CodeName | undefined {
+  return (Object.keys(CODES) as CodeName[]).find((name) => CODES[name] === code)
+}
+
+/** The driver throws if any part of a reply has an error code. The error contains the whole reply. */
+interface ReplyError {
+  readonly errors?: readonly { readonly apiCode?: number }[]
+  readonly response?: unknown
+}
+
+export function hasCode(error: unknown, ...names: readonly CodeName[]): boolean {
+  const { errors = [] } = (error ?? {}) as ReplyError
+  return names.some((name) => errors.some(({ apiCode }) => apiCode === CODES[name]))
+}
+
+/** Returns the reply that the error reports, or undefined if the server did not reply. */
+export function replyIn<Reply>(error: unknown): Reply | undefined {
+  return (error as ReplyError).response as Reply | undefined
+}
+
+/** Joins the messages of an error and its causes, because only the innermost one names a certificate or a password. */
+export function explain(error: unknown): string {
+  if (!(error instanceof Error)) return String(error)
+  // The driver decompresses in WebAssembly, whose errors do not have a useful message.
+  if (error.name === 'RuntimeError')
+    return "cannot decompress a record batch; Java's snappy format needs @platformatic/kafka 2.15 or later"
+  if (error instanceof AggregateError) return error.errors.map(explain).join(' ')
+  const message = (error as { serverErrorMessage?: string }).serverErrorMessage || error.message
+  return error.cause === undefined ? message : `${message} ${explain(error.cause)}`
+}

@@ -1,0 +1,82 @@
+/**
+ * The parts of `@platformatic/kafka` that this adapter calls: its connection and its encoding of requests. The application
+ * passes the module in. Kafka 3.1 is the first release with all these versions of the requests.
+ */
+export type KafkaDriverLike = {
+  readonly Connection: new (clientId: string, options: object) => KafkaConnectionLike
+} & {
+  readonly [Name in keyof Replies]: { readonly api: { async(...args: never[]): Promise<unknown> } }
+}
+
+export interface KafkaConnectionLike {
+  readonly status: string
+  readonly socket: { destroy(): unknown } | undefined
+  connect(host: string, port: number): unknown
+  ready(): unknown
+  close(): unknown
+  on(event: 'error' | 'close', listener: () => void): unknown
+}
+
+export interface Address {
+  readonly host: string
+  readonly port: number
+}
+
+/** The fields of each reply that the adapter reads. A list of one entry answers a request for one entry. */
+export interface Replies {
+  metadataV12: {
+    brokers: (Address & { nodeId: number })[]
+    topics: [
+      {
+        errorCode: number
+        topicId: string
+        partitions: { partitionIndex: number; leaderId: number; leaderEpoch: number }[]
+      },
+    ]
+  }
+  createTopicsV7: unknown
+  findCoordinatorV4: { coordinators: [Address] }
+  initProducerIdV4: { producerId: bigint }
+  produceV9: { responses: { name: string; partitionResponses: { index: number; errorCode: number }[] }[] }
+  /** A server that throttles the client returns an empty list. */
+  fetchV13: { responses: { partitions: Fetched[] }[] }
+  listOffsetsV7: { topics: [{ partitions: [{ offset: bigint }] }] }
+  offsetFetchV8: {
+    groups: [{ topics: [{ partitions: [{ committedOffset: bigint; metadata: string | null }] }] }]
+  }
+  offsetCommitV8: unknown
+}
+
+export interface Fetched {
+  readonly abortedTransactions?:
+    | readonly { readonly producerId: bigint; readonly firstOffset: bigint }[]
+    | null
+  readonly records?: readonly RecordBatch[] | null
+}
+
+export interface RecordBatch {
+  readonly firstOffset: bigint
+  readonly lastOffsetDelta: number
+  readonly partitionLeaderEpoch: number
+  readonly crc: number
+  readonly attributes: number
+  readonly firstTimestamp: bigint
+  readonly producerId: bigint
+  readonly records: readonly StoredRecord[]
+}
+
+export interface StoredRecord {
+  readonly offsetDelta: number
+  readonly timestampDelta: bigint
+  readonly key: Buffer | null
+  readonly value: Buffer | null
+  readonly headers: readonly (readonly [Buffer, Buffer | null])[]
+}
+
+export interface NewRecord {
+  readonly topic: string
+  readonly partition: number
+  readonly key: Buffer | null
+  readonly value: Buffer
+  readonly headers: ReadonlyMap<Buffer, Buffer>
+}

@@ -1,0 +1,211 @@
+import * as v from 'valibot'
+import { type Clock, systemClock } from '../../core/clock.ts'
+import type { Logger } from '../../core/log.ts'
+import {
+  clock as clockOption,
+  count,
+  durationMs,
+  type EntriesOf,
+  log as logOption,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../../core/option-schemas.ts'
+import { checkArguments } from '../../core/options.ts'
+import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
+import { checkMessage, checkSubscription, declaredGroup, declaredTopic, prefixOf } from '../check.ts'
+import { Connection } from '../connection.ts'
+import { BrokerLife } from '../life.ts'
+import { partitionOfMessage } from '../partition.ts'
+import { type Prepared, prepareTopics } from '../prepare-topics.ts'
+import { publishInTime } from '../publish-in-time.ts'
+import { neverAccepted } from '../refused.ts'
+import { type LinkSubscription, subscribeOver } from '../subscription.ts'
+import { Cluster } from './cluster.ts'
+import { bytesOf, toKafka } from './envelope.ts'
+import type { Address, KafkaDriverLike } from './kafka-client.ts'
+import { KafkaLink } from './link.ts'
+import { startsName, topicName } from './names.ts'
+import { type Place, readProgress } from './offsets.ts'
+import { Producer } from './producer.ts'
+import { Reader } from './reader.ts'
+import type { Entry } from './rounds.ts'
+import { Starts } from './starts.ts'
+import { type TopicSettings, Topics } from './topics.ts'
+import { parseAddress } from './wire.ts'
+
+export interface KafkaOptions {
+  /** `host:port` of one or more nodes. */
+  readonly bootstrapBrokers: readonly string[]
+  /** Options of the driver's connections: `tls`, `tlsServerName` and `sasl`. */
+  readonly connection?: object | undefined
+  /** Names this process in the server's logs and quotas. Default `holdfast`. */
+  readonly clientId?: string | undefined
+  /** Fixed for the life of a topic. A topic with another number is refused. Default 8. */
+  readonly partitions?: number | undefined
+  /** The names of topics and groups on the server start with this prefix and a dot. Default `holdfast`. */
+  readonly prefix?: string | undefined
+  /** Replicas of new topics, of which a majority must store each message. Default: the cluster's settings. */
+  readonly replicas?: number | undefined
+  /** How long new topics keep a message, consumed or not. Default: the cluster's setting. */
+  readonly retentionMs?: number | undefined
+  /** Time limit of one call of `publish`. Default 10,000. */
+  readonly publishTimeoutMs?: number | undefined
+  /** A connection is closed if a node does not reply within this time. Default 5,000. */
+  readonly requestTimeoutMs?: number | undefined
+  /** Larger messages are refused without being sent. Keep it below `socket.request.max.bytes`. Default 16 MiB. */
+  readonly messageBytesMax?: number | undefined
+  readonly clock?: Clock | undefined
+  readonly log?: Logger | undefined
+}
+
+const Options = v.object({
+  bootstrapBrokers: valueThat<readonly string[]>(
+    'a list of one or more "host:port"',
+    (value) => Array.isArray(value) && value.length > 0 && value.every(parseAddress),
+  ),
+  connection: v.optional(
+    valueThat<object>('an object', (value) => typeof value === 'object' && value !== null),
+    {},
+  ),
+  clientId: v.optional(storedName(), 'holdfast'),
+  partitions: v.optional(count(1, 1_000), 8),
+  prefix: v.optional(prefixOf(/^[A-Za-z0-9-]{1,40}$/, 'letters, digits and -'), 'holdfast'),
+  replicas: v.optional(count(1, 9)),
+  retentionMs: v.optional(count(1, Number.MAX_SAFE_INTEGER)),
+  publishTimeoutMs: v.optional(durationMs(), 10_000),
+  requestTimeoutMs: v.optional(count(2_000, 600_000), 5_000),
+  messageBytesMax: v.optional(count(1, 2 ** 30), 16 * 1024 * 1024),
+  clock: v.optional(clockOption, systemClock),
+  log: logOption,
+} satisfies EntriesOf<KafkaOptions>)
+
+export interface KafkaBroker extends Broker {
+  /** Creates the topic if it does not exist, and checks its number of partitions. */
+  declare(options: { topic: string }): Promise<void>
+  /** Returns the group's lag in offsets, summed over the partitions in which it has a position. */
+  backlog(options: { topic: string; group: string }): Promise<number>
+}
+
+/**
+ * Apache Kafka. `driver` is the module `@platformatic/kafka`. Connections are opened at first use and closed by `close`.
+ *
+ * Guarantee: see `Broker`. `stored` means that all in-sync replicas have the message. Kafka does not check leases, so
+ * `publisher` is not used.
+ * @throws CONFIG_INVALID for invalid options
+ */
+export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBroker {
+  checkArguments(
+    'kafka',
+    (typeof driver?.Connection === 'function' && driver.fetchV13 !== undefined) ||
+      'the first argument must be the whole module @platformatic/kafka, version 1.35 or later',
+  )
+  const settings = resolveOptions('kafka', Options, options)
+  const { bootstrapBrokers, partitions, prefix, publishTimeoutMs, clock, log } = settings
+  const cluster = new Cluster(bootstrapBrokers.map(parseAddress) as Address[], { ...settings, driver })
+  const topics = new Topics(cluster, settingsOf)
+  const producer = new Producer(cluster, topics)
+  const starts = new Starts({ cluster, topics, producer, topic: startsName(prefix) })
+  const life = new BrokerLife<LinkSubscription>('kafka')
+  // Only names the cluster in errors: each link notices the loss of its own connection.
+  const connection = new Connection({
+    broker: 'kafka',
+    address: () => bootstrapBrokers.join(','),
+    clock,
+    log,
+  })
+  const prefetches = new Map<string, number>()
+
+  const broker: KafkaBroker = {
+    name: 'kafka',
+    partitions,
+    timeoutMs: publishTimeoutMs,
+
+    async publish(batch, { signal }) {
+      life.assertOpen()
+      signal.throwIfAborted()
+      return life.publishing(publish(batch, signal))
+    },
+
+    async subscribe(subscription, deliver) {
+      life.assertOpen()
+      checkSubscription(subscription, partitions)
+      const parts = { cluster, topics, starts, log, place: placeOf(subscription) }
+      const createLink = (options: SubscribeOptions) => new KafkaLink(options, parts)
+      return subscribeOver(
+        { options: subscription, createLink },
+        { life, connection, clock, prefetches },
+        deliver,
+      )
+    },
+
+    async declare(options) {
+      life.assertOpen()
+      const { topic } = declaredTopic('kafka.declare', options)
+      topics.forget(topicName(prefix, topic))
+      await prepare(topic, life.signal)
+    },
+
+    async backlog(options) {
+      life.assertOpen()
+      const names = declaredGroup('kafka.backlog', options)
+      let sum = 0
+      for (let partition = 0; partition < partitions; partition++)
+        sum += await cluster.retry(() => lagOf(placeOf({ ...names, partition })), life.signal)
+      return sum
+    },
+
+    close: () => life.close(async () => cluster.close()),
+    [Symbol.asyncDispose]: () => broker.close(),
+  }
+  return broker
+
+  function publish(batch: readonly Message[], caller: AbortSignal): Promise<PublishResult[]> {
+    const limits = { label: cluster.label, clock, timeoutMs: publishTimeoutMs }
+    return publishInTime(limits, [caller, life.signal], async (signal) => {
+      const prepared = await prepareTopics('kafka', batch, (topic) => prepare(topic, signal), signal)
+      return producer.send(
+        batch.map((message) => ({ key: message.key, content: contentOf(message, prepared) })),
+        signal,
+      )
+    })
+  }
+
+  function contentOf(message: Message, prepared: ReadonlyMap<string, Prepared<string>>): Entry['content'] {
+    const check = checkMessage(message)
+    if (check !== true) return neverAccepted('kafka', check)
+    const topic = prepared.get(message.topic) as Prepared<string>
+    if ('failure' in topic) return topic.failure
+    const record = toKafka(message, topic.value, partitionOfMessage(message, partitions))
+    if (bytesOf(record) <= settings.messageBytesMax) return record
+    return neverAccepted('kafka', 'it is larger than the option messageBytesMax')
+  }
+
+  /** Returns the topic's name on the server. */
+  async function prepare(topic: string, signal: AbortSignal): Promise<string> {
+    const name = topicName(prefix, topic)
+    await cluster.retry(() => topics.prepare(name), signal)
+    return name
+  }
+
+  async function lagOf(place: Place): Promise<number> {
+    const progress = await readProgress(cluster, place)
+    if (progress === undefined) return 0
+    topics.forget(place.topic)
+    const leader = await topics.leader(place.topic, place.partition)
+    const end = await new Reader(leader, cluster.wire('metadata', leader.address)).offset('end')
+    return Math.max(0, Number(end - progress.offset))
+  }
+
+  function placeOf({ topic, group, partition }: Pick<SubscribeOptions, keyof Place>): Place {
+    return { topic: topicName(prefix, topic), group: `${prefix}.${group}`, partition }
+  }
+
+  function settingsOf(name: string): TopicSettings {
+    const { replicas, retentionMs } = settings
+    if (name === startsName(prefix))
+      return { partitions: 1, replicas, configs: { 'cleanup.policy': 'compact' } }
+    const retention = retentionMs === undefined ? {} : { 'retention.ms': String(retentionMs) }
+    return { partitions, replicas, configs: { 'cleanup.policy': 'delete', ...retention } }
+  }
+}

@@ -1,0 +1,185 @@
+/**
+ * Delivers one partition, and commits the group's position. Holdfast leases partitions, so the link does not join the group.
+ *
+ * - opening: reads the committed position and verifies it against the log (reader.ts). If the log does not contain the
+ *   position, the link starts at the oldest record: repeats are safe, and skips are not.
+ * - open: fetches over its own connection, because a fetch that waits for records delays all requests behind it.
+ * - ended: any failed fetch ends the link, so the next link verifies the position again.
+ *
+ * Invariant: every message before the committed position is acknowledged.
+ */
+import { orAbort } from '../../core/abort.ts'
+import type { Log } from '../../core/log.ts'
+import { type Alarm, after } from '../../core/timer.ts'
+import type { SubscribeOptions } from '../broker.ts'
+import type { Link, LinkEvents } from '../subscription.ts'
+import type { Cluster } from './cluster.ts'
+import { fromKafka } from './envelope.ts'
+import { hasCode } from './errors.ts'
+import { commitProgress, type Place, type Progress, readProgress } from './offsets.ts'
+import { LOG_START, type Position, Reader } from './reader.ts'
+import type { Starts } from './starts.ts'
+import type { Leader, Topics } from './topics.ts'
+import { Wire } from './wire.ts'
+
+const FETCH_WAIT_MS = 1_000
+const COMMIT_AFTER_MS = 100
+const REFRESH_MS = 30_000
+
+export interface KafkaLinkParts {
+  readonly cluster: Cluster
+  readonly topics: Topics
+  readonly starts: Starts
+  readonly place: Place
+  readonly log: Log
+}
+
+export class KafkaLink implements Link {
+  readonly #options: SubscribeOptions
+  readonly #parts: KafkaLinkParts
+  /** The position before each unacknowledged message, oldest first. */
+  readonly #unacknowledged = new Set<Position>()
+  #next: Position = { offset: 0n, anchor: LOG_START }
+  /** Records below this offset were delivered to a predecessor. */
+  #deliveredBefore = 0n
+  #wire: Wire | undefined
+  #onAcknowledged: (() => void) | undefined
+  #hasChanged = false
+  /** Set while a commit is planned or in flight. */
+  #commitAlarm: Alarm | undefined
+  #committing: Promise<void> | undefined
+
+  constructor(options: SubscribeOptions, parts: KafkaLinkParts) {
+    this.#options = options
+    this.#parts = parts
+  }
+
+  async open(events: LinkEvents): Promise<void> {
+    const { cluster } = this.#parts
+    const reader = await cluster.retry(() => this.#connect(events.signal), events.signal)
+    const lose = (error: unknown): void => events.lose(cluster.unavailable(error))
+    this.#deliver(reader, events).catch(lose)
+    this.#refresh(reader.leader, events).catch(lose)
+  }
+
+  async close(): Promise<void> {
+    this.#wire?.close()
+    this.#commitAlarm?.cancel()
+    await this.#committing
+    if (this.#hasChanged) await this.#commit()
+  }
+
+  async #connect(signal: AbortSignal): Promise<Reader> {
+    const { cluster, starts, place } = this.#parts
+    const leader = await this.#findLeader()
+    const committed = await readProgress(cluster, place)
+    signal.throwIfAborted()
+    this.#wire?.close()
+    this.#wire = new Wire(leader.address, cluster.options)
+    const reader = new Reader(leader, this.#wire)
+    let stored: Position | undefined = committed
+    if (this.#options.from === 'latest') {
+      const choose = async () =>
+        committed === undefined ? reader.end() : ((await reader.verify(committed)) ?? reader.start())
+      const start = await starts.findOrRecord(place, choose, signal)
+      stored ??= start
+    }
+    const verified = stored && (await reader.verify(stored))
+    this.#next = verified ?? (await reader.start())
+    const isIntact = verified !== undefined || stored?.offset === this.#next.offset
+    this.#deliveredBefore = isIntact ? (committed?.delivered ?? 0n) : 0n
+    signal.throwIfAborted()
+    await commitProgress(cluster, place, this.#progress())
+    if (stored !== undefined && !isIntact) this.#reportMove(stored)
+    return reader
+  }
+
+  #findLeader(): Promise<Leader> {
+    const { topics, place } = this.#parts
+    topics.forget(place.topic)
+    return topics.leader(place.topic, place.partition).catch((error: Error) => {
+      // CONFIG_INVALID would stop the consumer for good, but an ACL can be granted while it runs.
+      throw hasCode(error.cause, 'TOPIC_AUTHORIZATION_FAILED') ? error.cause : error
+    })
+  }
+
+  #reportMove({ offset }: Position): void {
+    const { log, place } = this.#parts
+    const fields = { broker: 'kafka', ...place, offset: String(offset), oldest: String(this.#next.offset) }
+    if (offset < this.#next.offset)
+      log.error(
+        'the broker has deleted messages beyond the position of the group; raise retention.ms',
+        fields,
+      )
+    else log.warn('the partition does not contain the position of the group; reading it again', fields)
+  }
+
+  async #deliver(reader: Reader, events: LinkEvents): Promise<void> {
+    const { topic, prefetch } = this.#options
+    const { signal } = events
+    while (!signal.aborted) {
+      for (const step of await reader.read(this.#next.offset, FETCH_WAIT_MS)) {
+        while (this.#unacknowledged.size >= prefetch) await orAbort(this.#acknowledgment(), signal)
+        if (signal.aborted || events.isPaused()) return
+        const before = this.#next
+        this.#next = step.after
+        this.#commitSoon(events)
+        if (step.record === undefined) continue
+        this.#unacknowledged.add(before)
+        events.deliver(
+          fromKafka(step.record, step.batch, topic),
+          step.after.offset <= this.#deliveredBefore,
+          () => {
+            this.#unacknowledged.delete(before)
+            this.#commitSoon(events)
+            this.#onAcknowledged?.()
+          },
+        )
+      }
+    }
+  }
+
+  #acknowledgment(): Promise<void> {
+    return new Promise((resolve) => {
+      this.#onAcknowledged = resolve
+    })
+  }
+
+  /** Keeps the offset from expiring. Notices added partitions, and a leader that does not know that it was replaced. */
+  async #refresh({ topicId, epoch }: Leader, events: LinkEvents): Promise<void> {
+    const { cluster } = this.#parts
+    for (;;) {
+      await cluster.options.clock.sleep(REFRESH_MS, events.signal)
+      this.#commitSoon(events)
+      cluster.rotate()
+      const current = await this.#findLeader()
+      if (current.topicId !== topicId || current.epoch > epoch)
+        throw new Error('the partition has a new leader')
+    }
+  }
+
+  #commitSoon(events: LinkEvents): void {
+    this.#hasChanged = true
+    if (events.signal.aborted) return
+    this.#commitAlarm ??= after(this.#parts.cluster.options.clock, COMMIT_AFTER_MS, () => {
+      this.#committing = this.#commit().then(() => {
+        this.#commitAlarm = undefined
+        if (this.#hasChanged) this.#commitSoon(events)
+      }, events.lose)
+    })
+  }
+
+  #commit(): Promise<void> {
+    const { cluster, place } = this.#parts
+    return cluster.retry(() => {
+      this.#hasChanged = false
+      return commitProgress(cluster, place, this.#progress())
+    })
+  }
+
+  #progress(): Progress {
+    const [position = this.#next] = this.#unacknowledged
+    const { offset } = this.#next
+    return { ...position, delivered: offset > this.#deliveredBefore ? offset : this.#deliveredBefore }
+  }
+}

@@ -1,0 +1,44 @@
+import type { Cluster } from './cluster.ts'
+import type { Position } from './reader.ts'
+
+/** One partition of one group, with the names that they have on the server. */
+export interface Place {
+  readonly group: string
+  readonly topic: string
+  readonly partition: number
+}
+
+export interface Progress extends Position {
+  /** Records below this offset were delivered to a subscriber. */
+  readonly delivered: bigint
+}
+
+/** Returns undefined if the group is new, or if Kafka has deleted its offset. */
+export async function readProgress(
+  cluster: Cluster,
+  { group, topic, partition }: Place,
+): Promise<Progress | undefined> {
+  const groups = [{ groupId: group, topics: [{ name: topic, partitionIndexes: [partition] }] }]
+  const reply = await cluster.askCoordinator(group, 'offsetFetchV8', groups, false)
+  const { committedOffset: offset, metadata } = reply.groups[0].topics[0].partitions[0]
+  if (offset < 0n) return undefined
+  const [, anchor, delivered = 0] = /^holdfast (\S+) (\d+)$/.exec(metadata ?? '') ?? []
+  return { offset, anchor, delivered: BigInt(delivered) }
+}
+
+/** Commits without joining the group. A late commit of a replaced subscriber can only cause repeats. */
+export async function commitProgress(
+  cluster: Cluster,
+  { group, topic, partition }: Place,
+  { offset, anchor, delivered }: Progress,
+): Promise<void> {
+  const partitions = [
+    {
+      partitionIndex: partition,
+      committedOffset: offset,
+      committedLeaderEpoch: -1,
+      committedMetadata: `holdfast ${anchor} ${delivered}`,
+    },
+  ]
+  await cluster.askCoordinator(group, 'offsetCommitV8', group, -1, '', null, [{ name: topic, partitions }])
+}

@@ -1,0 +1,196 @@
+/**
+ * An idempotent producer with `acks: all`.
+ *
+ * The server confirms a batch without storing it if it knows the producer id, the epoch and the sequence numbers. This makes
+ * retries safe, and it loses messages if the same numbers are ever used for other records. Therefore:
+ * - An identity belongs to one call at a time.
+ * - After a batch was refused or abandoned, the identity gets a new epoch, whose sequences start at 0 (KIP-360).
+ * - A restored cluster issues producer ids again. So a call does not take an identity whose connection has ended. Epochs
+ *   start at a random number, for the case that the end of the connection was not noticed yet.
+ */
+import { randomInt } from 'node:crypto'
+import { orAbort } from '../../core/abort.ts'
+import { HoldfastError, isPermanent } from '../../core/errors.ts'
+import type { PublishResult } from '../broker.ts'
+import { neverAccepted, refused } from '../refused.ts'
+import type { Cluster } from './cluster.ts'
+import { type CodeName, nameOfCode, replyIn } from './errors.ts'
+import type { Replies } from './kafka-client.ts'
+import { type Batch, type Entry, Rounds } from './rounds.ts'
+import type { Topics } from './topics.ts'
+import type { Wire } from './wire.ts'
+
+const ACKS_ALL = -1
+/** Epochs have 15 bits and sequence numbers 31. */
+const EPOCH_MAX = 32_000
+const SEQUENCE_MAX = 2 ** 30
+
+interface Identity {
+  readonly producerId: bigint
+  readonly issuedOver: Wire
+  readonly producerEpoch: number
+  readonly sequences: Map<string, number>
+}
+
+interface Outcome {
+  readonly batch: Batch
+  readonly code?: CodeName | undefined
+  readonly error?: unknown
+}
+
+export class Producer {
+  readonly #cluster: Cluster
+  readonly #topics: Topics
+  #idle: Identity[] = []
+
+  constructor(cluster: Cluster, topics: Topics) {
+    this.#cluster = cluster
+    this.#topics = topics
+  }
+
+  /** Sends until each entry has a result or `signal` fires. Never rejects. */
+  async send(entries: readonly Entry[], signal: AbortSignal): Promise<PublishResult[]> {
+    const rounds = new Rounds(entries)
+    this.#idle = this.#idle.filter(({ issuedOver }) => !issuedOver.isClosed)
+    let identity = this.#idle.pop()
+    let failure: unknown
+    let failures = 0
+    let error: unknown
+    try {
+      for (let batches = rounds.next(); batches.length > 0; batches = rounds.next()) {
+        identity ??= await this.#cluster.retry(() => this.#newIdentity(), signal)
+        const outcomes = await orAbort(this.#sendRound(batches, identity, signal), signal)
+        identity = advance(identity, outcomes)
+        const open = outcomes.filter((outcome) => !settle(rounds, outcome))
+        for (const { batch } of open) this.#topics.forget(batch.topic)
+        failure = open[0]?.error
+        if (open.length < batches.length) continue
+        if (failure instanceof HoldfastError) throw failure // no node replies
+        await this.#cluster.backOff(failures++, signal)
+      }
+    } catch (thrown) {
+      identity &&= withNextEpoch(identity)
+      for (const { topic } of rounds.next()) this.#topics.forget(topic)
+      error = failure === undefined ? thrown : this.#cluster.unavailable(failure)
+    }
+    if (identity !== undefined) this.#idle.push(identity)
+    return entries.map(({ result }) => {
+      if (result !== undefined) return result
+      error ??= new HoldfastError('MESSAGE_NOT_SENT', undefined)
+      return { kind: 'unknown', error }
+    })
+  }
+
+  #newIdentity(): Promise<Identity> {
+    return this.#cluster.onAnyNode(async (wire) => {
+      const { producerId } = await wire.request('initProducerIdV4', null, 60_000, -1n, -1)
+      return { producerId, issuedOver: wire, producerEpoch: randomInt(EPOCH_MAX), sequences: new Map() }
+    })
+  }
+
+  /** Sends one request to each leader. */
+  async #sendRound(batches: readonly Batch[], identity: Identity, signal: AbortSignal): Promise<Outcome[]> {
+    const unsent: Outcome[] = []
+    const requests = new Map<Wire, Batch[]>()
+    await Promise.all(
+      batches.map(async (batch) => {
+        try {
+          const { address } = await this.#topics.leader(batch.topic, batch.partition)
+          const wire = this.#cluster.wire('produce', address)
+          requests.set(wire, [...(requests.get(wire) ?? []), batch])
+        } catch (error) {
+          unsent.push({ batch, error })
+        }
+      }),
+    )
+    signal.throwIfAborted()
+    const sent = await Promise.all([...requests].map(([wire, own]) => this.#produce(wire, own, identity)))
+    return [...unsent, ...sent.flat()]
+  }
+
+  async #produce(wire: Wire, batches: readonly Batch[], identity: Identity): Promise<Outcome[]> {
+    const { producerId, producerEpoch } = identity
+    const records = batches.flatMap(({ entries }) => entries.map(({ content }) => content))
+    const sequences = { getWithDefault: (slot: string) => identity.sequences.get(slot) ?? 0 }
+    // The server reports slow replicas before the connection is taken for dead.
+    const waitMs = Math.floor(this.#cluster.options.requestTimeoutMs / 2)
+    let error: unknown
+    const reply = await wire
+      .request('produceV9', ACKS_ALL, waitMs, records, { producerId, producerEpoch, sequences })
+      .catch((thrown: unknown) => {
+        error = thrown
+        return replyIn<Replies['produceV9']>(thrown)
+      })
+    return batches.map((batch) => {
+      const found = reply?.responses
+        .find(({ name }) => name === batch.topic)
+        ?.partitionResponses.find(({ index }) => index === batch.partition)
+      return { batch, code: nameOfCode(found?.errorCode), error }
+    })
+  }
+}
+
+type Verdict = 'stored' | 'too-large' | 'invalid' | 'forbidden' | 'renumber' | 'fenced' | 'repeat'
+
+const VERDICTS: Partial<Record<CodeName, Verdict>> = {
+  NONE: 'stored',
+  MESSAGE_TOO_LARGE: 'too-large',
+  RECORD_LIST_TOO_LARGE: 'too-large',
+  INVALID_RECORD: 'invalid',
+  INVALID_TIMESTAMP: 'forbidden',
+  TOPIC_AUTHORIZATION_FAILED: 'forbidden',
+  // The log has lost this producer's last batches.
+  OUT_OF_ORDER_SEQUENCE_NUMBER: 'renumber',
+  UNKNOWN_PRODUCER_ID: 'renumber',
+  INVALID_PRODUCER_EPOCH: 'fenced',
+}
+
+function verdictOf({ code, error }: Outcome): Verdict {
+  return (code && VERDICTS[code]) ?? (isPermanent(error) ? 'forbidden' : 'repeat')
+}
+
+/** Returns false if the batch stays open. */
+function settle(rounds: Rounds, outcome: Outcome): boolean {
+  const { batch, code, error: cause } = outcome
+  const refusal = () =>
+    refused('kafka', code === undefined ? (cause as Error).message : `${code} for topic ${batch.topic}`, {
+      cause,
+    })
+  switch (verdictOf(outcome)) {
+    case 'stored':
+      rounds.store(batch)
+      return true
+    case 'too-large':
+      rounds.isolate(
+        batch,
+        neverAccepted('kafka', 'it is larger than max.message.bytes of the topic', { cause }),
+      )
+      return true
+    case 'invalid':
+      rounds.isolate(batch, refusal())
+      return true
+    case 'forbidden':
+      rounds.refuse(batch, refusal())
+      return true
+    default:
+      return false
+  }
+}
+
+/** Returns the identity for the next round, or undefined if a new one is needed. */
+function advance(identity: Identity, outcomes: readonly Outcome[]): Identity | undefined {
+  const verdicts = outcomes.map(verdictOf)
+  if (verdicts.includes('fenced')) return undefined
+  if (verdicts.some((verdict) => verdict !== 'stored' && verdict !== 'repeat')) return withNextEpoch(identity)
+  for (const { batch } of outcomes.filter((_, i) => verdicts[i] === 'stored')) {
+    const next = (identity.sequences.get(batch.slot) ?? 0) + batch.entries.length
+    if (next > SEQUENCE_MAX) return withNextEpoch(identity)
+    identity.sequences.set(batch.slot, next)
+  }
+  return identity
+}
+
+function withNextEpoch(identity: Identity): Identity | undefined {
+  if (identity.producerEpoch >= EPOCH_MAX) return undefined
+  return { ...identity, producerEpoch: identity.producerEpoch + 1, sequences: new Map() }
+}

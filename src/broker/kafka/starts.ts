@@ -1,0 +1,67 @@
+import type { Cluster } from './cluster.ts'
+import type { Place } from './offsets.ts'
+import type { Producer } from './producer.ts'
+import { type Position, Reader } from './reader.ts'
+import type { Topics } from './topics.ts'
+
+export interface StartsParts {
+  readonly cluster: Cluster
+  readonly topics: Topics
+  readonly producer: Producer
+  /** A compacted topic with one partition. */
+  readonly topic: string
+}
+
+/**
+ * Remembers where groups with `from: 'latest'` have started.
+ *
+ * Kafka deletes a group's offsets after a week without a commit, and together with their topic. Without this record the group
+ * would then look new, start at the end again, and skip what was published in the meantime.
+ */
+export class Starts {
+  readonly #parts: StartsParts
+  /** Also survives a restore of the cluster to a time before the group started. */
+  readonly #recorded = new Map<string, Position>()
+
+  constructor(parts: StartsParts) {
+    this.#parts = parts
+  }
+
+  /** Returns the recorded start. If there is none, records the position that `choose` returns. */
+  async findOrRecord(place: Place, choose: () => Promise<Position>, signal: AbortSignal): Promise<Position> {
+    const key = JSON.stringify([place.group, place.topic, place.partition])
+    let start = await this.#find(key, signal)
+    if (start === undefined) {
+      start = this.#recorded.get(key) ?? (await choose())
+      await this.#record(key, start, signal)
+    }
+    this.#recorded.set(key, start)
+    return start
+  }
+
+  async #find(key: string, signal: AbortSignal): Promise<Position | undefined> {
+    const { cluster, topics, topic } = this.#parts
+    topics.forget(topic)
+    const leader = await topics.leader(topic, 0)
+    const reader = new Reader(leader, cluster.wire('metadata', leader.address))
+    const end = await reader.offset('end')
+    for (let next = await reader.offset('start'); next < end; ) {
+      signal.throwIfAborted()
+      for (const { record, after } of await reader.read(next, 100)) {
+        next = after.offset
+        if (record?.key?.toString() !== key) continue
+        const [, offset, anchor] = /^(\d+) (\S+)$/.exec(String(record.value)) ?? []
+        if (offset !== undefined) return { offset: BigInt(offset), anchor }
+      }
+    }
+    return undefined
+  }
+
+  async #record(key: string, { offset, anchor }: Position, signal: AbortSignal): Promise<void> {
+    const { producer, topic } = this.#parts
+    const value = Buffer.from(`${offset} ${anchor}`)
+    const content = { topic, partition: 0, key: Buffer.from(key), value, headers: new Map() }
+    const [result] = await producer.send([{ key, content }], signal)
+    if (result?.kind !== 'stored') throw result?.error
+  }
+}

@@ -1,0 +1,75 @@
+import type { Clock } from '../../core/clock.ts'
+import { within } from '../../core/timer.ts'
+import { replyIn } from './errors.ts'
+import type { Address, KafkaConnectionLike, KafkaDriverLike, Replies } from './kafka-client.ts'
+
+export interface WireOptions {
+  readonly driver: KafkaDriverLike
+  readonly clientId: string
+  readonly connection: object
+  readonly requestTimeoutMs: number
+  readonly clock: Clock
+}
+
+/** One connection to one node. It never reconnects, so all its replies come from one run of that node. */
+export class Wire {
+  readonly #options: WireOptions
+  readonly #address: Address
+  readonly #connection: KafkaConnectionLike
+  #connected: unknown
+  #isClosed = false
+
+  constructor(address: Address, options: WireOptions) {
+    const { driver, clientId, connection, requestTimeoutMs } = options
+    this.#options = options
+    this.#address = address
+    // The limit of `request` comes first.
+    const limits = { connectTimeout: 2 * requestTimeoutMs, requestTimeout: 2 * requestTimeoutMs }
+    this.#connection = new driver.Connection(clientId, { ...connection, ...limits })
+    this.#connection.on('error', () => this.close())
+    this.#connection.on('close', () => this.close())
+  }
+
+  get isClosed(): boolean {
+    return this.#isClosed
+  }
+
+  /** A request without a reply closes the connection, because a node answers the requests of a connection in order. */
+  async request<Name extends keyof Replies>(name: Name, ...args: unknown[]): Promise<Replies[Name]> {
+    const { clock, requestTimeoutMs } = this.#options
+    const late = () => new Error(`no reply from ${textOf(this.#address)} within ${requestTimeoutMs} ms`)
+    try {
+      return (await within(clock, requestTimeoutMs, this.#send(name, args), late)) as Replies[Name]
+    } catch (error) {
+      if (replyIn(error) === undefined) this.close()
+      throw error
+    }
+  }
+
+  close(): void {
+    if (this.#isClosed) return
+    this.#isClosed = true
+    void this.#connection.close()
+    this.#connection.socket?.destroy() // `close` alone waits until the node has read what was written
+  }
+
+  async #send(name: keyof Replies, args: unknown[]): Promise<unknown> {
+    if (this.#isClosed) throw new Error(`the connection to ${textOf(this.#address)} was closed`)
+    this.#connected ??= this.#connection.connect(this.#address.host, this.#address.port)
+    await this.#connected
+    if (this.#connection.status === 'reauthenticating') await this.#connection.ready()
+    return this.#options.driver[name].api.async(...([this.#connection, ...args] as never[]))
+  }
+}
+
+export function textOf({ host, port }: Address): string {
+  return `${host}:${port}`
+}
+
+/** Parses `host:port` or `[IPv6]:port`. */
+export function parseAddress(text: unknown): Address | undefined {
+  if (typeof text !== 'string') return undefined
+  const [, ipv6, host = ipv6, digits] = /^(?:\[([\da-f:.]+)\]|([\w.-]+)):(\d+)$/i.exec(text) ?? []
+  const port = Number(digits)
+  return host !== undefined && port > 0 && port < 65_536 ? { host, port } : undefined
+}

@@ -1,0 +1,45 @@
+import fc from 'fast-check'
+import { expect, it } from 'vitest'
+import { topicName } from '../../src/broker/kafka/names.ts'
+import { type Entry, Rounds } from '../../src/broker/kafka/rounds.ts'
+
+const REFUSED = { kind: 'refused', error: 'no' } as const
+const VALUES = [Buffer.alloc(1), Buffer.alloc(300_000)]
+
+it('stores a prefix of each key, in order, whichever batches fail', () => {
+  const message = fc.tuple(fc.constantFrom('a', 'b', null), fc.constantFrom('t', 'u', 't', ''), fc.nat(1))
+  const replies = fc.array(fc.constantFrom('store', 'refuse', 'isolate', 'none'))
+  fc.assert(
+    fc.property(fc.array(message), replies, (given, script) => {
+      const entries = given.map(([key, topic, size]): Entry => {
+        const record = { topic, partition: 0, key: null, value: VALUES[size] as Buffer, headers: new Map() }
+        return { key, content: topic === '' ? REFUSED : record }
+      })
+      const rounds = new Rounds(entries)
+      const log: Entry[] = []
+      let turn = 0
+      for (let batches = rounds.next(); batches.length > 0; batches = rounds.next()) {
+        for (const batch of batches.reverse()) {
+          const reply = script[turn++] ?? 'store'
+          if (reply === 'store') log.push(...batch.entries)
+          if (reply !== 'none') rounds[reply](batch, REFUSED)
+        }
+      }
+      for (const key of ['a', 'b']) {
+        const own = entries.filter((entry) => entry.key === key)
+        const stored = log.filter((entry) => entry.key === key).map((entry) => own.indexOf(entry))
+        expect(stored).toEqual([...stored.keys()])
+        expect(own.map(({ result }) => result?.kind[0] ?? '-').join('')).toMatch(/^s*(r-*)?$/)
+      }
+    }),
+    { numRuns: 1_000 },
+  )
+})
+
+it('returns names that Kafka accepts and tells apart', () => {
+  const names = ['a.b', 'a_b', 'a b', 'a-b', 'a--b', 'ü'.repeat(200)].map((topic) =>
+    topicName('p'.repeat(40), topic),
+  )
+  for (const name of names) expect(name).toMatch(/^[\w.-]{1,249}$/)
+  expect(new Set(names.map((name) => name.replaceAll('.', '_'))).size).toBe(names.length)
+})

@@ -1,0 +1,8 @@
+import { describeBrokerContract } from '../../src/testing/broker-contract.ts'
+import { kit } from '../broker/kit.ts'
+import { setUpOn } from '../broker/set-up.ts'
+import { describeKafka } from './world.ts'
+
+await describeKafka('one node', {}, (node) => {
+  describeBrokerContract(kit, 'Kafka', setUpOn(node.url, node), { restarts: 1 })
+})

@@ -1,0 +1,247 @@
+import { execFileSync } from 'node:child_process'
+import { cpSync, renameSync, rmSync } from 'node:fs'
+import { join } from 'node:path'
+import zlib from 'node:zlib'
+import * as driver from '@platformatic/kafka'
+import { expect, it, vi } from 'vitest'
+import type { Broker, Message } from '../../src/broker/index.ts'
+import { kafka } from '../../src/broker/kafka/index.ts'
+import { message, messages, randomTopic } from '../../src/testing/broker-contract/messages.ts'
+import { publishAll, publishUntilStored } from '../../src/testing/broker-contract/publish.ts'
+import { readAll, readPartition } from '../../src/testing/broker-contract/read.ts'
+import { startDemo } from '../demo/start-demo.ts'
+import { findBinary } from '../support/servers.ts'
+import { until } from '../support/wait.ts'
+import { createTopic, describeKafka, hostOf, open, operate } from './world.ts'
+
+const { signal } = new AbortController()
+
+/** Subscribes, publishes a marker, and returns the messages that arrive before the marker. */
+async function drain(
+  broker: Broker,
+  topic: string,
+  from: 'earliest' | 'latest' = 'earliest',
+): Promise<Message[]> {
+  const received: Message[] = []
+  const subscription = await broker.subscribe(
+    { topic, group: 'g', partition: 0, prefetch: 50, from },
+    (delivery) => {
+      received.push(delivery.message)
+      delivery.ack()
+    },
+  )
+  const marker = message(topic, 'marker')
+  await publishAll(broker, [marker])
+  await Promise.race([subscription.done, until(() => received.at(-1)?.id === marker.id)])
+  await subscription.close()
+  return received.filter(({ key }) => key !== 'marker')
+}
+
+async function fill(broker: Broker, topic: string, count: number): Promise<Message[]> {
+  const batch = messages(topic, count, 1)
+  await publishUntilStored(broker, batch)
+  return batch
+}
+
+await describeKafka('one node', {}, (node) => {
+  const { url } = node
+  const scene = () => ({ broker: open(url), topic: randomTopic() })
+
+  it('refuses a topic with another number of partitions, and names the remedy', async () => {
+    const { broker, topic } = scene()
+    await open(url, { partitions: 2 }).declare({ topic })
+    await expect(readAll(broker, topic, 'g')).rejects.toThrow('set the option partitions to 2')
+    const results = await broker.publish([message(topic, 'a'), message('t', 'a'), message('t', 'b')], {
+      signal,
+    })
+    expect(results.map(({ kind }) => kind)).toEqual(['refused', 'unknown', 'stored'])
+  })
+
+  it('refuses only the message that is too large, for good, and stops its key in all topics', async () => {
+    const { broker, topic } = scene()
+    const other = randomTopic()
+    await createTopic(url, topic, { 'max.message.bytes': '2000' })
+    const large = { ...message(topic, 'a'), payload: '1'.repeat(3_000) }
+    const [first, rest] = [message(topic, 'a'), messages(topic, 60, 3)]
+    const results = await broker.publish([first, large, message(other, 'a'), ...rest], { signal })
+    expect(results.slice(0, 3)).toMatchObject([
+      { kind: 'stored' },
+      { kind: 'refused', isFinal: true },
+      { kind: 'unknown' },
+    ])
+    expect(await drain(broker, topic)).toEqual([first, ...rest])
+    expect(await drain(broker, other)).toEqual([])
+  })
+
+  it.each(['repeated', 'abandoned'])(
+    'stores each message once if a batch without a reply is %s',
+    async (way) => {
+      const caller = new AbortController()
+      const produce = vi.fn(driver.produceV9.api.async).mockImplementationOnce(async (...args) => {
+        await driver.produceV9.api.async(...args)
+        if (way === 'abandoned') caller.abort()
+        throw new Error('the reply was lost')
+      })
+      await using broker = kafka(
+        { ...driver, produceV9: { api: { async: produce } } },
+        { bootstrapBrokers: [hostOf(url)], partitions: 1 },
+      )
+      const topic = randomTopic()
+      await drain(open(url), topic)
+      const first = messages(topic, 3, 1)
+      const [result] = await broker.publish(first, { signal: caller.signal })
+      expect(result?.kind).toBe(way === 'repeated' ? 'stored' : 'unknown')
+      const second = await fill(broker, topic, 3)
+      expect(await drain(broker, topic)).toEqual([...first, ...second])
+    },
+  )
+
+  it('limits the bytes of unsettled messages', async () => {
+    const { broker, topic } = scene()
+    const batch = messages(topic, 24, 1).map((m) => ({ ...m, payload: '1'.repeat(900_000) }))
+    await publishUntilStored(broker, batch)
+    const reader = await readPartition(broker, topic, 'g', 0, { settle: false })
+    await reader.until(10)
+    await (await readAll(open(url), topic, 'faster')).until(24)
+    expect(reader.deliveries.length).toBe(10)
+    expect(await broker.backlog({ topic, group: 'g' })).toBe(24)
+    for (let i = 0; i < 24; i++) (await until(() => reader.deliveries[i])).ack()
+    expect(reader.messages.map(({ id }) => id)).toEqual(batch.map(({ id }) => id))
+  })
+
+  it('exchanges keys, values and headers with kcat', async ({ skip }) => {
+    skip(findBinary('kcat') === undefined, 'kcat is not installed')
+    const { broker, topic } = scene()
+    const kcat = (args: string, input: string | Buffer = '') =>
+      String(
+        execFileSync('kcat', ['-b', hostOf(url), '-t', `holdfast.${topic}`, ...args.split(' ')], { input }),
+      )
+    const own = { ...message(topic, 'kü'), headers: { traceparent: '00-ab-cd-01' } }
+    await publishAll(broker, [own])
+    expect(kcat('-C -e -q -f %k|%s|%h')).toBe(
+      `kü|{}|traceparent=00-ab-cd-01,holdfast-id=${own.id},holdfast-published-at=${own.publishedAtMs}`,
+    )
+    kcat('-P -k a -H holdfast-id=1 -H traceparent=00-ef -H empty', '[1]\n')
+    kcat('-P', 'no id\n')
+    kcat('-P -Z -K: -H holdfast-id=2', 'b:\n')
+    kcat('-P -H holdfast-id=3', Buffer.from([34, 255, 34, 10]))
+    expect(await drain(broker, topic)).toMatchObject([
+      own,
+      { id: '1', key: 'a', payload: '[1]', headers: { traceparent: '00-ef', empty: '' } },
+      { id: '', key: null, payload: 'no id' },
+      { id: '2', key: 'b', payload: 'null' },
+      { id: '' },
+    ])
+  })
+
+  const codecs = ['gzip', 'lz4', ...('zstdDecompressSync' in zlib ? ['zstd'] : [])]
+  it.each(codecs)('reads records that Java has compressed with %s', async (codec) => {
+    const { broker, topic } = scene()
+    await createTopic(url, topic, { 'compression.type': codec })
+    const batch = await fill(broker, topic, 1_000)
+    expect(await drain(broker, topic)).toEqual(batch)
+  })
+
+  it('names the remedy if the driver cannot decompress a batch', async () => {
+    const { broker, topic } = scene()
+    await createTopic(url, topic, { 'compression.type': 'snappy' })
+    await expect(drain(broker, topic)).rejects.toThrow('needs @platformatic/kafka 2.15')
+  })
+
+  it('skips aborted transactions and their markers', async () => {
+    const { broker, topic } = scene()
+    await drain(broker, topic)
+    await operate(url, async (c) => {
+      const name = `holdfast.${topic}`
+      await until(() => driver.findCoordinatorV4.api.async(c, 1, [name]))
+      for (const [i, commits] of [true, false, true, false].entries()) {
+        // The coordinator refuses requests until it has written the markers of the previous transaction.
+        const { producerId, producerEpoch } = await until(() =>
+          driver.initProducerIdV4.api.async(c, name, 60_000, -1n, -1),
+        )
+        const producer = { transactionalId: name, producerId, producerEpoch }
+        await driver.addPartitionsToTxnV3.api.async(c, [
+          { ...producer, verifyOnly: false, topics: [{ name, partitions: [0] }] },
+        ])
+        await driver.produceV9.api.async(
+          c,
+          -1,
+          30_000,
+          [{ topic: name, value: Buffer.from(String(i)) }],
+          producer,
+        )
+        await driver.endTxnV3.api.async(c, name, producerId, producerEpoch, commits)
+      }
+    })
+    expect((await drain(broker, topic)).map(({ payload }) => payload)).toEqual(['0', '2'])
+  })
+
+  it('reports unread messages that retention has deleted, and continues at the oldest one', async () => {
+    const log = { debug() {}, info() {}, warn() {}, error: vi.fn() }
+    const [broker, topic] = [open(url, { log }), randomTopic()]
+    await drain(broker, topic)
+    const batch = await fill(broker, topic, 10)
+    const cut = [{ name: `holdfast.${topic}`, partitions: [{ partitionIndex: 0, offset: 5n }] }]
+    await operate(url, (c) => driver.deleteRecordsV2.api.async(c, cut, 30_000))
+    expect(await drain(broker, topic)).toEqual(batch.slice(4))
+    expect(log.error).toHaveBeenCalledOnce()
+  })
+
+  it('follows an offset that an operator has set', async () => {
+    const { broker, topic } = scene()
+    const batch = await fill(broker, topic, 10)
+    await drain(broker, topic)
+    const partitions = [
+      { partitionIndex: 0, committedOffset: 7n, committedLeaderEpoch: -1, committedMetadata: '' },
+    ]
+    await operate(url, (c) =>
+      driver.offsetCommitV8.api.async(c, 'holdfast.g', -1, '', null, [
+        { name: `holdfast.${topic}`, partitions },
+      ]),
+    )
+    expect(await drain(broker, topic)).toEqual(batch.slice(7))
+  })
+
+  it.each(['offsets', 'topic'])('does not start at the end again after the loss of its %s', async (lost) => {
+    const { broker, topic } = scene()
+    await fill(broker, topic, 3)
+    expect(await drain(broker, topic, 'latest')).toEqual([])
+    await operate(url, async (c) => {
+      if (lost === 'offsets') return driver.deleteGroupsV2.api.async(c, ['holdfast.g'])
+      await driver.deleteTopicsV6.api.async(c, [{ name: `holdfast.${topic}` }], 30_000)
+      return until(() => createTopic(url, topic, {}).then(() => true))
+    })
+    const batch = await fill(broker, topic, 10)
+    expect(await drain(open(url), topic, 'latest')).toEqual(batch)
+  })
+
+  it('runs the demo', async () => {
+    const demo = startDemo(['--broker', url, '--orders', '40', '--only', 'holdfast'])
+    expect(await demo.exited, demo.stdout() + demo.stderr()).toBe(0)
+  })
+
+  it('skips nothing after a log has lost its end, even if it was refilled', async () => {
+    const broker = open(url)
+    const refills = { shorter: 2, 'one-shorter': 5, equal: 6, longer: 20, running: 20 }
+    const topics = Object.keys(refills)
+    const logOf = (topic: string) => join(node.folder, 'data', `holdfast.${topic}-0`)
+    const running = await readAll(broker, 'running', 'stays')
+    for (const topic of topics) {
+      await fill(broker, topic, 3)
+      cpSync(logOf(topic), join(node.folder, topic), { recursive: true })
+      await fill(broker, topic, 5)
+      await drain(broker, topic)
+    }
+    await node.kill()
+    for (const topic of topics) {
+      rmSync(logOf(topic), { recursive: true })
+      renameSync(join(node.folder, topic), logOf(topic))
+    }
+    await node.start()
+    for (const [topic, count] of Object.entries(refills)) {
+      const batch = await fill(broker, topic, count)
+      expect((await drain(broker, topic)).slice(3), topic).toEqual(batch)
+      if (topic === 'running') await running.untilAll(batch)
+    }
+  })
+})

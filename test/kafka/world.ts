@@ -1,0 +1,58 @@
+import * as driver from '@platformatic/kafka'
+import { afterAll, describe, onTestFinished } from 'vitest'
+import { type KafkaBroker, type KafkaOptions, kafka } from '../../src/broker/kafka/index.ts'
+import { type KafkaServerOptions, kafkaIsMissing, ownKafka } from '../support/kafka.ts'
+import type { OwnServer } from '../support/servers.ts'
+
+/** Describes a suite with its own cluster. Without Java the suite is skipped, with the reason in its title. */
+export async function describeKafka(
+  title: string,
+  options: KafkaServerOptions,
+  suite: (...nodes: [OwnServer, ...OwnServer[]]) => void,
+): Promise<void> {
+  const missing = kafkaIsMissing()
+  if (missing !== undefined) {
+    describe.skip(`${title} (skipped: ${missing})`, () => suite({ url: '' } as OwnServer))
+    return
+  }
+  const nodes = await ownKafka(options)
+  afterAll(() => Promise.all(nodes.map((node) => node.kill())))
+  describe(title, () => suite(...nodes))
+}
+
+export const hostOf = (url: string): string => new URL(url).host
+
+/** Opens a broker with one partition for the running test. */
+export function open(url: string, options: Partial<KafkaOptions> = {}): KafkaBroker {
+  const broker = kafka(driver, { bootstrapBrokers: [hostOf(url)], partitions: 1, ...options })
+  onTestFinished(() => broker.close())
+  return broker
+}
+
+/** Sends requests as an operator's tool would. */
+export async function operate<T>(
+  url: string,
+  act: (connection: driver.Connection) => Promise<T>,
+): Promise<T> {
+  const connection = new driver.Connection('operator')
+  connection.on('error', () => {})
+  const { hostname, port } = new URL(url)
+  await connection.connect(hostname, Number(port))
+  try {
+    return await act(connection)
+  } finally {
+    await connection.close()
+  }
+}
+
+export async function createTopic(
+  url: string,
+  topic: string,
+  settings: Record<string, string>,
+): Promise<void> {
+  const configs = Object.entries(settings).map(([name, value]) => ({ name, value }))
+  const topics = [
+    { name: `holdfast.${topic}`, numPartitions: 1, replicationFactor: 1, assignments: [], configs },
+  ]
+  await operate(url, (c) => driver.createTopicsV7.api.async(c, topics, 30_000, false))
+}
