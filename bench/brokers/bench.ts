@@ -1,0 +1,132 @@
+import { randomUUID } from 'node:crypto'
+import { migrate } from 'holdfast'
+import type { Broker } from 'holdfast/broker'
+import { createOutbox } from 'holdfast/outbox'
+import { postgres } from 'holdfast/postgres'
+import type { Store } from 'holdfast/store'
+import { storeQueue } from 'holdfast/store-queue'
+import { allTables } from 'holdfast/tables'
+import { openRunFolder } from '../../test/support/run-folder.ts'
+import { stopSharedServers } from '../../test/support/servers.ts'
+import { until } from '../../test/support/wait.ts'
+import { type Sample, toRows } from '../lib/report.ts'
+import { openPool, withDatabase } from '../lib/server.ts'
+import type { Bench, BenchOptions } from '../main.ts'
+import { type OpenPipe, SERVED, type System } from './systems.ts'
+
+const BATCH = 100
+const KEYS = 1_000
+
+/** Messages per second from the first publish to the last delivery: by the bare client, the adapter, and the outbox. */
+export const bench: Bench = {
+  async run(options) {
+    const samples: Sample[] = []
+    const isWanted = (name: string) => name.includes(options.only ?? '')
+    if (isWanted('store queue'))
+      samples.push(
+        ...(await compare('store queue', async (store) => ({ broker: storeQueue(store) }), options)),
+      )
+    for (const [name, { start, open }] of Object.entries(SERVED)) {
+      if (!isWanted(name)) continue
+      const folder = openRunFolder()
+      try {
+        const server = await start()
+        if ('missing' in server) options.progress(`skipped: ${server.missing}`)
+        else samples.push(...(await compare(name, () => open(server.url), options)))
+      } finally {
+        stopSharedServers(folder.path)
+        folder.remove()
+      }
+    }
+    return { bench: 'brokers', rows: toRows(samples), targets: [] }
+  },
+}
+
+function compare(
+  metric: string,
+  open: (store: Store) => Promise<System>,
+  { serverUrl, rounds, scale, progress }: BenchOptions,
+): Promise<Sample[]> {
+  return withDatabase(serverUrl, async (url) => {
+    const pool = openPool(url, 20)
+    const store = postgres(pool)
+    await migrate(store, allTables)
+    const { broker, bare, close } = await open(store)
+    const ways = {
+      adapter: overAdapter(broker),
+      outbox: overOutbox(broker, store),
+      ...(bare && { 'bare client': bare }),
+    }
+    const samples: Sample[] = []
+    for (let round = 1; round <= rounds; round++) {
+      for (const [system, way] of Object.entries(ways)) {
+        progress(`round ${round}: ${metric}, ${system}`)
+        samples.push({ metric, system, unit: 'messages/s', ...(await measure(way, Math.ceil(300 * scale))) })
+      }
+    }
+    await broker.close()
+    await close?.()
+    await store.close()
+    await pool.end()
+    return samples
+  })
+}
+
+async function measure(open: OpenPipe, batches: number) {
+  const seen = new Set<string>()
+  let deliveries = 0
+  let sent = 0
+  const pipe = await open(`bench-${randomUUID()}`, (payload) => {
+    deliveries++
+    seen.add(payload)
+  })
+  const item = () => ({ key: `key-${++sent % KEYS}`, payload: `"${String(sent).padEnd(200, '.')}"` })
+  const carry = async (count: number): Promise<void> => {
+    for (let i = 0; i < count; i++) await pipe.send(Array.from({ length: BATCH }, item))
+    await until(() => seen.size === sent, { everyMs: 2 }).catch(() => {}) // reported as lost
+  }
+  await carry(Math.ceil(batches / 5)) // warm-up
+  const startMs = performance.now()
+  await carry(batches)
+  const value = (batches * BATCH * 1_000) / (performance.now() - startMs)
+  await pipe.close()
+  return { value, lost: sent - seen.size, duplicated: deliveries - seen.size }
+}
+
+function overAdapter(broker: Broker): OpenPipe {
+  return async (topic, receive) => {
+    const { signal } = new AbortController()
+    const subscriptions = await Promise.all(
+      Array.from({ length: broker.partitions }, (_, partition) =>
+        broker.subscribe({ topic, group: 'bench', partition, prefetch: 125 }, (delivery) => {
+          receive(delivery.message.payload)
+          delivery.ack()
+        }),
+      ),
+    )
+    return {
+      send: (items) =>
+        broker.publish(
+          items.map((item) => ({ ...item, id: randomUUID(), topic, headers: {}, publishedAtMs: Date.now() })),
+          { signal },
+        ),
+      close: () => Promise.all(subscriptions.map((subscription) => subscription.close())),
+    }
+  }
+}
+
+function overOutbox(broker: Broker, store: Store): OpenPipe {
+  return async (topic, receive) => {
+    const { close } = await overAdapter(broker)(topic, receive)
+    const outbox = createOutbox(store)
+    const relay = outbox.relay({ broker })
+    return {
+      send: (items) =>
+        store.transaction(async (tx) => {
+          for (const { key, payload } of items)
+            await outbox.publish(tx, { topic, key, payload: JSON.parse(payload) })
+        }),
+      close: () => relay.stop().then(close),
+    }
+  }
+}
