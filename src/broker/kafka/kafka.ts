@@ -107,7 +107,7 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
   const producer = new Producer(cluster, topics)
   const starts = new Starts({ cluster, topics, producer, topic: startsName(prefix) })
   const life = new BrokerLife<LinkSubscription>('kafka')
-  // Only names the cluster in errors: each link notices the loss of its own connection.
+  // Only names the cluster in errors: each link notices the loss of its connection.
   const connection = new Connection({
     broker: 'kafka',
     address: () => bootstrapBrokers.join(','),

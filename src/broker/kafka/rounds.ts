@@ -12,7 +12,7 @@ import type { PublishResult } from '../broker.ts'
 import { bytesOf } from './envelope.ts'
 import type { NewRecord } from './kafka-client.ts'
 
-/** Half of Kafka's default for `max.message.bytes`. A larger message is a batch of its own. */
+/** Half of Kafka's default for `max.message.bytes`. A larger message is sent alone. */
 const BATCH_BYTES_MAX = 512 * 1024
 /** A round opens no further batch after this many bytes. */
 const ROUND_BYTES_MAX = 4 * 1024 * 1024

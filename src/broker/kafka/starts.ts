@@ -27,7 +27,7 @@ export class Starts {
     this.#parts = parts
   }
 
-  /** Returns the recorded start. If there is none, records the position that `choose` returns. */
+  /** Returns the recorded start. If none exists, records the position that `choose` returns. */
   async findOrRecord(place: Place, choose: () => Promise<Position>, signal: AbortSignal): Promise<Position> {
     const key = JSON.stringify([place.group, place.topic, place.partition])
     let start = await this.#find(key, signal)
