@@ -41,6 +41,7 @@ const MAY_IMPORT = {
   server: ['thrift', ...capabilities, ...pure, ...base],
   nestjs: ['managed', 'inbox', ...base],
   race: ['history', 'dialect', 'store', 'core'], // a SQLite handle as the store has it
+  hunt: ['race', 'history', 'core'],
   testing: [...capabilities, ...pure, ...base, 'dialect', 'broker-kind', 'store-queue', 'race', 'index'],
   index: [...capabilities, ...pure, ...base, 'race', 'managed'],
   cli: 'everything but testing',
@@ -79,7 +80,7 @@ const ONLY_CLI = [
  * These files retry or limit one call, for which somebody waits.
  */
 const TIMING = /\b(?:setTimeout|setInterval|backoffMs)\b|\bnode:timers\b/g
-const TIMING_FOLDERS = ['core', 'worker', 'race', 'testing']
+const TIMING_FOLDERS = ['core', 'worker', 'race', 'hunt', 'testing']
 const TIMING_FILES = {
   'src/store/run-transaction.ts': 'retries one transaction',
   'src/store/deadline.ts': 'limits one transaction',
@@ -103,7 +104,7 @@ const TIMING_FILES = {
 }
 
 /** Programs of their own, started by a part: what of the process is theirs to end. */
-const PROGRAMS = ['src/race/workers/child.ts']
+const PROGRAMS = ['src/race/workers/child.ts', 'src/hunt/agent/main.ts']
 
 /** Comments become blanks of the same length, so that positions stay. Good enough: `//` inside strings hides no import. */
 function withoutComments(text) {

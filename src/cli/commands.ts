@@ -4,6 +4,7 @@ import { deadLetterCommands } from './commands/dead-letters.ts'
 import { demo } from './commands/demo.ts'
 import { doctor } from './commands/doctor.ts'
 import { fenceCommands } from './commands/fences.ts'
+import { huntCommand } from './commands/hunt.ts'
 import { idCommands } from './commands/id.ts'
 import { lockCommands } from './commands/locks.ts'
 import { migrateCommand } from './commands/migrate.ts'
@@ -19,6 +20,7 @@ import { twoPhaseCommands } from './commands/two-phase.ts'
 export const commands: readonly (Command | ForeignCommand)[] = [
   demo,
   migrateCommand,
+  huntCommand,
   raceCommand,
   status,
   ...deadLetterCommands,

@@ -16,7 +16,9 @@ export async function runCli(
   io: Io,
   table: readonly (Command | ForeignCommand)[] = commands,
 ): Promise<number> {
-  const json = argv.includes('--json')
+  // Options after `--` belong to the user's own command.
+  const own = argv.includes('--') ? argv.slice(0, argv.indexOf('--')) : argv
+  const json = own.includes('--json')
   try {
     const parsed = parse(argv, table)
     switch (parsed.kind) {
@@ -41,7 +43,7 @@ export async function runCli(
       }
     }
   } catch (error) {
-    return tellError(error, { io, json, verbose: argv.includes('--verbose') })
+    return tellError(error, { io, json, verbose: own.includes('--verbose') })
   }
 }
 

@@ -412,6 +412,14 @@ const race = {
       'JavaScript of a task, of `setup` or of the file has not returned to the event loop for `spinMs`. The message names the task.',
     remedy: 'Correct the loop, or set a larger `spinMs`.',
   },
+  HUNT_FAILED: {
+    outcome: 'unknown',
+    message: (d: { readonly reason: string }) => d.reason,
+    cause:
+      '`holdfast hunt`, or a race file that it wrote, could not run the command, repeat a request, or restore the database.',
+    remedy:
+      'The message names the cause. If it names a backup, that file has the rows from before the search.',
+  },
   RACE_SETUP_FAILED: {
     outcome: 'unknown',
     message: (d: { readonly race: string; readonly reason: string }) =>

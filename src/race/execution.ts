@@ -86,7 +86,7 @@ export class Execution {
     const { stallMs } = this.#options
     const seed = this.#options.seed + draw * OTHER_DRAW
     const ground = this.#ground
-    this.aheadMs += this.stepMs
+    this.aheadMs = this.#race.aheadMs?.() ?? this.aheadMs + this.stepMs
     const fromMs = ground.nowMs()
     await ground.beforeSetup?.()
     await this.#setUp()

@@ -52,7 +52,7 @@ export async function remediesOf(
     : tryRemedies({ race, propose: proposeSqlite, treat: withIndex }, report, serial, options, exploreOnce)
 }
 
-async function exploreOnce(race: Race, given: RaceOptions, trial?: Trial): Promise<Exploration> {
+export async function exploreOnce(race: Race, given: RaceOptions, trial?: Trial): Promise<Exploration> {
   const options = resolveOptions(given)
   return inTurn(race.name, options.seconds * 1_000, async () => {
     const ground = await openGround(race, options, trial)

@@ -5,7 +5,7 @@ import type { Step } from './task.ts'
 export type Statement = Pick<Step, 'task' | 'text' | 'values' | 'with'>
 
 /** The use of one table by one statement. */
-interface Access {
+export interface Access {
   /** Its place among the steps of its task. */
   readonly at: number
   readonly table: string
@@ -65,7 +65,7 @@ export function interruptionsOf(
 }
 
 /** One entry per table that a statement names. */
-function accessesOf(steps: readonly Statement[]): Access[] {
+export function accessesOf(steps: readonly Statement[]): Access[] {
   let [open, units] = [false, 0]
   return steps.flatMap((step, at) => {
     const { text, values } = step
@@ -195,7 +195,7 @@ function isKeptOut(
   )
 }
 
-function meet(a: Access, b: Access): boolean {
+export function meet(a: Access, b: Access): boolean {
   if (a.table !== b.table) return false
   for (const [column, value] of a.keys) if (b.keys.has(column) && b.keys.get(column) !== value) return false
   return true

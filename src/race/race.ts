@@ -94,6 +94,8 @@ export function isAddition(setup: object): boolean {
 export interface Race {
   readonly name: string
   readonly definition: RaceDefinition
+  /** @internal Set by `holdfast hunt`. Returns by how much the tasks' clock is ahead in the next run. */
+  readonly aheadMs?: () => number
 }
 
 /**

@@ -180,6 +180,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     multiRegister: [anything()],
     kv: [anything()],
   },
+  './hunt': { 'hunt.operation': [text('settle'), fn] },
   './id': {
     bigintsAsText: new Not('a replacer, which JSON.stringify calls with any key and value'),
     composeRaw: [must({ instance: 0, sequence: 0n })],

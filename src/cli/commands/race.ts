@@ -1,10 +1,12 @@
 import { basename } from 'node:path'
 import { setTimeout as delay } from 'node:timers/promises'
+import { isRecordedRace } from '../../hunt/race-file.ts'
 import { decodeSchedule, explore, type Race, type RaceOptions, raceHtml } from '../../race/index.ts'
 import { endWhereItSpins } from '../../race/spin-watch.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, flag, type Given, type OptionSpec, textValue } from '../command.ts'
 import { describeError } from '../describe-error.ts'
+import { searchRecorded } from '../hunt/search-recorded.ts'
 import { STORE_OPTIONS, storeAddress } from '../open-store.ts'
 import { guardDatabases } from '../race/guard-database.ts'
 import { loadRaces } from '../race/load-races.ts'
@@ -80,7 +82,7 @@ export const raceCommand: Command = {
     if (given.positionals.length === 0) throw usageError('FILE is missing: run "holdfast race --help"')
     const files = raceFiles(given.positionals)
     endWhereItSpins((error) => textsOf(error, given))
-    const { searched, databases } = await inOwnProcess(given, () => searchFiles(files, given))
+    const { searched, databases } = await inOwnProcess(given, () => searchAll(files, given))
     const reports = searched.flatMap((one) => (isFailure(one) ? [] : one.report))
     const failures = searched.filter(isFailure)
     // A single failure is reported as the error of the command.
@@ -154,6 +156,34 @@ function onSqlite(race: Race, given: Given): Race {
   const address = storeAddress(given)
   if (address.kind !== 'sqlite') return race
   return { ...race, definition: { ...race.definition, store: `sqlite:${address.path}` } }
+}
+
+/** Searches the files that `holdfast hunt` wrote, each in the application's own process, and then the other files. */
+async function searchAll(files: readonly string[], given: Given): ReturnType<typeof searchFiles> {
+  const recorded = files.filter(isRecordedRace)
+  if (recorded.length === 0) return searchFiles(files, given)
+  const [options, only] = [optionsOf(given), textValue(given, 'only')]
+  const searched: Searched[] = []
+  const databases: string[] = []
+  for (const file of recorded) {
+    try {
+      const result = await searchRecorded(file, options, given)
+      if (result === undefined) continue
+      searched.push({ file, report: result.report })
+      databases.push(...result.databases)
+    } catch (error) {
+      if (describeError(error).code === 'INTERRUPTED') throw error
+      searched.push(failureOf(file, undefined, error))
+    }
+  }
+  const others = files.filter((file) => !recorded.includes(file))
+  if (others.length > 0 && (only === undefined || searched.length === 0)) {
+    const result = await searchFiles(others, given)
+    searched.push(...result.searched)
+    databases.push(...result.databases)
+  }
+  if (searched.length === 0) throw usageError(`no race is named "${only}"`)
+  return { searched, databases: [...new Set(databases)] }
 }
 
 interface Loaded {

@@ -109,7 +109,7 @@ async function filledTables(client: RawClient): Promise<readonly string[]> {
   return names.filter((_, at) => row[`t${at}`] === true)
 }
 
-function refusal(name: string, tables: readonly string[], store = 'postgres://…'): CliError {
+export function refusal(name: string, tables: readonly string[], store = 'postgres://…'): CliError {
   const shown = tables.slice(0, 3).map((table) => table.replace(/^public\./, ''))
   const rest = tables.length > shown.length ? ` and ${tables.length - shown.length} more tables` : ''
   const where = tables.length === 0 ? '' : ` (${shown.join(', ')}${rest})`

@@ -77,7 +77,7 @@ function tellEnd(error: unknown, given: Given): number {
 }
 
 /** Whatever ended the search: 1 would say that a race was found. */
-function asNotExplored(cause: unknown): unknown {
+export function asNotExplored(cause: unknown): unknown {
   const { exitCode, code, message } = describeError(cause)
   if (exitCode !== EXIT.problem) return cause
   return new CliError(code, EXIT.unreachable, message, { cause, frames: framesOf(cause) })

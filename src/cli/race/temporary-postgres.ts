@@ -33,6 +33,11 @@ export interface PostgresAddress {
   readonly password: string
 }
 
+export interface ServerOptions {
+  /** True if the caller handles signals and stops the server. Ctrl-C then does not reach the server. */
+  readonly survivesSignals?: boolean
+}
+
 export interface TemporaryPostgres {
   /** Ends the server and removes its folder. Twice is fine. */
   stop(): Promise<void>
@@ -76,6 +81,7 @@ export function findPostgres(path: string): InstalledPostgres | undefined {
 export async function startTemporaryPostgres(
   installed: InstalledPostgres,
   { port, password }: PostgresAddress,
+  { survivesSignals = false }: ServerOptions = {},
 ): Promise<TemporaryPostgres> {
   const folder = mkdtempSync(join(tmpdir(), 'holdfast-race-'))
   const log = join(folder, 'log')
@@ -98,7 +104,7 @@ export async function startTemporaryPostgres(
   }
   let forget = (): void => {}
   process.once('exit', onExit)
-  for (const signal of SIGNALS) process.once(signal, onSignal)
+  if (!survivesSignals) for (const signal of SIGNALS) process.once(signal, onSignal)
   const stop = async (): Promise<void> => {
     // The immediate way: there is nothing to keep, and a session left behind would hold up every other one.
     forget()
@@ -110,7 +116,12 @@ export async function startTemporaryPostgres(
   /** Output goes to the log, which the error quotes. */
   const launch = (program: string, args: readonly string[], user: User): ChildProcess => {
     const output = openSync(log, 'a')
-    child = spawn(program, args, { ...user, cwd: folder, stdio: ['ignore', output, output] })
+    child = spawn(program, args, {
+      ...user,
+      cwd: folder,
+      detached: survivesSignals,
+      stdio: ['ignore', output, output],
+    })
     closeSync(output)
     return child
   }

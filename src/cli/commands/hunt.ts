@@ -1,0 +1,139 @@
+import { Confirmation, type ConfirmOptions } from '../../hunt/confirm.ts'
+import { predict } from '../../hunt/predict.ts'
+import { type Recording, record } from '../../hunt/record.ts'
+import {
+  counted,
+  type HuntReport,
+  isComplete,
+  junitOf,
+  raceLines,
+  racesOf,
+  summaryLines,
+} from '../../hunt/report.ts'
+import { usageError } from '../cli-error.ts'
+import { type Command, EXIT, flag, textValue } from '../command.ts'
+import { type Session, withProject } from '../hunt/with-project.ts'
+import { wholeNumber } from '../whole-number.ts'
+import { writePage } from '../write-page.ts'
+
+export const huntCommand: Command = {
+  name: 'hunt',
+  summary: 'record your tests or your clicks, and find the requests that race',
+  description: [
+    'Runs COMMAND and records its HTTP requests with their statements (PostgreSQL, through pg). Stop a server with Ctrl-C.',
+    'It then starts COMMAND again, interleaves the suspected pairs, and writes a race file for each confirmed race.',
+    'Use a separate database: the search changes rows and restores them. One that holds rows has to be named by --store.',
+  ].join('\n'),
+  exitCodes:
+    'Exit codes: 0 no race found. 1 a race was confirmed. 2 no race was confirmed, and the search is not complete. 64 usage.',
+  positionals: ['COMMAND...?'],
+  options: {
+    seconds: {
+      type: 'string',
+      value: 'N',
+      summary: 'the budget for all pairs, after the recording; default 300',
+    },
+    schedules: {
+      type: 'string',
+      value: 'N',
+      summary: 'runs per search; default 40, or 20 for long requests',
+    },
+    out: { type: 'string', value: 'FOLDER', summary: 'the folder for race files; default races' },
+    fresh: { type: 'boolean', summary: 'ignore remembered results' },
+    'no-remedies': { type: 'boolean', summary: 'name remedies without trying them' },
+    allow: {
+      type: 'string',
+      value: 'HOST:PORT,…',
+      summary: 'outside servers that repeated requests may use',
+    },
+    junit: { type: 'string', value: 'OUT', summary: 'write the results as JUnit XML' },
+    store: {
+      type: 'string',
+      value: 'URL',
+      summary: 'the database, postgres://… or embedded-postgres; default as for race',
+    },
+  },
+  examples: [
+    { line: 'holdfast hunt -- npm test', does: 'record the tests' },
+    { line: 'holdfast hunt -- npm start', does: 'record until Ctrl-C' },
+  ],
+
+  async run(given) {
+    const { positionals: command, io } = given
+    if (command.length === 0) throw usageError('COMMAND is missing: run "holdfast hunt -- npm test"')
+    const options = {
+      seconds: wholeNumber(given, 'seconds', { min: 1, max: 86_400 }) ?? 300,
+      schedules: wholeNumber(given, 'schedules', { min: 10, max: 100_000 }),
+      remedies: !flag(given, 'no-remedies'),
+      out: textValue(given, 'out') ?? 'races',
+      fresh: flag(given, 'fresh'),
+      progress: (text: string) => io.err(`holdfast: ${text}\n`),
+    }
+    const allow = textValue(given, 'allow')?.split(',') ?? []
+    const report = await withProject(given, { command, root: process.cwd(), allow }, (session) =>
+      hunt(session, options),
+    )
+    const xml = textValue(given, 'junit')
+    if (xml !== undefined) writePage(xml, junitOf(report))
+    if (flag(given, 'json')) for (const line of summaryLines(report)) options.progress(line)
+    const races = racesOf(report).map(({ pair, difference, remedy, file }) => ({
+      pair,
+      difference,
+      remedy,
+      file,
+    }))
+    return {
+      exitCode: races.length > 0 ? EXIT.problem : isComplete(report) ? EXIT.ok : EXIT.unreachable,
+      text: [...raceLines(report), ...summaryLines(report)],
+      data: { requests: report.requests, pairs: report.results.length, races },
+    }
+  },
+}
+
+async function hunt(
+  { project, memory, signal, untilCtrlC }: Session,
+  options: Omit<ConfirmOptions, 'signal'> & { readonly fresh: boolean },
+): Promise<HuntReport> {
+  const { progress, schedules, remedies, out, fresh, seconds } = options
+  progress('recording; if the command is a server, use the application and then press Ctrl-C')
+  const recording = await untilCtrlC((stop) => record(project, stop))
+  signal.throwIfAborted()
+  const pairs = predict(recording.calls)
+  const settings = [project.command, project.allow, schedules, remedies, out]
+  const known = new Map(pairs.map((pair) => [pair, fresh ? undefined : memory.recall(pair, settings)]))
+  const open = pairs.filter((pair) => known.get(pair) === undefined)
+  await project.databases.save()
+  if (open.length > 0)
+    progress(
+      `searching ${counted(open.length, 'pair')} for up to ${seconds} s in the database ${project.databases.names.join(', ')}`,
+    )
+  const confirmation = new Confirmation(project, recording, open, { ...options, signal })
+  await confirmation.run()
+  for (const pair of open) memory.remember(pair, settings, confirmation.resultOf(pair))
+  return {
+    requests: recording.calls.length,
+    problems: problemsOf(recording),
+    results: pairs.map((pair) => ({
+      ...(known.get(pair) ?? confirmation.resultOf(pair)),
+      pair: pair.names,
+      isRemembered: known.get(pair) !== undefined,
+    })),
+  }
+}
+
+function problemsOf({ calls, exitCode }: Recording): string[] {
+  const problems: string[] = []
+  if (exitCode !== 0 && exitCode !== undefined)
+    problems.push(
+      `the command ended with ${exitCode === null ? 'a signal' : `status ${exitCode}`}, so the recording may be incomplete`,
+    )
+  if (calls.length === 0)
+    problems.push(
+      'no request was recorded: send requests to an HTTP server of the command, or wrap calls in hunt.operation',
+    )
+  else if (!calls.some(({ statements, status }) => statements.length > 0 && status < 400))
+    problems.push(
+      'no successful request sent a statement through the package pg; other drivers are not recorded',
+    )
+  return problems
+}

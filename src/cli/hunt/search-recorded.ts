@@ -1,0 +1,42 @@
+import { dirname, resolve } from 'node:path'
+import { HoldfastError } from '../../core/index.ts'
+import { withHost } from '../../hunt/host.ts'
+import type { RecordedRace } from '../../hunt/race-file.ts'
+import type { RaceOptions, RaceReport } from '../../race/index.ts'
+import { usageError } from '../cli-error.ts'
+import { type Given, textValue } from '../command.ts'
+import { importModule } from '../import-module.ts'
+import { withProject } from './with-project.ts'
+
+const START_MS = 300_000
+const SCHEDULES = 300
+
+/** Searches a file that `holdfast hunt` wrote. Returns undefined if --only names another race. */
+export async function searchRecorded(
+  file: string,
+  options: RaceOptions,
+  given: Given,
+): Promise<{ readonly report: RaceReport; readonly databases: readonly string[] } | undefined> {
+  const { recordedByHunt } = (await importModule(file)) as { recordedByHunt: RecordedRace }
+  const { command, root, allow, entry, ...meeting } = recordedByHunt
+  const name = meeting.actions.map((action) => action.name).join(' × ')
+  if ((textValue(given, 'only') ?? name) !== name) return undefined
+  if (options.workers !== undefined)
+    throw usageError('a race that hunt wrote runs in one process: leave --workers out')
+  return withProject(
+    given,
+    { command, allow, root: resolve(dirname(file), root) },
+    async ({ project, signal }) => {
+      await project.databases.save()
+      given.io.err(
+        `holdfast: starting ${command[0]} for ${entry.script}; this repeats its start-up, with any calls to other services\n`,
+      )
+      const verdict = await withHost(project, { entry, startMs: START_MS, signal }, (host) =>
+        host.search({ meeting, options: { schedules: SCHEDULES, ...options } }),
+      )
+      signal.throwIfAborted()
+      if (verdict.kind !== 'searched') throw new HoldfastError('HUNT_FAILED', { reason: verdict.reason })
+      return { report: verdict.report, databases: project.databases.names }
+    },
+  )
+}

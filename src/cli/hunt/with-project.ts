@@ -1,0 +1,84 @@
+import { constants } from 'node:os'
+import { join } from 'node:path'
+import { Databases } from '../../hunt/databases.ts'
+import type { Project } from '../../hunt/launch.ts'
+import { Memory } from '../../hunt/memory.ts'
+import { CliError, usageError } from '../cli-error.ts'
+import { type Given, textValue } from '../command.ts'
+import { refusal } from '../race/guard-database.ts'
+import { asNotExplored } from '../race/own-process.ts'
+import { prepareDatabase } from '../race/race-database.ts'
+
+export interface Session {
+  readonly project: Project
+  readonly memory: Memory
+  /** Aborts when the command is to end. */
+  readonly signal: AbortSignal
+  /** Runs `work`, during which Ctrl-C aborts only the signal that `work` gets. */
+  untilCtrlC<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T>
+}
+
+const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
+/** npm passes a Ctrl-C on, so one key press may arrive twice. */
+const ECHO_MS = 1_000
+
+/** Provides the database for a command of the user. No signal ends the process before the rows are restored. */
+export async function withProject<T>(
+  given: Given,
+  base: Pick<Project, 'command' | 'root' | 'allow'>,
+  use: (session: Session) => Promise<T>,
+): Promise<T> {
+  const store = textValue(given, 'store')
+  if (store?.startsWith('sqlite:')) throw usageError('hunt needs PostgreSQL: for SQLite, write a race file')
+  if (process.platform === 'win32') throw usageError('hunt needs process groups: on Windows, run it in WSL')
+  const whole = new AbortController()
+  let part: AbortController | undefined
+  let pressedMs = Number.NEGATIVE_INFINITY
+  const onSignal = (name: (typeof SIGNALS)[number]): void => {
+    part?.abort()
+    if (name === 'SIGINT' && part !== undefined) pressedMs = performance.now()
+    if (name === 'SIGINT' && performance.now() - pressedMs < ECHO_MS) return
+    given.io.err('holdfast: stopping, and restoring the database\n')
+    whole.abort(new CliError('INTERRUPTED', 128 + constants.signals[name], `ended by ${name}`))
+  }
+  const untilCtrlC: Session['untilCtrlC'] = async (work) => {
+    whole.signal.throwIfAborted()
+    part = new AbortController()
+    try {
+      return await work(part.signal)
+    } finally {
+      part = undefined
+    }
+  }
+  const { root } = base
+  const server = await prepareDatabase(join(root, 'package.json'), given, { survivesSignals: true })
+  for (const name of SIGNALS) process.on(name, onSignal)
+  try {
+    await server.start?.()
+    const memory = new Memory(root)
+    const { temporaryUrl } = server
+    const databases = new Databases({
+      root,
+      memory,
+      refusal,
+      named: temporaryUrl ?? store,
+      isTemporary: temporaryUrl !== undefined,
+    })
+    try {
+      await databases.admitUrl(process.env.DATABASE_URL)
+      return await use({
+        project: { ...base, env: process.env, databases },
+        memory,
+        signal: whole.signal,
+        untilCtrlC,
+      })
+    } finally {
+      await databases.restore(true)
+    }
+  } catch (error) {
+    throw asNotExplored(error)
+  } finally {
+    await server.stop()
+    for (const name of SIGNALS) process.off(name, onSignal)
+  }
+}

@@ -1,0 +1,31 @@
+import type { Channel } from '../channel.ts'
+import type { AgentSettings } from '../model.ts'
+
+// biome-ignore lint/suspicious/noExplicitAny: the agent wraps methods of Node and of the driver, which take many shapes
+export type Any = any
+
+export interface Agent {
+  readonly settings: AgentSettings
+  readonly channel: Channel
+  /** The methods that the command may call. */
+  readonly handlers: Record<string, (argument: never) => unknown>
+  /** Folders from which `pg` may be found. */
+  readonly folders: readonly string[]
+  script(): string
+  isTest(): boolean
+}
+
+/** Replaces a method for the life of the process. `original` is bound to the receiver. */
+export function wrap(
+  holder: Any,
+  name: string,
+  around: (original: (...args: Any[]) => Any, self: Any, args: Any[]) => unknown,
+): void {
+  holder[name] = new Proxy(holder[name], {
+    apply: (method, self, args) => around((...given) => Reflect.apply(method, self, given), self, args),
+  })
+}
+
+export function forever(): Promise<never> {
+  return new Promise(() => {})
+}

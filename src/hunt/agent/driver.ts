@@ -1,0 +1,97 @@
+/** Finds every copy of `pg` by the objects that it creates, so the way in which it was loaded or bundled does not matter. */
+import { AsyncResource } from 'node:async_hooks'
+import { EventEmitter } from 'node:events'
+import { type Address, databaseName } from '../model.ts'
+import { type Agent, type Any, wrap } from './agent.ts'
+import { exempt } from './outside.ts'
+
+export interface DriverHooks {
+  /** Runs before a client connects to an admitted database. */
+  connecting?(client: Any): unknown
+  checkout?(): void
+  query(client: Any, args: Any[], send: () => unknown): unknown
+}
+
+export class Driver {
+  /** The open clients. */
+  readonly clients = new Set<Any>()
+  /** The last client of each admitted database, the most recent one last. */
+  readonly databases = new Map<string, Any>()
+  readonly pools: Any[] = []
+  readonly #agent: Agent
+  readonly #hooks: DriverHooks
+  readonly #patched = new WeakSet<object>()
+
+  constructor(agent: Agent, hooks: DriverHooks) {
+    this.#agent = agent
+    this.#hooks = hooks
+    wrap(EventEmitter, 'init', (init, self, args) => {
+      if ('_pulseQueryQueue' in self) this.#patchClient(this.#unpatched(self, '_pulseQueryQueue'))
+      else if ('_pulseQueue' in self && 'newClient' in self) {
+        this.pools.push(self)
+        this.#patchPool(this.#unpatched(self, '_pulseQueue'))
+      }
+      return init(...args)
+    })
+  }
+
+  /** Asks the command whether the database may be used. Resolves with false if it does not exist, and never if it is refused. */
+  async admit(client: Any): Promise<boolean> {
+    const name = databaseName(client)
+    const { channel, folders } = this.#agent
+    const exists =
+      this.databases.delete(name) ||
+      (await channel.call<boolean>('admit', { address: await addressOf(client), folders }))
+    if (exists) this.databases.set(name, client)
+    return exists
+  }
+
+  #unpatched(instance: object, method: string): object | undefined {
+    let prototype = instance
+    while (!Object.hasOwn(prototype, method)) prototype = Object.getPrototypeOf(prototype)
+    if (this.#patched.has(prototype)) return undefined
+    this.#patched.add(prototype)
+    return prototype
+  }
+
+  #patchClient(prototype: object | undefined): void {
+    if (prototype === undefined) return
+    wrap(prototype, 'connect', (connect, client, [callback]) => {
+      exempt(client.connection.stream)
+      this.clients.add(client)
+      client.once('end', () => this.clients.delete(client))
+      const admitted = this.admit(client).then(() => this.#hooks.connecting?.(client))
+      if (callback === undefined) return admitted.then(() => connect())
+      admitted.then(() => connect(callback), callback)
+      return undefined
+    })
+    wrap(prototype, 'query', (query, client, args) =>
+      this.#hooks.query(client, args, () => query(...this.#bound(args))),
+    )
+  }
+
+  #patchPool(prototype: object | undefined): void {
+    if (prototype === undefined) return
+    wrap(prototype, 'connect', (connect, _, args) => {
+      this.#hooks.checkout?.()
+      return connect(...this.#bound(args))
+    })
+  }
+
+  /** The driver would run a callback in the context of the request that opened the connection. */
+  #bound(args: Any[]): Any[] {
+    return args.map((one) => (typeof one === 'function' ? AsyncResource.bind(one) : one))
+  }
+}
+
+export async function addressOf({ host, port, database, user, password, ssl }: Any): Promise<Address> {
+  const { ca, cert, key, rejectUnauthorized, servername } = ssl || {}
+  return {
+    host,
+    port,
+    database,
+    user,
+    password: typeof password === 'function' ? await password() : password,
+    ssl: Boolean(ssl) && { ca, cert, key, servername, rejectUnauthorized: rejectUnauthorized !== false },
+  }
+}

@@ -1,0 +1,48 @@
+/** The agent. `--import` loads it into every Node process of the user's command, so it loads little before it is needed. */
+import { ChildProcess } from 'node:child_process'
+import { connect } from 'node:net'
+import { dirname, relative } from 'node:path'
+import { isMainThread } from 'node:worker_threads'
+import { Channel } from '../channel.ts'
+import { type AgentSettings, SETTINGS } from '../model.ts'
+import { type Agent, type Any, wrap } from './agent.ts'
+
+const text = process.env[SETTINGS]
+if (text !== undefined && isMainThread) {
+  const settings: AgentSettings = JSON.parse(text)
+  const socket = connect(settings.socket)
+  // The command has ended, so nothing else would stop this process.
+  socket.on('close', () => process.kill(process.pid, 'SIGKILL'))
+  const handlers: Agent['handlers'] = {}
+  const [, main = ''] = process.argv
+  const testFile = (): string | undefined => (globalThis as Any).__vitest_worker__?.filepath
+  const agent: Agent = {
+    settings,
+    handlers,
+    channel: new Channel(socket, handlers),
+    folders: [process.cwd(), dirname(main)],
+    // Jest decides anew in each run whether it uses workers.
+    script: () => (process.env.JEST_WORKER_ID ? 'jest' : relative(settings.root, testFile() ?? main)),
+    isTest: () => (testFile() ?? process.env.NODE_TEST_CONTEXT ?? process.env.JEST_WORKER_ID) !== undefined,
+  }
+  agent.channel.notify('hello', process.pid)
+  passOn(text)
+  if (settings.entry === undefined) (await import('./recorder.ts')).startRecorder(agent)
+  else (await import('./second-run.ts')).awaitEntry(agent, settings.entry)
+}
+
+/** A test may start its server with an environment of its own. */
+function passOn(settings: string): void {
+  const option = `--import=${import.meta.url}`
+  wrap(ChildProcess.prototype, 'spawn', (spawn, _, [options]) => {
+    const pairs: string[] = options.envPairs ?? []
+    const given = pairs.find((pair) => pair.startsWith('NODE_OPTIONS=')) ?? 'NODE_OPTIONS='
+    const rest = pairs.filter((pair) => pair !== given && !pair.startsWith(`${SETTINGS}=`))
+    options.envPairs = [
+      ...rest,
+      `${SETTINGS}=${settings}`,
+      given.includes(option) ? given : `${given} ${option}`,
+    ]
+    return spawn(options)
+  })
+}

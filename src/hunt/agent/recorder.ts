@@ -1,0 +1,157 @@
+/** Reports each request and operation of this process to the command, with its statements. */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { isUtf8 } from 'node:buffer'
+import { fileURLToPath } from 'node:url'
+import { COMPANIONS } from '../../core/companions.ts'
+import { withoutComments } from '../../race/statement.ts'
+import { issuedBy } from '../credentials.ts'
+import { type Begun, databaseName, type Ended, type HttpRequest } from '../model.ts'
+import { hooks, OPERATION } from '../operation.ts'
+import type { Note } from '../record.ts'
+import { type Agent, wrap } from './agent.ts'
+import { Driver } from './driver.ts'
+import { watchOutside } from './outside.ts'
+import { nameOf, watchExpress, watchFastify } from './routes.ts'
+import { type Arrival, handleWith, operationKeys, servers, watchServers } from './servers.ts'
+
+const BODY_BYTES_MAX = 1_000_000
+/** Credentials are looked for in the start of a response. */
+const RESPONSE_MAX = 16_000
+/** A poller that a request has started would add statements without end. */
+const NOTES_MAX = 5_000
+const FRAMES = 60
+/** Databases whose rows are read before each call. A suite may create one for each test. */
+const DATABASES_MAX = 3
+const ASSET = /^[^?]*\.(m?js|css|map|png|jpe?g|gif|svg|ico|webp|woff2?)(\?|$)/
+/** Headers that describe one transmission. */
+const TRANSPORT = /^(:.*|connection|keep-alive|content-length|transfer-encoding|accept-encoding|expect)$/
+const OWN_FOLDER = fileURLToPath(new URL('../..', import.meta.url))
+
+export function startRecorder(agent: Agent): void {
+  const { channel, settings } = agent
+  const current = new AsyncLocalStorage<{ readonly id: number; notes: number }>()
+  const note = (make: () => Note): void => {
+    const call = current.getStore()
+    if (call !== undefined && call.notes++ < NOTES_MAX) channel.notify('note', { id: call.id, ...make() })
+  }
+  const driver = new Driver(agent, {
+    connecting(client) {
+      const call = current.getStore()
+      return call && channel.call('connects', { id: call.id, database: databaseName(client) })
+    },
+    checkout: () => note(() => ({ files: callingFiles() })),
+    query(client, [config, values], send) {
+      note(() => ({
+        database: databaseName(client),
+        files: callingFiles(),
+        statement: {
+          task: '',
+          text: withoutComments(String(config?.text ?? config?.cursor?.text ?? config)).trim(),
+          values: Array.from(Array.isArray(values) ? values : (config?.values ?? []), keyText),
+          ...(config?.[COMPANIONS] && { with: config[COMPANIONS] }),
+        },
+      }))
+      return send()
+    },
+  })
+  const begin = (given: Pick<Begun, 'operation' | 'server'>): Promise<number> => {
+    const databases = [...driver.databases.keys()].slice(-DATABASES_MAX)
+    return channel.call('begin', {
+      ...given,
+      script: agent.script(),
+      isTest: agent.isTest(),
+      databases,
+    } satisfies Begun)
+  }
+  watchOutside(settings.allow, (target) => {
+    note(() => ({ obstacle: `calls ${target}, and calls to outside services are not repeated` }))
+    return false
+  })
+  watchFastify()
+  watchServers(async (arrival) => {
+    const { request, server } = arrival
+    if (request.method === 'GET' && ASSET.test(request.url ?? '')) return arrival.handle()
+    observe(arrival, (ended, obstacle) => {
+      if (obstacle !== undefined) channel.notify('note', { id, obstacle })
+      channel.notify('end', { id, ended })
+    })
+    const id = await begin({ server: servers.indexOf(server) })
+    handleWith(current, { id, notes: 0 }, arrival)
+  })
+  const keyOf = operationKeys()
+  hooks[OPERATION] = async (name, run) => {
+    if (current.getStore() !== undefined) return run()
+    const id = await begin({ operation: keyOf(agent.script(), name) })
+    let status = 500
+    try {
+      const value = await current.run({ id, notes: 0 }, run)
+      status = 200
+      return value
+    } finally {
+      channel.notify('end', { id, ended: { name, status } })
+    }
+  }
+}
+
+/** Copies the request without consuming it. Calls `report` within `end`, because the process may exit immediately afterwards. */
+function observe(
+  { request, response }: Arrival,
+  report: (ended: Ended, obstacle: string | undefined) => void,
+): void {
+  const { method = 'GET', url = '/' } = request
+  const kept = Object.entries(request.headers).filter(([name]) => !TRANSPORT.test(name))
+  const headers = Object.fromEntries(kept.map(([name, value]) => [name, String(value)]))
+  const chunks: Buffer[] = []
+  const written: Record<string, unknown> = {}
+  let [bytes, answer] = [0, '']
+  watchExpress(request)
+  wrap(request, 'push', (push, _, args) => {
+    bytes += args[0]?.length ?? 0
+    if (args[0] && bytes <= BODY_BYTES_MAX) chunks.push(Buffer.from(args[0]))
+    return push(...args)
+  })
+  const copy = (chunk: unknown): void => {
+    if (answer.length < RESPONSE_MAX && (typeof chunk === 'string' || Buffer.isBuffer(chunk)))
+      answer += chunk.slice(0, RESPONSE_MAX)
+  }
+  wrap(response, 'writeHead', (writeHead, _, args) => {
+    for (const [name, value] of Object.entries(args.at(-1) ?? {})) written[name.toLowerCase()] = value
+    return writeHead(...args)
+  })
+  wrap(response, 'write', (write, _, args) => {
+    copy(args[0])
+    return write(...args)
+  })
+  wrap(response, 'end', (end, _, args) => {
+    copy(args[0])
+    // Session libraries set their cookie while `end` writes the headers.
+    const result = end(...args)
+    const body = Buffer.concat(chunks)
+    const encoding = isUtf8(body) ? 'utf8' : 'base64'
+    const sent: HttpRequest = { method, url, headers, body: body.toString(encoding), encoding }
+    const issued = issuedBy({ ...written, ...response.getHeaders() }, answer)
+    report(
+      { name: nameOf(request, sent), request: sent, status: response.statusCode, issued },
+      bytes > BODY_BYTES_MAX ? `has a body of more than ${BODY_BYTES_MAX} bytes` : undefined,
+    )
+    return result
+  })
+}
+
+/** Parameters only distinguish rows. Objects count as equal, which errs towards suspecting a pair. */
+function keyText(value: unknown): string {
+  return typeof value === 'object' ? '' : String(value).slice(0, 200).toLowerCase()
+}
+
+function callingFiles(): string[] {
+  const { stackTraceLimit, prepareStackTrace } = Error
+  Error.stackTraceLimit = FRAMES
+  Error.prepareStackTrace = (_, frames) => frames.map((frame) => frame.getFileName() ?? '')
+  const names = new Error().stack as unknown as string[]
+  Object.assign(Error, { stackTraceLimit, prepareStackTrace })
+  return [...new Set(names)]
+    .map((name) => (name.startsWith('file:') ? fileURLToPath(name) : name))
+    .filter(
+      (name) => name.startsWith('/') && !name.includes('/node_modules/') && !name.startsWith(OWN_FOLDER),
+    )
+}

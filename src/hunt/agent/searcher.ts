@@ -1,0 +1,293 @@
+/**
+ * Searches meetings in the application's process.
+ *
+ * A repeated request may be declined because a token has expired, or may get a stale value from a cache. A search of two
+ * declined requests would be clean and mean nothing. So a rehearsal comes first: each action has to do what it did in the
+ * recording. If it does not, the next setting is tried.
+ */
+import type { Server } from 'node:net'
+import { isHoldfastError } from '../../core/index.ts'
+import { messageOf } from '../../core/thrown.ts'
+import { Execution } from '../../race/execution.ts'
+import { exploreOnce, remediesOf } from '../../race/explore.ts'
+import type { PoolLike } from '../../race/intercept-pg.ts'
+import { openPgGround } from '../../race/pg-ground.ts'
+import { openControl, type Race, resolveOptions } from '../../race/race.ts'
+import { propose } from '../../race/remedy/propose.ts'
+import { type RemedyResult, recommended } from '../../race/remedy/remedy.ts'
+import { dropPgIndex, treatPg } from '../../race/remedy/treat.ts'
+import { type Exploration, tryRemedies } from '../../race/remedy/try-remedies.ts'
+import { wantsRemedies, withRemedies } from '../../race/report.ts'
+import type { Run } from '../../race/scheduler.ts'
+import { serially } from '../../race/search.ts'
+import type { Step } from '../../race/task.ts'
+import { realNow, wallClock } from '../../race/virtual.ts'
+import { issuedBy, renewed } from '../credentials.ts'
+import {
+  type Action,
+  digest,
+  type Issued,
+  type Meeting,
+  type Search,
+  statementShape,
+  type Verdict,
+} from '../model.ts'
+import { writtenTables } from '../predict.ts'
+import { type State, type TableCache, writeState } from '../state.ts'
+import { type Send, senderFor } from './send.ts'
+
+export interface Operation {
+  readonly run: () => unknown
+  readonly state: State
+}
+
+export interface Application {
+  readonly store: PoolLike
+  readonly server: Server | undefined
+  readonly operations: ReadonlyMap<string, Operation>
+  /** Outside services that the search has tried to reach. */
+  readonly blocked: Set<string>
+}
+
+/**
+ * `no cache`: nothing is changed, and two rehearsals must send the same statements. `advancing clock`: caches expire between
+ * runs. `warm cache`: nothing is changed. `new login`: for sessions in memory. `recorded clock`: for tokens that have expired.
+ */
+const SETTINGS = ['no cache', 'advancing clock', 'warm cache', 'new login', 'recorded clock'] as const
+type Setting = (typeof SETTINGS)[number]
+
+const CACHE_MS = 10 * 60_000
+/** Both cover the serial orders and all interruptions that the statements suggest. */
+const SCHEDULES = { short: 40, long: 20 }
+const LONG_STEPS = 40
+const STALL_MS = 10_000
+const UNAUTHORIZED = 401
+
+interface Found extends Exploration {
+  readonly meeting: Meeting
+  readonly setting: Setting
+  readonly schedules: number
+}
+
+export class Searcher {
+  readonly #application: Application
+  readonly #cache: TableCache = new Map()
+  readonly #found = new Map<string, Found>()
+  #send: Send | undefined
+  /** The setting that worked last. */
+  #setting: Setting = 'no cache'
+  /** Never decreases, because cache entries of earlier searches have to expire too. */
+  #aheadMs = 0
+
+  constructor(application: Application) {
+    this.#application = application
+  }
+
+  async search(search: Search): Promise<Verdict> {
+    const { server, blocked } = this.#application
+    if (server !== undefined) this.#send ??= await senderFor(server)
+    const endMs = realNow() + resolveOptions(search.options).seconds * 1_000
+    const verdicts: Partial<Record<Setting, Verdict>> = {}
+    let apart: Verdict | undefined
+    blocked.clear()
+    for (const setting of new Set([this.#setting, ...SETTINGS])) {
+      if (setting === 'new login' && search.meeting.actions.every(({ login }) => login === undefined))
+        continue
+      let isFinal = false
+      const verdict = await this.#attempt(search, setting, endMs).catch((error): Attempt => {
+        isFinal = !isHoldfastError(error, 'RACE_SCHEDULE_DIVERGED')
+        return unknown(messageOf(error))
+      })
+      if (blocked.size > 0)
+        return unknown(
+          `a call to ${[...blocked].join(', ')} was blocked, because calls to outside services are not repeated`,
+        )
+      if (verdict.kind === 'searched') this.#setting = setting
+      if (verdict.isUnauthorized) apart = verdict
+      else if (verdict.kind !== 'unknown' || isFinal || realNow() > endMs) return verdict
+      verdicts[setting] = verdict
+    }
+    return apart ?? (verdicts['warm cache'] as Verdict)
+  }
+
+  /** Tries remedies until one removes the race. */
+  async remedy(name: string, seconds: number): Promise<string | undefined> {
+    const { meeting, setting, report, serial, schedules } = this.#found.get(name) as Found
+    const { finding, tasks, coverage } = report
+    if (finding === undefined) return undefined
+    const endMs = realNow() + seconds * 1_000
+    const race = await this.#prepare(meeting, setting)
+    const results: RemedyResult[] = []
+    for (const proposal of propose(finding, tasks)) {
+      const limits = {
+        schedules: 1_000_000,
+        seconds: coverage.seconds + (endMs - realNow()) / 1_000,
+        stallMs: STALL_MS,
+      }
+      const trials = { race, propose: () => [proposal], treat: treatPg, clean: dropPgIndex }
+      const tried = await tryRemedies(trials, report, serial, limits, (treated, options, trial) =>
+        exploreOnce(treated, { ...options, schedules }, trial),
+      )
+      results.push(...tried)
+      if (tried.some(({ result }) => result === 'removes')) return recommended(finding, results)
+    }
+    return results.every(({ result }) => result === 'not tried') ? undefined : recommended(finding, results)
+  }
+
+  async #attempt(search: Search, setting: Setting, endMs: number): Promise<Attempt> {
+    const { meeting } = search
+    const race = await this.#prepare(meeting, setting)
+    const steps = await rehearse(race, search, setting === 'no cache')
+    if (typeof steps !== 'number') return steps
+    const options = resolveOptions({
+      schedules: steps > LONG_STEPS ? SCHEDULES.long : SCHEDULES.short,
+      stallMs: STALL_MS,
+      ...search.options,
+      seconds: Math.max(1, (endMs - realNow()) / 1_000),
+    })
+    const { report, serial } = await exploreOnce(race, options)
+    const { finding, coverage } = report
+    if (finding?.anomaly === 'state outlives setup') return unknown(finding.explanation)
+    // A token may have expired during the search, or a rate limit may have been reached.
+    const afterwards = await rehearse(race, search, false)
+    if (typeof afterwards !== 'number') return unknown(`after the search, ${afterwards.reason}`)
+    if (finding !== undefined)
+      this.#found.set(race.name, { meeting, setting, report, serial, schedules: options.schedules })
+    const remedies = wantsRemedies(report, options) ? await remediesOf(race, report, serial, options) : []
+    // The rehearsal has shown that each status is the recorded one, even if it is that of an error.
+    const ok = finding === undefined && report.untested.length === 0
+    return {
+      kind: 'searched',
+      report: { ...withRemedies(report, remedies), failing: [], ok },
+      isComplete: coverage.seconds < options.seconds || coverage.schedules >= options.schedules,
+    }
+  }
+
+  /** Loads the rows. The race has no set-up, so the explorer restores them after each run. */
+  async #prepare({ actions: recorded, state, atMs }: Meeting, setting: Setting): Promise<Race> {
+    const { store, operations } = this.#application
+    const actions = setting === 'new login' ? await this.#logIn(recorded) : recorded
+    const [first, second] = recorded
+    const names =
+      first.name === second.name
+        ? [`first ${first.name}`, `second ${second.name}`]
+        : [first.name, second.name]
+    const tasks = Object.fromEntries(actions.map((action, at) => [names[at], this.#taskOf(action)]))
+    await this.#load(operations.get(first.operation ?? '')?.state ?? state)
+    const behindMs = setting === 'recorded clock' ? atMs - wallClock() : 0
+    const aheadMs = (): number => {
+      if (setting !== 'advancing clock') return behindMs
+      this.#aheadMs += CACHE_MS
+      return this.#aheadMs
+    }
+    return { name: `${first.name} × ${second.name}`, definition: { store, tasks }, aheadMs }
+  }
+
+  #taskOf({ name, request, operation = '' }: Action): () => unknown {
+    const [send, run] = [this.#send, this.#application.operations.get(operation)?.run]
+    if (run !== undefined) return run
+    if (request === undefined || send === undefined) throw new Error(`the command has not reached ${name}`)
+    return async () => {
+      const { status, headers, body } = await send(request)
+      return { status, location: headers.location, body: parsed(body) }
+    }
+  }
+
+  async #logIn(actions: readonly Action[]): Promise<Action[]> {
+    const sessions = new Map<string, Issued>()
+    for (const { login } of actions) {
+      if (login === undefined || this.#send === undefined || sessions.has(digest(login.issued))) continue
+      await this.#load(login.state)
+      const { headers, body } = await this.#send(login.request)
+      sessions.set(digest(login.issued), issuedBy(headers, body))
+    }
+    return actions.map(({ request, login, ...action }) => ({
+      ...action,
+      request:
+        request && login ? renewed(request, login.issued, sessions.get(digest(login.issued)) ?? {}) : request,
+    }))
+  }
+
+  async #load(state: State): Promise<void> {
+    const control = await openControl(this.#application.store)
+    try {
+      await writeState(control, state, this.#cache)
+    } finally {
+      await control.end()
+    }
+  }
+}
+
+type Attempt = Verdict & { readonly isUnauthorized?: boolean }
+type Declined = Exclude<Attempt, { kind: 'searched' }>
+
+function unknown(reason: string): Declined {
+  return { kind: 'unknown', reason }
+}
+
+/** Runs the actions one after the other. Returns the number of steps if both behave as recorded. */
+async function rehearse(
+  race: Race,
+  { meeting, expected = [] }: Search,
+  twice: boolean,
+): Promise<number | Declined> {
+  const options = resolveOptions({ stallMs: STALL_MS })
+  const names = Object.keys(race.definition.tasks)
+  const stepsOf = (run: Run, task: number): Step[] => run.steps.filter((step) => step.task === names[task])
+  const deviation = (run: Run, task: 0 | 1): string | undefined =>
+    deviationOf(meeting.actions[task], run.results[task], stepsOf(run, task))
+  const ground = await openPgGround(race, options)
+  try {
+    const execution = new Execution(race, options, ground)
+    const { run } = await execution.run(serially([0, 1]))
+    const reason = deviation(run, 0)
+    if (reason !== undefined) return unknown(reason)
+    const sent = new Set(stepsOf(run, 0).map(statementShape))
+    if (!expected.every((shape) => sent.has(shape))) return unknown('this process runs other code')
+    if (twice && (await execution.run(serially([0, 1]))).run.steps.length !== run.steps.length)
+      return unknown('a second run sent other statements than the first')
+    if (deviation(run, 1) === undefined) return run.steps.length
+    const { run: reversed } = await execution.run(serially([1, 0]))
+    const other = deviation(reversed, 1)
+    if (other === undefined) return run.steps.length
+    // The same action has just worked on the same rows, so the cause is in the memory of the process.
+    if (digest(meeting.actions[0]) === digest(meeting.actions[1])) return unknown(other)
+    return {
+      kind: 'apart',
+      reason: other,
+      isUnauthorized: statusOf(meeting.actions[1], reversed.results[1]) === UNAUTHORIZED,
+    }
+  } finally {
+    await ground.end()
+  }
+}
+
+type Result = Run['results'][number] | undefined
+
+/** Tolerates other statements and some other tables, because a race file has to work after the fix. */
+function deviationOf(action: Action, result: Result, steps: readonly Step[]): string | undefined {
+  const { name, writes } = action
+  if (result !== undefined && 'error' in result)
+    return `${name} failed when it was repeated: ${messageOf(result.error)}`
+  const status = statusOf(action, result)
+  if (status !== action.status && Math.max(status, action.status) >= 300)
+    return `${name} returned status ${status} when it was repeated, instead of ${action.status}`
+  const written = writtenTables(steps)
+  const missing = writes.filter((table) => !written.includes(table))
+  return missing.length > writes.length / 2
+    ? `${name} did not write ${missing.join(', ')} when it was repeated`
+    : undefined
+}
+
+function statusOf({ request }: Action, result: Result): number {
+  if (result === undefined || 'error' in result) return 500
+  return request === undefined ? 200 : (result.value as { status: number }).status
+}
+
+function parsed(body: string): unknown {
+  try {
+    return JSON.parse(body)
+  } catch {
+    return body
+  }
+}

@@ -1,0 +1,192 @@
+/**
+ * The agent in a second run of the command.
+ *
+ * *Running*: the command runs as usual, except that requests and operations cannot reach outside services.
+ * *Hosting*: this process has reached the entry. Its requests and operations wait for ever and its timers do not fire, so tests
+ * neither continue nor time out, and pollers stop. Only the search runs.
+ * *Paused*: another process hosts. Timers do not fire, and the connections to PostgreSQL are closed.
+ * The command ends the last two states by killing the process.
+ */
+import { AsyncLocalStorage } from 'node:async_hooks'
+import { Socket as UdpSocket } from 'node:dgram'
+import { createRequire } from 'node:module'
+import type { Server } from 'node:net'
+import { join } from 'node:path'
+import timers from 'node:timers'
+import promises from 'node:timers/promises'
+import { currentTask } from '../../race/task.ts'
+import { standIn } from '../../race/virtual.ts'
+import { databaseName, type Entry, requestShape, type Search } from '../model.ts'
+import { hooks, OPERATION } from '../operation.ts'
+import type { State } from '../state.ts'
+import { type Agent, type Any, forever, wrap } from './agent.ts'
+import { addressOf, Driver } from './driver.ts'
+import { watchOutside } from './outside.ts'
+import type { Operation, Searcher } from './searcher.ts'
+import { handleWith, operationKeys, servers, watchServers } from './servers.ts'
+
+/** An application may still prepare its database after it has begun to listen. */
+const LISTENING_MS = 500
+const QUIET_MS = 30
+const QUIET_POLLS = 200
+const { setTimeout: delay } = promises
+
+export function awaitEntry(agent: Agent, entry: Entry): void {
+  const { channel, handlers, settings } = agent
+  const context = new AsyncLocalStorage<'call' | 'search'>()
+  const operations = new Map<string, Operation>()
+  const blocked = new Set<string>()
+  let phase: 'running' | 'hosting' | 'paused' = 'running'
+  let server: Server | undefined
+  let searched: string | undefined
+  let statements = 0
+  let lastClient: Any
+
+  const driver = new Driver(agent, {
+    query(client, _, send) {
+      if (phase === 'paused') return forever()
+      statements += 1
+      lastClient = client
+      if (searched === undefined || databaseName(client) === searched) return send()
+      blocked.add(`the database ${databaseName(client)}`)
+      throw new Error('holdfast hunt searches only one database')
+    },
+  })
+
+  /** Returns a client of the application's database. A pool may not have connected yet. */
+  const findClient = async (): Promise<Any> => {
+    const pools = driver.pools.filter(({ ending }) => !ending)
+    const clients = pools.map((pool) => new pool.Client(pool.options))
+    const client =
+      clients.at(-1) ?? lastClient ?? new (createRequire(join(settings.root, 'package.json'))('pg').Client)()
+    if (!(await driver.admit(client))) throw new Error(`the database ${databaseName(client)} does not exist`)
+    return client
+  }
+
+  const untilQuiet = async (): Promise<void> => {
+    for (let polls = 0, seen = -1; polls < QUIET_POLLS; polls += 1) {
+      if (seen === statements && [...driver.clients].every((client) => client.readyForQuery)) return
+      seen = statements
+      await delay(QUIET_MS)
+    }
+  }
+
+  const stop = (next: typeof phase): void => {
+    phase = next
+    for (const event of ['uncaughtException', 'unhandledRejection'])
+      process.removeAllListeners(event).on(event, () => {})
+    for (const client of driver.clients) client.removeAllListeners('notification')
+    wrap(
+      UdpSocket.prototype,
+      'send',
+      (_, __, args) => typeof args.at(-1) === 'function' && process.nextTick(args.at(-1)),
+    )
+  }
+
+  const host = async (): Promise<void> => {
+    const client = await findClient().catch((error: Error) => error)
+    let searcher: Searcher | undefined
+    handlers.search = (search: Search) =>
+      context.run('search', async () => {
+        if (client instanceof Error) throw client
+        if (searcher === undefined) {
+          const { Searcher } = await import('./searcher.ts')
+          await untilQuiet()
+          searched = databaseName(client)
+          searcher = new Searcher({ store: await storeOf(client, driver.pools), server, operations, blocked })
+        }
+        return searcher.search(search)
+      })
+    handlers.remedy = ({ name, seconds }: { name: string; seconds: number }) =>
+      context.run('search', () => searcher?.remedy(name, seconds))
+    await channel.call('arrive')
+  }
+
+  /** Starts hosting if the entry is reached. Returns true if the application may continue. */
+  const continues = (): boolean => {
+    const hasServer = server !== undefined || (entry.request === undefined && entry.server === undefined)
+    if (
+      phase === 'running' &&
+      agent.script() === entry.script &&
+      hasServer &&
+      entry.operations.every((key) => operations.has(key))
+    ) {
+      stop('hosting')
+      void host()
+    }
+    return phase === 'running'
+  }
+
+  handlers.pause = () => {
+    stop('paused')
+    for (const client of driver.clients) {
+      client.connection.removeAllListeners().on('error', () => {})
+      client.connection.stream.destroy()
+    }
+    void channel.call('arrive')
+  }
+
+  watchOutside(settings.allow, (target) => {
+    if (phase === 'running') return context.getStore() === 'call'
+    if (context.getStore() === 'search') blocked.add(target)
+    return true
+  })
+  watchServers(
+    (arrival) => {
+      if (context.getStore() === 'search') return arrival.handle()
+      // The search may call a stub that a test has started in this process.
+      if (searched !== undefined && currentTask.getStore() !== undefined) return arrival.handle()
+      const { method = '', url = '' } = arrival.request
+      if (phase === 'running' && requestShape({ method, url }) === entry.request) server = arrival.server
+      if (continues()) handleWith(context, 'call', arrival)
+    },
+    async () => {
+      const listening = servers[entry.server ?? -1]
+      if (listening === undefined || phase !== 'running') return
+      await delay(LISTENING_MS)
+      await untilQuiet()
+      server ??= listening
+      continues()
+    },
+  )
+  const keyOf = operationKeys()
+  hooks[OPERATION] = async (name, run) => {
+    if (context.getStore() !== undefined) return run()
+    if (phase === 'running' && agent.script() === entry.script) {
+      const key = keyOf(entry.script, name)
+      // The function refers to the ids of this run, so it needs the rows of this run.
+      operations.set(key, {
+        run,
+        state: await channel.call<State>('state', databaseName(await findClient())),
+      })
+    }
+    return continues() ? context.run('call', run) : forever()
+  }
+  gateTimers(() => phase === 'running' || context.getStore() === 'search')
+  standIn()
+}
+
+/** `fires` is called in the context in which the timer was set. */
+function gateTimers(fires: () => boolean): void {
+  for (const holder of [globalThis, timers])
+    for (const name of ['setTimeout', 'setInterval'])
+      wrap(holder, name, (set, _, [callback, ...rest]) =>
+        set(
+          function gated(this: unknown, ...args: unknown[]) {
+            if (fires()) callback.apply(this, args)
+          },
+          ...rest,
+        ),
+      )
+  wrap(promises, 'setTimeout', (set, _, args) =>
+    set(...args).then((value: unknown) => (fires() ? value : forever())),
+  )
+}
+
+/** The explorer takes the classes to intercept from a pool. Some libraries use only clients. */
+async function storeOf(client: Any, pools: readonly Any[]): Promise<Any> {
+  const pool = pools.findLast((one) => client instanceof one.Client)
+  const prototype = pool === undefined ? { connect() {}, end() {} } : Object.getPrototypeOf(pool)
+  const options = { ...(await addressOf(client)), options: client.connectionParameters.options }
+  return Object.assign(Object.create(prototype), { Client: client.constructor, options })
+}

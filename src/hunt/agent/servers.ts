@@ -1,0 +1,51 @@
+import type { AsyncLocalStorage } from 'node:async_hooks'
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import { Server } from 'node:net'
+import { wrap } from './agent.ts'
+
+/** The servers of this process, in the order in which they began to listen. */
+export const servers: Server[] = []
+
+export interface Arrival {
+  readonly server: Server
+  readonly request: IncomingMessage
+  readonly response: ServerResponse
+  /** Passes the request to the application. */
+  handle(): void
+}
+
+/** Wraps the base class, which covers HTTPS and leaves `http.Server` to the explorer. */
+export function watchServers(arrives: (arrival: Arrival) => void, listens?: () => void): void {
+  wrap(Server.prototype, 'emit', (emit, server, args) => {
+    const [event, request, response] = args
+    if (event === 'listening') listens?.()
+    if (event !== 'request' || request?.headers === undefined) return emit(...args)
+    arrives({ server, request, response, handle: () => emit(...args) })
+    return true
+  })
+  wrap(Server.prototype, 'listen', (listen, server, args) => {
+    if (!servers.includes(server)) servers.push(server)
+    return listen(...args)
+  })
+}
+
+/** Handles the request with a context that also reaches the listeners of its body. */
+export function handleWith<T>(
+  storage: AsyncLocalStorage<T>,
+  value: T,
+  { request, response, handle }: Arrival,
+): void {
+  for (const stream of [request, response])
+    wrap(stream, 'emit', (emit, _, args) => storage.run(value, emit, ...args))
+  storage.run(value, handle)
+}
+
+/** Returns a function that numbers the calls of each operation: `settle#1`, `settle#2`. */
+export function operationKeys(): (script: string, name: string) => string {
+  const counts = new Map<string, number>()
+  return (script, name) => {
+    const count = (counts.get(`${script}\n${name}`) ?? 0) + 1
+    counts.set(`${script}\n${name}`, count)
+    return `${name}#${count}`
+  }
+}

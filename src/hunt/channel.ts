@@ -1,0 +1,75 @@
+import type { Socket } from 'node:net'
+import { createInterface } from 'node:readline'
+import { deserialize, serialize } from 'node:v8'
+
+export type Handlers = Readonly<Record<string, (argument: never) => unknown>>
+
+interface Message {
+  readonly id?: number | undefined
+  /** Undefined in a reply. */
+  readonly method?: string
+  readonly value?: unknown
+  readonly error?: string
+}
+
+const CLOSED = 'the process of the application has ended'
+
+/** Calls in both directions between the command and one process. The socket keeps a process alive only during a call. */
+export class Channel {
+  readonly #socket: Socket
+  readonly #handlers: Handlers
+  readonly #waiting = new Map<number | undefined, (reply: Message) => void>()
+  #calls = 0
+
+  constructor(socket: Socket, handlers: Handlers) {
+    this.#socket = socket.unref()
+    this.#handlers = handlers
+    socket.on('error', () => {}) // `close` follows
+    socket.on('close', () => {
+      for (const settle of this.#waiting.values()) settle({ error: CLOSED })
+    })
+    createInterface({ input: socket })
+      .on('error', () => {})
+      // A killed process may leave half a line.
+      .on('line', (line) => this.#receive(line).catch(() => socket.destroy()))
+  }
+
+  get isOpen(): boolean {
+    return !this.#socket.destroyed
+  }
+
+  notify(method: string, value: unknown): void {
+    this.#send({ method, value })
+  }
+
+  call<T>(method: string, value?: unknown): Promise<T> {
+    if (!this.isOpen) return Promise.reject(new Error(CLOSED))
+    const id = ++this.#calls
+    this.#socket.ref()
+    return new Promise((resolve, reject) => {
+      this.#waiting.set(id, (reply) => {
+        this.#waiting.delete(id)
+        if (this.#waiting.size === 0) this.#socket.unref()
+        if (reply.error === undefined) resolve(reply.value as T)
+        else reject(new Error(reply.error))
+      })
+      this.#send({ id, method, value })
+    })
+  }
+
+  async #receive(line: string): Promise<void> {
+    const message: Message = deserialize(Buffer.from(line, 'base64'))
+    const { id, method } = message
+    if (method === undefined) return this.#waiting.get(id)?.(message)
+    try {
+      const value = await this.#handlers[method]?.(message.value as never)
+      if (id !== undefined) this.#send({ id, value })
+    } catch (error) {
+      this.#send({ id, error: (error as Error)?.message ?? String(error) })
+    }
+  }
+
+  #send(message: Message): void {
+    this.#socket.write(`${serialize(message).toString('base64')}\n`)
+  }
+}

@@ -1,0 +1,196 @@
+/**
+ * Spends the budget on the suspected pairs.
+ *
+ * Each variant of a pair is a job. Starting the command is expensive, so a host tries all open jobs, also those of other test
+ * files. A job that ends without a verdict stays open until each of its own entries has had its turn.
+ */
+import { headline } from '../race/difference-text.ts'
+import { usesIssued } from './credentials.ts'
+import { type Host, withHost } from './host.ts'
+import type { Project } from './launch.ts'
+import type { Result } from './memory.ts'
+import {
+  type Action,
+  type Call,
+  digest,
+  type Entry,
+  type Meeting,
+  requestShape,
+  statementShape,
+} from './model.ts'
+import { type Pair, type Variant, writtenTables } from './predict.ts'
+import { writeRaceFile } from './race-file.ts'
+import type { Recording } from './record.ts'
+import type { State } from './state.ts'
+
+export interface ConfirmOptions {
+  readonly seconds: number
+  readonly schedules: number | undefined
+  readonly remedies: boolean
+  readonly out: string
+  readonly signal: AbortSignal
+  progress(text: string): void
+}
+
+interface Job {
+  readonly pair: Pair
+  readonly variant: Variant
+  readonly score: number
+  /** The entries that are left to try. Empty once the result is final. */
+  entries: readonly Entry[]
+  result: Result
+}
+
+const UNTRIED: Result = {
+  kind: 'untried',
+  reason: 'the time was over; run the command again, or raise --seconds',
+}
+/** The part of the budget that is kept for remedies once a race is confirmed. */
+const REMEDY_SHARE = 0.2
+const START_MS = 60_000
+
+export class Confirmation {
+  readonly #project: Project
+  readonly #recording: Recording
+  readonly #options: ConfirmOptions
+  readonly #jobs: readonly Job[]
+  readonly #beganMs = performance.now()
+
+  constructor(project: Project, recording: Recording, pairs: readonly Pair[], options: ConfirmOptions) {
+    this.#project = project
+    this.#recording = recording
+    this.#options = options
+    this.#jobs = pairs
+      .flatMap((pair) =>
+        pair.variants.map((variant, at): Job => {
+          const job = { pair, variant, score: pair.score / (1 + at / 2) }
+          const [reason] = variant.flatMap(({ name, obstacles }) =>
+            [...obstacles].map((one) => `${name} ${one}`),
+          )
+          return reason === undefined
+            ? { ...job, entries: entriesOf(variant, recording), result: UNTRIED }
+            : { ...job, entries: [], result: { kind: 'unknown', reason } }
+        }),
+      )
+      .sort((a, b) => b.score - a.score)
+  }
+
+  async run(): Promise<void> {
+    const { signal, progress } = this.#options
+    const { exitCode, durationMs } = this.#recording
+    const startMs = START_MS + (exitCode === undefined ? Math.min(durationMs, START_MS) : 2 * durationMs)
+    while (this.#secondsLeft() > 0) {
+      const entry = this.#jobs.find(({ entries }) => entries.length > 0)?.entries[0]
+      if (entry === undefined) return
+      progress(
+        `starting the command again for ${entry.script}; this repeats its start-up, with any calls to other services`,
+      )
+      await withHost(this.#project, { entry, startMs, signal }, (host) => this.#useHost(host, entry))
+    }
+  }
+
+  /** A pair is clean only if none of its variants is left without a verdict. */
+  resultOf(pair: Pair): Result {
+    const results = this.#jobs.filter((job) => job.pair === pair).map(({ result }) => result)
+    const [worst] = ['race', 'unknown', 'untried'].flatMap((kind) =>
+      results.filter((one) => one.kind === kind),
+    )
+    const runs = results.reduce((sum, one) => sum + (one.kind === 'clean' ? one.runs : 0), 0)
+    return worst ?? (runs > 0 ? { kind: 'clean', runs } : (results[0] as Result))
+  }
+
+  async #useHost(host: Host, entry: Entry): Promise<void> {
+    const { seconds: budget, schedules, remedies, out, progress } = this.#options
+    const found = new Map<Job, string>()
+    const hasStarted = host.isAlive
+    for (const job of this.#jobs) {
+      const seconds = this.#secondsLeft() - (remedies && found.size > 0 ? budget * REMEDY_SHARE : 0)
+      if (seconds <= 0 || (hasStarted && !host.isAlive)) break
+      const rest = job.entries.filter((one) => digest(one) !== digest(entry))
+      const isOwn = rest.length < job.entries.length
+      if (!isOwn && (rest.length === 0 || job.result !== UNTRIED || !fits(job.variant, entry))) continue
+      const meeting = meetingOf(job.variant, this.#recording.calls)
+      const verdict = await host.search({
+        meeting,
+        options: { seconds, remedies: false, ...(schedules !== undefined && { schedules }) },
+        expected: isOwn ? undefined : job.variant[0].statements.map(statementShape),
+      })
+      job.entries = verdict.kind === 'unknown' ? rest : []
+      if (verdict.kind !== 'searched') {
+        if (isOwn || verdict.kind === 'apart') job.result = verdict
+        continue
+      }
+      const { finding, tasks, name, coverage, untested } = verdict.report
+      if (finding === undefined) {
+        const [reason] =
+          coverage.unrepeated > 0 ? ['a run ended as no serial order does, but did not repeat'] : untested
+        if (!verdict.isComplete) job.result = UNTRIED
+        else
+          job.result =
+            reason === undefined ? { kind: 'clean', runs: coverage.schedules } : { kind: 'unknown', reason }
+        continue
+      }
+      const file = writeRaceFile(this.#project, out, job.pair.id, { entry, ...meeting })
+      job.result = {
+        kind: 'race',
+        difference: headline(finding, tasks),
+        remedy: `${finding.remedy} (not tried)`,
+        file,
+      }
+      for (const other of this.#jobs) if (other.pair === job.pair) other.entries = []
+      found.set(job, name)
+      progress(`confirmed a race of ${job.pair.names.join(' and ')}`)
+    }
+    for (const [job, name] of remedies ? found : []) {
+      const seconds = Math.min(this.#secondsLeft(), budget * REMEDY_SHARE)
+      const remedy = seconds > 0 ? await host.remedy(name, seconds) : undefined
+      if (remedy !== undefined && job.result.kind === 'race') job.result = { ...job.result, remedy }
+    }
+  }
+
+  #secondsLeft(): number {
+    const { signal, seconds } = this.#options
+    return signal.aborted ? 0 : seconds - (performance.now() - this.#beganMs) / 1_000
+  }
+}
+
+/** The function of an operation exists only in its own process. */
+function fits(variant: Variant, { script }: Entry): boolean {
+  return variant.every((call) => call.operation === undefined || call.script === script)
+}
+
+/** The first request of a test file is reached soonest. The request itself has the stubs of its own test in place. */
+function entriesOf(variant: Variant, { calls, exitCode }: Recording): Entry[] {
+  const { script, isTest } = variant[0]
+  const operations = [...new Set(variant.flatMap(({ operation }) => operation ?? []))].sort()
+  const own = variant.find(({ request }) => request !== undefined)
+  if (own === undefined) return [{ script, operations }]
+  const listening = { script, operations, server: own.server }
+  if (typeof exitCode !== 'number' && !isTest) return [listening]
+  const first = calls.find(
+    (call) => call.script === script && call.request !== undefined && call.statements.length > 0,
+  )
+  const shapes = new Set([first, own].flatMap((call) => (call?.request ? requestShape(call.request) : [])))
+  return [...[...shapes].map((request) => ({ script, operations, request })), ...(isTest ? [] : [listening])]
+}
+
+function meetingOf([first, second]: Variant, calls: readonly Call[]): Meeting {
+  return {
+    actions: [actionOf(first, calls), actionOf(second, calls)],
+    atMs: first.atMs,
+    state: first.state as State,
+  }
+}
+
+function actionOf(
+  { name, request, operation, status, statements, state }: Call,
+  calls: readonly Call[],
+): Action {
+  const issuer = calls.find((call) => usesIssued(request, call.issued))
+  const login = issuer?.request && {
+    request: issuer.request,
+    issued: issuer.issued ?? {},
+    state: (issuer.state ?? state) as State,
+  }
+  return { name, request, operation, status, writes: writtenTables(statements), login }
+}

@@ -1,0 +1,48 @@
+/** Finds the credentials in requests and responses. Pure. */
+import type { HttpRequest, Issued } from './model.ts'
+
+const IDENTIFYING = /cookie|auth|token|csrf|xsrf|session|api-?key|user|customer/
+/** Shorter values occur in headers by accident. */
+const TOKEN = /^[\w.%+/=~:-]{8,}$/
+
+/** Returns the headers that say who sends the request. */
+export function identityOf(request: HttpRequest | undefined): Record<string, string> {
+  const headers = Object.entries(request?.headers ?? {})
+  return Object.fromEntries(
+    headers.filter(([name]) => IDENTIFYING.test(name) && !/^(user-agent|sec-)/.test(name)),
+  )
+}
+
+/** Returns the request as the sender of `other` would send it. */
+export function sentAs(request: HttpRequest, other: HttpRequest): HttpRequest {
+  const own = identityOf(request)
+  const rest = Object.entries(request.headers).filter(([name]) => !(name in own))
+  return { ...request, headers: { ...Object.fromEntries(rest), ...identityOf(other) } }
+}
+
+export function issuedBy(headers: Readonly<Record<string, unknown>>, body: string): Issued {
+  const cookies = [headers['set-cookie'] ?? []].flat().map((line) => /^([^=]+)=([^;]*)/.exec(String(line)))
+  const fields = [...body.matchAll(/"(\w*(?:token|jwt|session|key|csrf)\w*)"\s*:\s*"([^"]+)"/gi)]
+  const all = [
+    ...cookies.map((match) => [`cookie ${match?.[1]}`, match?.[2]]),
+    ...fields.map((match) => [`field ${match[1]}`, match[2]]),
+    ...Object.entries(headers).filter(([name]) => name !== 'set-cookie' && IDENTIFYING.test(name)),
+  ]
+  return Object.fromEntries(all.filter(([, value]) => typeof value === 'string' && TOKEN.test(value)))
+}
+
+export function usesIssued(request: HttpRequest | undefined, issued: Issued = {}): boolean {
+  const identity = Object.values(identityOf(request)).join('\n')
+  return Object.values(issued).some((token) => identity.includes(token))
+}
+
+/** Replaces the credentials of an earlier login by those of a new one. */
+export function renewed(request: HttpRequest, before: Issued, now: Issued): HttpRequest {
+  const renew = (text: string): string =>
+    Object.entries(before).reduce(
+      (result, [place, token]) => result.replaceAll(token, now[place] ?? token),
+      text,
+    )
+  const headers = Object.entries(request.headers).map(([name, value]) => [name, renew(value)])
+  return { ...request, headers: Object.fromEntries(headers), body: renew(request.body) }
+}

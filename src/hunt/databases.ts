@@ -1,0 +1,270 @@
+/** The databases that the application connects to: which may be changed, and how each gets its rows back. */
+import type { EventEmitter } from 'node:events'
+import { existsSync, rmSync, writeFileSync } from 'node:fs'
+import { createRequire } from 'node:module'
+import { join } from 'node:path'
+import { HoldfastError } from '../core/index.ts'
+import { messageOf } from '../core/thrown.ts'
+import type { RawClient } from '../race/intercept-pg.ts'
+import { dropIndex } from '../race/remedy/unique-index.ts'
+import type { Memory } from './memory.ts'
+import { type Address, databaseName, digest } from './model.ts'
+import { filledTables, readState, type State, scriptOf, type TableCache, writeState } from './state.ts'
+
+type Client = RawClient & EventEmitter & Address
+type ClientClass = new (options: object) => Client
+
+export interface DatabaseRules {
+  readonly root: string
+  readonly memory: Memory
+  /** The URL of the database that may hold rows. */
+  readonly named: string | undefined
+  /** True if the named database exists only for this command. */
+  readonly isTemporary: boolean
+  /** Returns the error for a database that holds rows and is not named. */
+  refusal(name: string, tables: readonly string[]): Error
+}
+
+/** An open connection would keep a test from dropping or copying its database. */
+const IDLE_MS = 200
+const READ_ATTEMPTS = 4
+/** A lock was not free, or the application dropped a table meanwhile. */
+const PASSING = ['55P03', '40P01', '42P01', 'XX000']
+/** The database or its server does not exist, or not yet. */
+const ABSENT = ['3D000', 'ECONNREFUSED', '57P03', 'ENOENT']
+
+const hasCode = (error: unknown, codes: readonly string[]): boolean =>
+  codes.includes((error as { code: string }).code)
+
+export class Databases {
+  readonly #rules: DatabaseRules
+  readonly #admissions = new Map<string, Promise<void>>()
+  readonly #known = new Map<string, Database>()
+  #saves = false
+
+  constructor(rules: DatabaseRules) {
+    this.#rules = rules
+  }
+
+  get names(): string[] {
+    return [...this.#known.keys()]
+  }
+
+  /** Checks a database before the command starts, because programs without the agent may change it first. */
+  async admitUrl(url: string | undefined): Promise<void> {
+    const Client = driverOf([this.#rules.root])
+    if (Client === undefined || !/^postgres(ql)?:/.test(url ?? '')) return
+    const { host, port, database, user = '', password, ssl } = new Client({ connectionString: url })
+    await this.admit({ host, port, database, user, password, ssl }, [])
+  }
+
+  /** Checks a database before the application's first connection. Returns false if the database does not exist. */
+  async admit(address: Address, folders: readonly string[]): Promise<boolean> {
+    const name = databaseName(address)
+    if (!this.#admissions.has(name)) this.#admissions.set(name, this.#admit(name, address, folders))
+    try {
+      await this.#admissions.get(name)
+      return true
+    } catch (error) {
+      if (!hasCode(error, ABSENT)) throw error
+      this.#admissions.delete(name)
+      return false
+    }
+  }
+
+  async #admit(name: string, address: Address, folders: readonly string[]): Promise<void> {
+    const { root, memory, named, isTemporary, refusal } = this.#rules
+    const Client = driverOf([root, ...folders, import.meta.url])
+    if (Client === undefined) throw failure('the package pg cannot be found: run "npm install --save-dev pg"')
+    const backup = memory.path(`restore-${digest(name).slice(0, 8)}.sql`)
+    if (existsSync(backup))
+      throw failure(
+        `another search is running on the database ${name}, or was killed: to get the earlier rows back, run ${backup} with psql; then delete that file`,
+      )
+    const isNamed = named !== undefined && databaseName(new Client({ connectionString: named })) === name
+    const database = new Database(() => new Client(address), backup, isNamed && isTemporary)
+    const state = await database.read()
+    const filled = filledTables(state)
+    database.wasEmpty = filled.length === 0 || memory.rowsLeft(name) === rowsDigest(state)
+    if (!isNamed && !database.wasEmpty) throw refusal(name, filled)
+    await database.checkRights()
+    if (this.#saves || database.isTemporary) await database.save()
+    this.#known.set(name, database)
+  }
+
+  async read(name: string): Promise<State | undefined> {
+    return this.#known.get(name)?.read()
+  }
+
+  /** Saves the rows that `restore` brings back. Databases that appear later are saved when they are admitted. */
+  async save(): Promise<void> {
+    this.#saves = true
+    for (const [name, database] of this.#known) {
+      if (database.isTemporary) {
+        await database.restore()
+        continue
+      }
+      try {
+        const state = await database.save()
+        if (database.wasEmpty) this.#rules.memory.leaveRows(name, rowsDigest(state))
+      } catch (error) {
+        if (!hasCode(error, ABSENT)) throw error
+        this.#known.delete(name)
+        this.#admissions.delete(name)
+      }
+    }
+  }
+
+  /** Call this only when no process of the application is left. `isLast` deletes the backups of restored databases. */
+  async restore(isLast = false): Promise<void> {
+    await Promise.allSettled(this.#admissions.values())
+    const problems: string[] = []
+    for (const [name, database] of this.#known) {
+      try {
+        await database.restore()
+        if (isLast) rmSync(database.backup, { force: true })
+      } catch (error) {
+        problems.push(
+          `could not restore the database ${name} (${messageOf(error)}): its rows are in ${database.backup}`,
+        )
+      }
+      await database.close()
+    }
+    if (problems.length > 0) throw failure(problems.join('; '))
+  }
+}
+
+/** One DROP statement for each object that is not part of another object or of an extension. */
+const OBJECTS = `
+  select format('drop %s if exists %s cascade', replace(o.type, 'composite ', ''), o.identity) as text
+  from (select 'pg_class'::regclass as class, oid from pg_class where relkind in ('r', 'p', 'v', 'm', 'S')
+    union all select 'pg_type'::regclass, oid from pg_type where typtype in ('e', 'd', 'c')
+    union all select 'pg_proc'::regclass, oid from pg_proc
+    union all select 'pg_extension'::regclass, oid from pg_extension
+    union all select 'pg_namespace'::regclass, oid from pg_namespace where nspname !~ '^(pg_|public$)') x,
+    pg_identify_object(x.class, x.oid, 0) o
+  where x.oid >= 16384 and coalesce(o.schema, '') !~ '^pg_'
+    and not exists (select from pg_depend d where d.classid = x.class and d.objid = x.oid and d.objsubid = 0 and d.deptype in ('e', 'i'))`
+
+class Database {
+  readonly backup: string
+  readonly isTemporary: boolean
+  /** True if all rows come from recorded runs. */
+  wasEmpty = false
+  readonly #create: () => Client
+  readonly #cache: TableCache = new Map()
+  #saved: { readonly state: State; readonly objects: readonly string[] } | undefined
+  #client: Client | undefined
+  #idle: NodeJS.Timeout | undefined
+  #last: Promise<unknown> = Promise.resolve()
+
+  constructor(create: () => Client, backup: string, isTemporary: boolean) {
+    this.#create = create
+    this.backup = backup
+    this.isTemporary = isTemporary
+  }
+
+  async read(): Promise<State> {
+    for (let attempt = 1; ; attempt += 1) {
+      try {
+        return await this.#use((client) => readState(client, this.#cache))
+      } catch (error) {
+        if (attempt === READ_ATTEMPTS || !hasCode(error, PASSING)) throw error
+      }
+    }
+  }
+
+  async checkRights(): Promise<void> {
+    try {
+      await this.#use((client) =>
+        client.query(`select set_config('session_replication_role', 'replica', true)`),
+      )
+    } catch (error) {
+      if (!hasCode(error, ['42501'])) throw error
+      throw failure(
+        'this database user may not restore rows: use a superuser, or "grant set on parameter session_replication_role"',
+      )
+    }
+  }
+
+  async save(): Promise<State> {
+    const state = await this.read()
+    const objects = await this.#objects()
+    if (filledTables(state).length > 0)
+      writeFileSync(this.backup, scriptOf(state), { mode: 0o600, flush: true })
+    this.#saved = { state, objects }
+    return state
+  }
+
+  async restore(): Promise<void> {
+    if (this.#saved === undefined) return
+    const { state, objects } = this.#saved
+    try {
+      // The command was stopped before its own cleanup. Objects are dropped only if no earlier row can be in them.
+      if (!objects.some((text) => text.startsWith('drop table'))) {
+        const added = (await this.#objects()).filter((text) => !objects.includes(text))
+        await this.#use((client) => client.query(added.join(';')))
+      }
+      await this.#use(async (client) => {
+        await dropIndex(client)
+        await writeState(client, state, this.#cache)
+      })
+      const { tables } = await this.read()
+      const missing = filledTables(state).find((name) => tables[name] === undefined)
+      if (missing !== undefined) throw failure(`the command has dropped ${missing}`)
+    } catch (error) {
+      if (!hasCode(error, ABSENT) || filledTables(state).length > 0) throw error
+    }
+  }
+
+  async close(): Promise<void> {
+    const client = this.#client
+    this.#client = undefined
+    await client?.end().catch(() => {})
+  }
+
+  async #objects(): Promise<string[]> {
+    return (await this.#use((client) => client.query(OBJECTS))).rows.map(({ text }) => text)
+  }
+
+  /** Runs one piece of work at a time on the connection. */
+  #use<T>(work: (client: RawClient) => Promise<T>): Promise<T> {
+    const result = this.#last.then(async () => {
+      clearTimeout(this.#idle)
+      if (this.#client === undefined) {
+        const client = this.#create()
+        client.on('error', () => this.#client === client && this.close())
+        await client.connect()
+        this.#client = client
+      }
+      try {
+        return await work(this.#client)
+      } finally {
+        this.#idle = setTimeout(() => this.close(), IDLE_MS)
+      }
+    })
+    this.#last = result.catch(() => {})
+    return result
+  }
+}
+
+/** Ignores the order of rows, which restoring may change. */
+function rowsDigest({ tables }: State): string {
+  return digest(
+    Object.entries(tables).map(([name, { rows }]) => [name, rows.map((row) => JSON.stringify(row)).sort()]),
+  )
+}
+
+/** Returns the application's own driver. */
+function driverOf(places: readonly string[]): ClientClass | undefined {
+  for (const place of places) {
+    try {
+      return createRequire(place.startsWith('file:') ? place : join(place, 'package.json'))('pg').Client
+    } catch {}
+  }
+  return undefined
+}
+
+function failure(reason: string): Error {
+  return new HoldfastError('HUNT_FAILED', { reason })
+}

@@ -1,0 +1,1 @@
+export { hunt } from './operation.ts'

@@ -1,0 +1,98 @@
+/** The folder `.holdfast`: results of earlier runs, and the backup of a database during a search. */
+import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join, resolve } from 'node:path'
+import { digest, statementShape } from './model.ts'
+import type { Pair } from './predict.ts'
+
+export type Result =
+  | { readonly kind: 'race'; readonly difference: string; readonly remedy: string; readonly file: string }
+  | { readonly kind: 'clean'; readonly runs: number }
+  | { readonly kind: 'apart' | 'unknown' | 'untried'; readonly reason: string }
+
+interface Stored {
+  /** By the names of the pair. */
+  readonly pairs: Record<string, { readonly key: string; readonly result: Result }>
+  /** By database: the digest of the rows that a recorded run left in an empty database. */
+  readonly rows: Record<string, string>
+}
+
+const SOURCE = /(?<!\.race)\.([cm]?[jt]sx?|sql|prisma)$|^(package-lock\.json|yarn\.lock|pnpm-lock\.yaml)$/
+
+export class Memory {
+  readonly #root: string
+  readonly #stored: Stored = { pairs: {}, rows: {} }
+  readonly #digests = new Map<string, string>()
+  #sources: string[] | undefined
+
+  constructor(root: string) {
+    this.#root = root
+    mkdirSync(this.path(''), { recursive: true })
+    writeFileSync(this.path('.gitignore'), '*\n')
+    try {
+      Object.assign(this.#stored, JSON.parse(readFileSync(this.path('hunt.json'), 'utf8')))
+    } catch {} // Without a readable file, every pair is tried.
+  }
+
+  path(name: string): string {
+    return join(this.#root, '.holdfast', name)
+  }
+
+  rowsLeft(database: string): string | undefined {
+    return this.#stored.rows[database]
+  }
+
+  leaveRows(database: string, rows: string): void {
+    this.#stored.rows[database] = rows
+    this.#write()
+  }
+
+  /** `settings`: the options on which the result depends. */
+  recall(pair: Pair, settings: unknown): Result | undefined {
+    const { key, result } = this.#stored.pairs[pair.id] ?? {}
+    if (result === undefined || key !== this.#keyOf(pair, result, settings)) return undefined
+    return result.kind !== 'race' || existsSync(resolve(this.#root, result.file)) ? result : undefined
+  }
+
+  remember(pair: Pair, settings: unknown, result: Result): void {
+    if (result.kind === 'unknown' || result.kind === 'untried') delete this.#stored.pairs[pair.id]
+    else this.#stored.pairs[pair.id] = { key: this.#keyOf(pair, result, settings), result }
+    this.#write()
+  }
+
+  /** A race may be fixed in any file. Other results depend on the files that sent the statements, if these are known. */
+  #keyOf({ variants }: Pair, { kind }: Result, settings: unknown): string {
+    const calls = variants.flat()
+    let files = calls.flatMap((call) => [...call.files])
+    if (kind === 'race' || calls.some((call) => call.files.size === 0)) {
+      this.#sources ??= sourcesIn(this.#root)
+      files = [...files, ...this.#sources]
+    }
+    return digest([
+      settings,
+      calls.map((call) => [call.status, call.state?.schema, call.statements.map(statementShape)]),
+      [...new Set(files.map((file) => this.#digestOf(file)))].sort(),
+    ])
+  }
+
+  #digestOf(file: string): string {
+    const known = this.#digests.get(file) ?? digest(existsSync(file) && readFileSync(file, 'utf8'))
+    this.#digests.set(file, known)
+    return known
+  }
+
+  #write(): void {
+    writeFileSync(this.path('hunt.json'), JSON.stringify(this.#stored))
+  }
+}
+
+function sourcesIn(folder: string): string[] {
+  try {
+    return readdirSync(folder, { withFileTypes: true }).flatMap((entry) => {
+      const path = join(folder, entry.name)
+      if (entry.isDirectory()) return /^(node_modules$|coverage$|\.)/.test(entry.name) ? [] : sourcesIn(path)
+      return entry.isFile() && SOURCE.test(entry.name) ? [path] : []
+    })
+  } catch {
+    return [] // such as the volume of a container, which belongs to another user
+  }
+}

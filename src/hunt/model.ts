@@ -1,0 +1,138 @@
+/** The values that the command and the application's processes exchange. See docs/design/0026-hunt.md. */
+import { createHash } from 'node:crypto'
+import type { RaceOptions, RaceReport } from '../race/index.ts'
+import type { Statement } from '../race/interruptions.ts'
+import type { State } from './state.ts'
+
+/** The environment variable that holds the `AgentSettings`. */
+export const SETTINGS = 'HOLDFAST_HUNT'
+
+export interface AgentSettings {
+  readonly socket: string
+  readonly root: string
+  /** Outside servers that requests may use, as `host:port`. */
+  readonly allow: readonly string[]
+  /** Undefined while recording. */
+  readonly entry: Entry | undefined
+}
+
+/** The options of a `pg` client. They are never written to a file. */
+export interface Address {
+  readonly host: string
+  readonly port: number
+  readonly database: string
+  readonly user?: string
+  readonly password?: unknown
+  readonly ssl?: unknown
+}
+
+export interface HttpRequest {
+  readonly method: string
+  readonly url: string
+  readonly headers: Readonly<Record<string, string>>
+  readonly body: string
+  readonly encoding: 'utf8' | 'base64'
+}
+
+/** A request or an operation, with everything that is needed to repeat it. */
+export interface Action {
+  readonly name: string
+  readonly request?: HttpRequest | undefined
+  /** The name of the operation and the number of the call: `settle#2`. */
+  readonly operation?: string | undefined
+  /** The recorded status. An operation has 200, or 500 if it threw. */
+  readonly status: number
+  /** The tables that the recorded run wrote. */
+  readonly writes: readonly string[]
+  /** The request that issued the credentials of this one. */
+  readonly login?: Login | undefined
+}
+
+export interface Login {
+  readonly request: HttpRequest
+  readonly issued: Issued
+  readonly state: State
+}
+
+/** Possible credentials in a response, by their place. */
+export type Issued = Readonly<Record<string, string>>
+
+export interface Begun {
+  /** The test file or main script, relative to the project. */
+  readonly script: string
+  readonly isTest: boolean
+  readonly operation?: string | undefined
+  /** The number of the server among those of its process. */
+  readonly server?: number | undefined
+  /** The databases that the process knows. */
+  readonly databases: readonly string[]
+}
+
+export interface Ended extends Pick<Action, 'name' | 'request' | 'status'> {
+  readonly issued?: Issued | undefined
+}
+
+/** One recorded request or operation. */
+export interface Call extends Begun, Ended {
+  readonly id: number
+  readonly atMs: number
+  readonly statements: readonly Statement[]
+  /** The user's files that sent the statements. */
+  readonly files: ReadonlySet<string>
+  /** Reasons why the call cannot be repeated. */
+  readonly obstacles: ReadonlySet<string>
+  readonly database: string | undefined
+  /** The rows before the call. */
+  readonly state: State | undefined
+}
+
+/** The moment at which a second run of the command is stopped for the search. All conditions must hold. */
+export interface Entry {
+  readonly script: string
+  /** These operations have been called. */
+  readonly operations: readonly string[]
+  /** A request of this shape arrives. */
+  readonly request?: string | undefined
+  /** The server with this number listens. */
+  readonly server?: number | undefined
+}
+
+/** Two actions, and the moment before the first one. */
+export interface Meeting {
+  readonly actions: readonly [Action, Action]
+  readonly atMs: number
+  readonly state: State
+}
+
+export interface Search {
+  readonly meeting: Meeting
+  readonly options: RaceOptions
+  /** Statements that the first action has to send, as evidence that this process runs the recorded code. */
+  readonly expected?: readonly string[] | undefined
+}
+
+export type Verdict =
+  | { readonly kind: 'searched'; readonly report: RaceReport; readonly isComplete: boolean }
+  /** `apart`: the second action does not apply to the rows of the first. */
+  | { readonly kind: 'apart' | 'unknown'; readonly reason: string }
+
+export function databaseName({ database, host, port }: Address): string {
+  return `"${database}" on ${host === 'localhost' ? '127.0.0.1' : host}:${port}`
+}
+
+/** Returns method and path without the query and without segments that look like ids. */
+export function requestShape({ method, url }: Pick<HttpRequest, 'method' | 'url'>): string {
+  const segments = url.replace(/\?.*/s, '').split('/')
+  return `${method} ${segments.map((one) => (/^\d+$|^(?=.*\d).{12,}$/.test(one) ? '*' : one)).join('/')}`
+}
+
+export function statementShape({ text }: Pick<Statement, 'text'>): string {
+  return text
+    .replace(/'(?:[^']|'')*'|\$?\b\d+\b/g, '?')
+    .replace(/\?(\s*,\s*\?)+/g, '?')
+    .trim()
+}
+
+export function digest(value: unknown): string {
+  return createHash('sha256').update(JSON.stringify(value)).digest('hex').slice(0, 32)
+}

@@ -1,0 +1,258 @@
+/**
+ * Predicts from the recorded statements which calls can break each other. Pure.
+ *
+ * A call is exposed if two of its statements conflict with the other call, which can then come between them. The text of a
+ * statement cannot prove that a lock works: the locked row may not exist. So locks lower the rank, and the search decides.
+ *
+ * @see Warszawski, Bailis 2017, ACIDRain: Concurrency-Related Attacks on Database-Backed Web Applications
+ */
+import { type Access, accessesOf, meet, type Statement } from '../race/interruptions.ts'
+import { PURE_FUNCTIONS } from '../race/sql-words.ts'
+import { identityOf, sentAs } from './credentials.ts'
+import { type Call, digest, requestShape, statementShape } from './model.ts'
+
+/** Two calls. They start from the rows before the first one. */
+export type Variant = readonly [Call, Call]
+
+export interface Pair {
+  readonly id: string
+  readonly names: readonly [string, string]
+  readonly score: number
+  /** The most promising first. */
+  readonly variants: readonly Variant[]
+}
+
+/** Calls of one route that are compared with other routes. */
+const CALLS_MAX = 12
+/** Combinations of calls that are searched for one pair of routes. */
+const COMBINATIONS_MAX = 3
+const HOUSEKEEPING = /^(updated_?at|last_?\w*(at|login|seen))$/
+
+/** Returns the suspected pairs of routes, the most likely first. */
+export function predict(calls: readonly Call[]): Pair[] {
+  const usable = calls.filter(({ statements }) => statements.length > 0)
+  const routes = [...grouped(usable, routeOf)].sort(([a], [b]) => (a < b ? -1 : 1))
+  const profiles = routes.map(([route, all]) => ({
+    route,
+    all: varied(all, pathOf, CALLS_MAX)
+      .map((call) => ({ call, path: pathOf(call), uses: usesOf(call.statements) }))
+      // A declined call matters only if it writes, as a counter of failed logins does.
+      .filter(({ call, uses }) => call.status < 400 || (call.status < 500 && uses.some((use) => use.writes))),
+  }))
+  const pairs = profiles.flatMap((one, at) =>
+    profiles.slice(at).flatMap((other) => pairOf(`${one.route} × ${other.route}`, one.all, other.all, calls)),
+  )
+  // Each further pair over the same table ranks lower, so that one busy table does not take the whole budget.
+  return [...grouped(pairs.sort(byScore), ({ table }) => table).values()]
+    .flatMap((all) => all.map((pair, at) => ({ ...pair, score: pair.score / (1 + at / 20) })))
+    .sort(byScore)
+}
+
+export function writtenTables(statements: readonly Statement[]): string[] {
+  return [...new Set(usesOf(statements).flatMap(({ writes, table }) => (writes ? table : [])))]
+}
+
+interface Use extends Access {
+  readonly inserts: boolean
+  /** False for a table that is only joined. */
+  readonly isMain: boolean
+  readonly words: ReadonlySet<string>
+}
+
+interface Profile {
+  readonly call: Call
+  readonly path: string
+  readonly uses: readonly Use[]
+}
+
+interface Suspicion {
+  readonly score: number
+  readonly table: string
+}
+
+const byScore = (a: { score: number }, b: { score: number }): number => b.score - a.score
+
+function pairOf(
+  id: string,
+  ones: readonly Profile[],
+  others: readonly Profile[],
+  calls: readonly Call[],
+): (Pair & Suspicion)[] {
+  const suspects = ones
+    .flatMap((a, at) =>
+      (ones === others ? others.slice(at) : others).map((b) => ({ a, b, ...suspicion(a, b) })),
+    )
+    .filter(({ score }) => score > 0)
+    .sort((x, y) => byScore(x, y) || distance(x.a.call, x.b.call) - distance(y.a.call, y.b.call))
+  const kinds = grouped(suspects, ({ a, b }) =>
+    digest([a.path, b.path, a === b, userOf(a.call) === userOf(b.call)]),
+  )
+  const chosen = varied(
+    [...kinds.values()].flatMap((all) => all.slice(0, 1)),
+    ({ a, b }) => String(a === b),
+    COMBINATIONS_MAX,
+  )
+  const [best] = chosen
+  if (best === undefined) return []
+  const variants = chosen.flatMap(({ a: { call: a }, b: { call: b } }): Variant[] => {
+    const [early, late] = a.id < b.id ? [a, b] : [b, a]
+    return a === b
+      ? [[a, a]]
+      : [
+          [early, late],
+          [late, early],
+        ]
+  })
+  if (ones === others) variants.push(...withOtherUser(best.a.call, calls))
+  return [{ id, names: [best.a.call.name, best.b.call.name], score: best.score, table: best.table, variants }]
+}
+
+/** The same request with the session of the nearest other user. */
+function withOtherUser(call: Call, calls: readonly Call[]): Variant[] {
+  const [other] = calls
+    .filter(
+      (one) => one.script === call.script && one.status < 400 && ![userOf(call), ''].includes(userOf(one)),
+    )
+    .sort((a, b) => distance(a, call) - distance(b, call))
+  if (call.request === undefined || other?.request === undefined || userOf(call) === '') return []
+  return [[call, { ...call, request: sentAs(call.request, other.request) }]]
+}
+
+function suspicion(a: Profile, b: Profile): Suspicion {
+  const isNear = a.call.script === b.call.script
+  const hasOperation = a.call.operation !== undefined || b.call.operation !== undefined
+  if ((hasOperation && !isNear) || (isSerializable(a) && isSerializable(b))) return { score: 0, table: '' }
+  const [worse, better] = [exposure(a, b), exposure(b, a)].sort(byScore) as [Suspicion, Suspicion]
+  const isSameRoute = a.call.name === b.call.name
+  const isDoubtful = [a, b].some(({ call }) => call.obstacles.size > 0 || call.status >= 400)
+  const factor = (isSameRoute ? 2 : 1) * (isNear ? 1 : 0.5) * (isDoubtful ? 0.2 : 1)
+  return { score: (worse.score + better.score / 2) * factor, table: worse.table }
+}
+
+/** Rates the best place at which `other` can come between two statements of `own`. */
+function exposure(own: Profile, other: Profile): Suspicion {
+  const touched = own.uses.filter((use) => other.uses.some((theirs) => conflicts(use, theirs)))
+  let best: Suspicion = { score: 0, table: '' }
+  for (const first of touched) {
+    const isSameRow = other.uses.some(
+      (theirs) =>
+        conflicts(first, theirs) && [...first.keys.keys()].some((column) => theirs.keys.has(column)),
+    )
+    const isLocked = own.uses.some(
+      (lock) =>
+        lock.locks &&
+        !lock.inserts &&
+        lock.unit === first.unit &&
+        lock.at <= first.at &&
+        other.uses.some((theirs) => theirs.locks && meet(lock, theirs)),
+    )
+    for (const later of touched.filter(({ at }) => at > first.at)) {
+      const decides = !first.writes && later.writes
+      const writesBack = decides && meet(first, later)
+      const isKeptOut =
+        first.unit === later.unit &&
+        (isLocked || (writesBack && !later.inserts && hasLevel(own, 'repeatable read')))
+      const points =
+        1 + (decides ? 4 : 0) + (writesBack ? 3 : 0) + (isSameRow ? 3 : 0) + (first.isMain ? 1 : 0)
+      const score = isKeptOut ? points / 5 : points
+      if (score > best.score) best = { score, table: first.table }
+    }
+  }
+  return best
+}
+
+function conflicts(a: Use, b: Use): boolean {
+  if (!meet(a, b)) return false
+  if (a.inserts && b.inserts) return a.words.has('conflict') || b.words.has('conflict')
+  return (a.locks && b.locks) || changes(a, b) || changes(b, a)
+}
+
+function changes({ writes, sets }: Use, { words }: Use): boolean {
+  return writes && (!sets?.length || words.has('*') || sets.some((column) => words.has(column)))
+}
+
+function usesOf(statements: readonly Statement[]): Use[] {
+  const accesses = [...accessesOf(statements), ...statements.flatMap(hiddenAccesses)]
+  return accesses.flatMap((access, index) => {
+    const text = access.text.toLowerCase()
+    const words = new Set(text.match(/\w+|\*/g))
+    // With OR, a comparison does not limit the rows. A column that the statement sets does not identify them.
+    const keys = new Map(
+      words.has('or') ? [] : [...access.keys].filter(([column]) => !access.sets?.includes(column)),
+    )
+    const isMain =
+      accesses[index - 1]?.at !== access.at && !access.sets?.every((column) => HOUSEKEEPING.test(column))
+    const writes = text.startsWith('with') ? /\b(insert|update|delete)\b/.test(text) : access.writes
+    const use = { ...access, keys, words, isMain, writes, inserts: writes && text.startsWith('insert') }
+    // INSERT … WHERE NOT EXISTS reads before it writes, and so may a function.
+    if (!writes || !(words.has('select') || text.startsWith('call'))) return [use]
+    return [{ ...use, at: use.at - 0.5, writes: false, locks: false, inserts: false }, use]
+  })
+}
+
+/** The tables of a stored function are not known, so all such functions share one imaginary table. */
+function hiddenAccesses({ text }: Statement, at: number): Access[] {
+  const name = /^(?:call|select(?:\s+\*\s+from)?)\s+([\w."]+)\(/i.exec(text)?.[1]?.toLowerCase()
+  if (name === undefined || PURE_FUNCTIONS.includes(name)) return []
+  if (/^(pg_|current_|(now|exists|distinct|set_config|nextval|version)$)/.test(name)) return []
+  return [
+    {
+      at,
+      table: 'functions()',
+      keys: new Map(),
+      sets: undefined,
+      text,
+      writes: true,
+      locks: false,
+      unit: `s${at}`,
+    },
+  ]
+}
+
+function isSerializable(profile: Profile): boolean {
+  const { uses } = profile
+  return uses.every(({ unit }) => unit === 't1') && hasLevel(profile, 'serializable')
+}
+
+function hasLevel({ call }: Profile, level: string): boolean {
+  return call.statements.some((one) =>
+    (one.with?.before ?? one.text).toLowerCase().includes(`isolation level ${level}`),
+  )
+}
+
+function routeOf({ name, request }: Call): string {
+  return request === undefined
+    ? name
+    : requestShape({ method: request.method, url: name.replace(/^\S+ /, '') })
+}
+
+/** Equal for calls that took the same path through the code. */
+function pathOf({ status, statements }: Call): string {
+  return digest([status, [...new Set(statements.map(statementShape))]])
+}
+
+function userOf({ request }: Call): string {
+  return Object.values(identityOf(request)).join('\n')
+}
+
+function distance(a: Call, b: Call): number {
+  return Math.abs(a.id - b.id)
+}
+
+/** Takes the first item of each kind, then the second of each kind, and so on. */
+function varied<T>(items: readonly T[], kindOf: (item: T) => string, limit: number): T[] {
+  return [...grouped(items, kindOf).values()]
+    .flatMap((all) => all.map((item, round) => ({ item, round })))
+    .sort((a, b) => a.round - b.round)
+    .slice(0, limit)
+    .map(({ item }) => item)
+}
+
+function grouped<T>(items: readonly T[], keyOf: (item: T) => string): Map<string, T[]> {
+  const groups = new Map<string, T[]>()
+  for (const item of items) {
+    const key = keyOf(item)
+    if (groups.get(key)?.push(item) === undefined) groups.set(key, [item])
+  }
+  return groups
+}

@@ -1,0 +1,59 @@
+/** The file that repeats one confirmed race with `holdfast race`. */
+import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
+import { join, relative, resolve } from 'node:path'
+import type { Project } from './launch.ts'
+import { digest, type Entry, type Meeting } from './model.ts'
+
+export interface RecordedRace extends Meeting {
+  readonly command: readonly string[]
+  /** The folder of the command, relative to the file. */
+  readonly root: string
+  readonly allow: readonly string[]
+  readonly entry: Entry
+}
+
+export const SECRETS_WARNING =
+  'Race files contain the command line, the requests with their credentials (cookies, tokens, passwords), and all rows. Read them before you commit them.'
+
+export function isRecordedRace(file: string): boolean {
+  return file.endsWith('.mjs') && /^export const recordedByHunt = /m.test(readFileSync(file, 'utf8'))
+}
+
+/** Returns the path of the file, relative to the project. */
+export function writeRaceFile(
+  { command, root, allow }: Project,
+  out: string,
+  id: string,
+  race: Meeting & { readonly entry: Entry },
+): string {
+  const folder = resolve(root, out)
+  const words =
+    [...new Set(id.split(' × '))]
+      .join(' ')
+      .toLowerCase()
+      .match(/[a-z0-9]+/g) ?? []
+  const file = join(folder, `${[words.join('-').slice(0, 80), digest(id).slice(0, 4)].join('-')}.race.mjs`)
+  const recorded: RecordedRace = { command, root: relative(folder, root), allow, ...race }
+  mkdirSync(folder, { recursive: true })
+  writeFileSync(
+    file,
+    `// Written by "holdfast hunt". Run this file with "npx holdfast race FILE", which fails until the race is fixed.
+// It runs the command up to the entry, loads the state, and interleaves the two actions.
+// ${SECRETS_WARNING}
+export const recordedByHunt = ${printed(recorded, '')}\n`,
+  )
+  return relative(root, file)
+}
+
+/** JSON with one line for each row. */
+function printed(value: unknown, indent: string): string {
+  const isNested = (one: unknown): one is object => typeof one === 'object' && one !== null
+  if (!isNested(value) || (Array.isArray(value) && !value.some(isNested))) return JSON.stringify(value)
+  const lines = Object.entries(value)
+    .filter(([, one]) => one !== undefined)
+    .map(
+      ([key, one]) =>
+        `${indent}  ${Array.isArray(value) ? '' : `${JSON.stringify(key)}: `}${printed(one, `${indent}  `)},\n`,
+    )
+  return Array.isArray(value) ? `[\n${lines.join('')}${indent}]` : `{\n${lines.join('')}${indent}}`
+}

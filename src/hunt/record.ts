@@ -1,0 +1,90 @@
+/** Records one ordinary run. Calls take turns, in all processes together, so that each has a state of its own. */
+import { messageOf } from '../core/thrown.ts'
+import type { Statement } from '../race/interruptions.ts'
+import { launch, type Project, within } from './launch.ts'
+import type { Begun, Call, Ended } from './model.ts'
+import type { State } from './state.ts'
+
+export interface Recording {
+  readonly calls: readonly Call[]
+  /** Undefined if the user stopped the command. */
+  readonly exitCode: number | null | undefined
+  readonly durationMs: number
+}
+
+/** An addition to a call, which may also arrive after the response. */
+export interface Note {
+  readonly statement?: Statement
+  readonly database?: string
+  readonly files?: readonly string[]
+  readonly obstacle?: string
+}
+
+interface Open {
+  readonly begun: Begun
+  readonly atMs: number
+  readonly states: Map<string, State | undefined>
+  readonly notes: Note[]
+  ended?: Ended
+  problem?: string
+  release?: (value: unknown) => void
+}
+
+/** A call may wait for the next one, as a long poll does. */
+const TURN_MS = 1_000
+const SHUTDOWN_MS = 5_000
+
+export async function record(project: Project, signal: AbortSignal): Promise<Recording> {
+  const open: Open[] = []
+  const beganMs = performance.now()
+  let turn: Promise<unknown> = Promise.resolve()
+  const read = async (call: Open, names: readonly string[]): Promise<void> => {
+    for (const name of names.filter((one) => !call.states.has(one))) {
+      try {
+        call.states.set(name, await project.databases.read(name))
+      } catch (error) {
+        call.problem = messageOf(error)
+      }
+    }
+  }
+  const launched = await launch(project, undefined, () => ({
+    async begin(begun: Begun) {
+      const call: Open = { begun, atMs: Date.now(), states: new Map(), notes: [] }
+      const id = open.push(call) - 1
+      const released = new Promise((resolve) => {
+        call.release = resolve
+      })
+      const ready = turn.then(() => read(call, begun.databases))
+      turn = ready.then(() => within(TURN_MS, released))
+      await ready
+      return id
+    },
+    connects: ({ id, database }: { id: number; database: string }) => read(open[id] as Open, [database]),
+    note: ({ id, ...note }: Note & { id: number }) => open[id]?.notes.push(note),
+    end({ id, ended }: { id: number; ended: Ended }) {
+      const call = open[id] as Open
+      call.ended = ended
+      call.release?.(undefined)
+    },
+  }))
+  let exitCode: Recording['exitCode']
+  try {
+    exitCode = await within(Number.POSITIVE_INFINITY, launched.ended, signal)
+  } finally {
+    await launched.stop(SHUTDOWN_MS)
+  }
+  return { calls: open.flatMap(callOf), exitCode, durationMs: performance.now() - beganMs }
+}
+
+function callOf({ begun, ended, atMs, states, notes, problem }: Open, id: number): Call[] {
+  if (ended === undefined) return []
+  const [database, second] = new Set(notes.flatMap((note) => note.database ?? []))
+  const state = states.get(database ?? begun.databases.at(-1) ?? '')
+  const obstacles = new Set(notes.flatMap((note) => note.obstacle ?? []))
+  if (second !== undefined) obstacles.add('uses more than one database')
+  if (state === undefined)
+    obstacles.add(`has no recorded rows (${problem ?? 'its database was not known yet'})`)
+  const statements = notes.flatMap((note) => note.statement ?? [])
+  const files = new Set(notes.flatMap((note) => note.files ?? []))
+  return [{ ...begun, ...ended, id, atMs, statements, files, obstacles, database, state }]
+}

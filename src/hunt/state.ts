@@ -1,0 +1,157 @@
+/** Reads and writes all rows and sequences of a database. Values travel as PostgreSQL's own text, which is exact for every type. */
+import { HoldfastError } from '../core/index.ts'
+import type { RawClient } from '../race/intercept-pg.ts'
+
+export interface TableState {
+  readonly columns: readonly string[]
+  readonly types: readonly string[]
+  readonly rows: readonly (readonly (string | null)[])[]
+}
+
+/** All names are quoted. */
+export interface State {
+  readonly tables: Readonly<Record<string, TableState>>
+  readonly sequences: Readonly<Record<string, readonly [value: string, isCalled: boolean]>>
+  /** A hash of columns, indexes, constraints, triggers, functions and the default isolation level. */
+  readonly schema: string
+}
+
+/** The last version that was read of each table. States share the tables that did not change between them. */
+export type TableCache = Map<string, { readonly version: string; readonly table: TableState }>
+
+/** All states are held in memory. */
+const ROWS_MAX = 500_000
+
+/** The lists of applied migrations describe the schema, which is never set back. */
+const CATALOG = `
+  with own as (
+    select c.oid, c.relkind, format('%I.%I', n.nspname, c.relname) as name
+    from pg_class c join pg_namespace n on n.oid = c.relnamespace
+    where c.relkind in ('r', 'S') and n.nspname !~ '^(pg_|information_schema)'
+      and c.relname !~* '^(_*(prisma|drizzle|knex|kysely|mikro_orm|typeorm|schema|pg)?_?migrations?(_lock)?(_id_seq|_index_seq)?|sequelizemeta|flyway_schema_history)$'
+      and not exists (select from pg_depend d where d.classid = 'pg_class'::regclass and d.objid = c.oid and d.deptype = 'e')),
+  tables as (
+    select name, json_agg(quote_ident(attname) order by attnum) as columns,
+      json_agg(format_type(atttypid, atttypmod) order by attnum) as types
+    from own join pg_attribute on attrelid = own.oid and attnum > 0 and not attisdropped and attgenerated = ''
+    where relkind = 'r' group by name)
+  select json_build_object(
+    'tables', (select coalesce(json_agg(tables order by name), '[]') from tables),
+    'sequences', (select coalesce(json_agg(name order by name), '[]') from own where relkind = 'S'),
+    'schema', (select md5(string_agg(part, ';' order by part)) from (
+      select tables::text as part from tables
+      union all select pg_get_indexdef(indexrelid) from pg_index join own on own.oid = indrelid where indisunique
+      union all select name || pg_get_constraintdef(c.oid) from pg_constraint c join own on own.oid = conrelid
+      union all select pg_get_triggerdef(oid) from pg_trigger where not tgisinternal
+      union all select prosrc from pg_proc where oid >= 16384
+      union all select current_setting('default_transaction_isolation')) parts))`
+
+interface Catalog {
+  readonly tables: readonly (Omit<TableState, 'rows'> & { readonly name: string })[]
+  readonly sequences: readonly string[]
+  readonly schema: string
+}
+
+/** With `row_security` off, a policy that would hide rows causes an error instead of an incomplete copy. */
+const EXACT = `set local row_security = off; set local datestyle = iso; set local extra_float_digits = 3;
+set local standard_conforming_strings = on; set local jit = off`
+
+/** Reads one snapshot. The wait for a lock is shorter than `deadlock_timeout`, so the application is never the victim. */
+export async function readState(client: RawClient, cache: TableCache): Promise<State> {
+  await client.query(
+    `begin isolation level repeatable read read only; set local lock_timeout = 500; ${EXACT}`,
+  )
+  try {
+    const catalog = await json<Catalog>(client, CATALOG)
+    const versions = await each<[number, string]>(
+      client,
+      catalog.tables.map(
+        ({ name }) =>
+          `select json_build_array(count(*), sum(hashtextextended(concat(tableoid, ctid, xmin), 0))::text) from only ${name}`,
+      ),
+    )
+    if (versions.reduce((sum, [count]) => sum + count, 0) > ROWS_MAX)
+      throw new HoldfastError('HUNT_FAILED', {
+        reason: `the database has more than ${ROWS_MAX} rows: use a smaller one`,
+      })
+    const tables: Record<string, TableState> = {}
+    for (const [at, { name, columns, types }] of catalog.tables.entries()) {
+      const version = JSON.stringify([versions[at], columns, types])
+      const known = cache.get(name)
+      const table =
+        known?.version === version
+          ? known.table
+          : { columns, types, rows: versions[at]?.[0] === 0 ? [] : await readRows(client, name, columns) }
+      cache.set(name, { version, table })
+      tables[name] = table
+    }
+    const sequences = await each<[string, [string, boolean]]>(
+      client,
+      catalog.sequences.map(
+        (name) =>
+          `select json_build_array(${literal(name)}, json_build_array(last_value::text, is_called)) from ${name}`,
+      ),
+    )
+    return { tables, sequences: Object.fromEntries(sequences), schema: catalog.schema }
+  } finally {
+    await client.query('rollback')
+  }
+}
+
+/** Writes the tables that differ, in one transaction. Tables that the state does not know stay as they are. */
+export async function writeState(client: RawClient, state: State, cache: TableCache): Promise<void> {
+  const present = await readState(client, cache)
+  try {
+    await client.query(scriptOf(state, present))
+  } catch (error) {
+    await client.query('rollback')
+    throw error
+  }
+}
+
+/** Returns the SQL that leads from `present` to `state`. Columns that were added since get their defaults. Pure. */
+export function scriptOf(state: State, present?: State): string {
+  const tables = Object.entries(state.tables).flatMap(([name, table]) => {
+    const target = (present ?? state).tables[name]
+    const rows = JSON.stringify(table.rows)
+    if (target === undefined || (present !== undefined && JSON.stringify(target.rows) === rows)) return []
+    const columns = table.columns.filter((column) => target.columns.includes(column))
+    const values = columns.map(
+      (column) => `(r->>${table.columns.indexOf(column)})::${target.types[target.columns.indexOf(column)]}`,
+    )
+    return [
+      `delete from only ${name}`,
+      `insert into ${name} (${columns.join(', ')}) overriding system value select ${values.join(', ')} from jsonb_array_elements(${literal(rows)}) r`,
+    ]
+  })
+  const sequences = Object.entries(state.sequences)
+    .filter(([name, value]) => String(present?.sequences[name]) !== String(value))
+    .map(([name, [value, isCalled]]) => `select setval(to_regclass(${literal(name)}), ${value}, ${isCalled})`)
+  const begin = `begin; set local session_replication_role = replica; set local lock_timeout = 10000; ${EXACT}`
+  return `${[begin, ...tables, ...sequences, 'commit'].join(';\n')};\n`
+}
+
+export function filledTables({ tables }: State): string[] {
+  return Object.keys(tables).filter((name) => tables[name]?.rows.length)
+}
+
+function readRows(client: RawClient, name: string, columns: readonly string[]): Promise<TableState['rows']> {
+  return json(
+    client,
+    `select json_agg(array[${columns.map((one) => `${one}::text`).join(', ')}]) from only ${name}`,
+  )
+}
+
+function each<T>(client: RawClient, selects: readonly string[]): Promise<T[]> {
+  return json(client, `select to_json(array[${selects.map((one) => `(${one})`).join(', ')}]::json[])`)
+}
+
+/** Reads text, because an application may replace the driver's parsers of other types. */
+async function json<T>(client: RawClient, select: string): Promise<T> {
+  return JSON.parse((await client.query(`select (${select})::text as value`)).rows[0].value)
+}
+
+/** A script has no parameters. */
+function literal(text: string): string {
+  return `E'${text.replace(/['\\]/g, '$&$&')}'`
+}
