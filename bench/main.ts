@@ -34,6 +34,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   'two-phase': () => import('./two-phase/bench.ts'),
   thrift: () => import('./thrift/bench.ts'),
   race: () => import('./race/bench.ts'),
+  hunt: () => import('./hunt/bench.ts'),
   ids: () => import('./ids/bench.ts'),
   'id-index': () => import('./id-index/bench.ts'),
   channels: () => import('./channels/bench.ts'),

@@ -63,7 +63,9 @@ export class Confirmation {
     this.#jobs = pairs
       .flatMap((pair) =>
         pair.variants.map((variant, at): Job => {
-          const job = { pair, variant, score: pair.score / (1 + at / 2) }
+          // A new pair is more promising than another variant of a route with itself.
+          const step = pair.names[0] === pair.names[1] ? 4 : 0.2
+          const job = { pair, variant, score: pair.score / (1 + at * step) }
           const [reason] = variant.flatMap(({ name, obstacles }) =>
             [...obstacles].map((one) => `${name} ${one}`),
           )
@@ -112,6 +114,7 @@ export class Confirmation {
       const meeting = meetingOf(job.variant, this.#recording.calls)
       const verdict = await host.search({
         meeting,
+        stopsEarly: true,
         options: { seconds, remedies: false, ...(schedules !== undefined && { schedules }) },
         expected: isOwn ? undefined : job.variant[0].statements.map(statementShape),
       })

@@ -107,6 +107,8 @@ export interface Meeting {
 export interface Search {
   readonly meeting: Meeting
   readonly options: RaceOptions
+  /** True ends the search at the first race that changes rows. */
+  readonly stopsEarly?: boolean
   /** Statements that the first action has to send, as evidence that this process runs the recorded code. */
   readonly expected?: readonly string[] | undefined
 }

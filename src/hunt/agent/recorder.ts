@@ -93,7 +93,7 @@ export function startRecorder(agent: Agent): void {
   }
 }
 
-/** Copies the request without consuming it. Calls `report` within `end`, because the process may exit immediately afterwards. */
+/** Copies the request without consuming it. Calls `report` before and after the response is sent. */
 function observe(
   { request, response }: Arrival,
   report: (ended: Ended, obstacle: string | undefined) => void,
@@ -122,10 +122,7 @@ function observe(
     copy(args[0])
     return write(...args)
   })
-  wrap(response, 'end', (end, _, args) => {
-    copy(args[0])
-    // Session libraries set their cookie while `end` writes the headers.
-    const result = end(...args)
+  const finish = (): void => {
     const body = Buffer.concat(chunks)
     const encoding = isUtf8(body) ? 'utf8' : 'base64'
     const sent: HttpRequest = { method, url, headers, body: body.toString(encoding), encoding }
@@ -134,8 +131,15 @@ function observe(
       { name: nameOf(request, sent), request: sent, status: response.statusCode, issued },
       bytes > BODY_BYTES_MAX ? `has a body of more than ${BODY_BYTES_MAX} bytes` : undefined,
     )
-    return result
+  }
+  wrap(response, 'end', (end, _, args) => {
+    copy(args[0])
+    // Once the client has the response, it may kill this process.
+    finish()
+    return end(...args)
   })
+  // Session libraries set their cookie while `end` writes the headers.
+  response.once('finish', finish)
 }
 
 /** Parameters only distinguish rows. Objects count as equal, which errs towards suspecting a pair. */

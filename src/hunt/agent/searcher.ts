@@ -34,6 +34,7 @@ import {
 } from '../model.ts'
 import { writtenTables } from '../predict.ts'
 import { type State, type TableCache, writeState } from '../state.ts'
+import { exploreUntilFound } from './explore-until-found.ts'
 import { type Send, senderFor } from './send.ts'
 
 export interface Operation {
@@ -145,7 +146,7 @@ export class Searcher {
       ...search.options,
       seconds: Math.max(1, (endMs - realNow()) / 1_000),
     })
-    const { report, serial } = await exploreOnce(race, options)
+    const { report, serial } = await (search.stopsEarly ? exploreUntilFound : exploreOnce)(race, options)
     const { finding, coverage } = report
     if (finding?.anomaly === 'state outlives setup') return unknown(finding.explanation)
     // A token may have expired during the search, or a rate limit may have been reached.

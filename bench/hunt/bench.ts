@@ -1,0 +1,65 @@
+import { spawn } from 'node:child_process'
+import { mkdtempSync, rmSync } from 'node:fs'
+import { tmpdir } from 'node:os'
+import { join } from 'node:path'
+import { text } from 'node:stream/consumers'
+import { fileURLToPath } from 'node:url'
+import { atLeast, atMost, median, type Sample, toRows } from '../lib/report.ts'
+import { withDatabase } from '../lib/server.ts'
+import type { Bench } from '../main.ts'
+
+const BUDGET_SECONDS = 60
+const APPLICATIONS = [
+  { name: 'shop', script: '../../examples/shop/shop.test.mjs', planted: 4, secondsMax: 10 },
+  { name: 'generated', script: './generated.mjs', planted: 10, secondsMax: BUDGET_SECONDS },
+]
+
+/** The whole command, with recording and remedies: its duration, the share of planted races that it finds, and false alarms. */
+export const bench: Bench = {
+  async run({ serverUrl, rounds, only, progress }) {
+    const samples: Sample[] = []
+    const chosen = APPLICATIONS.filter(({ name }) => name.includes(only ?? ''))
+    for (let round = 0; round < rounds; round += 1) {
+      for (const { name: system, script, planted } of chosen) {
+        await withDatabase(serverUrl, async (url) => {
+          const beganMs = performance.now()
+          const races = await hunt(script, url)
+          const seconds = (performance.now() - beganMs) / 1_000
+          const wrong = races.filter(({ pair }) => /GET|safe/.test(pair.join())).length
+          samples.push(
+            { metric: 'duration', system, unit: 's', value: seconds },
+            { metric: 'found', system, unit: '%', value: (100 * (races.length - wrong)) / planted },
+            { metric: 'false alarms', system, unit: 'races', value: wrong },
+          )
+          progress(`${system}: ${races.length} races in ${seconds.toFixed(1)} s`)
+        })
+      }
+    }
+    const of = (metric: string, system: string): number =>
+      median(samples.filter((one) => one.metric === metric && one.system === system).map(({ value }) => value))
+    return {
+      bench: 'hunt',
+      rows: toRows(samples),
+      targets: chosen.flatMap(({ name, secondsMax }) => [
+        atMost(`hunt.${name}.seconds`, of('duration', name), secondsMax),
+        atLeast(`hunt.${name}.foundPercent`, of('found', name), 100),
+        atMost(`hunt.${name}.falseAlarms`, of('false alarms', name), 0),
+      ]),
+    }
+  },
+}
+
+async function hunt(script: string, url: string): Promise<{ readonly pair: readonly string[] }[]> {
+  const pathOf = (file: string): string => fileURLToPath(new URL(file, import.meta.url))
+  const cwd = mkdtempSync(join(tmpdir(), 'holdfast-bench-'))
+  const options = ['--json', '--seconds', String(BUDGET_SECONDS), '--store', url]
+  try {
+    const child = spawn(process.execPath, [pathOf('../../dist/cli/main.js'), 'hunt', ...options, '--', process.execPath, pathOf(script)], { cwd })
+    const [out, err] = await Promise.all([text(child.stdout), text(child.stderr)])
+    const { races } = JSON.parse(out || '{}')
+    if (races === undefined) throw new Error(err)
+    return races
+  } finally {
+    rmSync(cwd, { recursive: true, force: true })
+  }
+}

@@ -1,0 +1,26 @@
+import { differenceOf } from '../../race/difference.ts'
+import { Explorer } from '../../race/explorer.ts'
+import { openPgGround } from '../../race/pg-ground.ts'
+import type { Race, ResolvedOptions } from '../../race/race.ts'
+import type { Exploration } from '../../race/remedy/try-remedies.ts'
+import { ScheduleRunner } from '../../race/schedule-runner.ts'
+import type { Ran, Unit } from '../../race/unit.ts'
+
+/** Ends at the first confirmed difference in rows or failures. Other pairs need the time, and the race file shows the rest. */
+export async function exploreUntilFound(race: Race, options: ResolvedOptions): Promise<Exploration> {
+  const names = Object.keys(race.definition.tasks)
+  const limits = { ...options }
+  class StoppingRunner extends ScheduleRunner {
+    override async run(unit: Unit): Promise<Ran> {
+      const ran = await super.run(unit)
+      if (ran.finding !== undefined && differenceOf(names, ran.finding)?.costly) limits.schedules = 0
+      return ran
+    }
+  }
+  const ground = await openPgGround(race, options)
+  try {
+    return await new Explorer(race.name, names, limits, new StoppingRunner(race, options, ground)).run()
+  } finally {
+    await ground.end()
+  }
+}

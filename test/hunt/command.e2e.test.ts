@@ -1,0 +1,183 @@
+import { spawn } from 'node:child_process'
+import { once } from 'node:events'
+import { cpSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { join } from 'node:path'
+import { fileURLToPath } from 'node:url'
+import { expect, it, onTestFinished } from 'vitest'
+import { readBlocks } from '../docs/blocks.ts'
+import { tempFolder } from '../support/files.ts'
+import { freshPool } from '../support/postgres.ts'
+
+const root = fileURLToPath(new URL('../..', import.meta.url))
+const BANK = `create table account as select 100 as balance; create table poll as select 0 as count`
+
+/** A user's project with a database of its own. */
+async function project(sources = 'test/hunt/fixtures') {
+  const { pool, url, drop } = await freshPool()
+  const folder = tempFolder('hunt')
+  onTestFinished(async () => {
+    folder.remove()
+    await drop()
+  })
+  cpSync(join(root, sources), folder.path, { recursive: true })
+  mkdirSync(folder.file('node_modules'))
+  symlinkSync(root, folder.file('node_modules/holdfast'))
+  for (const name of ['pg', 'express', 'fastify', 'typeorm', 'vitest'])
+    symlinkSync(join(root, 'node_modules', name), folder.file(`node_modules/${name}`))
+  function start(line: string, env: Record<string, string> = {}) {
+    const child = spawn(process.execPath, [join(root, 'dist/cli/main.js'), ...line.split(' ')], {
+      cwd: folder.path,
+      env: { PATH: process.env.PATH, DATABASE_URL: url, ...env },
+    })
+    const output = { out: '', err: '' }
+    child.stdout.on('data', (chunk) => (output.out += chunk))
+    child.stderr.on('data', (chunk) => (output.err += chunk))
+    const ended = once(child, 'close').then(([code]) => ({ code, ...output, all: output.err + output.out }))
+    onTestFinished(() => void child.kill())
+    return { child, output, ended }
+  }
+  type Post = (path: string, headers?: Record<string, string>) => Promise<Response>
+  /** Records the bank while `click` sends requests, then presses Ctrl-C. */
+  async function clickThrough(click: (post: Post, pid: string) => Promise<unknown>, env = {}, options = '--no-remedies') {
+    await pool.query(BANK)
+    const started = start(`hunt ${options} --store ${url} -- node bank.cjs`, env)
+    await expect.poll(() => started.output.err).toMatch(/listening .*\n/)
+    const [, address, pid = ''] = /listening (\S+) (\d+)/.exec(started.output.err) ?? []
+    await click((path, headers = {}) => fetch(address + path, { method: 'POST', headers }), pid)
+    started.child.kill('SIGINT')
+    return started
+  }
+  const rows = async (text: string) => (await pool.query(text)).rows
+  return { url, folder, rows, clickThrough, run: (line: string, env = {}) => start(line, env).ended }
+}
+
+it('finds the races of the example shop, remembers them, and finds none after the repair', async () => {
+  const { run, rows, folder } = await project('examples/shop')
+  const line = 'hunt --json --no-remedies --schedules 12 --junit hunt.xml -- node --test'
+  const first = await run(line)
+  expect(first.code, first.all).toBe(1)
+  const [buy, redeem] = ['POST /products/:sku/buy', 'POST /coupons/:code/redeem']
+  const race = (pair: string[], difference: string) => ({
+    pair,
+    difference: expect.stringContaining(difference),
+    remedy: expect.stringContaining('(not tried)'),
+    file: expect.stringMatching(/^races\/.*\.race\.mjs$/),
+  })
+  expect(JSON.parse(first.out)).toEqual({
+    requests: 6,
+    pairs: 4,
+    races: expect.arrayContaining([
+      race([redeem, redeem], 'redemption: 1 row too many'),
+      race(['POST /customers', 'POST /customers'], 'customer: 1 row too many'),
+      race([buy, buy], 'stock is 4 instead of 3'),
+      race([buy, 'POST /products/:sku/restock'], 'stock is 4 instead of 14'),
+    ]),
+  })
+  expect(first.err).toContain('with their credentials')
+  expect(readFileSync(folder.file('hunt.xml'), 'utf8')).toContain('tests="5" failures="4" errors="0"')
+  expect(await rows('select stock, last_value from product, purchase_id_seq')).toEqual([{ stock: 14, last_value: '1' }])
+
+  const second = await run(line)
+  expect(second.out, second.all).toBe(first.out)
+  expect(second.err).not.toContain('starting the command again')
+
+  const repaired = await run(line, { SHOP: 'repaired' })
+  expect(repaired.code, repaired.all).toBe(0)
+  expect(repaired.err).toContain('4 searched without a finding')
+})
+
+it('prints the race that the README shows', async () => {
+  const { run, folder } = await project()
+  const blocksOf = (page: string) => readBlocks(readFileSync(join(root, page), 'utf8'))
+  const blocks = blocksOf('docs/how-to/hunt-for-races.md')
+  for (const { info, file = '', text } of blocks) if (info === 'js') writeFileSync(folder.file(file), text)
+  const { out, all } = await run('hunt -- node --test')
+  const [shown] = blocksOf('README.md').filter(({ info }) => info === 'text hunt')
+  expect(out, all).toContain(shown?.text)
+
+  const lines = blocksOf('README.md').find(({ info }) => info === 'diff')?.text.split('\n') ?? []
+  const side = (sign: string) => lines.flatMap((line) => (line[0] === sign ? ` ${line.slice(1)}` : [])).join('\n')
+  const source = readFileSync(folder.file('app.mjs'), 'utf8')
+  writeFileSync(folder.file('app.mjs'), source.replace(side('-'), () => side('+')))
+  const fixed = await run('race races')
+  expect(fixed.code, fixed.all).toBe(0)
+})
+
+it('records clicks until Ctrl-C, logs in again, and writes a race file that fails until the fix', async () => {
+  const { clickThrough, run, rows, url, folder } = await project()
+  const { ended } = await clickThrough(async (post) => {
+    const { token } = (await (await post('/login')).json()) as { token: string }
+    await post('/accounts/1/withdraw', { authorization: token })
+  })
+  const { out, all } = await ended
+  expect(out, all).toContain('RACE  POST /accounts/:id/withdraw × POST /accounts/:id/withdraw')
+  const before = await rows('select * from account, poll')
+  expect(before).toMatchObject([{ balance: 90 }])
+  const line = `race races --no-remedies --store ${url}`
+  expect(await run(line)).toMatchObject({ code: 1, out: expect.stringContaining('90 instead of 80') })
+  expect(await run(line, { FIXED: '1' })).toMatchObject({ code: 0 })
+  expect(await rows('select * from account, poll')).toEqual(before)
+  expect(readdirSync(folder.file('.holdfast')).sort()).toEqual(['.gitignore', 'hunt.json'])
+})
+
+it('repeats a race whose token has expired', async () => {
+  const { clickThrough, run, url, folder } = await project()
+  const until = Date.now() + 3_600_000
+  await (await clickThrough((post) => post('/expiring', { 'x-until': String(until) }))).ended
+  const file = folder.file(`races/${readdirSync(folder.file('races'))[0]}`)
+  writeFileSync(file, readFileSync(file, 'utf8').replace(/\b\d{13}\b/g, (ms) => String(Number(ms) - 86_400_000)))
+  expect(await run(`race races --no-remedies --store ${url}`)).toMatchObject({ code: 1 })
+})
+
+it('has no verdict for a request that calls outside or is declined when repeated', async () => {
+  const { clickThrough, run, url, folder } = await project()
+  let charges = 0
+  const provider = createServer((_, response) => response.end(String(++charges))).listen(0, '127.0.0.1')
+  onTestFinished(() => void provider.close())
+  await once(provider, 'listening')
+  const env = { PROVIDER: `http://127.0.0.1:${(provider.address() as AddressInfo).port}` }
+  const { ended } = await clickThrough((post, pid) => Promise.all([post('/pay'), post('/once', { 'x-pid': pid })]), env)
+  const { code, out, all } = await ended
+  expect(code, all).toBe(2)
+  expect(out).toContain('POST /pay calls 127.0.0.1:')
+  expect(out).toContain('POST /once returned status 403 when it was repeated')
+  expect(out).not.toContain('no race')
+
+  // The call is also blocked if the recording did not show it.
+  const request = { method: 'POST', url: '/pay', headers: {}, body: '', encoding: 'utf8' }
+  const action = { name: 'pay', request, status: 200, writes: [] }
+  const recorded = {
+    command: ['node', 'bank.cjs'], root: '.', allow: [], entry: { script: 'bank.cjs', operations: [], server: 0 },
+    actions: [action, action], atMs: 0, state: { tables: {}, sequences: {} },
+  }
+  writeFileSync(folder.file('pay.race.mjs'), `export const recordedByHunt = ${JSON.stringify(recorded)}`)
+  expect(await run(`race pay.race.mjs --store ${url}`, env)).toMatchObject({ code: 2, err: expect.stringContaining('was blocked') })
+  expect(charges).toBe(1)
+})
+
+it('restores the rows when a signal ends the search', async () => {
+  const { clickThrough, rows } = await project()
+  const { child, output, ended } = await clickThrough(async (post) => [await post('/pay'), await post('/pay'), await post('/pay')], {}, '--schedules 1000')
+  await expect.poll(() => output.err).toContain('confirmed a race')
+  child.kill('SIGTERM')
+  await ended
+  expect(await rows('select * from account')).toEqual([{ balance: 70 }])
+})
+
+it('searches an operation under Vitest, whose test creates and drops its table', async () => {
+  const { run, rows, folder } = await project()
+  cpSync(folder.file('jobs.mjs'), folder.file('jobs.test.mjs'))
+  const { out, all } = await run('hunt --no-remedies -- node node_modules/vitest/vitest.mjs run')
+  expect(out, all).toMatch(/RACE {2}add interest × add interest\n.*balance is 105 instead of 110/)
+  expect(await rows(`select to_regclass('saving') as name`)).toEqual([{ name: null }])
+})
+
+it('has no verdict without requests, and refuses a database with rows that is not named', async () => {
+  const { run, rows } = await project()
+  expect(await run('hunt -- node -e 0')).toMatchObject({ code: 2, out: expect.stringContaining('no request was recorded') })
+  await rows(BANK)
+  expect(await run('hunt -- node bank.cjs')).toMatchObject({ code: 2, err: expect.stringContaining('name it by --store') })
+  expect(await rows('select * from poll')).toEqual([{ count: 0 }])
+})

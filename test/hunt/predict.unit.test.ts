@@ -1,0 +1,38 @@
+import { expect, it } from 'vitest'
+import type { Call } from '../../src/hunt/model.ts'
+import { predict } from '../../src/hunt/predict.ts'
+
+let id = 0
+function call(url: string, texts: readonly string[], { row = 1, cookie = 'ada' } = {}): Call {
+  return {
+    id: id++, name: `POST ${url}`, script: 'app.js', isTest: false, atMs: 0, status: 200,
+    request: { method: 'POST', url, headers: { cookie }, body: '', encoding: 'utf8' },
+    statements: texts.map((text) => ({ task: '', text, values: [row] })),
+    databases: [], database: undefined, state: undefined, files: new Set(), obstacles: new Set(),
+  }
+}
+
+const READ = 'select n from t where id = $1'
+const WRITE = 'update t set n = 5 where id = $1'
+
+it.each([
+  [1, [READ, WRITE]],
+  [1, ['begin', `${READ} for update`, 'insert into t (id) values ($1)', 'commit']],
+  [1, ['insert into t (id) select $1 where not exists (select from t where id = $1)']],
+  [1, ['select withdraw($1)']],
+  [0, [READ, READ]],
+  [0, ['update t set n = n + 1 where id = $1']],
+  [0, ['begin isolation level serializable', READ, WRITE, 'commit']],
+])('suspects %i pairs in %j', (count, texts) => {
+  expect(predict([call('/a', texts)])).toHaveLength(count)
+})
+
+it('ranks a locked read last, and does not pair different rows', () => {
+  const locked = call('/a', ['begin', `${READ} for update`, WRITE, 'commit'], { row: 2 })
+  expect(predict([locked, call('/b', [READ, WRITE])]).map((pair) => pair.id)).toEqual(['POST /b × POST /b', 'POST /a × POST /a'])
+})
+
+it('pairs a request with the same request of another user', () => {
+  const [pair] = predict([call('/a', [READ, WRITE]), call('/me', [], { cookie: 'bob' })])
+  expect(pair?.variants.map(([, other]) => other.request?.headers.cookie)).toEqual(['ada', 'bob'])
+})
