@@ -36,7 +36,9 @@ export const bench: Bench = {
       }
     }
     const of = (metric: string, system: string): number =>
-      median(samples.filter((one) => one.metric === metric && one.system === system).map(({ value }) => value))
+      median(
+        samples.filter((one) => one.metric === metric && one.system === system).map(({ value }) => value),
+      )
     return {
       bench: 'hunt',
       rows: toRows(samples),
@@ -54,7 +56,11 @@ async function hunt(script: string, url: string): Promise<{ readonly pair: reado
   const cwd = mkdtempSync(join(tmpdir(), 'holdfast-bench-'))
   const options = ['--json', '--seconds', String(BUDGET_SECONDS), '--store', url]
   try {
-    const child = spawn(process.execPath, [pathOf('../../dist/cli/main.js'), 'hunt', ...options, '--', process.execPath, pathOf(script)], { cwd })
+    const child = spawn(
+      process.execPath,
+      [pathOf('../../dist/cli/main.js'), 'hunt', ...options, '--', process.execPath, pathOf(script)],
+      { cwd },
+    )
     const [out, err] = await Promise.all([text(child.stdout), text(child.stderr)])
     const { races } = JSON.parse(out || '{}')
     if (races === undefined) throw new Error(err)

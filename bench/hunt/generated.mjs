@@ -44,6 +44,7 @@ for (let at = 0; at < 20; at += 1) {
 }
 const server = app.listen(0, '127.0.0.1')
 await once(server, 'listening')
-for (const [method, path] of requests) await (await fetch(`http://127.0.0.1:${server.address().port}${path}`, { method })).text()
+for (const [method, path] of requests)
+  await (await fetch(`http://127.0.0.1:${server.address().port}${path}`, { method })).text()
 server.close()
 await pool.end()

@@ -29,6 +29,8 @@ export interface ConfirmOptions {
   readonly remedies: boolean
   readonly out: string
   readonly signal: AbortSignal
+  /** Results of earlier runs. */
+  readonly known: ReadonlyMap<Pair, Result | undefined>
   progress(text: string): void
 }
 
@@ -66,6 +68,9 @@ export class Confirmation {
           // A new pair is more promising than another variant of a route with itself.
           const step = pair.names[0] === pair.names[1] ? 4 : 0.2
           const job = { pair, variant, score: pair.score / (1 + at * step) }
+          const known = options.known.get(pair)
+          const result = known?.kind === 'untried' ? known.variants?.[at] : undefined
+          if (result?.kind === 'clean' || result?.kind === 'apart') return { ...job, entries: [], result }
           const [reason] = variant.flatMap(({ name, obstacles }) =>
             [...obstacles].map((one) => `${name} ${one}`),
           )
@@ -98,6 +103,7 @@ export class Confirmation {
       results.filter((one) => one.kind === kind),
     )
     const runs = results.reduce((sum, one) => sum + (one.kind === 'clean' ? one.runs : 0), 0)
+    if (worst?.kind === 'untried') return { ...worst, variants: results }
     return worst ?? (runs > 0 ? { kind: 'clean', runs } : (results[0] as Result))
   }
 

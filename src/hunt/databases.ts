@@ -9,7 +9,15 @@ import type { RawClient } from '../race/intercept-pg.ts'
 import { dropIndex } from '../race/remedy/unique-index.ts'
 import type { Memory } from './memory.ts'
 import { type Address, databaseName, digest } from './model.ts'
-import { filledTables, readState, type State, scriptOf, type TableCache, writeState } from './state.ts'
+import {
+  filledTables,
+  readState,
+  type State,
+  scriptOf,
+  type TableCache,
+  type TableState,
+  writeState,
+} from './state.ts'
 
 type Client = RawClient & EventEmitter & Address
 type ClientClass = new (options: object) => Client
@@ -115,6 +123,11 @@ export class Databases {
     }
   }
 
+  /** The start of the command may have run new migrations. Saves the tables that these added or altered, as they are now. */
+  async saveMigrated(): Promise<void> {
+    for (const database of this.#known.values()) await database.saveMigrated()
+  }
+
   /** Call this only when no process of the application is left. `isLast` deletes the backups of restored databases. */
   async restore(isLast = false): Promise<void> {
     await Promise.allSettled(this.#admissions.values())
@@ -189,11 +202,34 @@ class Database {
 
   async save(): Promise<State> {
     const state = await this.read()
-    const objects = await this.#objects()
+    this.#keep(state, await this.#objects())
+    return state
+  }
+
+  #keep(state: State, objects: readonly string[]): void {
     if (filledTables(state).length > 0)
       writeFileSync(this.backup, scriptOf(state), { mode: 0o600, flush: true })
     this.#saved = { state, objects }
-    return state
+  }
+
+  async saveMigrated(): Promise<void> {
+    if (this.#saved === undefined || !hasTables(this.#saved.objects)) return
+    const { state, objects } = this.#saved
+    const now = await this.read()
+    const formOf = (table: TableState | undefined): string => JSON.stringify([table?.columns, table?.types])
+    const migrated = Object.entries(now.tables).filter(
+      ([name, table]) => formOf(table) !== formOf(state.tables[name]),
+    )
+    if (migrated.length === 0) return
+    // The saved sequences could be behind the ids in these tables.
+    this.#keep(
+      {
+        ...now,
+        tables: { ...state.tables, ...Object.fromEntries(migrated) },
+        sequences: furthest(state, now),
+      },
+      objects,
+    )
   }
 
   async restore(): Promise<void> {
@@ -201,7 +237,7 @@ class Database {
     const { state, objects } = this.#saved
     try {
       // The command was stopped before its own cleanup. Objects are dropped only if no earlier row can be in them.
-      if (!objects.some((text) => text.startsWith('drop table'))) {
+      if (!hasTables(objects)) {
         const added = (await this.#objects()).filter((text) => !objects.includes(text))
         await this.#use((client) => client.query(added.join(';')))
       }
@@ -246,6 +282,17 @@ class Database {
     this.#last = result.catch(() => {})
     return result
   }
+}
+
+function hasTables(objects: readonly string[]): boolean {
+  return objects.some((text) => text.startsWith('drop table'))
+}
+
+function furthest(before: State, now: State): State['sequences'] {
+  const ahead = Object.entries(before.sequences).filter(
+    ([name, [value, isCalled]]) => isCalled && BigInt(value) >= BigInt(now.sequences[name]?.[0] ?? value),
+  )
+  return { ...now.sequences, ...Object.fromEntries(ahead) }
 }
 
 /** Ignores the order of rows, which restoring may change. */

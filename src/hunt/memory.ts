@@ -7,7 +7,9 @@ import type { Pair } from './predict.ts'
 export type Result =
   | { readonly kind: 'race'; readonly difference: string; readonly remedy: string; readonly file: string }
   | { readonly kind: 'clean'; readonly runs: number }
-  | { readonly kind: 'apart' | 'unknown' | 'untried'; readonly reason: string }
+  | { readonly kind: 'apart' | 'unknown'; readonly reason: string }
+  /** `variants`: the result of each variant so far. */
+  | { readonly kind: 'untried'; readonly reason: string; readonly variants?: readonly Result[] }
 
 interface Stored {
   /** By the names of the pair. */
@@ -54,7 +56,7 @@ export class Memory {
   }
 
   remember(pair: Pair, settings: unknown, result: Result): void {
-    if (result.kind === 'unknown' || result.kind === 'untried') delete this.#stored.pairs[pair.id]
+    if (result.kind === 'unknown') delete this.#stored.pairs[pair.id]
     else this.#stored.pairs[pair.id] = { key: this.#keyOf(pair, result, settings), result }
     this.#write()
   }

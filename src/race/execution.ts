@@ -115,7 +115,7 @@ export class Execution {
     const toMs = Math.max(ground.nowMs(), run.endMs - this.aheadMs)
     const marked = await ground.read(this.#tables)
     const snapshot: Snapshot = {
-      rows: marked.rows,
+      rows: this.#race.compared === undefined ? marked.rows : marked.rows.map(this.#race.compared),
       returned: run.results.map((result) =>
         'value' in result ? { value: marked.value(plain(result.value)) } : undefined,
       ),

@@ -58,7 +58,13 @@ export async function exploreOnce(race: Race, given: RaceOptions, trial?: Trial)
     const ground = await openGround(race, options, trial)
     try {
       const runner = new ScheduleRunner(race, options, ground)
-      return await new Explorer(race.name, Object.keys(race.definition.tasks), options, runner).run()
+      return await new Explorer(
+        race.name,
+        Object.keys(race.definition.tasks),
+        options,
+        runner,
+        race.windows,
+      ).run()
     } finally {
       await ground.end()
     }

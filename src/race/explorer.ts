@@ -9,7 +9,7 @@ import { Noise, outcomeOf, type Snapshot } from './noise.ts'
 import { permutations } from './oracle.ts'
 import type { Outcome } from './outcome.ts'
 import { PrioritySearch } from './priorities.ts'
-import type { ResolvedOptions } from './race.ts'
+import type { Race, ResolvedOptions } from './race.ts'
 import { seedOf } from './random.ts'
 import type { Exploration } from './remedy/try-remedies.ts'
 import type { JudgedFinding, RaceFinding, RaceReport } from './report.ts'
@@ -39,6 +39,7 @@ export class Explorer {
   readonly #names: readonly string[]
   readonly #options: ResolvedOptions
   readonly #runner: Runner
+  readonly #windows: Race['windows']
   readonly #began = realNow()
   readonly #outcomes = new Set<string>()
   readonly #search: PreemptionSearch
@@ -61,7 +62,14 @@ export class Explorer {
   #steps = 1
   #priorities: PrioritySearch | undefined
 
-  constructor(name: string, names: readonly string[], options: ResolvedOptions, runner: Runner) {
+  constructor(
+    name: string,
+    names: readonly string[],
+    options: ResolvedOptions,
+    runner: Runner,
+    windows?: Race['windows'],
+  ) {
+    this.#windows = windows
     this.#name = name
     this.#names = names
     this.#options = options
@@ -198,7 +206,15 @@ export class Explorer {
   /** One preemption each, where the statements of the serial orders say that it may matter. */
   #suggested(): Planned[] {
     const runs = [...this.#statements].map(([order, steps]) => ({ first: order[0] as number, steps }))
-    return interruptionsOf(this.#names, runs).map(({ choices }) => ({ unit: { kind: 'guess', choices } }))
+    const own = interruptionsOf(this.#names, runs)
+    const further = runs
+      .flatMap(({ first, steps }) =>
+        (this.#windows?.(steps.filter(({ task }) => task === this.#names[first])) ?? []).map((length) => ({
+          choices: [...Array.from({ length }, () => first), (first + 1) % this.#names.length],
+        })),
+      )
+      .filter(({ choices }) => !own.some((one) => one.choices.join() === choices.join()))
+    return [...own, ...further].map(({ choices }) => ({ unit: { kind: 'guess', choices } }))
   }
 
   #next(priorities: PrioritySearch): Planned | undefined {

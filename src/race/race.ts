@@ -4,6 +4,8 @@ import { checkArguments, isName, isObject, show } from '../core/options.ts'
 import type { Store } from '../store/index.ts'
 import { poolOfStore } from '../store/pool-of.ts'
 import type { PoolLike, RawClient } from './intercept-pg.ts'
+import type { Statement } from './interruptions.ts'
+import type { Row } from './outcome.ts'
 import { SPIN_MS } from './spin-watch.ts'
 
 /** What `setup` and `invariant` are given: a connection of their own, outside of every task. */
@@ -96,6 +98,10 @@ export interface Race {
   readonly definition: RaceDefinition
   /** @internal Set by `holdfast hunt`. Returns by how much the tasks' clock is ahead in the next run. */
   readonly aheadMs?: () => number
+  /** @internal Set by `holdfast hunt`. Returns further numbers of steps after which a task is interrupted early in the search. */
+  readonly windows?: (steps: readonly Statement[]) => readonly number[]
+  /** @internal Set by `holdfast hunt`. Returns the part of a row that is compared. */
+  readonly compared?: (row: Row) => Row
 }
 
 /**

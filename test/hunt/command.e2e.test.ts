@@ -40,7 +40,11 @@ async function project(sources = 'test/hunt/fixtures') {
   }
   type Post = (path: string, headers?: Record<string, string>) => Promise<Response>
   /** Records the bank while `click` sends requests, then presses Ctrl-C. */
-  async function clickThrough(click: (post: Post, pid: string) => Promise<unknown>, env = {}, options = '--no-remedies') {
+  async function clickThrough(
+    click: (post: Post, pid: string) => Promise<unknown>,
+    env = {},
+    options = '--no-remedies',
+  ) {
     await pool.query(BANK)
     const started = start(`hunt ${options} --store ${url} -- node bank.cjs`, env)
     await expect.poll(() => started.output.err).toMatch(/listening .*\n/)
@@ -77,7 +81,9 @@ it('finds the races of the example shop, remembers them, and finds none after th
   })
   expect(first.err).toContain('with their credentials')
   expect(readFileSync(folder.file('hunt.xml'), 'utf8')).toContain('tests="5" failures="4" errors="0"')
-  expect(await rows('select stock, last_value from product, purchase_id_seq')).toEqual([{ stock: 14, last_value: '1' }])
+  expect(await rows('select stock, last_value from product, purchase_id_seq')).toEqual([
+    { stock: 14, last_value: '1' },
+  ])
 
   const second = await run(line)
   expect(second.out, second.all).toBe(first.out)
@@ -97,10 +103,17 @@ it('prints the race that the README shows', async () => {
   const [shown] = blocksOf('README.md').filter(({ info }) => info === 'text hunt')
   expect(out, all).toContain(shown?.text)
 
-  const lines = blocksOf('README.md').find(({ info }) => info === 'diff')?.text.split('\n') ?? []
-  const side = (sign: string) => lines.flatMap((line) => (line[0] === sign ? ` ${line.slice(1)}` : [])).join('\n')
+  const lines =
+    blocksOf('README.md')
+      .find(({ info }) => info === 'diff')
+      ?.text.split('\n') ?? []
+  const side = (sign: string) =>
+    lines.flatMap((line) => (line[0] === sign ? ` ${line.slice(1)}` : [])).join('\n')
   const source = readFileSync(folder.file('app.mjs'), 'utf8')
-  writeFileSync(folder.file('app.mjs'), source.replace(side('-'), () => side('+')))
+  writeFileSync(
+    folder.file('app.mjs'),
+    source.replace(side('-'), () => side('+')),
+  )
   const fixed = await run('race races')
   expect(fixed.code, fixed.all).toBe(0)
 })
@@ -117,8 +130,10 @@ it('records clicks until Ctrl-C, logs in again, and writes a race file that fail
   expect(before).toMatchObject([{ balance: 90 }])
   const line = `race races --no-remedies --store ${url}`
   expect(await run(line)).toMatchObject({ code: 1, out: expect.stringContaining('90 instead of 80') })
-  expect(await run(line, { FIXED: '1' })).toMatchObject({ code: 0 })
   expect(await rows('select * from account, poll')).toEqual(before)
+  const MIGRATION = 'alter table account add note text; update account set note = balance'
+  expect(await run(line, { FIXED: '1', MIGRATION })).toMatchObject({ code: 0 })
+  expect(await rows('select * from account')).toEqual([{ balance: 90, note: '90' }])
   expect(readdirSync(folder.file('.holdfast')).sort()).toEqual(['.gitignore', 'hunt.json'])
 })
 
@@ -127,7 +142,10 @@ it('repeats a race whose token has expired', async () => {
   const until = Date.now() + 3_600_000
   await (await clickThrough((post) => post('/expiring', { 'x-until': String(until) }))).ended
   const file = folder.file(`races/${readdirSync(folder.file('races'))[0]}`)
-  writeFileSync(file, readFileSync(file, 'utf8').replace(/\b\d{13}\b/g, (ms) => String(Number(ms) - 86_400_000)))
+  writeFileSync(
+    file,
+    readFileSync(file, 'utf8').replace(/\b\d{13}\b/g, (ms) => String(Number(ms) - 86_400_000)),
+  )
   expect(await run(`race races --no-remedies --store ${url}`)).toMatchObject({ code: 1 })
 })
 
@@ -138,7 +156,10 @@ it('has no verdict for a request that calls outside or is declined when repeated
   onTestFinished(() => void provider.close())
   await once(provider, 'listening')
   const env = { PROVIDER: `http://127.0.0.1:${(provider.address() as AddressInfo).port}` }
-  const { ended } = await clickThrough((post, pid) => Promise.all([post('/pay'), post('/once', { 'x-pid': pid })]), env)
+  const { ended } = await clickThrough(
+    (post, pid) => Promise.all([post('/pay'), post('/once', { 'x-pid': pid })]),
+    env,
+  )
   const { code, out, all } = await ended
   expect(code, all).toBe(2)
   expect(out).toContain('POST /pay calls 127.0.0.1:')
@@ -149,17 +170,29 @@ it('has no verdict for a request that calls outside or is declined when repeated
   const request = { method: 'POST', url: '/pay', headers: {}, body: '', encoding: 'utf8' }
   const action = { name: 'pay', request, status: 200, writes: [] }
   const recorded = {
-    command: ['node', 'bank.cjs'], root: '.', allow: [], entry: { script: 'bank.cjs', operations: [], server: 0 },
-    actions: [action, action], atMs: 0, state: { tables: {}, sequences: {} },
+    command: ['node', 'bank.cjs'],
+    root: '.',
+    allow: [],
+    entry: { script: 'bank.cjs', operations: [], server: 0 },
+    actions: [action, action],
+    atMs: 0,
+    state: { tables: {}, sequences: {} },
   }
   writeFileSync(folder.file('pay.race.mjs'), `export const recordedByHunt = ${JSON.stringify(recorded)}`)
-  expect(await run(`race pay.race.mjs --store ${url}`, env)).toMatchObject({ code: 2, err: expect.stringContaining('was blocked') })
+  expect(await run(`race pay.race.mjs --store ${url}`, env)).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('was blocked'),
+  })
   expect(charges).toBe(1)
 })
 
 it('restores the rows when a signal ends the search', async () => {
   const { clickThrough, rows } = await project()
-  const { child, output, ended } = await clickThrough(async (post) => [await post('/pay'), await post('/pay'), await post('/pay')], {}, '--schedules 1000')
+  const { child, output, ended } = await clickThrough(
+    async (post) => [await post('/pay'), await post('/pay'), await post('/pay')],
+    {},
+    '--schedules 1000',
+  )
   await expect.poll(() => output.err).toContain('confirmed a race')
   child.kill('SIGTERM')
   await ended
@@ -176,8 +209,14 @@ it('searches an operation under Vitest, whose test creates and drops its table',
 
 it('has no verdict without requests, and refuses a database with rows that is not named', async () => {
   const { run, rows } = await project()
-  expect(await run('hunt -- node -e 0')).toMatchObject({ code: 2, out: expect.stringContaining('no request was recorded') })
+  expect(await run('hunt -- node -e 0')).toMatchObject({
+    code: 2,
+    out: expect.stringContaining('no request was recorded'),
+  })
   await rows(BANK)
-  expect(await run('hunt -- node bank.cjs')).toMatchObject({ code: 2, err: expect.stringContaining('name it by --store') })
+  expect(await run('hunt -- node bank.cjs')).toMatchObject({
+    code: 2,
+    err: expect.stringContaining('name it by --store'),
+  })
   expect(await rows('select * from poll')).toEqual([{ count: 0 }])
 })

@@ -5,10 +5,19 @@ import { predict } from '../../src/hunt/predict.ts'
 let id = 0
 function call(url: string, texts: readonly string[], { row = 1, cookie = 'ada' } = {}): Call {
   return {
-    id: id++, name: `POST ${url}`, script: 'app.js', isTest: false, atMs: 0, status: 200,
+    id: id++,
+    name: `POST ${url}`,
+    script: 'app.js',
+    isTest: false,
+    atMs: 0,
+    status: 200,
     request: { method: 'POST', url, headers: { cookie }, body: '', encoding: 'utf8' },
     statements: texts.map((text) => ({ task: '', text, values: [row] })),
-    databases: [], database: undefined, state: undefined, files: new Set(), obstacles: new Set(),
+    databases: [],
+    database: undefined,
+    state: undefined,
+    files: new Set(),
+    obstacles: new Set(),
   }
 }
 
@@ -29,7 +38,10 @@ it.each([
 
 it('ranks a locked read last, and does not pair different rows', () => {
   const locked = call('/a', ['begin', `${READ} for update`, WRITE, 'commit'], { row: 2 })
-  expect(predict([locked, call('/b', [READ, WRITE])]).map((pair) => pair.id)).toEqual(['POST /b × POST /b', 'POST /a × POST /a'])
+  expect(predict([locked, call('/b', [READ, WRITE])]).map((pair) => pair.id)).toEqual([
+    'POST /b × POST /b',
+    'POST /a × POST /a',
+  ])
 })
 
 it('pairs a request with the same request of another user', () => {

@@ -15,7 +15,8 @@ it.each(['writeState', 'the backup script'])('%s restores every value and sequen
       insert into "Odd one" (r, j, b, n, f, a, t, c)
         values ('it''s \ "ü"', 'null', '\x00ff', 12345678901234567890.10, 0.1::float8 + 0.2, '{a,NULL}', now(), 'x');
       insert into child values (1), (1)`)
-    const dump = async () => (await client.query('select o::text, last_value from "Odd one" o, child, "Odd one_id_seq"')).rows
+    const dump = async () =>
+      (await client.query('select o::text, last_value from "Odd one" o, child, "Odd one_id_seq"')).rows
     const cache = new Map()
     const [before, state] = [await dump(), await readState(client, cache)]
     await client.query('delete from "Odd one"; insert into "Odd one" default values')

@@ -1,4 +1,5 @@
 import { Confirmation, type ConfirmOptions } from '../../hunt/confirm.ts'
+import type { Result } from '../../hunt/memory.ts'
 import { predict } from '../../hunt/predict.ts'
 import { type Recording, record } from '../../hunt/record.ts'
 import {
@@ -36,7 +37,7 @@ export const huntCommand: Command = {
     schedules: {
       type: 'string',
       value: 'N',
-      summary: 'runs per search; default 40, or 20 for long requests',
+      summary: 'runs per search; default 16 to 56, by the number of writes',
     },
     out: { type: 'string', value: 'FOLDER', summary: 'the folder for race files; default races' },
     fresh: { type: 'boolean', summary: 'ignore remembered results' },
@@ -92,7 +93,7 @@ export const huntCommand: Command = {
 
 async function hunt(
   { project, memory, signal, untilCtrlC }: Session,
-  options: Omit<ConfirmOptions, 'signal'> & { readonly fresh: boolean },
+  options: Omit<ConfirmOptions, 'signal' | 'known'> & { readonly fresh: boolean },
 ): Promise<HuntReport> {
   const { progress, schedules, remedies, out, fresh, seconds } = options
   progress('recording; if the command is a server, use the application and then press Ctrl-C')
@@ -101,22 +102,22 @@ async function hunt(
   const pairs = predict(recording.calls)
   const settings = [project.command, project.allow, schedules, remedies, out]
   const known = new Map(pairs.map((pair) => [pair, fresh ? undefined : memory.recall(pair, settings)]))
-  const open = pairs.filter((pair) => known.get(pair) === undefined)
+  const open = pairs.filter((pair) => (known.get(pair)?.kind ?? 'untried') === 'untried')
   await project.databases.save()
   if (open.length > 0)
     progress(
       `searching ${counted(open.length, 'pair')} for up to ${seconds} s in the database ${project.databases.names.join(', ')}`,
     )
-  const confirmation = new Confirmation(project, recording, open, { ...options, signal })
+  const confirmation = new Confirmation(project, recording, open, { ...options, signal, known })
   await confirmation.run()
   for (const pair of open) memory.remember(pair, settings, confirmation.resultOf(pair))
   return {
     requests: recording.calls.length,
     problems: problemsOf(recording),
     results: pairs.map((pair) => ({
-      ...(known.get(pair) ?? confirmation.resultOf(pair)),
+      ...(open.includes(pair) ? confirmation.resultOf(pair) : (known.get(pair) as Result)),
       pair: pair.names,
-      isRemembered: known.get(pair) !== undefined,
+      isRemembered: !open.includes(pair),
     })),
   }
 }

@@ -36,6 +36,10 @@ export async function searchRecorded(
       )
       signal.throwIfAborted()
       if (verdict.kind !== 'searched') throw new HoldfastError('HUNT_FAILED', { reason: verdict.reason })
+      if (!verdict.isComplete && verdict.report.finding === undefined)
+        throw new HoldfastError('HUNT_FAILED', {
+          reason: 'the time was over before the likely schedules had run: raise --seconds',
+        })
       return { report: verdict.report, databases: project.databases.names }
     },
   )

@@ -19,7 +19,13 @@ export async function exploreUntilFound(race: Race, options: ResolvedOptions): P
   }
   const ground = await openPgGround(race, options)
   try {
-    return await new Explorer(race.name, names, limits, new StoppingRunner(race, options, ground)).run()
+    return await new Explorer(
+      race.name,
+      names,
+      limits,
+      new StoppingRunner(race, options, ground),
+      race.windows,
+    ).run()
   } finally {
     await ground.end()
   }

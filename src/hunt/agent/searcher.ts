@@ -11,6 +11,7 @@ import { messageOf } from '../../core/thrown.ts'
 import { Execution } from '../../race/execution.ts'
 import { exploreOnce, remediesOf } from '../../race/explore.ts'
 import type { PoolLike } from '../../race/intercept-pg.ts'
+import type { Row } from '../../race/outcome.ts'
 import { openPgGround } from '../../race/pg-ground.ts'
 import { openControl, type Race, resolveOptions } from '../../race/race.ts'
 import { propose } from '../../race/remedy/propose.ts'
@@ -34,6 +35,7 @@ import {
 } from '../model.ts'
 import { writtenTables } from '../predict.ts'
 import { type State, type TableCache, writeState } from '../state.ts'
+import { windowsOf } from '../windows.ts'
 import { exploreUntilFound } from './explore-until-found.ts'
 import { type Send, senderFor } from './send.ts'
 
@@ -58,11 +60,14 @@ const SETTINGS = ['no cache', 'advancing clock', 'warm cache', 'new login', 'rec
 type Setting = (typeof SETTINGS)[number]
 
 const CACHE_MS = 10 * 60_000
-/** Both cover the serial orders and all interruptions that the statements suggest. */
-const SCHEDULES = { short: 40, long: 20 }
-const LONG_STEPS = 40
+/** The serial orders, and the interruptions that the explorer suggests. */
+const GUESSED_RUNS = 16
+/** Short requests are cheap, so they also get other schedules. */
+const SHORT = { steps: 40, runs: 40 }
 const STALL_MS = 10_000
 const UNAUTHORIZED = 401
+/** ORMs write an old value back into this column. That is harmless, and as a finding it would hide the others. */
+const UPDATED_AT = /updated_?at$/i
 
 interface Found extends Exploration {
   readonly meeting: Meeting
@@ -138,10 +143,10 @@ export class Searcher {
   async #attempt(search: Search, setting: Setting, endMs: number): Promise<Attempt> {
     const { meeting } = search
     const race = await this.#prepare(meeting, setting)
-    const steps = await rehearse(race, search, setting === 'no cache')
-    if (typeof steps !== 'number') return steps
+    const needed = await rehearse(race, search, setting === 'no cache')
+    if (typeof needed !== 'number') return needed
     const options = resolveOptions({
-      schedules: steps > LONG_STEPS ? SCHEDULES.long : SCHEDULES.short,
+      schedules: needed,
       stallMs: STALL_MS,
       ...search.options,
       seconds: Math.max(1, (endMs - realNow()) / 1_000),
@@ -160,7 +165,8 @@ export class Searcher {
     return {
       kind: 'searched',
       report: { ...withRemedies(report, remedies), failing: [], ok },
-      isComplete: coverage.seconds < options.seconds || coverage.schedules >= options.schedules,
+      isComplete:
+        coverage.seconds < options.seconds || coverage.schedules >= Math.min(needed, options.schedules),
     }
   }
 
@@ -181,7 +187,13 @@ export class Searcher {
       this.#aheadMs += CACHE_MS
       return this.#aheadMs
     }
-    return { name: `${first.name} × ${second.name}`, definition: { store, tasks }, aheadMs }
+    return {
+      name: `${first.name} × ${second.name}`,
+      definition: { store, tasks },
+      aheadMs,
+      compared,
+      windows: windowsOf,
+    }
   }
 
   #taskOf({ name, request, operation = '' }: Action): () => unknown {
@@ -226,7 +238,7 @@ function unknown(reason: string): Declined {
   return { kind: 'unknown', reason }
 }
 
-/** Runs the actions one after the other. Returns the number of steps if both behave as recorded. */
+/** Runs the actions one after the other. If both behave as recorded, returns how many runs the search needs. */
 async function rehearse(
   race: Race,
   { meeting, expected = [] }: Search,
@@ -247,10 +259,15 @@ async function rehearse(
     if (!expected.every((shape) => sent.has(shape))) return unknown('this process runs other code')
     if (twice && (await execution.run(serially([0, 1]))).run.steps.length !== run.steps.length)
       return unknown('a second run sent other statements than the first')
-    if (deviation(run, 1) === undefined) return run.steps.length
+    const runsFor = (second: Run): number =>
+      Math.max(
+        run.steps.length > SHORT.steps ? 0 : SHORT.runs,
+        GUESSED_RUNS + windowsOf(stepsOf(run, 0)).length + windowsOf(stepsOf(second, 1)).length,
+      )
+    if (deviation(run, 1) === undefined) return runsFor(run)
     const { run: reversed } = await execution.run(serially([1, 0]))
     const other = deviation(reversed, 1)
-    if (other === undefined) return run.steps.length
+    if (other === undefined) return runsFor(reversed)
     // The same action has just worked on the same rows, so the cause is in the memory of the process.
     if (digest(meeting.actions[0]) === digest(meeting.actions[1])) return unknown(other)
     return {
@@ -285,9 +302,13 @@ function statusOf({ request }: Action, result: Result): number {
   return request === undefined ? 200 : (result.value as { status: number }).status
 }
 
+function compared({ t, r }: Row): Row {
+  return { t, r: Object.fromEntries(Object.entries(r).filter(([name]) => !UPDATED_AT.test(name))) }
+}
+
 function parsed(body: string): unknown {
   try {
-    return JSON.parse(body)
+    return JSON.parse(body, (name, value) => (UPDATED_AT.test(name) ? undefined : value))
   } catch {
     return body
   }

@@ -178,6 +178,9 @@ function gateTimers(fires: () => boolean): void {
           ...rest,
         ),
       )
+  wrap(promises, 'setInterval', async function* gated(set, _, args) {
+    for await (const value of set(...args)) yield fires() ? value : forever()
+  })
   wrap(promises, 'setTimeout', (set, _, args) =>
     set(...args).then((value: unknown) => (fires() ? value : forever())),
   )
