@@ -45,7 +45,7 @@ interface Job {
 
 const UNTRIED: Result = {
   kind: 'untried',
-  reason: 'the time was over; run the command again, or raise --seconds',
+  reason: 'the time expired; run the command again, or raise --seconds',
 }
 /** The part of the budget that is kept for remedies once a race is confirmed. */
 const REMEDY_SHARE = 0.2

@@ -36,7 +36,7 @@ export interface DatabaseRules {
 /** An open connection would keep a test from dropping or copying its database. */
 const IDLE_MS = 200
 const READ_ATTEMPTS = 4
-/** A lock was not free, or the application dropped a table meanwhile. */
+/** A lock was not free, or the application dropped a table during the read. */
 const PASSING = ['55P03', '40P01', '42P01', 'XX000']
 /** The database or its server does not exist, or not yet. */
 const ABSENT = ['3D000', 'ECONNREFUSED', '57P03', 'ENOENT']

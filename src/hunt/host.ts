@@ -18,7 +18,7 @@ export interface HostOptions {
   readonly signal: AbortSignal
 }
 
-/** A search runs its serial orders even if its time is over. */
+/** A search runs its serial orders even if its time has expired. */
 const OVERTIME_MS = 60_000
 const PAUSE_MS = 10_000
 

@@ -122,11 +122,11 @@ function suspicion(a: Profile, b: Profile): Suspicion {
   const isNear = a.call.script === b.call.script
   const hasOperation = a.call.operation !== undefined || b.call.operation !== undefined
   if ((hasOperation && !isNear) || (isSerializable(a) && isSerializable(b))) return { score: 0, table: '' }
-  const [worse, better] = [exposure(a, b), exposure(b, a)].sort(byScore) as [Suspicion, Suspicion]
+  const [high, low] = [exposure(a, b), exposure(b, a)].sort(byScore) as [Suspicion, Suspicion]
   const isSameRoute = a.call.name === b.call.name
   const isDoubtful = [a, b].some(({ call }) => call.obstacles.size > 0 || call.status >= 400)
   const factor = (isSameRoute ? 2 : 1) * (isNear ? 1 : 0.5) * (isDoubtful ? 0.2 : 1)
-  return { score: (worse.score + better.score / 2) * factor, table: worse.table }
+  return { score: (high.score + low.score / 2) * factor, table: high.table }
 }
 
 /** Rates the best place at which `other` can come between two statements of `own`. */

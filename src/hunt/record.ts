@@ -1,4 +1,4 @@
-/** Records one ordinary run. Calls take turns, in all processes together, so that each has a state of its own. */
+/** Records one ordinary run. Calls take turns, in all processes together, so that each has its own state. */
 import { messageOf } from '../core/thrown.ts'
 import type { Statement } from '../race/interruptions.ts'
 import { launch, type Project, within } from './launch.ts'

@@ -1,4 +1,4 @@
-/** Reads and writes all rows and sequences of a database. Values travel as PostgreSQL's own text, which is exact for every type. */
+/** Reads and writes all rows and sequences of a database. Values travel as PostgreSQL's own text, which is exact forevery type. */
 import { HoldfastError } from '../core/index.ts'
 import type { RawClient } from '../race/intercept-pg.ts'
 

@@ -13,7 +13,7 @@ import { freshPool } from '../support/postgres.ts'
 const root = fileURLToPath(new URL('../..', import.meta.url))
 const BANK = `create table account as select 100 as balance; create table poll as select 0 as count`
 
-/** A user's project with a database of its own. */
+/** A user's project with its own database. */
 async function project(sources = 'test/hunt/fixtures') {
   const { pool, url, drop } = await freshPool()
   const folder = tempFolder('hunt')

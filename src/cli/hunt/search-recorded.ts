@@ -38,7 +38,7 @@ export async function searchRecorded(
       if (verdict.kind !== 'searched') throw new HoldfastError('HUNT_FAILED', { reason: verdict.reason })
       if (!verdict.isComplete && verdict.report.finding === undefined)
         throw new HoldfastError('HUNT_FAILED', {
-          reason: 'the time was over before the likely schedules had run: raise --seconds',
+          reason: 'the time expired before the likely schedules had run: raise --seconds',
         })
       return { report: verdict.report, databases: project.databases.names }
     },

@@ -21,7 +21,7 @@ if (text !== undefined && isMainThread) {
     handlers,
     channel: new Channel(socket, handlers),
     folders: [process.cwd(), dirname(main)],
-    // Jest decides anew in each run whether it uses workers.
+    // Jest decides again in each run whether it uses workers.
     script: () => (process.env.JEST_WORKER_ID ? 'jest' : relative(settings.root, testFile() ?? main)),
     isTest: () => (testFile() ?? process.env.NODE_TEST_CONTEXT ?? process.env.JEST_WORKER_ID) !== undefined,
   }
@@ -31,7 +31,7 @@ if (text !== undefined && isMainThread) {
   else (await import('./second-run.ts')).awaitEntry(agent, settings.entry)
 }
 
-/** A test may start its server with an environment of its own. */
+/** A test may start its server with its own environment. */
 function passOn(settings: string): void {
   const option = `--import=${import.meta.url}`
   wrap(ChildProcess.prototype, 'spawn', (spawn, _, [options]) => {

@@ -2,7 +2,7 @@
  * The agent in a second run of the command.
  *
  * *Running*: the command runs as usual, except that requests and operations cannot reach outside services.
- * *Hosting*: this process has reached the entry. Its requests and operations wait for ever and its timers do not fire, so tests
+ * *Hosting*: this process has reached the entry. Its requests and operations wait forever and its timers do not fire, so tests
  * neither continue nor time out, and pollers stop. Only the search runs.
  * *Paused*: another process hosts. Timers do not fire, and the connections to PostgreSQL are closed.
  * The command ends the last two states by killing the process.

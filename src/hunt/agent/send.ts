@@ -11,7 +11,7 @@ export interface Answer {
 
 export type Send = (request: HttpRequest) => Promise<Answer>
 
-/** Reaches the handlers of a server through a port of its own. The server may use TLS, or a test may have closed it. */
+/** Reaches the handlers of a server through a separate port. The server may use TLS, or a test may have closed it. */
 export async function senderFor(server: Server): Promise<Send> {
   const front = http.createServer((request, response) => server.emit('request', request, response))
   await once(front.listen(0, '127.0.0.1'), 'listening')
