@@ -86,6 +86,7 @@ const TIMING_FILES = {
   'src/store/deadline.ts': 'limits one transaction',
   'src/store/sqlite/sqlite-join.ts': 'waits for the end of one transaction',
   'src/store/listener.ts': 'reopens the connection for notifications',
+  'src/store/postgres/postgres-urgent.ts': 'retries one connection, for which statements wait',
   'src/version/merge.ts': 'retries one update',
   'src/lock/take.ts': 'retries one acquire',
   'src/lock/withdraw.ts': 'retries one withdrawal',
