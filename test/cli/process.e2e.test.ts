@@ -69,7 +69,10 @@ describe('where no driver is installed', () => {
     mkdirSync(installed, { recursive: true })
     cpSync(join(root, 'dist'), join(installed, 'dist'), { recursive: true })
     cpSync(join(root, 'package.json'), join(installed, 'package.json'))
-    cpSync(join(root, 'node_modules/valibot'), join(cwd, 'node_modules/valibot'), { recursive: true })
+    for (const dependency of ['croner', 'valibot'])
+      cpSync(join(root, 'node_modules', dependency), join(cwd, 'node_modules', dependency), {
+        recursive: true,
+      })
   })
 
   it('names the package for PostgreSQL', async () => {
