@@ -179,7 +179,7 @@ const store = {
     message: () =>
       'an earlier statement failed, so the database rolled the transaction back; use tx.transaction() around a statement that may fail',
     cause:
-      'A statement or a versioned update had failed and its error was caught, or a nested transaction could not be rolled back by itself.',
+      'The application caught the error of a statement or a versioned update, or the rollback of a nested transaction failed.',
     remedy: 'Put a statement that may fail into `tx.transaction()`.',
   },
   SCHEMA_REVISION: {

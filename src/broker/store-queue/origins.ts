@@ -4,7 +4,7 @@
  * A relay reads message 2 of a key after message 1 was stored and deleted. Then a lagging standby takes over: it has message 1
  * in the outbox again, and may not have message 2 at all. Appending the batch there would break the order or invent a message.
  *
- * The queue cannot know whether the two stores are one database. It therefore reads the run of its own server, and then asks
+ * The queue cannot know whether the two stores are one database. It therefore reads the run of the queue's server, and then asks
  * whether the relay's server is still in the run that returned the batch. The answer holds until one of the two runs ends.
  */
 import { HoldfastError } from '../../core/errors.ts'
