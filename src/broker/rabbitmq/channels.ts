@@ -28,7 +28,7 @@ export class RabbitChannels {
     }
     const onConnection = (): void => connection.up()
     const onBlocked = (reason: string): void =>
-      log.warn('RabbitMQ accepts no messages for now', { address: address(), reason })
+      log.warn('RabbitMQ has blocked publishing', { address: address(), reason })
     driver.on('error', onError)
     driver.on('connection', onConnection)
     driver.on('connection.blocked', onBlocked)
