@@ -149,11 +149,11 @@ export function compileSql(statement: Sql, spelling: Spelling): CompiledSql {
     checkArguments('compileSql', hasMethods('spelling', spelling, 'a dialect', 'quoteName', 'placeholder'))
   const { template } = statement
   if (template === undefined) return compileParts(statement.parts, spelling)
-  const { strings, holes } = template
+  const { holes } = template
   const fragments = holes.filter(isSql)
   if (!fragments.every((fragment) => fragment.constant)) return compileParts(statement.parts, spelling)
   return {
-    text: textIn(spelling, strings, fragments, () => compileParts(statement.parts, spelling).text),
+    text: textIn(spelling, template, () => compileParts(statement.parts, spelling).text),
     values: fragments.length === 0 ? (holes as readonly SqlValue[]) : holes.filter(isValue),
   }
 }
@@ -179,15 +179,11 @@ export interface Spelling {
  * The text of a template whose fragments hold no values: it is the same each time its line runs with the same fragments.
  * The first one is most often the name of a table, of which each store keeps one, so it finds the store's own text.
  */
-function textIn(
-  spelling: Spelling,
-  strings: TemplateStringsArray,
-  fragments: readonly Sql[],
-  compose: () => string,
-): string {
+function textIn(spelling: Spelling, { strings, holes }: Template, compose: () => string): string {
   const byLine = entryOf(spelled, spelling, newMap<TemplateStringsArray, WeakMap<object, Spelled>>)
   const byFragment = entryOf(byLine, strings, newMap<object, Spelled>)
-  const first = fragments[0] ?? strings
+  const fragments = holes.map((hole) => (isSql(hole) ? hole : undefined))
+  const first = holes.find(isSql) ?? strings
   const known = byFragment.get(first)
   if (known?.fragments.every((fragment, i) => fragment === fragments[i])) return known.text
   const text = compose()
@@ -196,7 +192,8 @@ function textIn(
 }
 
 interface Spelled {
-  readonly fragments: readonly Sql[]
+  /** One entry per hole: the fragment, or undefined for a value. */
+  readonly fragments: readonly (Sql | undefined)[]
   readonly text: string
 }
 

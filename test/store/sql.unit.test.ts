@@ -50,3 +50,14 @@ describe('the text of one line', () => {
     expect(compileSql(sql`${jobs}`, dollars)).toEqual({ text: '"a_jobs"', values: [] })
   })
 })
+
+it('compiles a line again if a hole changes between a value and a fragment', () => {
+  const now = sql.raw('now()')
+  const text = (from: number | Sql, to: number | Sql) =>
+    compileSql(sql`insert into ${jobs} values (${from}, ${to})`, dollars).text
+  expect([text(1, 2), text(now, 2), text(1, now)]).toEqual([
+    'insert into "a_jobs" values ($1, $2)',
+    'insert into "a_jobs" values (now(), $1)',
+    'insert into "a_jobs" values ($1, now())',
+  ])
+})
