@@ -86,5 +86,15 @@ function isVersion(version: unknown): Check {
 function tagOf(version: Version): string {
   return typeof version === 'bigint'
     ? version.toString()
-    : encodeURIComponent(version).replace(/-(?=[a-z]*$)/i, '%2D')
+    : encodeURIComponent(inUtc(version)).replace(/-(?=[a-z]*$)/i, '%2D')
+}
+
+/** PostgreSQL prints a `timestamptz` in the session's time zone, which can differ between two servers of one service. */
+function inUtc(version: string): string {
+  const match = /^(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d)(\.\d+)?([+-]\d\d)(:\d\d)?$/.exec(version)
+  if (match === null) return version
+  const [, day, time, fraction = '', hours, minutes = ':00'] = match
+  const instant = new Date(`${day}T${time}${hours}${minutes}`)
+  if (Number.isNaN(instant.getTime())) return version
+  return `${instant.toISOString().slice(0, 19).replace('T', ' ')}${fraction}+00`
 }

@@ -89,3 +89,11 @@ describe('entity tags', () => {
     expect(fulfilsIfMatch(parseIfMatch(undefined), undefined)).toBe(true)
   })
 })
+
+it.each(['2026-01-01 05:00:00.123456+05:30', '2025-12-31 15:30:00.123456-08'])(
+  'returns the same tag for the instant %s in every time zone',
+  (version) => {
+    expect(toEtag(version)).toBe(toEtag('2025-12-31 23:30:00.123456+00'))
+    expect(toEtag(version)).not.toBe(toEtag('2025-12-31 23:30:00.123457+00'))
+  },
+)
