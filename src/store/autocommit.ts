@@ -5,20 +5,19 @@ import { optionsOf } from '../core/options.ts'
 import type { Ground } from './open-transaction.ts'
 import { runTransaction } from './run-transaction.ts'
 import type { OwnScope } from './scope.ts'
-import type { Sql } from './sql.ts'
 import type { Store, TransactionOptions } from './store.ts'
 
 /** One statement that is a transaction by itself. What gets no answer has its COMMIT in it, and so may be applied. */
-export async function autocommit<R extends object>(
+export async function autocommit<T>(
   ground: Ground,
-  statement: Sql,
+  run: (tx: OwnScope) => Promise<T>,
   given: NonNullable<Parameters<Store['autocommit']>[1]>,
-): Promise<R[]> {
+): Promise<T> {
   throwIfAborted(optionsOf('autocommit', given).signal)
   let scope: OwnScope | undefined
   const send = (tx: OwnScope) => {
     scope = tx
-    return tx.query<R>(statement)
+    return run(tx)
   }
   try {
     return await runTransaction(ground, send, given, true)

@@ -99,7 +99,9 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
 
     read: (statement, values) => runTransaction(ground, (tx) => tx.query(statement, values), READ_ONLY, true),
 
-    autocommit: (statement, given = DEFAULTS) => autocommit(ground, statement, given),
+    autocommit: (statement, given = DEFAULTS) => autocommit(ground, (tx) => tx.query(statement), given),
+    autocommitExecute: (statement, given = DEFAULTS) =>
+      autocommit(ground, (tx) => tx.execute(statement), given),
 
     async query(statement, values) {
       refuseLoneLock(textOf(statement), engine.dialect.name)

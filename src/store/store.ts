@@ -71,6 +71,9 @@ export interface Store extends AsyncDisposable {
     options?: Pick<TransactionOptions, 'urgent' | 'timeoutMs' | 'signal'>,
   ): Promise<R[]>
 
+  /** Does the same as `autocommit`, but returns the number of changed rows. */
+  autocommitExecute(statement: Sql, options?: Parameters<Store['autocommit']>[1]): Promise<number>
+
   /**
    * One statement in a transaction of its own.
    * @throws UNSUPPORTED when all it does is lock (`select … for update`): the lock would end with the statement

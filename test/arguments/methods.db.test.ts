@@ -103,6 +103,7 @@ const SUBJECTS: readonly Subject[] = [
       tableName: new Not('as table'),
       transaction: [FN, options()],
       read: [TEXT, may([], 'an array')],
+      autocommitExecute: [must(syncTx.store.table('t')), options()],
       autocommit: [must(syncTx.store.table('t')), options()],
       query: [TEXT, may([], 'an array')],
       execute: [TEXT, may([], 'an array')],

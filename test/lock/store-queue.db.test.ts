@@ -31,11 +31,12 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
   }
 
   it('needs one statement to acquire a free lock and one to release it', async () => {
-    using sent = vi.spyOn(store, 'autocommit')
+    using queries = vi.spyOn(store, 'autocommit')
+    using updates = vi.spyOn(store, 'autocommitExecute')
     const mine = request(name)
     await grant(a, mine)
     expect(await a.release(mine)).toBe(true)
-    expect(sent).toHaveBeenCalledTimes(2)
+    for (const spy of [queries, updates]) expect(spy).toHaveBeenCalledTimes(1)
     expect(await storedHolders(store, name)).toEqual([])
   })
 

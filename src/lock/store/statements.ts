@@ -35,10 +35,10 @@ export function askEmptyStatement(store: Store, request: LockRequest): Sql {
     where name = ${request.name} and entries = '[]' returning cast(token as text) as token`
 }
 
-/** Does the same as `removeStatement` if the holder has the only entry. Otherwise returns no row. */
+/** Does the same as `removeStatement` if the holder has the only entry. Otherwise changes no row. */
 export function removeOnlyStatement(store: Store, name: string, holder: string): Sql {
   return sql`update ${store.table('lock')} set entries = '[]'
-    where name = ${name} and entries -> 0 ->> 'holder' = ${holder} and entries -> 1 is null returning 1 as removed`
+    where name = ${name} and entries -> 0 ->> 'holder' = ${holder} and entries -> 1 is null`
 }
 
 /**

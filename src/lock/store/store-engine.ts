@@ -131,8 +131,10 @@ class StoreEngine implements LockEngine {
   async release(request: Pick<LockRequest, 'name' | 'holder'>): Promise<boolean> {
     const { name, holder } = request
     if (!this.#contended.delete(request)) {
-      const removed = await this.#write(removeOnlyStatement(this.#store, name, holder))
-      if (removed.length === 1) return true
+      const removed = await this.#store
+        .autocommitExecute(removeOnlyStatement(this.#store, name, holder), URGENT)
+        .catch(this.#explain)
+      if (removed === 1) return true
     }
     return this.#remove(name, [holder])
   }
