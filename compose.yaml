@@ -1,7 +1,7 @@
 # What the tests and benchmarks can use, for those who have Docker: `docker compose up`, then set the variables that
 # `npm run services -- --docker` prints. Without Docker, `npm run services` starts what is installed.
 # PostgreSQL is of the version that the tests run on. The other images are newer than Debian's packages, and the tests of those
-# servers run on the packages.
+# servers run on the packages. Kafka is for the benchmarks and the demo: its tests start their own clusters.
 services:
   postgres:
     image: postgres:18
@@ -28,3 +28,6 @@ services:
   rabbitmq:
     image: rabbitmq:4
     ports: ['127.0.0.1:5672:5672']
+  kafka:
+    image: apache/kafka:4.1.0
+    ports: ['127.0.0.1:9092:9092']

@@ -23,6 +23,7 @@ const OF_COMPOSE = {
   ZOOKEEPER: '127.0.0.1:2181',
   NATS: 'nats://127.0.0.1:4222',
   RABBITMQ: 'amqp://guest:guest@127.0.0.1:5672',
+  KAFKA: 'kafka://127.0.0.1:9092',
 }
 
 const [option, ...more] = process.argv.slice(2)

@@ -10,7 +10,7 @@ it('compose.yaml publishes, on this machine alone, the ports of the addresses th
   const printed = [
     ...read('scripts/services.ts').matchAll(/^ {2}([A-Z]+): '[^']*127\.0\.0\.1:(\d+)[^']*',$/gm),
   ]
-  expect(printed.length).toBe(6)
+  expect(printed.length).toBe(7)
   expect(published.map(([, name, ports]) => [name?.toUpperCase(), ports])).toEqual(
     printed.map(([, name, port]) => [name, `127.0.0.1:${port}:${port}`]),
   )
