@@ -7,10 +7,10 @@ import { publishUntilStored } from '../../src/testing/broker-contract/publish.ts
 import { readAll } from '../../src/testing/broker-contract/read.ts'
 import type { OwnServer } from '../support/servers.ts'
 import { until } from '../support/wait.ts'
-import { describeKafka, open, operate } from './world.ts'
+import { describeKafka, open, operate, whileFrozen } from './world.ts'
 
 await describeKafka('three nodes', { nodes: 3 }, (...nodes) => {
-  it('loses nothing and keeps the order if the leader is killed ten times in a row', {
+  it('loses nothing and keeps the order if the leader is frozen, and then killed ten times in a row', {
     timeout: 900_000,
   }, async () => {
     const warnings: string[] = []
@@ -32,6 +32,11 @@ await describeKafka('three nodes', { nodes: 3 }, (...nodes) => {
       }
     })()
     try {
+      await whileFrozen(await until(() => leaderIfInSync(nodes), { everyMs: 200 }), async () => {
+        const before = sent.length
+        await until(() => sent.length > before + 24, { what: 'the other nodes to store messages' })
+        await reader.untilAll([...sent])
+      })
       for (let kill = 0; kill < 10; kill++) {
         const leader = await until(() => leaderIfInSync(nodes), { everyMs: 200 })
         await leader.kill()

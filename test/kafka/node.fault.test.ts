@@ -1,18 +1,25 @@
 import { execFileSync } from 'node:child_process'
 import { cpSync, renameSync, rmSync } from 'node:fs'
 import { join } from 'node:path'
+import { setTimeout as sleep } from 'node:timers/promises'
 import zlib from 'node:zlib'
 import * as driver from '@platformatic/kafka'
 import { expect, it, vi } from 'vitest'
 import type { Broker, Message } from '../../src/broker/index.ts'
 import { kafka } from '../../src/broker/kafka/index.ts'
-import { message, messages, randomTopic } from '../../src/testing/broker-contract/messages.ts'
+import {
+  byKey,
+  firstsByKey,
+  message,
+  messages,
+  randomTopic,
+} from '../../src/testing/broker-contract/messages.ts'
 import { publishAll, publishUntilStored } from '../../src/testing/broker-contract/publish.ts'
 import { readAll, readPartition } from '../../src/testing/broker-contract/read.ts'
 import { startDemo } from '../demo/start-demo.ts'
 import { findBinary } from '../support/servers.ts'
 import { until } from '../support/wait.ts'
-import { createTopic, describeKafka, hostOf, open, operate } from './world.ts'
+import { createTopic, describeKafka, hostOf, open, operate, setOffset, whileFrozen } from './world.ts'
 
 const { signal } = new AbortController()
 
@@ -43,7 +50,25 @@ async function fill(broker: Broker, topic: string, count: number): Promise<Messa
   return batch
 }
 
-await describeKafka('one node', {}, (node) => {
+/** Appends one record in the framing of snappy-java, which version 1 of the driver cannot read. */
+async function produceJavaSnappy(url: string, topic: string): Promise<void> {
+  const { snappy } = driver.compressionsAlgorithms
+  const { compressSync } = snappy
+  const framed = vi.spyOn(snappy, 'compressSync').mockImplementation((plain) => {
+    const block = compressSync(plain)
+    const head = Buffer.from('82534e4150505900000000010000000100000000', 'hex')
+    head.writeInt32BE(block.length, 16)
+    return Buffer.concat([head, block])
+  })
+  const records = [{ topic: `holdfast.${topic}`, value: Buffer.from('1') }]
+  await operate(url, (c) =>
+    driver.produceV9.api.async(c, -1, 30_000, records, { compression: 'snappy' }),
+  ).finally(() => framed.mockRestore())
+}
+
+const change = () => ({ 'log.cleaner.backoff.ms': 200 })
+
+await describeKafka('one node', { change }, (node) => {
   const { url } = node
   const scene = () => ({ broker: open(url), topic: randomTopic() })
 
@@ -138,7 +163,7 @@ await describeKafka('one node', {}, (node) => {
   it.each(codecs)('reads records that Java has compressed with %s', async (codec) => {
     const { broker, topic } = scene()
     await createTopic(url, topic, { 'compression.type': codec })
-    const batch = await fill(broker, topic, 1_000)
+    const batch = [...(await fill(broker, topic, 1_000)), ...(await fill(broker, topic, 1_000))]
     expect(await drain(broker, topic)).toEqual(batch)
   })
 
@@ -146,6 +171,51 @@ await describeKafka('one node', {}, (node) => {
     const { broker, topic } = scene()
     await createTopic(url, topic, { 'compression.type': 'snappy' })
     await expect(drain(broker, topic)).rejects.toThrow('needs @platformatic/kafka 2.15')
+  })
+
+  it('delivers up to a batch that it cannot decompress, and lets an operator skip that batch', async () => {
+    const { broker, topic } = scene()
+    const before = [...(await fill(broker, topic, 2)), ...(await fill(broker, topic, 2))]
+    await produceJavaSnappy(url, topic)
+    const after = await fill(broker, topic, 2)
+    const received: Message[] = []
+    const { done } = await broker.subscribe({ topic, group: 'g', partition: 0, prefetch: 50 }, (delivery) => {
+      received.push(delivery.message)
+      void sleep(200).then(delivery.ack) // a slow handler
+    })
+    await expect(done).rejects.toThrow(`offset 4 of holdfast.${topic}:0`)
+    expect(received).toEqual(before)
+    await until(async () => (await broker.backlog({ topic, group: 'g' })) === 3)
+    await setOffset(url, topic, 5n)
+    await (await readPartition(broker, topic, 'g', 0, { settle: false })).close()
+    expect(await drain(broker, topic)).toEqual(after)
+  })
+
+  it('starts at the end behind a batch that it cannot decompress', async () => {
+    const { broker, topic } = scene()
+    await fill(broker, topic, 1)
+    await produceJavaSnappy(url, topic)
+    expect(await drain(broker, topic, 'latest')).toEqual([])
+    await operate(url, (c) => driver.deleteGroupsV2.api.async(c, ['holdfast.g']))
+    expect(await drain(open(url), topic, 'latest')).toEqual([])
+  })
+
+  it('reads across the gaps that compaction leaves', async () => {
+    const { broker, topic } = scene()
+    const eager = { 'segment.ms': '1', 'min.cleanable.dirty.ratio': '0' }
+    await createTopic(url, topic, { 'cleanup.policy': 'compact', ...eager })
+    await drain(broker, topic)
+    const batch = ['a', 'b', 'a', 'marker', 'c', 'c'].map((key) => message(topic, key))
+    await publishAll(broker, batch)
+    await until(
+      async () => {
+        await setOffset(url, topic, 1n)
+        return (await drain(broker, topic)).length === 3
+      },
+      { everyMs: 200, what: 'the compaction' },
+    )
+    await setOffset(url, topic, 2n)
+    expect(await drain(broker, topic)).toEqual([batch[1], batch[2], batch[5]])
   })
 
   it('skips aborted transactions and their markers', async () => {
@@ -183,6 +253,7 @@ await describeKafka('one node', {}, (node) => {
     const batch = await fill(broker, topic, 10)
     const cut = [{ name: `holdfast.${topic}`, partitions: [{ partitionIndex: 0, offset: 5n }] }]
     await operate(url, (c) => driver.deleteRecordsV2.api.async(c, cut, 30_000))
+    expect(await broker.backlog({ topic, group: 'g' })).toBe(6)
     expect(await drain(broker, topic)).toEqual(batch.slice(4))
     expect(log.error).toHaveBeenCalledOnce()
   })
@@ -191,15 +262,83 @@ await describeKafka('one node', {}, (node) => {
     const { broker, topic } = scene()
     const batch = await fill(broker, topic, 10)
     await drain(broker, topic)
-    const partitions = [
-      { partitionIndex: 0, committedOffset: 7n, committedLeaderEpoch: -1, committedMetadata: '' },
-    ]
-    await operate(url, (c) =>
-      driver.offsetCommitV8.api.async(c, 'holdfast.g', -1, '', null, [
-        { name: `holdfast.${topic}`, partitions },
-      ]),
-    )
+    await setOffset(url, topic, 7n)
     expect(await drain(broker, topic)).toEqual(batch.slice(7))
+  })
+
+  it.each([1n, 100n])('skips nothing if an offset was set %s beyond the end', async (beyond) => {
+    const { broker, topic } = scene()
+    await drain(broker, topic)
+    await setOffset(url, topic, 1n + beyond)
+    const reader = await readAll(broker, topic, 'g')
+    await reader.untilAll(await fill(broker, topic, 3))
+  })
+
+  it('reports deleted messages even if the reply to its commit is lost', async () => {
+    const topic = randomTopic()
+    await drain(open(url), topic)
+    await fill(open(url), topic, 10)
+    const cut = [{ name: `holdfast.${topic}`, partitions: [{ partitionIndex: 0, offset: 5n }] }]
+    await operate(url, (c) => driver.deleteRecordsV2.api.async(c, cut, 30_000))
+    const commit = vi.fn(driver.offsetCommitV8.api.async).mockImplementationOnce(async (...args) => {
+      await driver.offsetCommitV8.api.async(...args)
+      throw new Error('the reply was lost')
+    })
+    const log = { debug() {}, info() {}, warn() {}, error: vi.fn() }
+    await using broker = kafka(
+      { ...driver, offsetCommitV8: { api: { async: commit } } },
+      { bootstrapBrokers: [hostOf(url)], partitions: 1, log },
+    )
+    await drain(broker, topic)
+    expect(log.error).toHaveBeenCalledOnce()
+  })
+
+  it('skips nothing if a replaced subscriber commits an offset of a deleted topic', async () => {
+    const { broker, topic } = scene()
+    await fill(broker, topic, 6)
+    const zombie = await readPartition(open(url), topic, 'g', 0, { settle: false, prefetch: 3 })
+    await zombie.until(3)
+    await operate(url, (c) => driver.deleteTopicsV6.api.async(c, [{ name: `holdfast.${topic}` }], 30_000))
+    await until(() => createTopic(url, topic, {}).then(() => true))
+    const batch = await fill(broker, topic, 6)
+    for (const delivery of zombie.deliveries) delivery.ack()
+    await zombie.close()
+    expect(await drain(broker, topic)).toEqual(batch)
+  })
+
+  it('stores other topics if the cluster has too few nodes for a new one', async () => {
+    const topic = randomTopic()
+    await fill(open(url), topic, 1)
+    const broker = open(url, { replicas: 3, publishTimeoutMs: 7_000 })
+    const results = await broker.publish([message(randomTopic(), 'a'), message(topic, 'b')], { signal })
+    expect(results).toMatchObject([
+      { kind: 'unknown', error: { message: expect.stringContaining('replication factor') } },
+      { kind: 'stored' },
+    ])
+  })
+
+  it('closes all sockets to a frozen node, and keeps the order when the node continues', async () => {
+    const connections: driver.Connection[] = []
+    class Connection extends driver.Connection {
+      constructor(clientId: string, options: object) {
+        super(clientId, options)
+        connections.push(this)
+      }
+    }
+    const limits = { partitions: 1, requestTimeoutMs: 2_000, publishTimeoutMs: 3_000 }
+    const [broker, topic] = [open(url, limits), randomTopic()]
+    await using closing = kafka({ ...driver, Connection }, { bootstrapBrokers: [hostOf(url)], ...limits })
+    const first = await fill(broker, topic, 3)
+    await readAll(closing, topic, 'other')
+    const late = messages(topic, 3, 1)
+    await whileFrozen(node, async () => {
+      expect((await broker.publish(late, { signal }))[0]?.kind).toBe('unknown')
+      await closing.close()
+      expect(connections.filter(({ socket }) => socket?.destroyed === false)).toEqual([])
+    })
+    const again = [...late, ...messages(topic, 3, 1)]
+    await publishUntilStored(broker, again)
+    expect(firstsByKey(await drain(open(url), topic))).toEqual(byKey([...first, ...again]))
   })
 
   it.each(['offsets', 'topic'])('does not start at the end again after the loss of its %s', async (lost) => {
@@ -240,6 +379,7 @@ await describeKafka('one node', {}, (node) => {
     await node.start()
     for (const [topic, count] of Object.entries(refills)) {
       const batch = await fill(broker, topic, count)
+      expect(await broker.backlog({ topic, group: 'g' }), topic).toBe(3 + count)
       expect((await drain(broker, topic)).slice(3), topic).toEqual(batch)
       if (topic === 'running') await running.untilAll(batch)
     }

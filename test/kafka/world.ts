@@ -1,3 +1,5 @@
+import { readFileSync } from 'node:fs'
+import { join } from 'node:path'
 import * as driver from '@platformatic/kafka'
 import { afterAll, describe, onTestFinished } from 'vitest'
 import { type KafkaBroker, type KafkaOptions, kafka } from '../../src/broker/kafka/index.ts'
@@ -55,4 +57,22 @@ export async function createTopic(
     { name: `holdfast.${topic}`, numPartitions: 1, replicationFactor: 1, assignments: [], configs },
   ]
   await operate(url, (c) => driver.createTopicsV7.api.async(c, topics, 30_000, false))
+}
+
+/** Sets the offset of group `g`, as `kafka-consumer-groups.sh --reset-offsets` does. */
+export async function setOffset(url: string, topic: string, committedOffset: bigint): Promise<void> {
+  const partitions = [{ partitionIndex: 0, committedOffset, committedLeaderEpoch: -1, committedMetadata: '' }]
+  const topics = [{ name: `holdfast.${topic}`, partitions }]
+  await operate(url, (c) => driver.offsetCommitV8.api.async(c, 'holdfast.g', -1, '', null, topics))
+}
+
+/** A frozen node accepts connections and never replies. */
+export async function whileFrozen(node: OwnServer, act: () => Promise<unknown>): Promise<void> {
+  const pid = Number(readFileSync(join(node.folder, 'group'), 'utf8'))
+  process.kill(pid, 'SIGSTOP')
+  try {
+    await act()
+  } finally {
+    process.kill(pid, 'SIGCONT')
+  }
 }

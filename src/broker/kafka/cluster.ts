@@ -10,6 +10,12 @@ import { textOf, Wire, type WireOptions } from './wire.ts'
 const RETRY_MS = 8_000
 const PAUSE_MIN_MS = 20
 const PAUSE_MAX_MS = 500
+/** These errors last until an operator acts. Retries would only delay the other topics of a batch. */
+const LASTING = [
+  'GROUP_AUTHORIZATION_FAILED',
+  'TOPIC_AUTHORIZATION_FAILED',
+  'INVALID_REPLICATION_FACTOR',
+] as const
 
 /** The nodes of a cluster, and the connections that publishers and subscriptions share. */
 export class Cluster {
@@ -92,11 +98,7 @@ export class Cluster {
       } catch (error) {
         signal?.throwIfAborted()
         if (isHoldfastError(error)) throw error
-        if (
-          clock.monotonic() > endMs ||
-          hasCode(error, 'GROUP_AUTHORIZATION_FAILED', 'TOPIC_AUTHORIZATION_FAILED')
-        )
-          throw this.unavailable(error)
+        if (clock.monotonic() > endMs || hasCode(error, ...LASTING)) throw this.unavailable(error)
       }
       await this.backOff(failures, signal)
     }

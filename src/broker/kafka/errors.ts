@@ -10,6 +10,7 @@ export const CODES = {
   GROUP_AUTHORIZATION_FAILED: 30,
   INVALID_TIMESTAMP: 32,
   TOPIC_ALREADY_EXISTS: 36,
+  INVALID_REPLICATION_FACTOR: 38,
   POLICY_VIOLATION: 44,
   OUT_OF_ORDER_SEQUENCE_NUMBER: 45,
   INVALID_PRODUCER_EPOCH: 47,
@@ -39,6 +40,12 @@ export function replyIn<Reply>(error: unknown): Reply | undefined {
   return (error as ReplyError).response as Reply | undefined
 }
 
+/** Returns true if the server replied with a record batch that the driver cannot decompress. */
+export function isUnreadable(error: unknown): boolean {
+  const { name, code } = (error ?? {}) as { name?: string; code?: string }
+  return name === 'RuntimeError' || code === 'PLT_KFK_UNSUPPORTED_COMPRESSION'
+}
+
 /** Joins the messages of an error and its causes, because only the innermost one names a certificate or a password. */
 export function explain(error: unknown): string {
   if (!(error instanceof Error)) return String(error)
@@ -47,5 +54,5 @@ export function explain(error: unknown): string {
     return "cannot decompress a record batch; Java's snappy format needs @platformatic/kafka 2.15 or later"
   if (error instanceof AggregateError) return error.errors.map(explain).join(' ')
   const message = (error as { serverErrorMessage?: string }).serverErrorMessage || error.message
-  return error.cause === undefined ? message : `${message} ${explain(error.cause)}`
+  return error.cause === undefined ? message : `${message.replace(/\.$/, '')}: ${explain(error.cause)}`
 }

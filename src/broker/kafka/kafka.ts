@@ -193,8 +193,9 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
     if (progress === undefined) return 0
     topics.forget(place.topic)
     const leader = await topics.leader(place.topic, place.partition)
-    const end = await new Reader(leader, cluster.wire('metadata', leader.address)).offset('end')
-    return Math.max(0, Number(end - progress.offset))
+    const reader = new Reader(leader, cluster.wire('metadata', leader.address))
+    const next = (await reader.verify(progress)) ?? (await reader.start())
+    return Math.max(0, Number((await reader.offset('end')) - next.offset))
   }
 
   function placeOf({ topic, group, partition }: Pick<SubscribeOptions, keyof Place>): Place {

@@ -15,9 +15,9 @@ import type { SubscribeOptions } from '../broker.ts'
 import type { Link, LinkEvents } from '../subscription.ts'
 import type { Cluster } from './cluster.ts'
 import { fromKafka } from './envelope.ts'
-import { hasCode } from './errors.ts'
+import { hasCode, isUnreadable } from './errors.ts'
 import { commitProgress, type Place, type Progress, readProgress } from './offsets.ts'
-import { LOG_START, type Position, Reader } from './reader.ts'
+import { LOG_START, type Position, Reader, type Step } from './reader.ts'
 import type { Starts } from './starts.ts'
 import type { Leader, Topics } from './topics.ts'
 import { Wire } from './wire.ts'
@@ -89,8 +89,9 @@ export class KafkaLink implements Link {
     const isIntact = verified !== undefined || stored?.offset === this.#next.offset
     this.#deliveredBefore = isIntact ? (committed?.delivered ?? 0n) : 0n
     signal.throwIfAborted()
-    await commitProgress(cluster, place, this.#progress())
+    // Report first, because the commit overwrites the old position even if its reply is lost.
     if (stored !== undefined && !isIntact) this.#reportMove(stored)
+    await commitProgress(cluster, place, this.#progress())
     return reader
   }
 
@@ -118,7 +119,7 @@ export class KafkaLink implements Link {
     const { topic, prefetch } = this.#options
     const { signal } = events
     while (!signal.aborted) {
-      for (const step of await reader.read(this.#next.offset, FETCH_WAIT_MS)) {
+      for (const step of await this.#read(reader, signal)) {
         while (this.#unacknowledged.size >= prefetch) await orAbort(this.#acknowledgment(), signal)
         if (signal.aborted || events.isPaused()) return
         const before = this.#next
@@ -136,6 +137,19 @@ export class KafkaLink implements Link {
           },
         )
       }
+    }
+  }
+
+  async #read(reader: Reader, signal: AbortSignal): Promise<Iterable<Step>> {
+    const { offset } = this.#next
+    try {
+      return await reader.read(offset, FETCH_WAIT_MS)
+    } catch (cause) {
+      if (!isUnreadable(cause)) throw cause
+      // Each link fails here. If it ended immediately, the earlier messages would never be acknowledged.
+      while (this.#unacknowledged.size > 0) await orAbort(this.#acknowledgment(), signal)
+      const { topic, partition } = this.#parts.place
+      throw new Error(`offset ${offset} of ${topic}:${partition} is unreadable`, { cause })
     }
   }
 

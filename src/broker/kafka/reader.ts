@@ -3,18 +3,21 @@
  *
  * An offset alone is not a position. A log can lose its end and grow again, and the offset then belongs to another record.
  * So a position also has an anchor: offset, leader epoch and checksum of the record batch before it. Leader epochs alone
- * (KIP-320) are not enough, because they recur after a restore.
+ * (KIP-320) are not enough, because they recur after a restore. If the driver cannot decompress that batch, the anchor is
+ * only the topic's id.
  *
  * A reader has one connection, and each fetch names the topic's id and the leader's epoch. A restart, a new leader and a
  * recreated topic all make the fetch fail. So a position that a reader has verified stays valid as long as the reader works.
  */
-import { hasCode } from './errors.ts'
+import { hasCode, isUnreadable } from './errors.ts'
 import type { Fetched, RecordBatch, StoredRecord } from './kafka-client.ts'
 import type { Leader } from './topics.ts'
 import type { Wire } from './wire.ts'
 
 /** The server returns at least one record batch, whatever its size. */
 const FETCH_BYTES_MAX = 1024 * 1024
+const ONE_BATCH = 1
+const READ_UNCOMMITTED = 0
 const READ_COMMITTED = 1
 const IS_TRANSACTIONAL = 1 << 4
 const IS_CONTROL = 1 << 5
@@ -40,18 +43,19 @@ export interface Step {
 export class Reader {
   readonly leader: Leader
   readonly #wire: Wire
+  #bytesMax = FETCH_BYTES_MAX
 
   constructor(leader: Leader, wire: Wire) {
     this.leader = leader
     this.#wire = wire
   }
 
-  async offset(of: 'start' | 'end'): Promise<bigint> {
+  async offset(of: 'start' | 'end', isolation = READ_COMMITTED): Promise<bigint> {
     const { topic, partition, epoch } = this.leader
     const partitions = [
       { partitionIndex: partition, currentLeaderEpoch: epoch, timestamp: of === 'start' ? -2n : -1n },
     ]
-    const reply = await this.#wire.request('listOffsetsV7', -1, READ_COMMITTED, [{ name: topic, partitions }])
+    const reply = await this.#wire.request('listOffsetsV7', -1, isolation, [{ name: topic, partitions }])
     return reply.topics[0].partitions[0].offset
   }
 
@@ -66,23 +70,35 @@ export class Reader {
   /** Returns the position with its anchor, or undefined if the log does not contain the anchor. */
   async verify({ offset, anchor }: Position): Promise<Position | undefined> {
     if (offset === 0n || anchor === LOG_START) return undefined
+    const { topicId } = this.leader
+    const acceptsAnyBatch = anchor === undefined || anchor === topicId
     try {
-      const batch = (await this.#fetch(offset - 1n, 0, 1)).records?.[0]
+      const batch = (await this.#fetch(offset - 1n, 0, ONE_BATCH)).records?.[0]
       if (batch === undefined) {
         // A new leader whose high watermark is behind refuses to name the end (KIP-207), so a short log is a loss.
-        if (anchor !== undefined && (await this.offset('end')) < offset) return undefined
+        // An operator can set an offset beyond an open transaction.
+        const end = await this.offset('end', anchor === undefined ? READ_UNCOMMITTED : READ_COMMITTED)
+        if (end < offset) return undefined
         throw new Error(`offset ${offset - 1n} is not readable yet`)
       }
       const found = anchorOf(batch)
-      return (anchor ?? found) === found ? { offset, anchor: found } : undefined
+      return acceptsAnyBatch || anchor === found ? { offset, anchor: found } : undefined
     } catch (error) {
       if (hasCode(error, 'OFFSET_OUT_OF_RANGE')) return undefined
+      if (acceptsAnyBatch && isUnreadable(error)) return { offset, anchor: topicId }
       throw error
     }
   }
 
   async read(offset: bigint, waitMs: number): Promise<Iterable<Step>> {
-    return stepsOf(await this.#fetch(offset, waitMs, FETCH_BYTES_MAX), offset)
+    try {
+      return stepsOf(await this.#fetch(offset, waitMs, this.#bytesMax), offset)
+    } catch (error) {
+      if (!isUnreadable(error) || this.#bytesMax === ONE_BATCH) throw error
+      // The whole reply is lost, including the batches before the unreadable one.
+      this.#bytesMax = ONE_BATCH
+      return this.read(offset, waitMs)
+    }
   }
 
   async #fetch(fetchOffset: bigint, waitMs: number, bytesMax: number): Promise<Fetched> {

@@ -1,6 +1,6 @@
 import type { Clock } from '../../core/clock.ts'
 import { within } from '../../core/timer.ts'
-import { replyIn } from './errors.ts'
+import { isUnreadable, replyIn } from './errors.ts'
 import type { Address, KafkaConnectionLike, KafkaDriverLike, Replies } from './kafka-client.ts'
 
 export interface WireOptions {
@@ -41,7 +41,7 @@ export class Wire {
     try {
       return (await within(clock, requestTimeoutMs, this.#send(name, args), late)) as Replies[Name]
     } catch (error) {
-      if (replyIn(error) === undefined) this.close()
+      if (replyIn(error) === undefined && !isUnreadable(error)) this.close()
       throw error
     }
   }
