@@ -18,6 +18,7 @@ import {
   type TableState,
   writeState,
 } from './state.ts'
+import { WriteGuard } from './write-guard.ts'
 
 type Client = RawClient & EventEmitter & Address
 type ClientClass = new (options: object) => Client
@@ -96,8 +97,8 @@ export class Databases {
     database.wasEmpty = filled.length === 0 || memory.rowsLeft(name) === rowsDigest(state)
     if (!isNamed && !database.wasEmpty) throw refusal(name, filled)
     await database.checkRights()
-    if (this.#saves || database.isTemporary) await database.save()
     this.#known.set(name, database)
+    if (this.#saves || database.isTemporary) await database.save()
   }
 
   async read(name: string): Promise<State | undefined> {
@@ -123,6 +124,17 @@ export class Databases {
     }
   }
 
+  /** Refuses the writes of other clients, also to the tables that the start of the command has created. */
+  async guard(): Promise<void> {
+    for (const database of this.#known.values()) {
+      try {
+        if (!database.isTemporary) await database.guard.start()
+      } catch (error) {
+        if (!hasCode(error, ABSENT)) throw error
+      }
+    }
+  }
+
   /** The start of the command may have run new migrations. Saves the tables that these added or altered, as they are now. */
   async saveMigrated(): Promise<void> {
     for (const database of this.#known.values()) await database.saveMigrated()
@@ -141,6 +153,7 @@ export class Databases {
           `could not restore the database ${name} (${messageOf(error)}): its rows are in ${database.backup}`,
         )
       }
+      if (isLast || database.wasEmpty) await database.guard.stop()
       await database.close()
     }
     if (problems.length > 0) throw failure(problems.join('; '))
@@ -161,6 +174,7 @@ const OBJECTS = `
 
 class Database {
   readonly backup: string
+  readonly guard: WriteGuard
   readonly isTemporary: boolean
   /** True if all rows come from recorded runs. */
   wasEmpty = false
@@ -173,6 +187,7 @@ class Database {
 
   constructor(create: () => Client, backup: string, isTemporary: boolean) {
     this.#create = create
+    this.guard = new WriteGuard(create)
     this.backup = backup
     this.isTemporary = isTemporary
   }
@@ -201,6 +216,8 @@ class Database {
   }
 
   async save(): Promise<State> {
+    // The start-up may fill a database without the user's rows by any program.
+    if (!this.wasEmpty) await this.guard.start()
     const state = await this.read()
     this.#keep(state, await this.#objects())
     return state

@@ -47,6 +47,7 @@ export async function withHost<T>(
     const others = [...launched.channels].filter((other) => other !== channel)
     await within(PAUSE_MS, Promise.allSettled(others.map((other) => other.call('pause'))))
     await project.databases.saveMigrated()
+    await project.databases.guard()
     const call = async <R>(method: string, value: unknown, seconds = 60): Promise<R | undefined> => {
       if (channel === undefined || problem !== undefined) return undefined
       try {

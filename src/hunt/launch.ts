@@ -8,7 +8,7 @@ import { join } from 'node:path'
 import { HoldfastError } from '../core/index.ts'
 import { Channel, type Handlers } from './channel.ts'
 import type { Databases } from './databases.ts'
-import { type Address, type AgentSettings, type Entry, SETTINGS } from './model.ts'
+import { type Address, type AgentSettings, type Entry, OWN_SESSION, SETTINGS } from './model.ts'
 
 export interface Project {
   readonly command: readonly string[]
@@ -65,6 +65,7 @@ export async function launch(
     env: {
       ...env,
       [SETTINGS]: JSON.stringify(settings),
+      ...(entry !== undefined && { PGOPTIONS: `${env.PGOPTIONS ?? ''} ${OWN_SESSION}` }),
       NODE_OPTIONS: `--import=${agent} ${env.NODE_OPTIONS ?? ''}`,
     },
     stdio: entry === undefined ? ['pipe', 2, 2] : 'pipe',

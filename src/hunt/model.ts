@@ -7,6 +7,9 @@ import type { State } from './state.ts'
 /** The environment variable that holds the `AgentSettings`. */
 export const SETTINGS = 'HOLDFAST_HUNT'
 
+/** The start-up option by which the `WriteGuard` recognizes the sessions of a second run. */
+export const OWN_SESSION = '-c holdfast.hunt=on'
+
 export interface AgentSettings {
   readonly socket: string
   readonly root: string

@@ -23,13 +23,15 @@ export type TableCache = Map<string, { readonly version: string; readonly table:
 const ROWS_MAX = 500_000
 
 /** The lists of applied migrations describe the schema, which is never set back. */
-const CATALOG = `
-  with own as (
+export const OWN_RELATIONS = `
     select c.oid, c.relkind, format('%I.%I', n.nspname, c.relname) as name
     from pg_class c join pg_namespace n on n.oid = c.relnamespace
-    where c.relkind in ('r', 'S') and n.nspname !~ '^(pg_|information_schema)'
+    where c.relkind in ('r', 'p', 'S') and n.nspname !~ '^(pg_|information_schema)'
       and c.relname !~* '^(_*(prisma|drizzle|knex|kysely|mikro_orm|typeorm|schema|pg)?_?migrations?(_lock)?(_id_seq|_index_seq)?|sequelizemeta|flyway_schema_history)$'
-      and not exists (select from pg_depend d where d.classid = 'pg_class'::regclass and d.objid = c.oid and d.deptype = 'e')),
+      and not exists (select from pg_depend d where d.classid = 'pg_class'::regclass and d.objid = c.oid and d.deptype = 'e')`
+
+const CATALOG = `
+  with own as (${OWN_RELATIONS}),
   tables as (
     select name, json_agg(quote_ident(attname) order by attnum) as columns,
       json_agg(format_type(atttypid, atttypmod) order by attnum) as types

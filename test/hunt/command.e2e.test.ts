@@ -220,3 +220,15 @@ it('has no verdict without requests, and refuses a database with rows that is no
   })
   expect(await rows('select * from poll')).toEqual([{ count: 0 }])
 })
+
+it.each(['SIGTERM', 'SIGKILL'] as const)('refuses the writes of other clients until %s', async (signal) => {
+  const { clickThrough, rows } = await project()
+  const { child, output, ended } = await clickThrough((post) => post('/pay'), {}, '--schedules 1000')
+  const write = () => rows('insert into poll values (-1) returning count')
+  await expect.poll(() => output.err).toContain('starting the command again')
+  await expect(write()).rejects.toThrow('holdfast hunt is searching this database')
+  child.kill(signal)
+  await ended
+  await expect.poll(() => rows('select tgname from pg_trigger')).toEqual([])
+  expect(await write()).toEqual([{ count: -1 }])
+})

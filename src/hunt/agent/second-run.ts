@@ -16,7 +16,7 @@ import timers from 'node:timers'
 import promises from 'node:timers/promises'
 import { currentTask } from '../../race/task.ts'
 import { standIn } from '../../race/virtual.ts'
-import { databaseName, type Entry, requestShape, type Search } from '../model.ts'
+import { databaseName, type Entry, OWN_SESSION, requestShape, type Search } from '../model.ts'
 import { hooks, OPERATION } from '../operation.ts'
 import type { State } from '../state.ts'
 import { type Agent, type Any, forever, wrap } from './agent.ts'
@@ -43,6 +43,10 @@ export function awaitEntry(agent: Agent, entry: Entry): void {
   let lastClient: Any
 
   const driver = new Driver(agent, {
+    // The options of a client replace PGOPTIONS.
+    connecting({ connectionParameters }) {
+      connectionParameters.options = `${connectionParameters.options ?? ''} ${OWN_SESSION}`
+    },
     query(client, _, send) {
       if (phase === 'paused') return forever()
       statements += 1

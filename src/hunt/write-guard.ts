@@ -1,0 +1,89 @@
+/**
+ * Refuses the writes of other clients during a search, because the restore would revert them after they were acknowledged.
+ *
+ * Detecting such a write is too late: the explorer restores the rows after each run. Refusing a database with other sessions
+ * would miss short connections and exclude readers. So each table gets a trigger. Its function is temporary, and PostgreSQL drops
+ * both when this session ends, also after kill -9. A trigger that survives has no effect without this session's advisory lock.
+ */
+import type { EventEmitter } from 'node:events'
+import { HoldfastError } from '../core/index.ts'
+import { messageOf } from '../core/thrown.ts'
+import type { RawClient } from '../race/intercept-pg.ts'
+import { OWN_RELATIONS } from './state.ts'
+
+type Client = RawClient & EventEmitter
+
+const LOCK = `hashtextextended('holdfast hunt', 0)`
+/** DROP DATABASE and CREATE DATABASE wait five seconds for other sessions to end. */
+const POLL_MS = 500
+
+const OPEN = `
+  set lock_timeout = 5000; set synchronous_commit = off;
+  select pg_advisory_lock(${LOCK});
+  create function pg_temp.holdfast_hunt() returns trigger language plpgsql as $$ begin
+    if pg_try_advisory_xact_lock_shared(${LOCK}) then return null; end if;
+    raise read_only_sql_transaction using message = 'holdfast hunt is searching this database and would revert this write';
+  end $$`
+
+/** CREATE TRIGGER waits for open writes. One transaction per table cannot deadlock with them. */
+const COVER = `
+  do $$ declare target text; begin
+    for target in select name from (${OWN_RELATIONS}) own where relkind <> 'S' and not exists (
+      select from pg_trigger where tgrelid = own.oid and tgfoid = 'pg_temp.holdfast_hunt()'::regprocedure)
+    loop
+      execute format($t$create trigger holdfast_hunt_%s before insert or update or delete or truncate on %s
+        when (current_setting('holdfast.hunt', true) is distinct from 'on') execute function pg_temp.holdfast_hunt()$t$,
+        pg_backend_pid(), target);
+      commit;
+    end loop;
+  end $$`
+
+const WAITING = String.raw`
+  select from pg_stat_activity
+  where state = 'active' and query ~* '^\s*(drop|create)\s+database' and strpos(query, current_database()) > 0`
+
+export class WriteGuard {
+  readonly #create: () => Client
+  #client: Client | undefined
+  #poll: NodeJS.Timeout | undefined
+
+  constructor(create: () => Client) {
+    this.#create = create
+  }
+
+  /** Guards the tables that exist now. The guard stops if the command drops or copies the database. */
+  async start(): Promise<void> {
+    const isOpen = this.#client !== undefined
+    clearInterval(this.#poll)
+    const client = this.#client ?? (await this.#connect())
+    try {
+      if (!isOpen) await client.query(OPEN)
+      await client.query(COVER)
+    } catch (cause) {
+      await this.stop()
+      const reason = `could not keep other clients from writing during the search (${messageOf(cause)}): end their transactions, and connect as the owner of the tables`
+      throw new HoldfastError('HUNT_FAILED', { reason }, { cause })
+    }
+    this.#poll = setInterval(async () => {
+      const waiting = await client.query(WAITING).catch(() => undefined)
+      if (waiting?.rows.length) await this.stop()
+    }, POLL_MS).unref()
+  }
+
+  async stop(): Promise<void> {
+    const client = this.#client
+    this.#client = undefined
+    clearInterval(this.#poll)
+    // The end of the session does the same, but only after `end` has resolved.
+    await client?.query('select pg_advisory_unlock_all(); discard temp').catch(() => {})
+    await client?.end().catch(() => {})
+  }
+
+  async #connect(): Promise<Client> {
+    const client = this.#create()
+    const stop = () => this.#client === client && this.stop()
+    await client.on('error', stop).connect()
+    this.#client = client
+    return client
+  }
+}
