@@ -175,12 +175,13 @@ function entriesOf(variant: Variant, { calls, exitCode }: Recording): Entry[] {
   const own = variant.find(({ request }) => request !== undefined)
   if (own === undefined) return [{ script, operations }]
   const listening = { script, operations, server: own.server }
-  if (typeof exitCode !== 'number' && !isTest) return [listening]
+  const listens = !isTest && own.server !== undefined
+  if (typeof exitCode !== 'number' && listens) return [listening]
   const first = calls.find(
     (call) => call.script === script && call.request !== undefined && call.statements.length > 0,
   )
   const shapes = new Set([first, own].flatMap((call) => (call?.request ? requestShape(call.request) : [])))
-  return [...[...shapes].map((request) => ({ script, operations, request })), ...(isTest ? [] : [listening])]
+  return [...[...shapes].map((request) => ({ script, operations, request })), ...(listens ? [listening] : [])]
 }
 
 function meetingOf([first, second]: Variant, calls: readonly Call[]): Meeting {

@@ -232,3 +232,14 @@ it.each(['SIGTERM', 'SIGKILL'] as const)('refuses the writes of other clients un
   await expect.poll(() => rows('select tgname from pg_trigger')).toEqual([])
   expect(await write()).toEqual([{ count: -1 }])
 })
+
+it("records Fastify's inject, and a nested call as part of the outer one", async () => {
+  const { run } = await project()
+  const { out, all } = await run('hunt --json --no-remedies -- node inject.cjs')
+  expect(JSON.parse(out), all).toMatchObject({
+    requests: 1,
+    races: [
+      { pair: ['POST /shows/:id', 'POST /shows/:id'], difference: expect.stringContaining('1 row too many') },
+    ],
+  })
+})

@@ -69,13 +69,14 @@ export function startRecorder(agent: Agent): void {
   })
   watchFastify()
   watchServers(async (arrival) => {
-    const { request, server } = arrival
+    const { request, server, isInjected } = arrival
+    if (isInjected && current.getStore() !== undefined) return arrival.handle()
     if (request.method === 'GET' && ASSET.test(request.url ?? '')) return arrival.handle()
     observe(arrival, (ended, obstacle) => {
       if (obstacle !== undefined) channel.notify('note', { id, obstacle })
       channel.notify('end', { id, ended })
     })
-    const id = await begin({ server: servers.indexOf(server) })
+    const id = await begin({ server: isInjected ? undefined : servers.indexOf(server) })
     handleWith(current, { id, notes: 0 }, arrival)
   })
   const keyOf = operationKeys()

@@ -138,6 +138,7 @@ export function awaitEntry(agent: Agent, entry: Entry): void {
   watchServers(
     (arrival) => {
       if (context.getStore() === 'search') return arrival.handle()
+      if (arrival.isInjected && context.getStore() === 'call') return arrival.handle()
       // The search may call a stub that a test has started in this process.
       if (searched !== undefined && currentTask.getStore() !== undefined) return arrival.handle()
       const { method = '', url = '' } = arrival.request

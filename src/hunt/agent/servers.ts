@@ -1,7 +1,8 @@
 import type { AsyncLocalStorage } from 'node:async_hooks'
+import { subscribe } from 'node:diagnostics_channel'
 import type { IncomingMessage, ServerResponse } from 'node:http'
 import { Server } from 'node:net'
-import { wrap } from './agent.ts'
+import { type Any, wrap } from './agent.ts'
 
 /** The servers of this process, in the order in which they began to listen. */
 export const servers: Server[] = []
@@ -10,16 +11,26 @@ export interface Arrival {
   readonly server: Server
   readonly request: IncomingMessage
   readonly response: ServerResponse
+  /** True for Fastify's `inject`, which runs in the context of its caller. */
+  readonly isInjected?: boolean
   /** Passes the request to the application. */
   handle(): void
 }
 
 /** Wraps the base class, which covers HTTPS and leaves `http.Server` to the explorer. */
 export function watchServers(arrives: (arrival: Arrival) => void, listens?: () => void): void {
+  const emitted = new WeakSet<object>()
+  subscribe('fastify.initialization', ({ fastify }: Any) => {
+    fastify.addHook('onRequest', ({ raw: request }: Any, { raw: response }: Any, handle: () => void) => {
+      if (emitted.has(request)) handle()
+      else arrives({ server: fastify.server, request, response, handle, isInjected: true })
+    })
+  })
   wrap(Server.prototype, 'emit', (emit, server, args) => {
     const [event, request, response] = args
     if (event === 'listening') listens?.()
     if (event !== 'request' || request?.headers === undefined) return emit(...args)
+    emitted.add(request)
     arrives({ server, request, response, handle: () => emit(...args) })
     return true
   })
