@@ -10,6 +10,8 @@ export interface Recording {
   /** Undefined if the user stopped the command. */
   readonly exitCode: number | null | undefined
   readonly durationMs: number
+  /** Database drivers that calls may have used, other than `pg`. */
+  readonly otherDrivers: readonly string[]
 }
 
 /** An addition to a call, which may also arrive after the response. */
@@ -18,6 +20,7 @@ export interface Note {
   readonly database?: string
   readonly files?: readonly string[]
   readonly obstacle?: string
+  readonly otherDriver?: string | undefined
 }
 
 interface Open {
@@ -73,7 +76,10 @@ export async function record(project: Project, signal: AbortSignal): Promise<Rec
   } finally {
     await launched.stop(SHUTDOWN_MS)
   }
-  return { calls: open.flatMap(callOf), exitCode, durationMs: performance.now() - beganMs }
+  const otherDrivers = [
+    ...new Set(open.flatMap(({ notes }) => notes.flatMap((note) => note.otherDriver ?? []))),
+  ]
+  return { calls: open.flatMap(callOf), otherDrivers, exitCode, durationMs: performance.now() - beganMs }
 }
 
 function callOf({ begun, ended, atMs, states, notes, problem }: Open, id: number): Call[] {

@@ -24,7 +24,7 @@ async function project(sources = 'test/hunt/fixtures') {
   cpSync(join(root, sources), folder.path, { recursive: true })
   mkdirSync(folder.file('node_modules'))
   symlinkSync(root, folder.file('node_modules/holdfast'))
-  for (const name of ['pg', 'express', 'fastify', 'typeorm', 'vitest'])
+  for (const name of ['pg', 'express', 'fastify', 'libsql', 'typeorm', 'vitest'])
     symlinkSync(join(root, 'node_modules', name), folder.file(`node_modules/${name}`))
   function start(line: string, env: Record<string, string> = {}) {
     const child = spawn(process.execPath, [join(root, 'dist/cli/main.js'), ...line.split(' ')], {
@@ -241,5 +241,31 @@ it("records Fastify's inject, and a nested call as part of the outer one", async
     races: [
       { pair: ['POST /shows/:id', 'POST /shows/:id'], difference: expect.stringContaining('1 row too many') },
     ],
+  })
+})
+
+it.each([
+  ['SQLite', 'alone', `new (require('libsql'))(':memory:').exec('select 1')`],
+  [
+    'SQLite',
+    'beside pg',
+    `await pool.query('select 1'); new (require('libsql'))(':memory:').exec('select 1')`,
+  ],
+  ['the package mysql2', 'beside pg', `await pool.query('select 1'); require('mysql2').connect()`],
+])('has no verdict for %s %s', async (name, _, code) => {
+  const { run, folder } = await project()
+  mkdirSync(folder.file('node_modules/mysql2'))
+  writeFileSync(
+    folder.file('node_modules/mysql2/index.js'),
+    `exports.connect = () => require('net').connect(process.env.PGPORT, '127.0.0.1').destroy()`,
+  )
+  writeFileSync(
+    folder.file('other.cjs'),
+    `const pool = new (require('pg').Pool)({ allowExitOnIdle: true })
+     import('holdfast/hunt').then(({ hunt }) => hunt.operation('buy', async () => { ${code} }))`,
+  )
+  expect(await run('hunt -- node other.cjs')).toMatchObject({
+    code: 2,
+    out: expect.stringContaining(`the application uses ${name}`),
   })
 })

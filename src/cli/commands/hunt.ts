@@ -122,8 +122,11 @@ async function hunt(
   }
 }
 
-function problemsOf({ calls, exitCode }: Recording): string[] {
-  const problems: string[] = []
+function problemsOf({ calls, exitCode, otherDrivers }: Recording): string[] {
+  const problems = otherDrivers.map(
+    (name) =>
+      `the application uses ${name}, whose statements are not recorded: hunt needs PostgreSQL through the package pg`,
+  )
   if (exitCode !== 0 && exitCode !== undefined)
     problems.push(
       `the command ended with ${exitCode === null ? 'a signal' : `status ${exitCode}`}, so the recording may be incomplete`,

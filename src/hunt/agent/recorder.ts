@@ -10,6 +10,7 @@ import { hooks, OPERATION } from '../operation.ts'
 import type { Note } from '../record.ts'
 import { type Agent, wrap } from './agent.ts'
 import { Driver } from './driver.ts'
+import { remoteDriverIn, watchNativeDrivers } from './other-drivers.ts'
 import { watchOutside } from './outside.ts'
 import { nameOf, watchExpress, watchFastify } from './routes.ts'
 import { type Arrival, handleWith, operationKeys, servers, watchServers } from './servers.ts'
@@ -63,8 +64,17 @@ export function startRecorder(agent: Agent): void {
       databases,
     } satisfies Begun)
   }
+  const nativeDriver = watchNativeDrivers()
+  const end = (id: number, ended: Ended): void => {
+    const otherDriver = nativeDriver()
+    if (otherDriver !== undefined) channel.notify('note', { id, otherDriver })
+    channel.notify('end', { id, ended })
+  }
   watchOutside(settings.allow, (target) => {
-    note(() => ({ obstacle: `calls ${target}, and calls to outside services are not repeated` }))
+    note(() => ({
+      obstacle: `calls ${target}, and calls to outside services are not repeated`,
+      otherDriver: remoteDriverIn(stackFiles()),
+    }))
     return false
   })
   watchFastify()
@@ -74,7 +84,7 @@ export function startRecorder(agent: Agent): void {
     if (request.method === 'GET' && ASSET.test(request.url ?? '')) return arrival.handle()
     observe(arrival, (ended, obstacle) => {
       if (obstacle !== undefined) channel.notify('note', { id, obstacle })
-      channel.notify('end', { id, ended })
+      end(id, ended)
     })
     const id = await begin({ server: isInjected ? undefined : servers.indexOf(server) })
     handleWith(current, { id, notes: 0 }, arrival)
@@ -89,7 +99,7 @@ export function startRecorder(agent: Agent): void {
       status = 200
       return value
     } finally {
-      channel.notify('end', { id, ended: { name, status } })
+      end(id, { name, status })
     }
   }
 }
@@ -149,14 +159,16 @@ function keyText(value: unknown): string {
 }
 
 function callingFiles(): string[] {
+  return stackFiles().filter(
+    (name) => name.startsWith('/') && !name.includes('/node_modules/') && !name.startsWith(OWN_FOLDER),
+  )
+}
+
+function stackFiles(): string[] {
   const { stackTraceLimit, prepareStackTrace } = Error
   Error.stackTraceLimit = FRAMES
   Error.prepareStackTrace = (_, frames) => frames.map((frame) => frame.getFileName() ?? '')
   const names = new Error().stack as unknown as string[]
   Object.assign(Error, { stackTraceLimit, prepareStackTrace })
-  return [...new Set(names)]
-    .map((name) => (name.startsWith('file:') ? fileURLToPath(name) : name))
-    .filter(
-      (name) => name.startsWith('/') && !name.includes('/node_modules/') && !name.startsWith(OWN_FOLDER),
-    )
+  return [...new Set(names)].map((name) => (name.startsWith('file:') ? fileURLToPath(name) : name))
 }
