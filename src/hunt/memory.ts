@@ -1,7 +1,7 @@
 /** The folder `.holdfast`: results of earlier runs, and the backup of a database during a search. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { digest, statementShape } from './model.ts'
+import { type Call, digest, statementShape } from './model.ts'
 import type { Pair } from './predict.ts'
 
 export type Result =
@@ -18,13 +18,15 @@ interface Stored {
   readonly rows: Record<string, string>
 }
 
-const SOURCE = /(?<!\.race)\.([cm]?[jt]sx?|sql|prisma)$|^(package-lock\.json|yarn\.lock|pnpm-lock\.yaml)$/
+const SOURCE =
+  /(?<!\.race)\.([cm]?[jt]sx?|sql|prisma)$|^(\.env(\..+)?|package(-lock)?\.json|yarn\.lock|pnpm-lock\.yaml)$/
 
 export class Memory {
   readonly #root: string
   readonly #stored: Stored = { pairs: {}, rows: {} }
   readonly #digests = new Map<string, string>()
   #sources: string[] | undefined
+  #attributed: ReadonlySet<string> = new Set()
 
   constructor(root: string) {
     this.#root = root
@@ -48,6 +50,11 @@ export class Memory {
     this.#write()
   }
 
+  /** Notes the files that belong to particular calls. Every result depends on all other source files. */
+  attribute(calls: readonly Call[]): void {
+    this.#attributed = new Set(calls.flatMap((call) => [...call.files]))
+  }
+
   /** `settings`: the options on which the result depends. */
   recall(pair: Pair, settings: unknown): Result | undefined {
     const { key, result } = this.#stored.pairs[pair.id] ?? {}
@@ -61,17 +68,23 @@ export class Memory {
     this.#write()
   }
 
-  /** A race may be fixed in any file. Other results depend on the files that sent the statements, if these are known. */
+  /** A race may be fixed in any file. Other results ignore the files that sent only the statements of other calls. */
   #keyOf({ variants }: Pair, { kind }: Result, settings: unknown): string {
     const calls = variants.flat()
-    let files = calls.flatMap((call) => [...call.files])
-    if (kind === 'race' || calls.some((call) => call.files.size === 0)) {
-      this.#sources ??= sourcesIn(this.#root)
-      files = [...files, ...this.#sources]
-    }
+    const needsAll = kind === 'race' || calls.some((call) => call.files.size === 0)
+    this.#sources ??= sourcesIn(this.#root)
+    const files = [
+      ...calls.flatMap((call) => [...call.files]),
+      ...this.#sources.filter((file) => needsAll || !this.#attributed.has(file)),
+    ]
     return digest([
       settings,
-      calls.map((call) => [call.status, call.state?.schema, call.statements.map(statementShape)]),
+      calls.map((call) => [
+        call.status,
+        call.obstacles.size,
+        call.state?.schema,
+        call.statements.map(statementShape),
+      ]),
       [...new Set(files.map((file) => this.#digestOf(file)))].sort(),
     ])
   }

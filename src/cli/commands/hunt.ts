@@ -100,6 +100,7 @@ async function hunt(
   const recording = await untilCtrlC((stop) => record(project, stop))
   signal.throwIfAborted()
   const pairs = predict(recording.calls)
+  memory.attribute(recording.calls)
   const settings = [project.command, project.allow, schedules, remedies, out]
   const known = new Map(pairs.map((pair) => [pair, fresh ? undefined : memory.recall(pair, settings)]))
   const open = pairs.filter((pair) => (known.get(pair)?.kind ?? 'untried') === 'untried')

@@ -1,0 +1,29 @@
+import { writeFileSync } from 'node:fs'
+import { expect, it, onTestFinished } from 'vitest'
+import { Memory } from '../../src/hunt/memory.ts'
+import type { Call } from '../../src/hunt/model.ts'
+import type { Pair } from '../../src/hunt/predict.ts'
+import { tempFolder } from '../support/files.ts'
+
+it.each([
+  ['own-route.js', undefined],
+  ['mutex.js', undefined],
+  ['package-lock.json', undefined],
+  ['.env', undefined],
+  ['other-route.js', 'clean'],
+])('after a change to %s, recalls %s', (name, kind) => {
+  const folder = tempFolder('hunt')
+  onTestFinished(() => folder.remove())
+  const callIn = (file: string) =>
+    ({ files: new Set([folder.file(file)]), statements: [], obstacles: new Set() }) as unknown as Call
+  const own = callIn('own-route.js')
+  const pair: Pair = { id: 'a × a', names: ['a', 'a'], score: 1, variants: [[own, own]] }
+  const memoryWith = (text: string) => {
+    writeFileSync(folder.file(name), text)
+    const memory = new Memory(folder.path)
+    memory.attribute([own, callIn('other-route.js')])
+    return memory
+  }
+  memoryWith('before').remember(pair, [], { kind: 'clean', runs: 1 })
+  expect(memoryWith('after').recall(pair, [])?.kind).toBe(kind)
+})
