@@ -77,9 +77,10 @@ export function summaryLines(report: HuntReport): string[] {
 export function junitOf({ results, problems }: HuntReport): string {
   const element = (tag: string, message: string, text = ''): string =>
     `<${tag} message="${escapeText(oneLine(message))}">${escapeText(text)}</${tag}>`
+  const apart = results.every(({ kind }) => kind === 'apart') ? 'error' : 'skipped'
   const bodyOf = (result: Result): string => {
     if (result.kind === 'clean') return ''
-    if (result.kind !== 'race') return element(result.kind === 'apart' ? 'skipped' : 'error', result.reason)
+    if (result.kind !== 'race') return element(result.kind === 'apart' ? apart : 'error', result.reason)
     return element(
       'failure',
       result.difference,

@@ -208,17 +208,18 @@ it('searches an operation under Vitest, whose test creates and drops its table',
 })
 
 it('has no verdict without requests, and refuses a database with rows that is not named', async () => {
-  const { run, rows } = await project()
+  const { run, rows, folder } = await project()
   expect(await run('hunt -- node -e 0')).toMatchObject({
     code: 2,
     out: expect.stringContaining('no request was recorded'),
   })
   await rows(BANK)
-  expect(await run('hunt -- node bank.cjs')).toMatchObject({
+  expect(await run('hunt --junit hunt.xml -- node bank.cjs')).toMatchObject({
     code: 2,
     err: expect.stringContaining('name it by --store'),
   })
   expect(await rows('select * from poll')).toEqual([{ count: 0 }])
+  expect(readFileSync(folder.file('hunt.xml'), 'utf8')).toContain('errors="1"')
 })
 
 it.each(['SIGTERM', 'SIGKILL'] as const)('refuses the writes of other clients until %s', async (signal) => {

@@ -71,10 +71,13 @@ export const huntCommand: Command = {
       progress: (text: string) => io.err(`holdfast: ${text}\n`),
     }
     const allow = textValue(given, 'allow')?.split(',') ?? []
+    const xml = textValue(given, 'junit')
+    // After an error or a kill, CI must not read the results of an earlier run.
+    if (xml !== undefined)
+      writePage(xml, junitOf({ requests: 0, results: [], problems: ['the hunt did not finish'] }))
     const report = await withProject(given, { command, root: process.cwd(), allow }, (session) =>
       hunt(session, options),
     )
-    const xml = textValue(given, 'junit')
     if (xml !== undefined) writePage(xml, junitOf(report))
     if (flag(given, 'json')) for (const line of summaryLines(report)) options.progress(line)
     const races = racesOf(report).map(({ pair, difference, remedy, file }) => ({
