@@ -15,13 +15,17 @@ export interface RecordedRace extends Meeting {
 export const SECRETS_WARNING =
   'Race files contain the command line, the requests with their credentials (cookies, tokens, passwords), and all rows. Read them before you commit them.'
 
+const SECRET_NAME = /^(?!\d)\w*(SECRET|TOKEN|PASSWORD|KEY|DATABASE_URL)\w*$/
+/** Shorter values, such as the password `postgres`, occur in rows by accident. */
+const SECRET_LENGTH_MIN = 16
+
 export function isRecordedRace(file: string): boolean {
   return file.endsWith('.mjs') && /^export const recordedByHunt = /m.test(readFileSync(file, 'utf8'))
 }
 
 /** Returns the path of the file, relative to the project. */
 export function writeRaceFile(
-  { command, root, allow }: Project,
+  { command, root, allow, env }: Project,
   out: string,
   id: string,
   race: Meeting & { readonly entry: Entry },
@@ -34,15 +38,37 @@ export function writeRaceFile(
       .match(/[a-z0-9]+/g) ?? []
   const file = join(folder, `${[words.join('-').slice(0, 80), digest(id).slice(0, 4)].join('-')}.race.mjs`)
   const recorded: RecordedRace = { command, root: relative(folder, root), allow, ...race }
+  const { text, names } = withoutSecrets(printed(recorded, ''), env)
   mkdirSync(folder, { recursive: true })
   writeFileSync(
     file,
     `// Written by "holdfast hunt". Run this file with "npx holdfast race FILE", which fails until the race is fixed.
 // It runs the command up to the entry, loads the state, and interleaves the two actions.
 // ${SECRETS_WARNING}
-export const recordedByHunt = ${printed(recorded, '')}\n`,
+${names.map((name) => `if (!process.env.${name}) throw new Error('this race needs the variable ${name}')\n`).join('')}export const recordedByHunt = ${text}\n`,
+    { mode: 0o600 },
   )
   return relative(root, file)
+}
+
+/** Replaces the secrets of the environment by references, in all strings of `source` that are not keys. */
+function withoutSecrets(source: string, env: Project['env']): { text: string; names: string[] } {
+  const secrets = Object.entries(env)
+    .flatMap(([name, value = '']) =>
+      SECRET_NAME.test(name) && value.length >= SECRET_LENGTH_MIN ? { name, value } : [],
+    )
+    .sort((a, b) => b.value.length - a.value.length)
+  const names = new Set<string>()
+  const expressionOf = (text: string): string => {
+    const secret = secrets.find(({ value }) => text.includes(value))
+    if (secret === undefined) return JSON.stringify(text)
+    names.add(secret.name)
+    return text.split(secret.value).map(expressionOf).join(` + process.env.${secret.name} + `)
+  }
+  const text = source.replace(/"[^"\\]*(?:\\.[^"\\]*)*":?/g, (one) =>
+    one.endsWith(':') ? one : expressionOf(JSON.parse(one)),
+  )
+  return { text, names: [...names] }
 }
 
 /** JSON with one line for each row. */

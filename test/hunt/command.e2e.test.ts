@@ -270,3 +270,17 @@ it.each([
     out: expect.stringContaining(`the application uses ${name}`),
   })
 })
+
+it('keeps the secrets of the environment out of a race file', async () => {
+  const { clickThrough, run, url, folder } = await project()
+  const ADMIN_KEY = 'the "first" key of the bank'
+  await (
+    await clickThrough((post) => post('/admin', { authorization: `Bearer ${ADMIN_KEY}` }), { ADMIN_KEY })
+  ).ended
+  expect(readFileSync(folder.file(`races/${readdirSync(folder.file('races'))[0]}`), 'utf8')).not.toContain(
+    'key of the bank',
+  )
+  const line = `race races --no-remedies --store ${url}`
+  expect((await run(line)).all).toContain('needs the variable ADMIN_KEY')
+  expect(await run(line, { ADMIN_KEY: 'another key' })).toMatchObject({ code: 1 })
+})
