@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { cpSync, mkdirSync, readdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { createServer } from 'node:http'
-import type { AddressInfo } from 'node:net'
+import { type AddressInfo, createServer as createTcpServer } from 'node:net'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { expect, it, onTestFinished } from 'vitest'
@@ -283,4 +283,37 @@ it('keeps the secrets of the environment out of a race file', async () => {
   const line = `race races --no-remedies --store ${url}`
   expect((await run(line)).all).toContain('needs the variable ADMIN_KEY')
   expect(await run(line, { ADMIN_KEY: 'another key' })).toMatchObject({ code: 1 })
+})
+
+it.each([
+  ['ada', 0],
+  ['bob', 1],
+])("tries ada's request with the session of %s, and exits with %i", async (other, expected) => {
+  const { clickThrough } = await project()
+  const { ended } = await clickThrough(async (post) => {
+    await post('/me', { cookie: `user=${other}` })
+    await post('/shared', { cookie: 'user=ada' })
+  })
+  const { code, all } = await ended
+  expect(code, all).toBe(expected)
+})
+
+it('repeats calls to a server that --allow names, also from the race file', async () => {
+  const { clickThrough, run, url } = await project()
+  let calls = ''
+  const counter = createTcpServer((socket) =>
+    socket.on('data', (chunk) => (calls += chunk)).on('error', () => {}),
+  )
+  onTestFinished(() => void counter.close())
+  await once(counter.listen(0, '127.0.0.1'), 'listening')
+  const env = { COUNTER: String((counter.address() as AddressInfo).port) }
+  const { ended } = await clickThrough(
+    (post) => post('/counted'),
+    env,
+    `--no-remedies --allow localhost:${env.COUNTER}`,
+  )
+  const { code, all } = await ended
+  expect(code, all).toBe(1)
+  expect(calls.length).toBeGreaterThan(2)
+  expect(await run(`race races --no-remedies --store ${url}`, env)).toMatchObject({ code: 1 })
 })

@@ -18,9 +18,11 @@ export function exempt(socket: object): void {
 
 /** `blocks` is asked for each connection, write and program. If it returns true, the caller gets an error. */
 export function watchOutside(allow: readonly string[], blocks: (target: string) => boolean): void {
+  const canonical = (target: string): string => target.replace(/^localhost:/, '127.0.0.1:')
+  const allowed = new Set(allow.map(canonical))
   const targets = new WeakMap<object, string>()
   const refusal = (target: string | undefined): Error | undefined =>
-    target !== undefined && !allow.includes(target) && !LOADER.test(target) && blocks(target)
+    target !== undefined && !allowed.has(canonical(target)) && !LOADER.test(target) && blocks(target)
       ? new Error(`holdfast hunt does not repeat calls to ${target}`)
       : undefined
   const check = (target: string): void => {
