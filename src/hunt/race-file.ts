@@ -45,7 +45,7 @@ export function writeRaceFile(
     `// Written by "holdfast hunt". Run this file with "npx holdfast race FILE", which fails until the race is fixed.
 // It runs the command up to the entry, loads the state, and interleaves the two actions.
 // ${SECRETS_WARNING}
-${names.map((name) => `if (!process.env.${name}) throw new Error('this race needs the variable ${name}')\n`).join('')}export const recordedByHunt = ${text}\n`,
+${names.length > 0 ? 'const { env } = process\n' : ''}${names.map((name) => `if (!env.${name}) throw new Error('this race needs the variable ${name}')\n`).join('')}export const recordedByHunt = ${text}\n`,
     { mode: 0o600 },
   )
   return relative(root, file)
@@ -63,7 +63,7 @@ function withoutSecrets(source: string, env: Project['env']): { text: string; na
     const secret = secrets.find(({ value }) => text.includes(value))
     if (secret === undefined) return JSON.stringify(text)
     names.add(secret.name)
-    return text.split(secret.value).map(expressionOf).join(` + process.env.${secret.name} + `)
+    return text.split(secret.value).map(expressionOf).join(` + env.${secret.name} + `)
   }
   const text = source.replace(/"[^"\\]*(?:\\.[^"\\]*)*":?/g, (one) =>
     one.endsWith(':') ? one : expressionOf(JSON.parse(one)),

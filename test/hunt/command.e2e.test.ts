@@ -247,12 +247,8 @@ it("records Fastify's inject, and a nested call as part of the outer one", async
 
 it.each([
   ['SQLite', 'alone', `new (require('libsql'))(':memory:').exec('select 1')`],
-  [
-    'SQLite',
-    'beside pg',
-    `await pool.query('select 1'); new (require('libsql'))(':memory:').exec('select 1')`,
-  ],
-  ['the package mysql2', 'beside pg', `await pool.query('select 1'); require('mysql2').connect()`],
+  ['SQLite', 'with pg', `await pool.query('select 1'); new (require('libsql'))(':memory:').exec('select 1')`],
+  ['the package mysql2', 'with pg', `await pool.query('select 1'); require('mysql2').connect()`],
 ])('has no verdict for %s %s', async (name, _, code) => {
   const { run, folder } = await project()
   mkdirSync(folder.file('node_modules/mysql2'))
