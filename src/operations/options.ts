@@ -1,0 +1,23 @@
+import * as v from 'valibot'
+import { durationMs, type EntriesOf, functionOf, objectWith } from '../core/option-schemas.ts'
+import type { Locks } from '../lock/index.ts'
+import type { Store } from '../store/index.ts'
+import type { Redact } from './model.ts'
+
+export interface OperationsOptions {
+  /** Removes secrets from the application's data. A search then sees only its result. */
+  readonly redact?: Redact | undefined
+  /** Default: the locks in the store. */
+  readonly locks?: Locks | undefined
+  /** The participants of two-phase commits, named as in `createTwoPhase`. Recovery needs them. */
+  readonly participants?: Readonly<Record<string, Store>> | undefined
+  /** PostgreSQL cancels a read that takes longer. Default 2,000. */
+  readonly statementTimeoutMs?: number | undefined
+}
+
+export const operationsEntries = {
+  redact: v.optional(functionOf<Redact>()),
+  locks: v.optional(objectWith<Locks>('locks', 'list', 'show', 'forceRelease')),
+  participants: v.optional(v.record(v.string(), objectWith<Store>('a store', 'transaction', 'table'))),
+  statementTimeoutMs: v.optional(durationMs({ min: 1, max: 600_000 }), 2_000),
+} satisfies EntriesOf<OperationsOptions>
