@@ -1,9 +1,11 @@
+import { auditTables } from '../store/audit-tables.ts'
 import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
 /** One row per fenced resource: the highest token that it has accepted, and from whom. */
 export const fenceTables: TableSet = {
   capability: 'fence',
+  needs: [auditTables],
   migrations: [
     {
       revision: 1,

@@ -1,7 +1,7 @@
 import { type Message, partitionOf } from '../broker/index.ts'
 import { recordEffect } from '../effects/index.ts'
 import type { LeaseRef } from '../lease/index.ts'
-import { describeError, putDeadLetter } from '../outbox/index.ts'
+import { describeError, patternOf, putDeadLetter } from '../outbox/dead-letter.ts'
 import { type Store, sql, type Transaction } from '../store/index.ts'
 import { effectOf } from './handle.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, PAGE_MAX, toMessage } from './page.ts'
@@ -127,7 +127,7 @@ export async function keepLetter(tx: Transaction, id: string, error: unknown): P
   const { reason, errorCode, stack } = describeError(error)
   await tx.execute(
     sql`update ${tx.store.table('dead_letter')} set reason = ${reason}, error_code = ${errorCode}, stack = ${stack},
-      failed_at_ms = ${tx.store.dialect.nowMs} where id = ${id}`,
+      reason_pattern = ${patternOf(reason)}, failed_at_ms = ${tx.store.dialect.nowMs} where id = ${id}`,
   )
 }
 

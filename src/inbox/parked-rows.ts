@@ -34,6 +34,7 @@ const COLUMNS = [
   { name: 'message_key', type: 'text' },
   { name: 'headers', type: 'text' },
   { name: 'payload', type: 'text' },
+  { name: 'error', type: 'text' },
 ] as const
 
 /** A message that is parked already keeps its place. */
@@ -45,10 +46,10 @@ export async function insertParked(
   if (writes.length === 0) return
   const { store } = tx
   const nowMs = await readNowMs(tx)
-  const rows = writes.map(({ lane, sequence, waitMs, work: { message, attempt, fault } }) => [
+  const rows = writes.map(({ lane, sequence, waitMs, work: { message, attempt, fault, error } }) => [
     ...[scope, topic, partition, lane, sequence, attempt, fault ?? null, nowMs, nowMs + waitMs],
     String(message.publishedAtMs), // other producers may send a number that no integer column accepts
-    ...[message.id, message.key, JSON.stringify(message.headers ?? {}), message.payload],
+    ...[message.id, message.key, JSON.stringify(message.headers ?? {}), message.payload, error],
   ])
   await tx.execute(
     store.dialect.insertRows(store.table('inbox_parked'), COLUMNS, rows, { onConflict: 'ignore' }),
@@ -69,7 +70,7 @@ export async function updateParked(
 ): Promise<void> {
   await tx.execute(
     sql`update ${tx.store.table('inbox_parked')} set lane = ${lane}, attempt = ${work.attempt},
-        due_at_ms = ${tx.store.dialect.nowMs} + ${waitMs}
+        error = coalesce(${work.error}, error), due_at_ms = ${tx.store.dialect.nowMs} + ${waitMs}
       where ${are(tx, place, [work.message.id])}`,
   )
 }

@@ -1,5 +1,6 @@
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
+import { describeError } from '../outbox/dead-letter.ts'
 import type { OwnTransaction, Store, Transaction } from '../store/index.ts'
 import { runSteps } from '../store/steps.ts'
 import type { Turnstile } from '../store/turnstile.ts'
@@ -227,6 +228,7 @@ export class Runner {
         })
         this.#totals.retries += 1
         work.attempt += 1
+        work.error = describeError(error).reason
         work.counted = false
         const skip = this.#rules.topics.get(work.message.topic)?.onFailure === 'skip'
         return { kind: skip ? 'aside' : 'wait', waitMs }

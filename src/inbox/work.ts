@@ -33,6 +33,8 @@ export interface Work {
   readonly isParked: boolean
   /** The number of the attempt that runs or comes next. */
   attempt: number
+  /** The error of the last attempt in this process, for operators. */
+  error: string | null
   /** Consecutive failures of the store. */
   storeFailures: number
   /** True if `attempt` is stored in `inbox_attempt`, or needs no row there. */
@@ -66,6 +68,7 @@ export function newWork(
     ...given,
     isParked: false,
     attempt: 1 + (given.retried?.attempts ?? 0),
+    error: null,
     storeFailures: 0,
     counted: false,
     hasRow: false,

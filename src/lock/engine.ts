@@ -73,8 +73,8 @@ export interface LockEngine {
   /** Returns the locks that have holders, sorted by name. */
   list(options: { readonly limit: number }): Promise<LockInfo[]>
   show(name: string): Promise<LockInfo | undefined>
-  /** Removes all current holders and returns the previous state of the lock. */
-  expel(name: string): Promise<LockInfo | undefined>
+  /** Removes all current holders, or `only` this holder, and returns the previous state of the lock. */
+  expel(name: string, only?: string): Promise<LockInfo | undefined>
   /** Receives an error of another method. If a retry cannot fix it, returns an error with the remedy. */
   diagnose?(error: unknown): Error | undefined
   /** Closes the connections that the engine opened itself. */

@@ -81,10 +81,10 @@ export interface Locks extends AsyncDisposable {
   list(options?: { readonly limit?: number }): Promise<LockInfo[]>
   show(name: string): Promise<LockInfo | undefined>
   /**
-   * Removes all current holders. Their `signal` fires at the next renewal. Until then only `fence` stops them.
+   * Removes all current holders, or only `holder`. Their `signal` fires at the next renewal. Until then only `fence` stops them.
    * @throws LOCK_ENGINE_UNAVAILABLE with outcome `unknown`, LOCK_ENGINE_UNUSABLE
    */
-  forceRelease(name: string): Promise<LockInfo | undefined>
+  forceRelease(name: string, options?: { readonly holder?: string }): Promise<LockInfo | undefined>
   /** Releases all locks of this object and closes the connections that the engine opened. */
   close(): Promise<void>
 }
@@ -103,6 +103,7 @@ const PermitOptions = v.object({
   ...WaitOptions.entries,
   ...TryPermitOptions.entries,
 } satisfies EntriesOf<SemaphoreOptions>)
+const ReleaseOptions = v.object({ holder: v.optional(storedName(1_000)) })
 const ListOptions = v.object({ limit: v.optional(count(1, 1_000_000), 1_000) })
 
 /** @throws CONFIG_INVALID */
@@ -188,9 +189,10 @@ class LocksOn implements Locks {
     return this.#administer({ action: 'show', name }, this.engine.show(name))
   }
 
-  async forceRelease(name: string): Promise<LockInfo | undefined> {
+  async forceRelease(name: string, given?: { readonly holder?: string }): Promise<LockInfo | undefined> {
     checkArguments('locks.forceRelease', isName('name', name))
-    return this.#administer({ action: 'release', name }, this.engine.expel(name))
+    const { holder } = resolveOptions('locks.forceRelease', ReleaseOptions, given)
+    return this.#administer({ action: 'release', name }, this.engine.expel(name, holder))
   }
 
   async close(): Promise<void> {

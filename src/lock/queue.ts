@@ -44,3 +44,10 @@ export function describeQueue(name: string, queue: readonly (QueueEntry & LockEn
     waiters: info.filter((_, i) => !holdsAt(queue, i)),
   }
 }
+
+/** Returns the lock with only this holder, or undefined if it does not hold the lock. Without `holder`, returns `info`. */
+export function heldBy(info: LockInfo | undefined, holder: string | undefined): LockInfo | undefined {
+  if (info === undefined || holder === undefined) return info
+  const holders = info.holders.filter((entry) => entry.holder === holder)
+  return holders.length === 0 ? undefined : { ...info, holders }
+}

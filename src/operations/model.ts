@@ -166,6 +166,8 @@ export interface OutboxView {
   readonly ready: Count
   /** Messages that the broker refused, and those behind them with the same key. */
   readonly blocked: Count
+  /** The counted blocked messages that the broker refused. */
+  readonly failing: number
   readonly delayed: Count
   /** The lag: the age of the oldest ready or blocked message. */
   readonly oldestAgeMs: number

@@ -33,6 +33,7 @@ const COLUMNS: readonly InsertColumn[] = [
   { name: 'reason', type: 'text' },
   { name: 'error_code', type: 'text' },
   { name: 'stack', type: 'text' },
+  { name: 'reason_pattern', type: 'text' },
 ]
 
 /** Stores one dead letter in the transaction. Returns its id. */
@@ -73,10 +74,16 @@ export async function putDeadLetters(tx: Transaction, letters: readonly NewDeadL
       reason,
       errorCode,
       stack,
+      patternOf(reason),
     ]
   })
   if (rows.length > 0) await tx.execute(store.dialect.insertRows(store.table('dead_letter'), COLUMNS, rows))
   return rows.map(([id]) => id as string)
+}
+
+/** Replaces words with digits by `#`, so that the same failure of different messages has the same text. */
+export function patternOf(reason: string): string {
+  return reason.replace(/[\w-]+/g, (word) => (/\d/.test(word) ? '#' : word)) || 'no reason is recorded'
 }
 
 const REASON_MAX = 1_000

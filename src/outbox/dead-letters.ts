@@ -95,7 +95,7 @@ export function deadLetters(store: Store): DeadLetters {
       checkFilter('deadLetters.retry', filter)
       const dryRun = isDryRun('deadLetters.retry', options)
       const where = sql`${matching(store, filter)} and retry_requested = 0`
-      return change(store, where, { limit: filter.limit, dryRun }, sendAgain)
+      return change(store, where, { limit: filter.limit, dryRun }, 'retry')
     },
     async purge(filter, options = {}) {
       const dryRun = isDryRun('deadLetters.purge', options)
@@ -105,7 +105,7 @@ export function deadLetters(store: Store): DeadLetters {
         CRITERIA.some((name) => filter[name] !== undefined) ||
           'the filter is empty; to delete all, pass { olderThanMs: 0 }',
       )
-      return change(store, matching(store, filter), { limit: filter.limit, dryRun }, remove)
+      return change(store, matching(store, filter), { limit: filter.limit, dryRun }, 'purge')
     },
   }
 }
@@ -134,14 +134,14 @@ function checkFilter(subject: string, filter: DeadLetterFilter): void {
   resolveOptions(subject, Filter, filter)
 }
 
-function matching(store: Store, { ids, source, topic, key, olderThanMs }: DeadLetterFilter): Sql {
+export function matching(store: Store, { ids, source, topic, key, olderThanMs }: DeadLetterFilter): Sql {
   const { dialect } = store
   const clauses = [
     sql`1 = 1`,
     ids !== undefined && dialect.isOneOf(sql.ident('id'), 'text', ids),
     source !== undefined && sql`source = ${source}`,
     topic !== undefined && sql`topic = ${topic}`,
-    key !== undefined && sql`message_key = ${key}`,
+    key !== undefined && sql`substr(message_key, 1, 200) = substr(${key}, 1, 200) and message_key = ${key}`,
     olderThanMs !== undefined && sql`failed_at_ms <= ${dialect.nowMs} - ${Math.ceil(olderThanMs)}`,
   ].filter((clause) => clause !== false)
   return sql.join(clauses, ' and ')
@@ -198,7 +198,7 @@ async function change(
   store: Store,
   where: Sql,
   { limit = LIMIT_MAX, dryRun }: { limit: number | undefined; dryRun: boolean },
-  act: Act,
+  verb: 'retry' | 'purge',
 ): Promise<DeadLetterChange> {
   const [row] = await store.query<{ letters: unknown }>(
     sql`select count(*) as letters from ${store.table('dead_letter')} where ${where}`,
@@ -209,21 +209,32 @@ async function change(
   let count = 0
   while (count < meant) {
     const wanted = Math.min(BATCH_MAX, meant - count)
-    const found = await store.transaction(
-      async (tx) => {
-        const letters = await lockLetters(tx, where, wanted)
-        if (letters.length > 0) await act(tx, letters)
-        return letters
-      },
-      { isolation: 'read-committed' },
-    )
+    const found = await changeLetters(store, verb, where, wanted)
     count += found.length
-    for (const name of new Set(found.map((letter) => outboxOf(letter.source)))) {
-      if (name !== undefined) wakeRelays(store, name)
-    }
     if (found.length < wanted) break
   }
   return { count }
+}
+
+/** Changes the oldest matches in one transaction, and returns their ids. */
+export async function changeLetters(
+  store: Store,
+  verb: 'retry' | 'purge',
+  where: Sql,
+  limit: number,
+): Promise<string[]> {
+  const found = await store.transaction(
+    async (tx) => {
+      const letters = await lockLetters(tx, where, limit)
+      if (letters.length > 0) await (verb === 'retry' ? sendAgain : remove)(tx, letters)
+      return letters
+    },
+    { isolation: 'read-committed' },
+  )
+  for (const name of new Set(found.map((letter) => outboxOf(letter.source)))) {
+    if (name !== undefined) wakeRelays(store, name)
+  }
+  return found.map(({ id }) => id)
 }
 
 /** Skips dead letters that a concurrent `retry` or `purge` has locked. */

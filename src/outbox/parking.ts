@@ -21,7 +21,7 @@ import { replanned } from '../store/replanned.ts'
 import { type Sql, type SqlValue, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
-import { putDeadLetters } from './dead-letter.ts'
+import { describeError, putDeadLetters } from './dead-letter.ts'
 import type { Failure } from './failures.ts'
 import {
   deleteMessages,
@@ -67,7 +67,10 @@ export function moveInTransaction<T>(
 }
 
 /** The lane for a message, and the wait before the lane's next attempt. */
-type Placement = Pick<Failure, 'row' | 'attempts' | 'delayMs'> & { readonly lane: string }
+type Placement = Pick<Failure, 'row' | 'attempts' | 'delayMs'> & {
+  readonly lane: string
+  readonly reason?: string
+}
 
 /**
  * Removes failed messages from `outbox`, and the messages that must wait `behind` others of their key. Returns the
@@ -216,10 +219,10 @@ function laneOfKey(row: ReadyRow): string {
   return KEY_LANE + row.message_key
 }
 
-function toPlacement({ row, fate, attempts, delayMs }: Failure): Placement[] {
+function toPlacement({ row, fate, attempts, delayMs, error }: Failure): Placement[] {
   if (fate === 'dead-letter') return []
   const lane = fate === 'wait' ? (row.lane ?? laneOfKey(row)) : `message/${row.sequence}`
-  return [{ row, lane, attempts, delayMs }]
+  return [{ row, lane, attempts, delayMs, reason: describeError(error).reason }]
 }
 
 /** Locks rows of one table. Returns a test for the rows that have not changed since they were read. */
@@ -306,8 +309,8 @@ function copyToLanes(
     ? sql`lateral (select sequence, ${MOVED_COLUMNS} from ${outbox} where ${isRow} limit 1) as m`
     : sql`${outbox} where ${isRow}`
   return replanned(
-    sql`insert into ${store.table('outbox_parked')} (lane, attempts, sequence, ${MOVED_COLUMNS})
-      select given.lane, given.attempts, sequence, ${MOVED_COLUMNS} from ${placementRows(store, placements)} cross join ${source}`,
+    sql`insert into ${store.table('outbox_parked')} (lane, attempts, error, sequence, ${MOVED_COLUMNS})
+      select given.lane, given.attempts, given.error, sequence, ${MOVED_COLUMNS} from ${placementRows(store, placements)} cross join ${source}`,
   )
 }
 
@@ -315,7 +318,7 @@ function updateParked(store: Store, { name }: PartitionName, placements: readonl
   const rows = placements.map(({ row }) => row)
   return replanned(
     sql`update ${store.table('outbox_parked')}
-      set (lane, attempts) = (select given.lane, given.attempts from ${placementRows(store, placements)} where given.id = sequence)
+      set (lane, attempts, error) = (select given.lane, given.attempts, given.error from ${placementRows(store, placements)} where given.id = sequence)
       where ${isAmong(store, name, rows)}`,
   )
 }
@@ -329,8 +332,14 @@ function placementRows(store: Store, placements: readonly Placement[]): Sql {
     { name: 'id', type: 'bigint' },
     { name: 'lane', type: 'text' },
     { name: 'attempts', type: 'integer' },
+    { name: 'error', type: 'text' },
   ] as const
-  const rows = placements.map(({ row, lane, attempts }): SqlValue[] => [row.sequence, lane, attempts])
+  const rows = placements.map(({ row, lane, attempts, reason }): SqlValue[] => [
+    row.sequence,
+    lane,
+    attempts,
+    reason ?? null,
+  ])
   return store.dialect.rowsAs('given', columns, rows)
 }
 

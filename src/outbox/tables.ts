@@ -1,3 +1,4 @@
+import { auditTables } from '../store/audit-tables.ts'
 import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
@@ -53,6 +54,7 @@ ${MESSAGE}
   attempts integer not null,
   published_at_ms ${bigint} not null,
 ${MESSAGE},
+  error text,
   primary key (partition_no, sequence)
 )${QUEUE_SETTINGS[dialect]}`,
         `create index ${index('outbox_parked_lane')} on ${table('outbox_parked')} (lane, name, sequence)`,
@@ -71,10 +73,12 @@ ${MESSAGE},
 
 /**
  * The dead letters of outboxes and inboxes, distinguished by `source`. A separate set of tables, because a database that
- * only consumes has no outbox.
+ * only consumes has no outbox. Operators group them by `cause`. Indexes hold only the start of long texts, because
+ * PostgreSQL limits the size of an entry.
  */
 export const deadLetterTables: TableSet = {
   capability: 'dead-letter',
+  needs: [auditTables],
   migrations: [
     {
       revision: 1,
@@ -91,9 +95,15 @@ export const deadLetterTables: TableSet = {
 ${MESSAGE},
   reason text not null,
   error_code text,
-  stack text
+  stack text,
+  reason_pattern text,
+  cause text generated always as (substr(coalesce(reason_pattern, reason), 1, 200)) stored
 )`,
-        `create index ${index('dead_letter_source')} on ${table('dead_letter')} (source, failed_at_ms)`,
+        `create index ${index('dead_letter_source')} on ${table('dead_letter')} (source, failed_at_ms, id)`,
+        `create index ${index('dead_letter_topic')} on ${table('dead_letter')} (topic, failed_at_ms, id)`,
+        `create index ${index('dead_letter_cause')} on ${table('dead_letter')} (topic, cause, failed_at_ms, id)`,
+        `create index ${index('dead_letter_key')} on ${table('dead_letter')} (substr(message_key, 1, 200), failed_at_ms, id)`,
+        `create index ${index('dead_letter_retry')} on ${table('dead_letter')} (source, topic, failed_at_ms) where retry_requested = 1`,
       ]),
     },
   ],

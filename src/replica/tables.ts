@@ -49,7 +49,9 @@ export const replicaTables: TableSet = {
   decision text not null,
   at_ms ${bigint} not null
 )${clustered}`,
-        `create index ${index('replica_conflict_at')} on ${table('replica_conflict')} (at_ms)`,
+        `create index ${index('replica_conflict_at')} on ${table('replica_conflict')} (at_ms, id)`,
+        `create index ${index('replica_conflict_of')} on ${table('replica_conflict')} (collection, at_ms, id)`,
+        `create index ${index('replica_conflict_key')} on ${table('replica_conflict')} (record_key, at_ms, id)`,
         `create table ${table('replica_ack')} (change_id text not null, replica text not null, at_ms ${bigint} not null, primary key (change_id, replica))${clustered}`,
         `create index ${index('replica_ack_at')} on ${table('replica_ack')} (at_ms)`,
       ]),

@@ -4,12 +4,11 @@ import * as v from 'valibot'
 import { HoldfastError } from '../core/errors.ts'
 import { ageMs, count, type EntriesOf, resolveOptions, text, valueThat } from '../core/option-schemas.ts'
 import { checkArguments, isObject } from '../core/options.ts'
-import { listLeases } from '../lease/index.ts'
 import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { ErrorRecord } from './errors.ts'
 import { readCalls } from './journal-statements.ts'
-import { type CallRow, type SagaState, STAGE, scopeOfPartition } from './rows.ts'
+import { type CallRow, type SagaState, STAGE } from './rows.ts'
 import { signalKey } from './signals.ts'
 import { readStepMs, type StepMs } from './step-ms.ts'
 
@@ -103,9 +102,10 @@ export async function showSaga(store: Store, id: string): Promise<SagaDetails> {
   return store.transaction(
     async (tx) => {
       const [row] = await tx.query<
-        InfoRow & { incarnation: unknown; input: string | null; output: string | null; now_ms: unknown }
+        InfoRow &
+          WhyRow & { incarnation: unknown; input: string | null; output: string | null; now_ms: unknown }
       >(
-        sql`select ${INFO}, incarnation, input, output, ${store.dialect.nowMs} as now_ms from ${store.table('saga')} where id = ${id}`,
+        sql`select ${INFO}, ${whyColumns(store)}, incarnation, input, output, ${store.dialect.nowMs} as now_ms from ${store.table('saga')} as s where id = ${id}`,
       )
       if (row === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
       const incarnation = Number(row.incarnation)
@@ -128,7 +128,7 @@ export async function showSaga(store: Store, id: string): Promise<SagaDetails> {
           sentAtMs: Number(s.sent_at_ms),
           received: received.has(signalKey(s.name, s.id)),
         })),
-        why: await whyOf(store, info, entries, nowMs),
+        why: whyOf(info, row, nowMs),
         nowMs,
       }
     },
@@ -152,7 +152,7 @@ export async function readFigures(store: Store): Promise<SagaCounts> {
   }
 }
 
-interface InfoRow {
+export interface InfoRow {
   readonly id: string
   readonly name: string
   readonly state: SagaState
@@ -167,11 +167,11 @@ interface InfoRow {
   readonly reason: string | null
 }
 
-const INFO = sql.raw(
+export const INFO = sql.raw(
   'id, name, state, partition_name, due_at_ms, held_epoch, queued, cancel, started_at_ms, ended_at_ms, parent_id, reason',
 )
 
-function toInfo(row: InfoRow): SagaInfo {
+export function toInfo(row: InfoRow): SagaInfo {
   const inMemory = row.held_epoch !== null
   return {
     id: row.id,
@@ -222,32 +222,47 @@ export function filterSql(store: Store, filter: SagaFilter): Sql {
   )
 }
 
-async function whyOf(
-  store: Store,
-  saga: SagaInfo,
-  entries: readonly CallRow[],
-  nowMs: number,
-): Promise<string> {
+export interface WhyRow {
+  readonly runner: string | null
+  readonly compensated: unknown
+  readonly failure: string | null
+}
+
+/** The columns of a `WhyRow` for the saga `s`. */
+export function whyColumns(store: Store): Sql {
+  return sql`(select l.owner from ${store.table('lease')} as l where l.scope = 'saga/' || s.name and l.name = s.partition_name
+      and l.until_ms > ${store.dialect.nowMs}) as runner,
+    (select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation and c.stage = ${STAGE.compensated}) as compensated,
+    ${failureOf(store)} as failure`
+}
+
+/** The error of a call that the saga `s` retries, or null. */
+export function failureOf(store: Store): Sql {
+  return sql`(select c.error from ${store.table('saga_call')} as c where c.incarnation = s.incarnation and c.attempts > 0
+    and c.stage < ${STAGE.compensated} and c.error is not null limit 1)`
+}
+
+/** Returns why the saga is in its state. Pure. */
+export function whyOf(saga: SagaInfo, { runner, compensated, failure }: WhyRow, nowMs: number): string {
   const reason = saga.reason ?? 'no reason is recorded'
   switch (saga.state) {
     case 'completed':
       return saga.reason === null ? 'it has completed' : `it has completed; ${saga.reason}`
     case 'failed':
     case 'cancelled': {
-      const { length } = entries.filter(({ stage }) => stage === STAGE.compensated)
+      const length = Number(compensated)
       return `it ended as ${saga.state}, with ${length} compensated ${length === 1 ? 'call' : 'calls'}: ${reason}`
     }
     case 'stuck':
       return `it is stuck: ${reason}`
   }
-  const leases = await listLeases(store, { scope: scopeOfPartition(saga.partition) })
-  const lease = leases.find((l) => l.name === saga.partition)
-  if (lease?.running !== true)
+  if (runner === null)
     return `no runner holds its partition ${saga.partition}; start a runner that knows the saga "${saga.name}"`
-  if (saga.inMemory) return `the runner ${lease.owner} has it in memory`
+  if (failure !== null) return `a call has failed and is retried: ${readReason(failure)}`
+  if (saga.inMemory) return `the runner ${runner} has it in memory`
   if (saga.isQueued) return 'it waits for a place under the concurrency limit of its name'
   const what = saga.reason === null ? '' : `: ${saga.reason}`
   if (saga.dueAtMs === null) return `it waits for an event${what}`
   if (saga.dueAtMs > nowMs) return `it waits until ${new Date(saga.dueAtMs).toISOString()}${what}`
-  return `it is due, and the runner ${lease.owner} has not loaded it yet`
+  return `it is due, and the runner ${runner} has not loaded it yet`
 }

@@ -71,9 +71,9 @@ export async function purgeEnded(
 }
 
 /** True unless `ended` is the child of a saga that may not have read its end yet. */
-export function isUnasked(store: Store): Sql {
+export function isUnasked(store: Store, ended = sql`ended`): Sql {
   return sql`not exists (select 1 from ${store.table('saga')} as parent
-    where parent.id = ended.parent_id and parent.ended_at_ms is null)`
+    where parent.id = ${ended}.parent_id and parent.ended_at_ms is null)`
 }
 
 export interface EndedSaga {

@@ -1,3 +1,4 @@
+import { auditTables } from '../store/audit-tables.ts'
 import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
@@ -18,12 +19,14 @@ const PRIORITY_MS = '1000000000000'
  * - `held_epoch`: the epoch under which a runner has the saga in memory.
  * - `queued`: the saga is due and waits for a place under its concurrency limit.
  * - `poll_at_ms` follows from these columns: when a runner has to load the saga.
+ * - `standing`: the state and what the saga waits for, for operators. It relies on the texts that calls pass to `run.wait`.
  *
  * `saga_call`: one row per call of a saga's code (`CallRow`). `saga_signal`: the signals of a saga. `saga_flow`: one row per
  * limit, locked while places under it are counted. `saga_schedule`: the last tick of each recurring saga.
  */
 export const sagaTables: TableSet = {
   capability: 'saga',
+  needs: [auditTables],
   migrations: [
     {
       revision: 1,
@@ -58,13 +61,25 @@ export const sagaTables: TableSet = {
     when state not in ('running', 'undoing') or held_epoch is not null or queued = 1 then null
     when events > 0 then 0
     when begun = 0 and due_at_ms <= started_at_ms then due_at_ms - priority * ${PRIORITY_MS}
-    else due_at_ms end) ${dialect === 'postgres' ? 'stored' : 'virtual'}
+    else due_at_ms end) ${dialect === 'postgres' ? 'stored' : 'virtual'},
+  standing text generated always as (state || case
+    when ended_at_ms is not null then ''
+    when state = 'stuck' then '/operator'
+    when held_epoch is not null then '/step'
+    when queued = 1 then '/queue'
+    when reason like '%retry of %' then '/retry'
+    when reason like '%signal "reply:%' then '/reply'
+    when reason like '%signal "%' then '/signal'
+    when reason like '%saga "%' then '/child'
+    when reason like 'sleep "%' or (begun = 0 and due_at_ms > started_at_ms) then '/timer'
+    else '/runner' end) stored
 )`,
         `create index ${index('saga_poll')} on ${table('saga')} (partition_name, poll_at_ms) where poll_at_ms is not null`,
         `create index ${index('saga_unfinished')} on ${table('saga')} (partition_name, held_epoch) where ended_at_ms is null`,
         `create index ${index('saga_flow_key')} on ${table('saga')} (name, flow_key) where flow_key is not null and held_epoch is not null`,
         `create index ${index('saga_queued')} on ${table('saga')} (name, started_at_ms) where queued = 1`,
         `create index ${index('saga_stuck')} on ${table('saga')} (name) where state = 'stuck'`,
+        `create index ${index('saga_standing')} on ${table('saga')} (standing, name, started_at_ms, id)`,
         `create index ${index('saga_ended')} on ${table('saga')} (ended_at_ms) where ended_at_ms is not null`,
         `create table ${table('saga_call')} (
   incarnation ${bigint} not null,

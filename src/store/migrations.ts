@@ -17,6 +17,8 @@ import type { Transaction } from './transaction.ts'
 export interface TableSet {
   readonly capability: string
   readonly migrations: readonly Migration[]
+  /** Sets that are installed with this one. */
+  readonly needs?: readonly TableSet[]
 }
 
 export interface Migration {
@@ -63,7 +65,7 @@ export async function migrate(
       await lockSchema(tx)
       for (const statement of revisionTable(store)) await tx.execute(statement)
       const steps: MigrationStep[] = []
-      for (const set of sets) {
+      for (const set of withNeeded(sets)) {
         const { found, readableFrom } = await readRevision(tx, set.capability)
         assertReadable(set, found, readableFrom)
         for (const step of planMigration(store, set, found)) {
@@ -77,6 +79,11 @@ export async function migrate(
     // A snapshot taken before the lock was granted would not show what its former holder did.
     { isolation: 'read-committed', ...(signal && { signal }) },
   )
+}
+
+/** Returns the sets and those that they need, each once. */
+export function withNeeded(sets: readonly TableSet[]): TableSet[] {
+  return [...new Set([...sets, ...sets.flatMap((set) => set.needs ?? [])])]
 }
 
 function areTableSets(sets: unknown): Check {
@@ -118,7 +125,7 @@ export function planMigration(
 /** Everything that `migrate` would run on an empty database, for `holdfast migrate --print`. */
 export function printMigrations(store: Store, sets: readonly TableSet[]): string[] {
   checkArguments('printMigrations', isStore(store), areTableSets(sets))
-  return [...revisionTable(store), ...[...new Set(sets)].flatMap((set) => upgradeStatements(store, set, 0))]
+  return [...revisionTable(store), ...withNeeded(sets).flatMap((set) => upgradeStatements(store, set, 0))]
 }
 
 /**
@@ -129,7 +136,7 @@ export function printMigrations(store: Store, sets: readonly TableSet[]): string
 export async function diffMigrations(store: Store, sets: readonly TableSet[]): Promise<string[]> {
   checkArguments('diffMigrations', isStore(store), areTableSets(sets))
   const statements: string[] = []
-  for (const set of new Set(sets)) {
+  for (const set of withNeeded(sets)) {
     const revision = await store
       .transaction((tx) => readRevision(tx, set.capability), { readOnly: true })
       .catch((error: unknown) => {

@@ -9,7 +9,8 @@ import { lockTables } from '../lock/store/tables.ts'
 import { deadLetterTables, outboxTables } from '../outbox/tables.ts'
 import { replicaTables } from '../replica/tables.ts'
 import { sagaTables } from '../saga/tables.ts'
-import type { TableSet } from '../store/migrations.ts'
+import { auditTables } from '../store/audit-tables.ts'
+import { type TableSet, withNeeded } from '../store/migrations.ts'
 import { storeTables } from '../store/tables.ts'
 import { twoPhaseTables } from '../two-phase/tables.ts'
 
@@ -31,6 +32,7 @@ export const allTables: readonly TableSet[] = [
   idTables,
   sagaTables,
   replicaTables,
+  auditTables,
 ]
 
 const outbox = [leaseTables, outboxTables, deadLetterTables]
@@ -69,11 +71,12 @@ export function tablesFor(parts: readonly PartName[]): TableSet[] {
       (part) => partNames.includes(part) || `${show(part)} is not a part (known: ${partNames.join(', ')})`,
     ),
   )
-  return allTables.filter((set) => parts.some((part) => TABLES_OF[part].includes(set)))
+  return allTables.filter((set) => parts.some((part) => withNeeded(TABLES_OF[part]).includes(set)))
 }
 
 export { diffMigrations, migrate, type TableSet } from '../store/migrations.ts'
 export {
+  auditTables,
   deadLetterTables,
   effectTables,
   fenceTables,

@@ -1,3 +1,4 @@
+import * as v from 'valibot'
 import { type Log, type Logger, toLog } from '../core/log.ts'
 import { checkOptions, isAge, isDuration, isName, optionsOf, show } from '../core/options.ts'
 import type { Store } from '../store/index.ts'
@@ -46,6 +47,8 @@ export interface TakeOverOptions {
 export const ATTEMPT_OF_MAX = 1_000
 
 export interface RecoverOptions {
+  /** Settles only these transactions. Default: all. */
+  readonly ids?: readonly string[]
   /**
    * A prepared transaction without a decision that is older than this is aborted. Shorter is safe too: a coordinator that
    * is merely slow then finds that it was aborted. Default 15 000.
@@ -56,7 +59,7 @@ export interface RecoverOptions {
   readonly signal?: AbortSignal
 }
 
-export interface RecoveryOptions extends Omit<RecoverOptions, 'signal'> {
+export interface RecoveryOptions extends Omit<RecoverOptions, 'signal' | 'ids'> {
   /** Interval between two recoveries, with some variation. Default 5,000. */
   readonly everyMs?: number | undefined
   readonly autostart?: boolean | undefined
@@ -119,8 +122,14 @@ export function resolveRecover(options: RecoverOptions): { inDoubtMs: number; ti
   checkOptions(
     'recover',
     options,
-    ['inDoubtMs', 'timeoutMs', 'signal'],
-    [isAge('inDoubtMs', inDoubtMs), isDuration('timeoutMs', timeoutMs)],
+    ['inDoubtMs', 'timeoutMs', 'signal', 'ids'],
+    [
+      options.ids === undefined ||
+        v.is(v.array(v.string()), options.ids) ||
+        'ids must be an array of strings',
+      isAge('inDoubtMs', inDoubtMs),
+      isDuration('timeoutMs', timeoutMs),
+    ],
   )
   return { inDoubtMs, timeoutMs }
 }

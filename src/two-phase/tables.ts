@@ -1,3 +1,4 @@
+import { auditTables } from '../store/audit-tables.ts'
 import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
@@ -8,6 +9,7 @@ import type { TableSet } from '../store/migrations.ts'
  */
 export const twoPhaseTables: TableSet = {
   capability: 'two-phase',
+  needs: [auditTables],
   migrations: [
     {
       revision: 1,

@@ -229,6 +229,7 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
       inDoubtMs,
       timeoutMs,
       attemptOf: undefined,
+      ids: given.ids,
       signal: given.signal,
     }
   }

@@ -1,9 +1,10 @@
 import { HoldfastError } from 'holdfast'
 import { describe, expect, it } from 'vitest'
-import { parseAge, printAge } from '../../src/cli/age.ts'
+import { parseAge } from '../../src/cli/age.ts'
 import { commands } from '../../src/cli/commands.ts'
 import { describeError } from '../../src/cli/describe-error.ts'
 import { parse } from '../../src/cli/parse.ts'
+import { printAge } from '../../src/core/print-age.ts'
 import { holdfast } from './run.ts'
 
 describe('the command line', () => {

@@ -2,8 +2,8 @@ import { describe, expect, it } from 'vitest'
 import { passedBounds } from '../../src/cli/commands/status.ts'
 import { ratesBetween } from '../../src/cli/status/measure-rates.ts'
 import { printStatus } from '../../src/cli/status/print-status.ts'
-import type { Status } from '../../src/cli/status/read-status.ts'
-import { isSimilar, judgeTopics } from '../../src/cli/status/unattended.ts'
+import type { Status } from '../../src/operations/status.ts'
+import { isSimilar, judgeTopics } from '../../src/operations/unattended.ts'
 
 const quiet: Status = {
   outboxes: [],

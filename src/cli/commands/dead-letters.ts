@@ -1,10 +1,11 @@
+import { printAge } from '../../core/print-age.ts'
 import {
   type DeadLetter,
   type DeadLetterFilter,
   type DeadLetters,
   deadLetters,
 } from '../../outbox/dead-letters.ts'
-import { parseAge, printAge } from '../age.ts'
+import { parseAge } from '../age.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { type Command, EXIT, flag, type Given, type OptionSpec, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'

@@ -1,3 +1,4 @@
+import { readUnattended } from '../../operations/unattended.ts'
 import { allTables } from '../../tables/index.ts'
 import { parseAge } from '../age.ts'
 import { type Command, EXIT, flag, type Given, textValue } from '../command.ts'
@@ -13,7 +14,6 @@ import { judgeSqlite, readSqliteFacts } from '../doctor/sqlite-findings.ts'
 import { judgeUnattended } from '../doctor/unattended.ts'
 import { type OpenedStore, STORE_OPTIONS, withStore } from '../open-store.ts'
 import { readLosses, readRevisions } from '../revisions.ts'
-import { readUnattended } from '../status/unattended.ts'
 import { wholeNumber } from '../whole-number.ts'
 
 /** How long the leases of a relay last unless told, the shortest of the defaults. */

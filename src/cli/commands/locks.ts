@@ -1,5 +1,5 @@
+import { printAge } from '../../core/print-age.ts'
 import type { LockEntryInfo, LockInfo } from '../../lock/index.ts'
-import { printAge } from '../age.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { type Command, EXIT, flag } from '../command.ts'
 import { LOCKS_OPTIONS } from '../locks/locks-address.ts'

@@ -1,3 +1,4 @@
+import { printAge } from '../../core/print-age.ts'
 import {
   type Conflict,
   type ConflictSide,
@@ -7,7 +8,6 @@ import {
   readReplicaStatus,
   showConflict,
 } from '../../replica/index.ts'
-import { printAge } from '../age.ts'
 import { CliError } from '../cli-error.ts'
 import { type Command, EXIT, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'

@@ -1,12 +1,13 @@
+import { printAge } from '../../core/print-age.ts'
+import { readStatus, type Status } from '../../operations/status.ts'
 import { allTables } from '../../tables/index.ts'
-import { parseAge, printAge } from '../age.ts'
+import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, type Given, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { printLoss, readLosses, readRevisions } from '../revisions.ts'
 import { measureRates } from '../status/measure-rates.ts'
 import { printStatus } from '../status/print-status.ts'
-import { readStatus, type Status } from '../status/read-status.ts'
 import { wholeNumber } from '../whole-number.ts'
 
 export const status: Command = {

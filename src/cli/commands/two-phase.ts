@@ -1,4 +1,5 @@
 import { isHoldfastError } from '../../core/errors.ts'
+import { printAge } from '../../core/print-age.ts'
 import { type Store, sql } from '../../store/index.ts'
 import {
   createTwoPhase,
@@ -7,7 +8,7 @@ import {
   type Share,
   type TwoPhase,
 } from '../../two-phase/index.ts'
-import { parseAge, printAge } from '../age.ts'
+import { parseAge } from '../age.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { type Command, EXIT, flag, type Given, type OptionSpec, textValue } from '../command.ts'
 import { openStoreAt, STORE_OPTIONS, withStore } from '../open-store.ts'

@@ -1,5 +1,5 @@
+import { printAge } from '../../core/print-age.ts'
 import { type Store, sql } from '../../store/index.ts'
-import { printAge } from '../age.ts'
 import { type Finding, ok, warning } from './finding.ts'
 
 export interface ClockDifference {

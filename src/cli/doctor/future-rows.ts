@@ -1,7 +1,7 @@
 import { CLOCK_TOLERANCE_MS } from '../../core/clock-tolerance.ts'
 import { isHoldfastError } from '../../core/errors.ts'
+import { printAge } from '../../core/print-age.ts'
 import { type Store, sql } from '../../store/index.ts'
-import { printAge } from '../age.ts'
 import { type Finding, note, ok, warning } from './finding.ts'
 
 interface StoredTimes {
@@ -37,6 +37,7 @@ export const STORED_TIMES: Readonly<Record<string, StoredTimes>> = {
   replica_record: { key: ['collection', 'record_key'], past: ['changed_at_ms'] },
   replica_member: { key: ['replica'], past: ['heard_at_ms', 'pulled_at_ms', 'has_ours_at_ms'] },
   replica_conflict: { key: ['id'], past: ['at_ms'] },
+  audit: { key: ['id'], past: ['at_ms'] },
   replica_ack: { key: ['change_id'], past: ['at_ms'] },
 }
 

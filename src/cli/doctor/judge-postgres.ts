@@ -1,5 +1,5 @@
 /** What the facts mean for Holdfast: one function per setting, each a table of what was seen and what follows. Pure. */
-import { printAge } from '../age.ts'
+import { printAge } from '../../core/print-age.ts'
 import { type Finding, note, ok, problem, warning } from './finding.ts'
 import type { PostgresFacts, TableFacts } from './postgres-facts.ts'
 

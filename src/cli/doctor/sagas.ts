@@ -1,6 +1,6 @@
+import { printAge } from '../../core/print-age.ts'
 import { readInFlight, readUnsettled, type SagasInFlight } from '../../saga/in-flight.ts'
 import type { Store } from '../../store/index.ts'
-import { printAge } from '../age.ts'
 import { type Finding, ok, warning } from './finding.ts'
 
 type SagaFacts = SagasInFlight & { readonly unsettled?: readonly string[] }

@@ -1,4 +1,4 @@
-import type { Unattended } from '../status/unattended.ts'
+import type { Unattended } from '../../operations/unattended.ts'
 import { type Finding, ok } from './finding.ts'
 
 /** Pure. */

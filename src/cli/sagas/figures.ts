@@ -1,5 +1,5 @@
+import { printAge } from '../../core/print-age.ts'
 import type { SagaCounts } from '../../saga/operations.ts'
-import { printAge } from '../age.ts'
 import { STATES } from './filters.ts'
 
 /** How many there are in each state, the oldest, and what a step takes: one line. */

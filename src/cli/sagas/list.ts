@@ -1,5 +1,5 @@
+import { printAge } from '../../core/print-age.ts'
 import type { SagaInfo } from '../../saga/operations.ts'
-import { printAge } from '../age.ts'
 import { alignColumns } from '../text-table.ts'
 import { oneLine } from './one-line.ts'
 

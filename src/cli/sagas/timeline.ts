@@ -1,6 +1,6 @@
+import { printAge } from '../../core/print-age.ts'
 import type { SagaDetails } from '../../saga/operations.ts'
 import { type CallRow, STAGE } from '../../saga/rows.ts'
-import { printAge } from '../age.ts'
 import { alignColumns } from '../text-table.ts'
 import { oneLine } from './one-line.ts'
 

@@ -1,10 +1,10 @@
+import { printAge } from '../../core/print-age.ts'
 import type { LeaseInfo } from '../../lease/list.ts'
-import { printAge } from '../age.ts'
+import type { Status } from '../../operations/status.ts'
 import { printStepMs } from '../sagas/figures.ts'
 import { oneLine } from '../sagas/one-line.ts'
 import { alignColumns } from '../text-table.ts'
 import type { Rates } from './measure-rates.ts'
-import type { Status } from './read-status.ts'
 
 /** Returns the lines of the status for people. Pure. */
 export function printStatus(status: Status, rates: Rates | undefined): string[] {

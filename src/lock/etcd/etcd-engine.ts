@@ -6,7 +6,7 @@ import { checkArguments, hasMethods } from '../../core/options.ts'
 import { within } from '../../core/timer.ts'
 import type { LockAnswer, LockEngine, LockEntryInfo, LockInfo, LockRequest } from '../engine.ts'
 import { clientClosed, diagnose } from '../errors.ts'
-import { describeQueue, holdsAt, LIMIT_MAX, predecessorOf, type QueueEntry } from '../queue.ts'
+import { describeQueue, heldBy, holdsAt, LIMIT_MAX, predecessorOf, type QueueEntry } from '../queue.ts'
 import type { EtcdLike, EtcdRangeResponse, EtcdWatcher } from './etcd-client.ts'
 import { ETCD_DIAGNOSES, FOREIGN_VALUE } from './etcd-errors.ts'
 
@@ -145,8 +145,8 @@ class EtcdEngine implements LockEngine {
     return entries.length === 0 ? undefined : this.#describe(name, entries, await this.#left(entries))
   }
 
-  async expel(name: string): Promise<LockInfo | undefined> {
-    const info = await this.show(name)
+  async expel(name: string, only?: string): Promise<LockInfo | undefined> {
+    const info = heldBy(await this.show(name), only)
     for (const { holder } of info?.holders ?? []) {
       await this.#client.leaseClient
         .leaseRevoke({ ID: this.#leaseOf(holder) }, this.#deadline())

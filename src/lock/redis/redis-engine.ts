@@ -14,7 +14,7 @@ import type {
   LockRequest,
 } from '../engine.ts'
 import { clientClosed, diagnose } from '../errors.ts'
-import { describeQueue, ENTRIES_MAX, LIMIT_MAX, type QueueEntry } from '../queue.ts'
+import { describeQueue, ENTRIES_MAX, heldBy, LIMIT_MAX, type QueueEntry } from '../queue.ts'
 import type { RedisLike, RedisSubscriberLike } from './redis-client.ts'
 import { REDIS_DIAGNOSES } from './redis-errors.ts'
 import { ASK, READ, REMOVE, RENEW, SCAN } from './scripts.ts'
@@ -162,8 +162,8 @@ class RedisEngine implements LockEngine {
     return info
   }
 
-  async expel(name: string): Promise<LockInfo | undefined> {
-    const info = await this.show(name)
+  async expel(name: string, only?: string): Promise<LockInfo | undefined> {
+    const info = heldBy(await this.show(name), only)
     if (info === undefined) return undefined
     await this.#remove(
       name,

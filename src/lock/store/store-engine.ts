@@ -12,7 +12,7 @@ import type { Store } from '../../store/store.ts'
 import { URGENT } from '../../store/transaction-options.ts'
 import { FailureLines } from '../../worker/failure-lines.ts'
 import type { LockAnswer, LockEngine, LockInfo, LockRequest } from '../engine.ts'
-import { describeQueue, ENTRIES_MAX, holdsAt } from '../queue.ts'
+import { describeQueue, ENTRIES_MAX, heldBy, holdsAt } from '../queue.ts'
 import {
   askEmptyStatement,
   askStatement,
@@ -153,8 +153,8 @@ class StoreEngine implements LockEngine {
     return info
   }
 
-  async expel(name: string): Promise<LockInfo | undefined> {
-    const info = await this.show(name)
+  async expel(name: string, only?: string): Promise<LockInfo | undefined> {
+    const info = heldBy(await this.show(name), only)
     if (info === undefined || info.holders.length === 0) return info
     const holders = info.holders.map((entry) => entry.holder)
     await this.#remove(name, holders)

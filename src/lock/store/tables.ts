@@ -1,3 +1,4 @@
+import { auditTables } from '../../store/audit-tables.ts'
 import { createTables } from '../../store/create-tables.ts'
 import type { TableSet } from '../../store/migrations.ts'
 import type { QueueEntry } from '../queue.ts'
@@ -8,6 +9,7 @@ import type { QueueEntry } from '../queue.ts'
  */
 export const lockTables: TableSet = {
   capability: 'lock',
+  needs: [auditTables],
   migrations: [
     {
       revision: 1,

@@ -5,7 +5,7 @@ import { clock, type EntriesOf, resolveOptions, storedName, valueThat } from '..
 import { checkArguments, isFunction } from '../../core/options.ts'
 import type { LockAnswer, LockEngine, LockEntryInfo, LockInfo, LockRequest } from '../engine.ts'
 import { clientClosed, diagnose } from '../errors.ts'
-import { describeQueue, holdsAt, predecessorOf } from '../queue.ts'
+import { describeQueue, heldBy, holdsAt, predecessorOf } from '../queue.ts'
 import { entryStart, type NodeEntry, nameOf, nodeOf, toEntries } from './nodes.ts'
 import type { ZookeeperLike } from './zookeeper-client.ts'
 import { ZOOKEEPER_DIAGNOSES } from './zookeeper-errors.ts'
@@ -211,8 +211,8 @@ class ZookeeperEngine implements LockEngine {
     return entries.length === 0 ? undefined : describeQueue(name, entries)
   }
 
-  async expel(name: string): Promise<LockInfo | undefined> {
-    const info = await this.show(name)
+  async expel(name: string, only?: string): Promise<LockInfo | undefined> {
+    const info = heldBy(await this.show(name), only)
     const session = await this.#connected()
     const holders = new Set(info?.holders.map((entry) => entry.holder))
     for (const entry of await this.#queue(session, name)) {

@@ -1,8 +1,11 @@
-import { isHoldfastError } from '../../core/errors.ts'
-import { backlogRows } from '../../outbox/statements.ts'
-import { type Sql, type Store, sql } from '../../store/index.ts'
-import { printAge } from '../age.ts'
-import { readPrepared, readTwoPhase } from './two-phase.ts'
+import { isHoldfastError } from '../core/errors.ts'
+import { printAge } from '../core/print-age.ts'
+import { sourceOf } from '../outbox/tables.ts'
+import { type Sql, type Store, sql } from '../store/index.ts'
+import { BLOCKED, DELAYED, PARKED, READY } from './delivery.ts'
+import { countGroups, type Group, type Grouping, mergeGroups } from './groups.ts'
+import { exactReader, type Reader } from './reader.ts'
+import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
 
 /** Work that waits although no process handles it, or a group that waits for messages that nobody publishes. */
 export interface Unattended {
@@ -24,21 +27,26 @@ export interface Unattended {
  */
 export async function readUnattended(store: Store): Promise<Unattended[]> {
   const found: Unattended[] = []
-  for (const read of [unrelayed, unconsumed, unresumed, inTopics, unretried, unsettled])
-    found.push(...(await read(store)))
-  return found
+  const reader = await exactReader(store)
+  for (const find of [unrelayed, unconsumed, unresumed, inTopics, unretried])
+    found.push(...(await ifMigrated(() => find(reader))))
+  return [...found, ...unsettled(await ifMigrated(() => readTwoPhase(store)), await readPrepared(store))]
 }
 
-async function unrelayed(store: Store): Promise<Unattended[]> {
-  const { nowMs } = store.dialect
-  const rows = await read<Waiting & { name: string }>(
-    store,
-    sql`select m.name, sum(m.messages) as messages, ${nowMs} - min(m.since_ms) as oldest from (
-        select name, partition_no, count(*) as messages, min(published_at_ms) as since_ms from ${backlogRows(store)} group by name, partition_no
-        union all
-        select name, partition_no, count(*), min(due_at_ms) from ${store.table('outbox_later')} where due_at_ms <= ${nowMs} group by name, partition_no
-      ) as m where not ${isHeld(store, sql`'outbox/' || m.name`, sql`m.partition_no`)} group by m.name order by m.name`,
-  )
+export async function unrelayed(reader: Reader): Promise<Unattended[]> {
+  const due = (await countGroups(reader, DELAYED)).groups
+    .filter(({ marked }) => marked > 0)
+    .map((group) => ({
+      ...group,
+      count: { value: group.marked, isCapped: group.count.isCapped && group.marked >= group.count.value },
+    }))
+  const all = [
+    ...(await countGroups(reader, READY)).groups,
+    ...(await countGroups(reader, BLOCKED)).groups,
+    ...due,
+  ]
+  const unheld = await withoutHolder(reader, all, (key) => [sourceOf(key.name), key.partition_no])
+  const rows = mergeGroups(reader, unheld, ['name']).map(toWaiting)
   return rows.map((row) => ({
     kind: 'outbox',
     level: 'warning',
@@ -49,9 +57,8 @@ async function unrelayed(store: Store): Promise<Unattended[]> {
   }))
 }
 
-async function unconsumed(store: Store): Promise<Unattended[]> {
-  const rows = await read<Waiting & { topic: string; group_name: string }>(
-    store,
+export async function unconsumed({ store }: Reader): Promise<Unattended[]> {
+  const rows = await store.read<Waiting & { topic: string; group_name: string }>(
     sql`select p.topic, c.group_name, sum(p.next_offset - c.next_offset) as messages, ${store.dialect.nowMs} - min(${appendedAt(store, sql`c.next_offset`)}) as oldest
       from ${store.table('queue_cursor')} as c join ${store.table('queue_partition')} as p on p.id = c.partition_id
       where p.next_offset > c.next_offset and not ${isHeld(store, sql`'inbox/' || c.group_name || '/' || p.topic`, sql`p.partition_no`)}
@@ -68,12 +75,10 @@ async function unconsumed(store: Store): Promise<Unattended[]> {
   }))
 }
 
-async function unresumed(store: Store): Promise<Unattended[]> {
-  const rows = await read<Waiting & { scope: string; topic: string }>(
-    store,
-    sql`select p.scope, p.topic, count(*) as messages, ${store.dialect.nowMs} - min(p.parked_at_ms) as oldest from ${store.table('inbox_parked')} as p
-      where not ${isHeld(store, sql`p.scope || '/' || p.topic`, sql`p.partition_no`)} group by p.scope, p.topic order by p.scope, p.topic`,
-  )
+export async function unresumed(reader: Reader): Promise<Unattended[]> {
+  const { groups } = await countGroups(reader, PARKED)
+  const unheld = await withoutHolder(reader, groups, (key) => [`${key.scope}/${key.topic}`, key.partition_no])
+  const rows = mergeGroups(reader, unheld, ['scope', 'topic']).map(toWaiting)
   return rows.map((row) => ({
     kind: 'parked',
     level: 'warning',
@@ -90,9 +95,8 @@ interface Topic extends Waiting {
   readonly groups: readonly string[]
 }
 
-async function inTopics(store: Store): Promise<Unattended[]> {
-  const topics = await read<Omit<Topic, 'groups'>>(
-    store,
+export async function inTopics({ store }: Reader): Promise<Unattended[]> {
+  const topics = await store.read<Omit<Topic, 'groups'>>(
     sql`select p.topic, sum(p.next_offset) as published, sum(p.next_offset - p.first_offset) as messages,
         ${store.dialect.nowMs} - min(${appendedAt(store, sql`p.first_offset`)}) as oldest
       from ${store.table('queue_partition')} as p group by p.topic order by p.topic`,
@@ -104,8 +108,7 @@ async function inTopics(store: Store): Promise<Unattended[]> {
 }
 
 function readGroups(store: Store): Promise<{ topic: string; group_name: string }[]> {
-  return read(
-    store,
+  return store.read(
     sql`select distinct p.topic, c.group_name from ${store.table('queue_cursor')} as c
       join ${store.table('queue_partition')} as p on p.id = c.partition_id order by c.group_name`,
   )
@@ -148,19 +151,23 @@ export function judgeTopics(topics: readonly Topic[]): Unattended[] {
   })
 }
 
+const REQUESTED: Grouping<'source' | 'topic'> = {
+  table: 'dead_letter',
+  columns: ['source', 'topic'],
+  order: 'failed_at_ms',
+  time: 'failed_at_ms',
+  partial: sql`retry_requested = 1`,
+}
+
 /** The consumer of the group takes dead letters back; those of an outbox return to it. */
-async function unretried(store: Store): Promise<Unattended[]> {
-  const rows = await read<{ source: string; topic: string; letters: unknown }>(
-    store,
-    sql`select d.source, d.topic, count(*) as letters from ${store.table('dead_letter')} as d
-      where d.retry_requested = 1 and not ${isHeld(store, sql`d.source || '/' || d.topic`)}
-      group by d.source, d.topic order by d.source, d.topic`,
-  )
-  return rows.map(({ source, topic, letters }) => ({
+export async function unretried(reader: Reader): Promise<Unattended[]> {
+  const { groups } = await countGroups(reader, REQUESTED)
+  const rows = (await withoutHolder(reader, groups, (key) => [`${key.source}/${key.topic}`])).map(toWaiting)
+  return rows.map(({ source, topic, messages }) => ({
     kind: 'retry',
     level: 'warning',
     subject: `"${source}"`,
-    found: `the retry of ${count(letters, 'dead letter')} of "${source}" in the topic "${topic}" was requested, and no consumer of this group runs`,
+    found: `the retry of ${count(messages, 'dead letter')} of "${source}" in the topic "${topic}" was requested, and no consumer of this group runs`,
     advice: 'start a process with this consumer',
     oldestAgeMs: undefined,
   }))
@@ -169,9 +176,7 @@ async function unretried(store: Store): Promise<Unattended[]> {
 /** A coordinator finishes its transactions within seconds. Recovery holds no lease, so only their age shows that none runs. */
 const OLD_TWO_PHASE_MS = 60_000
 
-async function unsettled(store: Store): Promise<Unattended[]> {
-  const prepared = await readPrepared(store)
-  const logs = await ifMigrated(() => readTwoPhase(store))
+export function unsettled(logs: readonly TwoPhaseStatus[], prepared: PreparedStatus): Unattended[] {
   const open = logs.reduce((sum, log) => sum + log.open, 0)
   const oldestAgeMs = Math.max(prepared.oldestAgeMs, ...logs.map((log) => log.oldestAgeMs))
   if (oldestAgeMs < OLD_TWO_PHASE_MS) return []
@@ -193,10 +198,29 @@ interface Waiting {
   readonly oldest: unknown
 }
 
-/** Returns a condition. Without `partition`, any partition of the scope will do. */
-function isHeld(store: Store, scope: Sql, partition?: Sql): Sql {
-  const name = partition === undefined ? sql`` : sql` and l.name = cast(${partition} as text)`
-  return sql`exists (select 1 from ${store.table('lease')} as l where l.scope = ${scope}${name} and l.until_ms > ${store.dialect.nowMs})`
+function toWaiting<Column extends string>({ key, count, oldestAgeMs }: Group<Column>) {
+  return { ...key, messages: `${count.value}${count.isCapped ? '+' : ''}`, oldest: oldestAgeMs }
+}
+
+/** Returns the groups whose lease has no holder. Without a name, any lease of the scope will do. */
+export async function withoutHolder<G extends { readonly key: unknown }>(
+  { store, nowMs }: Reader,
+  groups: readonly G[],
+  leaseOf: (key: G['key']) => [scope: string, name?: string],
+): Promise<G[]> {
+  if (groups.length === 0) return []
+  const scopes = [...new Set(groups.map(({ key }) => leaseOf(key)[0]))]
+  const held = await store.read<{ scope: string; name: string }>(
+    sql`select scope, name from ${store.table('lease')} where ${store.dialect.isOneOf(sql`scope`, 'text', scopes)} and until_ms > ${nowMs}`,
+  )
+  return groups.filter(({ key }) => {
+    const [scope, name] = leaseOf(key)
+    return !held.some((lease) => lease.scope === scope && lease.name === (name ?? lease.name))
+  })
+}
+
+function isHeld(store: Store, scope: Sql, partition: Sql): Sql {
+  return sql`exists (select 1 from ${store.table('lease')} as l where l.scope = ${scope} and l.name = cast(${partition} as text) and l.until_ms > ${store.dialect.nowMs})`
 }
 
 function appendedAt(store: Store, offset: Sql): Sql {
@@ -213,10 +237,6 @@ function ageOf({ oldest }: Waiting): number {
 
 function count(n: unknown, noun: string): string {
   return `${n} ${noun}${Number(n) === 1 ? '' : 's'}`
-}
-
-function read<Row extends object>(store: Store, statement: Sql): Promise<Row[]> {
-  return ifMigrated(() => store.read<Row>(statement))
 }
 
 /** An application needs only the tables of the parts that it uses. */

@@ -1,10 +1,11 @@
-/** Reads the state of all outboxes, groups and sagas in the store. */
+/** Reads the state of all outboxes, groups and sagas in the store, with exact counts: alerts compare them with bounds. */
 
-import { type GroupFigures, readGroupFigures } from '../../broker/store-queue/figures.ts'
-import { type LeaseInfo, listLeases } from '../../lease/list.ts'
-import { backlogRows } from '../../outbox/statements.ts'
-import { readInFlight, type SagasInFlight } from '../../saga/in-flight.ts'
-import { type Sql, type Store, sql } from '../../store/index.ts'
+import { type GroupFigures, readGroupFigures } from '../broker/store-queue/figures.ts'
+import { type LeaseInfo, listLeases } from '../lease/list.ts'
+import { readInFlight, type SagasInFlight } from '../saga/in-flight.ts'
+import { type Sql, type Store, sql } from '../store/index.ts'
+import { readOutboxes } from './delivery.ts'
+import { exactReader } from './reader.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
 import { readUnattended, type Unattended } from './unattended.ts'
 
@@ -77,7 +78,7 @@ export async function readStatus(store: Store): Promise<Status> {
     }
   }
   const status: Status = {
-    outboxes: await part(() => readOutboxes(store)),
+    outboxes: await part(() => readBacklogs(store)),
     queueGroups: await part(() => readGroupFigures(store)),
     retried: await part(() => readRetried(store)),
     parked: await part(() => readParked(store)),
@@ -92,26 +93,15 @@ export async function readStatus(store: Store): Promise<Status> {
   return status
 }
 
-async function readOutboxes(store: Store): Promise<OutboxStatus[]> {
-  const ready = await read<{ name: string; backlog: unknown; oldest: unknown; failing: unknown }>(
-    store,
-    sql`select name, count(*) as backlog, max(${store.dialect.nowMs} - published_at_ms) as oldest, sum(case when attempts > 0 then 1 else 0 end) as failing from ${backlogRows(store)} group by name`,
-  )
-  const later = await read<{ name: string; later: unknown }>(
-    store,
-    sql`select name, count(*) as later from ${store.table('outbox_later')} group by name`,
-  )
-  const names = [...new Set([...ready, ...later].map((row) => row.name))].sort()
-  return names.map((name) => {
-    const row = ready.find((r) => r.name === name)
-    return {
-      name,
-      backlog: Number(row?.backlog ?? 0),
-      oldestAgeMs: Math.max(0, Number(row?.oldest ?? 0)),
-      failing: Number(row?.failing ?? 0),
-      later: Number(later.find((r) => r.name === name)?.later ?? 0),
-    }
-  })
+async function readBacklogs(store: Store): Promise<OutboxStatus[]> {
+  const outboxes = await readOutboxes(await exactReader(store))
+  return outboxes.map(({ name, ready, blocked, delayed, failing, oldestAgeMs }) => ({
+    name,
+    backlog: ready.value + blocked.value,
+    oldestAgeMs,
+    failing,
+    later: delayed.value,
+  }))
 }
 
 async function readRetried(store: Store): Promise<RetriedGroup[]> {

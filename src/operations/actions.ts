@@ -1,0 +1,197 @@
+/**
+ * An action changes only the items that were counted. A filter alone cannot ensure that: an old saga may become stuck after the
+ * count. So a plan stores its items. If more than 10,000 dead letters match, it stores the time of the count instead, and each
+ * batch selects dead letters that had failed by then.
+ *
+ * A batch is claimed by advancing the stored cursor, in the transaction that records it in the audit log. A repeated or
+ * concurrent request therefore gets the next batch, and a batch that was interrupted is not run again.
+ */
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
+import { type Store, sql } from '../store/index.ts'
+import { type NewEntry, openEntry, PLAN_MS, recordResults, recordStart, resultOfError } from './audit.ts'
+import type { ActionRequest, Batch, ItemResult, Plan } from './model.ts'
+import { COUNT_MAX, type Context, capped, createContext, exactReader, storeIn } from './reader.ts'
+import { type Item, type Targets, targetsOf } from './targets.ts'
+
+interface Selection {
+  readonly request: ActionRequest
+  readonly asOfMs: number
+  /** Null if each batch selects its items. */
+  readonly items: readonly Item[] | null
+}
+
+interface Progress {
+  readonly taken: number
+  readonly last?: Item | undefined
+}
+
+const START: Progress = { taken: 0 }
+
+export async function planAction(context: Context, request: ActionRequest, actor: string): Promise<Plan> {
+  const { selection, ...plan } = await select(context, request, COUNT_MAX)
+  return {
+    id: await openEntry(context.store, entryOf(request, actor), JSON.stringify(selection)),
+    action: request.action,
+    ...plan,
+  }
+}
+
+export async function actOnBatch(
+  context: Context,
+  plan: Pick<Plan, 'id' | 'action'>,
+  actor: string,
+): Promise<Batch> {
+  const { store } = context
+  for (;;) {
+    const row = await readPlan(store, plan, actor)
+    if (row.selection === null) return { results: [], totals: JSON.parse(row.totals), isDone: true }
+    const selection = JSON.parse(row.selection) as Selection
+    const targets = targetsOf(context, selection.request)
+    const batch = await nextBatch(
+      targets,
+      selection,
+      row.progress === null ? START : JSON.parse(row.progress),
+    )
+    if (!(await claim(store, plan.id, row.progress, batch))) continue
+    const { results } = await change(targets, batch.items)
+    return {
+      results,
+      totals: await recordResults(store, plan.id, results, batch.isDone),
+      isDone: batch.isDone,
+    }
+  }
+}
+
+const COMMAND_ITEMS_MAX = 1_000_000
+
+/**
+ * Runs a whole action for the command line, with the cursor in memory. Yields the changed ids of each batch. With `dryRun`
+ * it writes nothing. Throws the first error after its batch was recorded.
+ */
+export async function* actOnAll(
+  store: Store,
+  request: ActionRequest,
+  { actor, dryRun }: { readonly actor: string; readonly dryRun: boolean },
+): AsyncGenerator<string[]> {
+  const context = createContext(store, { statementTimeoutMs: 30_000 })
+  const targets = targetsOf(context, request)
+  const { selection } = await select(context, request, targets.canContinue ? COUNT_MAX : COMMAND_ITEMS_MAX)
+  const id = dryRun ? undefined : await openEntry(store, entryOf(request, actor))
+  for (let progress = START; ; ) {
+    const batch = await nextBatch(targets, selection, progress)
+    if (id === undefined) yield idsOf(batch.items)
+    else {
+      await recordStart(store, id, idsOf(batch.items))
+      const { results, errors } = await change(targets, batch.items)
+      await recordResults(store, id, results, batch.isDone).catch((error) => errors.push(error))
+      if (errors.length > 0) throw errors[0]
+      yield results.filter(({ outcome }) => outcome === 'done').map((result) => result.id)
+    }
+    if (batch.isDone) return
+    progress = batch.progress
+  }
+}
+
+async function select(context: Context, request: ActionRequest, max: number) {
+  const targets = targetsOf(context, request)
+  const { nowMs: asOfMs } = await exactReader(context.store)
+  const { items, note } = await targets.select({ limit: max + 1 }, asOfMs)
+  const isOpen = items.length > max && targets.canContinue === true
+  const isCut = items.length > max && !isOpen
+  return {
+    selection: { request, asOfMs, items: isOpen ? null : items.slice(0, max) } satisfies Selection,
+    count: capped(isCut ? max : items.length, max),
+    sample: idsOf(items.slice(0, 10)),
+    note: isCut ? `More items match. This action covers the oldest ${max.toLocaleString('en')}.` : note,
+  }
+}
+
+interface NextBatch {
+  readonly items: readonly Item[]
+  readonly progress: Progress
+  readonly isDone: boolean
+}
+
+async function nextBatch(
+  targets: Targets,
+  selection: Selection,
+  { taken, last }: Progress,
+): Promise<NextBatch> {
+  const size = targets.sizes.batch
+  const found =
+    selection.items?.slice(taken, taken + size + 1) ??
+    (await targets.select({ after: last && [Number(last[1]), last[0]], limit: size + 1 }, selection.asOfMs))
+      .items
+  const items = found.slice(0, size)
+  return {
+    items,
+    progress: { taken: taken + items.length, last: items.at(-1) ?? last },
+    isDone: found.length <= size,
+  }
+}
+
+async function change(
+  targets: Targets,
+  items: readonly Item[],
+): Promise<{ results: ItemResult[]; errors: unknown[] }> {
+  const results: ItemResult[] = []
+  const errors: unknown[] = []
+  for (let i = 0; i < items.length; i += targets.sizes.change) {
+    const some = items.slice(i, i + targets.sizes.change)
+    try {
+      results.push(...(await targets.change(some)))
+    } catch (error) {
+      errors.push(error)
+      results.push(...some.map(([id]) => resultOfError(id, error)))
+      // Each further attempt could take as long as its time limit.
+      if (errors.length >= 3 || isHoldfastError(error, 'STORE_UNAVAILABLE')) break
+    }
+  }
+  for (const [id] of items.slice(results.length))
+    results.push({ id, outcome: 'failed', reason: 'not attempted after earlier failures' })
+  return { results, errors }
+}
+
+async function readPlan(store: Store, { id, action }: Pick<Plan, 'id' | 'action'>, actor: string) {
+  const [row] = await store.read<{ selection: string | null; progress: string | null; totals: string }>(
+    sql`select selection, progress, totals from ${store.table('audit')}
+      where id = ${id} and action_name = ${action} and actor = ${actor} and at_ms > ${store.dialect.nowMs} - ${PLAN_MS}`,
+  )
+  if (row !== undefined) return row
+  throw new HoldfastError('CONFIG_INVALID', {
+    subject: action,
+    problems: ['the plan has expired, or has another action or actor; count again'],
+  })
+}
+
+/** Returns false if a concurrent request has claimed the batch. */
+function claim(
+  store: Store,
+  id: string,
+  before: string | null,
+  { items, progress }: NextBatch,
+): Promise<boolean> {
+  return store.transaction(
+    async (tx) => {
+      const changed = await tx.execute(
+        sql`update ${store.table('audit')} set progress = ${JSON.stringify(progress)}
+        where id = ${id} and state <> 'done' and coalesce(progress, '') = ${before ?? ''}`,
+      )
+      if (changed === 1) await recordStart(storeIn(tx), id, idsOf(items))
+      return changed === 1
+    },
+    { isolation: 'read-committed' },
+  )
+}
+
+function entryOf(request: ActionRequest, actor: string): NewEntry {
+  return {
+    actor,
+    action: request.action,
+    filter: { ...request.filter, ...('name' in request && { signal: request.name }) },
+  }
+}
+
+function idsOf(items: readonly Item[]): string[] {
+  return items.map(([id]) => id)
+}

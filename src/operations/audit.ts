@@ -1,0 +1,158 @@
+/**
+ * The audit log. An entry is `planned` after the count, `running` from its first batch, and `done` after its last.
+ *
+ * Each batch is recorded as `unknown` before it starts, and corrected afterwards. So a crash cannot leave an effect without
+ * an entry. `selection` and `progress` exist only while a plan can continue.
+ */
+import { randomUUID } from 'node:crypto'
+import { isHoldfastError } from '../core/errors.ts'
+import { type Store, sql } from '../store/index.ts'
+import type { AuditEntry, ItemResult, Page, Totals } from './model.ts'
+import type { Reader } from './reader.ts'
+import { type PageRequest, type Placed, readPage } from './scan.ts'
+
+export const PLAN_MS = 3_600_000
+const KEPT_MS = 90 * 86_400_000
+const RESULTS_MAX = 100
+const PRUNED_MAX = 100
+const FILTER_SHOWN_MAX = 4_000
+const NONE: Totals = { done: 0, skipped: 0, failed: 0, unknown: 0 }
+
+export interface NewEntry {
+  readonly actor: string
+  readonly action: string
+  readonly filter: object
+}
+
+/** Returns the id. Also prunes more entries than it adds, so the table needs no background work. */
+export async function openEntry(
+  store: Store,
+  { actor, action, filter }: NewEntry,
+  selection: string | null = null,
+): Promise<string> {
+  const id = randomUUID()
+  await store.execute(
+    sql`insert into ${store.table('audit')} (id, at_ms, actor, action_name, target, state, totals, results, selection)
+      values (${id}, ${store.dialect.nowMs}, ${actor}, ${action}, ${JSON.stringify(filter)}, 'planned', ${JSON.stringify(NONE)}, '[]', ${selection})`,
+  )
+  await prune(store)
+  return id
+}
+
+async function prune({ table, dialect, execute }: Store): Promise<void> {
+  const now = sql`(select ${dialect.nowMs})`
+  await execute(
+    sql`delete from ${table('audit')} where id in (select id from ${table('audit')}
+      where (state = 'planned' and at_ms < ${now} - ${PLAN_MS}) or (state in ('running', 'done') and at_ms < ${now} - ${KEPT_MS})
+      limit ${PRUNED_MAX}${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`,
+  )
+}
+
+/** Records that these items may change from now on. */
+export async function recordStart(store: Store, id: string, items: readonly string[]): Promise<void> {
+  await record(
+    store,
+    id,
+    items.map((item) => ({ id: item, outcome: 'unknown', reason: null })),
+    { replaced: 0, isDone: false },
+  )
+}
+
+/** Replaces the records of `recordStart`. */
+export function recordResults(
+  store: Store,
+  id: string,
+  results: readonly ItemResult[],
+  isDone: boolean,
+): Promise<Totals> {
+  return record(store, id, results, { replaced: results.length, isDone })
+}
+
+/** Locks the entry, because batches of one plan may run concurrently. */
+function record(
+  store: Store,
+  id: string,
+  results: readonly ItemResult[],
+  { replaced, isDone }: { replaced: number; isDone: boolean },
+): Promise<Totals> {
+  const { table, dialect } = store
+  return store.transaction(
+    async (tx) => {
+      const [row] = await tx.query<Record<'totals' | 'results' | 'state', string>>(
+        sql`select totals, results, state from ${table('audit')} where id = ${id}${dialect.forUpdate()}`,
+      )
+      const totals = { ...NONE, ...(JSON.parse(row?.totals ?? '{}') as Totals) }
+      totals.unknown = Math.max(0, totals.unknown - replaced)
+      for (const { outcome } of results) totals[outcome] += 1
+      const latest = new Map(
+        [...(JSON.parse(row?.results ?? '[]') as ItemResult[]), ...results].map((result) => [
+          result.id,
+          result,
+        ]),
+      )
+      const kept = [...latest.values()]
+        .sort((a, b) => Number(a.outcome === 'done') - Number(b.outcome === 'done'))
+        .slice(0, RESULTS_MAX)
+      const state =
+        isDone || row?.state === 'done'
+          ? sql`state = 'done', selection = null, progress = null`
+          : sql`state = 'running'`
+      await tx.execute(
+        sql`update ${table('audit')} set ${state}, at_ms = ${dialect.nowMs}, totals = ${JSON.stringify(totals)}, results = ${JSON.stringify(kept)} where id = ${id}`,
+      )
+      return totals
+    },
+    { isolation: 'read-committed' },
+  )
+}
+
+/** Records an action on one item whose result or error the caller needs. */
+export async function audited<T>(
+  store: Store,
+  { item, ...entry }: NewEntry & { readonly item: string },
+  work: () => Promise<T>,
+  outcomeOf: (value: T) => ItemResult['outcome'] = () => 'done',
+): Promise<T> {
+  const id = await openEntry(store, entry)
+  await recordStart(store, id, [item])
+  // If the result cannot be recorded, the entry stays `unknown`. The caller must still learn what happened.
+  const end = (result: ItemResult) => recordResults(store, id, [result], true).catch(() => {})
+  try {
+    const value = await work()
+    await end({ id: item, outcome: outcomeOf(value), reason: null })
+    return value
+  } catch (error) {
+    await end(resultOfError(item, error))
+    throw error
+  }
+}
+
+export function resultOfError(id: string, error: unknown): ItemResult {
+  if (!isHoldfastError(error)) return { id, outcome: 'unknown', reason: 'an unexpected error occurred' }
+  const outcome = ({ applied: 'done', 'not-applied': 'failed', unknown: 'unknown' } as const)[error.outcome]
+  return { id, outcome, reason: error.message.slice(0, 300) }
+}
+
+export async function listAudit(reader: Reader, request: PageRequest): Promise<Page<AuditEntry>> {
+  const scan = {
+    from: reader.store.table('audit'),
+    time: 'at_ms',
+    ranges: [sql`state = 'running'`, sql`state = 'done'`],
+  }
+  const columns = sql`actor, action_name, state, totals, results,
+    case when octet_length(target) > ${FILTER_SHOWN_MAX} then '{"note":"too long to show"}' else target end as target`
+  const page = await readPage<
+    Placed & Record<'actor' | 'action_name' | 'target' | 'state' | 'totals' | 'results', string>
+  >(reader, scan, columns, request)
+  const items = page.items.map((row) => ({
+    id: row.id,
+    atMs: Number(row.at_ms),
+    actor: row.actor,
+    action: row.action_name,
+    filter: row.target,
+    totals: JSON.parse(row.totals),
+    results: JSON.parse(row.results),
+    isDone: row.state === 'done',
+  }))
+  return { ...page, items }
+}

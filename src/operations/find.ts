@@ -1,0 +1,67 @@
+import { isHoldfastError } from '../core/errors.ts'
+import { listLetters } from './dead-letters.ts'
+import { listLocks, showLock } from './locks.ts'
+import { listMessages, PART_OF } from './messages.ts'
+import type { Findings, Page, WaitingMessage } from './model.ts'
+import { type Context, exactReader, type Reader } from './reader.ts'
+import { listSagas } from './sagas.ts'
+
+const PAGE = { limit: 20 }
+/** Lower than in a list, because all kinds are searched together. */
+const SEARCHED_MAX = 1_000
+
+export async function find(context: Context, search: string): Promise<Findings> {
+  const notes = new Set<string>()
+  const few = (reader: Reader): Reader => ({ ...reader, countMax: SEARCHED_MAX })
+  const unreadable = (subject: string) => (error: unknown) => {
+    if (!isHoldfastError(error) || error.code === 'STORE_UNAVAILABLE') throw error
+    notes.add(`Could not search the ${subject}: ${error.message}`)
+    return null
+  }
+  async function collect<Item extends { id: string }>(
+    part: string,
+    subject: string,
+    work: (reader: Reader) => Promise<Page<Item>[]>,
+  ): Promise<Item[]> {
+    const pages = (await context.read(part, work).catch(unreadable(subject))) ?? []
+    if (pages.some(({ note }) => note !== null))
+      notes.add(`Only some of the ${subject} were searched. Their own list searches more.`)
+    return [...new Map(pages.flatMap(({ items }) => items).map((item) => [item.id, item])).values()].slice(
+      0,
+      PAGE.limit,
+    )
+  }
+
+  const sagas = await collect('saga', 'sagas', async (reader) => [
+    await listSagas(reader, { ids: [search] }, PAGE),
+    await listSagas(few(reader), { search }, PAGE, ['stuck']),
+    await listSagas(few(reader), { search }, PAGE, ['running', 'undoing']),
+    await listSagas(few(reader), { search }, PAGE, ['completed', 'failed', 'cancelled']),
+  ])
+  const deadLetters = await collect('dead-letter', 'dead letters', async (reader) => [
+    await listLetters(reader, { ids: [search] }, PAGE),
+    await listLetters(few(reader), { key: search }, PAGE),
+    await listLetters(few(reader), { search }, PAGE),
+  ])
+  const messages: WaitingMessage[] = []
+  for (const state of ['blocked', 'parked', 'ready', 'queued', 'delayed'] as const) {
+    const found = await collect(PART_OF[state], `${state} messages`, async (reader) => {
+      const partial = await listMessages(few(reader), { state, search }, PAGE)
+      if (partial.note === null && partial.next === null) return [partial]
+      return [await listMessages(reader, { state, key: search }, PAGE), partial]
+    })
+    messages.push(...found)
+  }
+  messages.sort((a, b) => Number(b.key === search) - Number(a.key === search))
+  const locks = (await findLocks(context, search).catch(unreadable('locks'))) ?? []
+  const { nowMs } = await exactReader(context.store)
+  return { sagas, deadLetters, messages: messages.slice(0, PAGE.limit), locks, notes: [...notes], nowMs }
+}
+
+async function findLocks(context: Context, search: string): Promise<Findings['locks']> {
+  const exact = await showLock(context, search)
+  const others = ((await listLocks(context)) ?? []).filter(
+    ({ name }) => name !== search && name.toLowerCase().includes(search.toLowerCase()),
+  )
+  return [...(exact ? [exact] : []), ...others].slice(0, PAGE.limit)
+}

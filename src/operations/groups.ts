@@ -1,0 +1,238 @@
+/**
+ * Counts rows by group without reading all of them.
+ *
+ * GROUP BY over the first 10,000 rows would hide a rare group behind a common one. So the groups are found by jumping
+ * through an index, one lookup each. Each group is then counted up to 100. Groups that exceed a limit are counted again
+ * with a higher one, if they are few enough for the budget.
+ * @see https://wiki.postgresql.org/wiki/Loose_indexscan
+ */
+import { type Sql, sql } from '../store/index.ts'
+import type { Count } from './model.ts'
+import { allOf, COUNT_MAX, capped, type Reader } from './reader.ts'
+
+export interface Grouping<Column extends string> {
+  readonly table: string
+  readonly columns: readonly Column[]
+  /** The column that follows `columns` in an index. Without it, only the first rows of the table are counted. */
+  readonly order?: string
+  /** True if SQLite does not have that index. */
+  readonly isPostgresIndex?: boolean
+  /** The condition of a partial index. */
+  readonly partial?: Sql
+  readonly time: string
+  readonly isMarked?: (reader: Reader) => Sql
+  /** Selects groups by their first column. */
+  readonly includes?: (value: string) => boolean
+}
+
+export type Key<Column extends string> = Readonly<Record<Column, string>>
+
+export interface Group<Column extends string> {
+  readonly key: Key<Column>
+  readonly count: Count
+  /** The counted rows for which `isMarked` is true. */
+  readonly marked: number
+  readonly oldestAgeMs: number
+}
+
+interface Counted<Column extends string> {
+  readonly groups: Group<Column>[]
+  readonly hasMore: boolean
+}
+
+const VALUES_MAX = 200
+const GROUPS_MAX = 1_000
+const SMALL_TABLE = 500
+const ROWS_BUDGET = 40_000
+
+const counted = new WeakMap<Reader, Map<object, unknown>>()
+
+/** A reader counts each grouping once. */
+export async function countGroups<Column extends string>(
+  reader: Reader,
+  grouping: Grouping<Column>,
+): Promise<Counted<Column>> {
+  const known = counted.get(reader) ?? new Map<object, unknown>()
+  counted.set(reader, known)
+  if (!known.has(grouping)) known.set(grouping, await count(reader, grouping))
+  return known.get(grouping) as Counted<Column>
+}
+
+export function hasIndex({ store }: Reader, { order, isPostgresIndex }: Grouping<string>): boolean {
+  return order !== undefined && !(isPostgresIndex && store.dialect.name !== 'postgres')
+}
+
+async function count<Column extends string>(
+  reader: Reader,
+  grouping: Grouping<Column>,
+): Promise<Counted<Column>> {
+  if (reader.countMax > COUNT_MAX || !hasIndex(reader, grouping))
+    return countFirst(reader, grouping, reader.countMax)
+  const small = await countFirst(reader, grouping, SMALL_TABLE)
+  if (!small.hasMore) return small
+  const { keys, hasMore } = await findKeys(reader, grouping)
+  let groups = await countEach(reader, grouping, keys, 100)
+  for (const max of [1_000, COUNT_MAX]) {
+    const large = groups.filter(({ count }) => count.isCapped).map(({ key }) => key)
+    if (large.length === 0 || large.length * max > ROWS_BUDGET) break
+    groups = [
+      ...groups.filter(({ count }) => !count.isCapped),
+      ...(await countEach(reader, grouping, large, max)),
+    ]
+  }
+  return { groups, hasMore }
+}
+
+/** Returns the distinct values of `columns`. The limit applies per parent, so one topic cannot displace the others. */
+export async function findKeys<Column extends string>(
+  reader: Reader,
+  { table, columns, partial, includes }: Pick<Grouping<Column>, 'table' | 'columns' | 'partial' | 'includes'>,
+): Promise<{ keys: Key<Column>[]; hasMore: boolean }> {
+  const { store } = reader
+  let keys = [{} as Key<Column>]
+  let hasMore = false
+  for (const [i, column] of columns.entries()) {
+    if (keys.length === 0) break
+    const parents = columns.slice(0, i)
+    const max = Math.min(VALUES_MAX, Math.ceil(GROUPS_MAX / keys.length))
+    const name = sql.raw(`t.${column}`)
+    const kept = sql.raw(['place', ...parents].map((parent) => `g.${parent}`).join(', '))
+    const next = (after?: Sql) =>
+      sql`(select ${name} from ${store.table(table)} as t where ${allOf(partial, ...parents.map(isSame), after)} order by ${name} limit 1)`
+    const rows = await store.read<{ place: number; n: number; found: unknown }>(
+      sql`with recursive walk as (
+          select ${kept}, 1 as n, ${next()} as found from ${keyRows(reader, parents, keys)}
+          union all
+          select ${kept}, g.n + 1, ${next(sql`${name} > g.found`)} from walk as g where g.found is not null and g.n <= ${max}
+        ) select place, n, found from walk where found is not null`,
+    )
+    hasMore ||= rows.some(({ n }) => n > max)
+    keys = rows
+      .filter(({ n, found }) => n <= max && (i > 0 || (includes?.(String(found)) ?? true)))
+      .map(({ place, found }) => ({ ...keys[Number(place)], [column]: String(found) }) as Key<Column>)
+  }
+  return { keys, hasMore }
+}
+
+/** Adds up the groups that agree in `columns`, and sorts them by these columns. */
+export function mergeGroups<Column extends string>(
+  reader: Reader,
+  groups: readonly Group<NoInfer<Column>>[],
+  columns: readonly Column[],
+): Group<Column>[] {
+  const merged = new Map<string, Group<Column>>()
+  for (const group of groups) {
+    const name = columns.map((column) => group.key[column]).join('\0')
+    const other = merged.get(name)
+    merged.set(
+      name,
+      other === undefined
+        ? group
+        : {
+            key: group.key,
+            count: totalOf(reader, [group, other]),
+            marked: group.marked + other.marked,
+            oldestAgeMs: Math.max(group.oldestAgeMs, other.oldestAgeMs),
+          },
+    )
+  }
+  return [...merged].sort(([a], [b]) => (a < b ? -1 : 1)).map(([, group]) => group)
+}
+
+export function totalOf(
+  { countMax }: Reader,
+  groups: readonly { readonly count: Count }[],
+  hasMore = false,
+): Count {
+  const { value, isCapped } = capped(
+    groups.reduce((sum, { count }) => sum + count.value, 0),
+    countMax,
+  )
+  return { value, isCapped: isCapped || hasMore || groups.some(({ count }) => count.isCapped) }
+}
+
+/** One text, because a subquery in a select list has one column. */
+const FIGURES = sql`count(*) || ' ' || sum(marked) || ' ' || min(at_ms)`
+
+async function countFirst<Column extends string>(
+  reader: Reader,
+  grouping: Grouping<Column>,
+  max: number,
+): Promise<Counted<Column>> {
+  const { table, columns, partial, includes } = grouping
+  const names = sql.names(columns)
+  const rows = await reader.store.read<Record<string, unknown> & { figures: string }>(
+    sql`select ${names}, ${FIGURES} as figures from (select ${names}, ${measured(reader, grouping)}
+      from ${reader.store.table(table)} where ${allOf(partial)} limit ${max + 1}) as counted group by ${names} order by ${names}`,
+  )
+  const hasMore = rows.reduce((sum, row) => sum + Number.parseInt(row.figures, 10), 0) > max
+  const groups = rows.map((row) => {
+    const key = Object.fromEntries(columns.map((column) => [column, String(row[column])])) as Key<Column>
+    const group = toGroup(reader, key, row.figures, max)
+    return { ...group, count: { ...group.count, isCapped: hasMore } }
+  })
+  return { groups: groups.filter(({ key }) => includes?.(key[columns[0] as Column]) ?? true), hasMore }
+}
+
+/** The last column is compared as a range. It then stays part of the order, which only the intended index provides. */
+async function countEach<Column extends string>(
+  reader: Reader,
+  grouping: Grouping<Column>,
+  keys: readonly Key<Column>[],
+  max: number,
+): Promise<Group<Column>[]> {
+  const { table, columns, partial, order } = grouping
+  const last = columns.at(-1)
+  const where = allOf(
+    partial,
+    ...columns.slice(0, -1).map(isSame),
+    sql.raw(`t.${last} between g.${last} and g.${last}`),
+  )
+  const rows = await reader.store.read<{ place: number; figures: string | null }>(
+    sql`select place, (select ${FIGURES} from (select ${measured(reader, grouping)} from ${reader.store.table(table)} as t
+        where ${where} order by ${sql.raw(`t.${last}, t.${order}`)} limit ${max + 1}) as counted) as figures
+      from ${keyRows(reader, columns, keys)}`,
+  )
+  return rows.flatMap(({ place, figures }) =>
+    figures === null ? [] : [toGroup(reader, keys[Number(place)] as Key<Column>, figures, max)],
+  )
+}
+
+function measured(reader: Reader, { time, isMarked }: Grouping<string>): Sql {
+  return sql`${sql.raw(time)} as at_ms, case when ${isMarked?.(reader) ?? sql`1 = 0`} then 1 else 0 end as marked`
+}
+
+function toGroup<Column extends string>(
+  { nowMs }: Reader,
+  key: Key<Column>,
+  figures: string,
+  max: number,
+): Group<Column> {
+  const [rows, marked, atMs] = figures.split(' ').map(Number) as [number, number, number]
+  return {
+    key,
+    count: capped(rows, max),
+    marked: Math.min(marked, max),
+    oldestAgeMs: Math.max(0, nowMs - atMs),
+  }
+}
+
+function isSame(column: string): Sql {
+  return sql.raw(`t.${column} = g.${column}`)
+}
+
+function keyRows<Column extends string>(
+  { store }: Reader,
+  columns: readonly Column[],
+  keys: readonly Key<Column>[],
+): Sql {
+  const isNumber = (name: string) => name === 'place' || name === 'partition_no'
+  return store.dialect.rowsAs(
+    'g',
+    ['place', ...columns].map((name) => ({ name, type: isNumber(name) ? 'integer' : 'text' })),
+    keys.map((key, place) => [
+      place,
+      ...columns.map((name) => (isNumber(name) ? Number(key[name]) : key[name])),
+    ]),
+  )
+}

@@ -1,0 +1,158 @@
+/** Validates requests, which may come from a browser. Every function throws CONFIG_INVALID. */
+import * as v from 'valibot'
+import {
+  count,
+  durationMs,
+  type EntriesOf,
+  oneOf,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../core/option-schemas.ts'
+import { checkArguments } from '../core/options.ts'
+import { encodeValue } from '../saga/value.ts'
+import type {
+  ActionName,
+  ActionRequest,
+  ConflictSelection,
+  LetterFilter,
+  MessageQuery,
+  SagaSelection,
+} from './model.ts'
+import type { PageRequest, Position } from './scan.ts'
+
+const name = storedName(1_000)
+const field = v.optional(name)
+const ids = v.optional(
+  valueThat('a list of 1 to 10,000 ids', (list) =>
+    v.is(v.pipe(v.array(name), v.minLength(1), v.maxLength(10_000)), list),
+  ),
+)
+const olderThanMs = v.optional(durationMs({ min: 0, max: Number.MAX_SAFE_INTEGER }))
+const messageState = oneOf('ready', 'blocked', 'delayed', 'queued', 'parked')
+
+export const LETTERS: EntriesOf<LetterFilter> = {
+  ids,
+  source: field,
+  topic: field,
+  cause: field,
+  key: field,
+  olderThanMs,
+  search: field,
+}
+export const MESSAGES: EntriesOf<MessageQuery['filter']> = {
+  state: messageState,
+  source: field,
+  topic: field,
+  key: field,
+  search: field,
+}
+export const CONFLICTS: EntriesOf<ConflictSelection> = { collection: field, key: field }
+export const SAGAS: EntriesOf<SagaSelection> = {
+  ids,
+  name: field,
+  state: v.optional(oneOf('running', 'undoing', 'stuck', 'completed', 'failed', 'cancelled')),
+  waitsFor: v.optional(
+    oneOf('operator', 'retry', 'timer', 'signal', 'reply', 'child', 'queue', 'runner', 'step'),
+  ),
+  olderThanMs,
+  search: field,
+}
+
+const position = v.pipe(
+  valueThat<string>(
+    'the `next` of a page',
+    (text) => v.is(storedName(4_000), text) && /^-?\d{1,15}:/.test(text),
+  ),
+  v.transform((text): Position => [Number.parseInt(text, 10), text.slice(text.indexOf(':') + 1)]),
+)
+const Query = v.object({
+  filter: v.optional(v.unknown()),
+  after: v.optional(position),
+  limit: v.optional(count(1, 200), 50),
+})
+
+export function parseQuery<Filter>(
+  entries: EntriesOf<Filter>,
+  query: { readonly filter?: Filter } | undefined,
+): [Filter, PageRequest] {
+  const { filter, ...page } = resolveOptions('query', Query, query)
+  return [resolveOptions('filter', v.object(entries as Entries), filter) as Filter, page]
+}
+
+export function parseText(text: unknown): string {
+  return resolveOptions('query', v.object({ text: name }), { text }).text
+}
+
+const Address = v.tuple([
+  messageState,
+  name,
+  name,
+  count(0, 2 ** 31 - 1),
+  v.pipe(v.string(), v.regex(/^\d{1,18}$/)),
+  name,
+])
+export type MessageAddress = v.InferOutput<typeof Address>
+
+/** Returns undefined for a text that is not the id of a message. */
+export function parseAddress(id: unknown): MessageAddress | undefined {
+  checkArguments('query', typeof id === 'string' || 'the id must be a string')
+  const result = v.safeParse(v.pipe(v.string(), v.parseJson(), Address), id)
+  return result.success ? result.output : undefined
+}
+
+type Entries = Readonly<Record<string, v.GenericSchema>>
+
+const all = v.optional(valueThat('true', (value) => value === true))
+const anything = v.optional(v.unknown())
+/** The reply to a saga's message is stored as a signal, and must not be forged. */
+const signalName = valueThat(
+  'a name that does not begin with "reply:"',
+  (text) => v.is(storedName(600), text) && !text.startsWith('reply:'),
+)
+
+const ACTIONS: Readonly<Record<ActionName, readonly [filter: Entries, others?: Entries]>> = {
+  'dead-letters.retry': [{ ...LETTERS, all }],
+  'dead-letters.purge': [{ ...LETTERS, all }],
+  'sagas.retry': [{ ...SAGAS, all }],
+  'sagas.skip': [{ ...SAGAS, all }, { result: anything }],
+  'sagas.compensate': [{ ...SAGAS, all }],
+  'sagas.cancel': [{ ...SAGAS, all }],
+  'sagas.signal': [
+    { ...SAGAS, all },
+    { name: signalName, payload: anything },
+  ],
+  'sagas.purge': [{ ...SAGAS, all }],
+  'locks.release': [{ name: storedName(), holder: name }],
+  'two-phase.recover': [{ ids, all }],
+}
+const action = oneOf(...(Object.keys(ACTIONS) as ActionName[]))
+
+export function parseRequest(given: ActionRequest): ActionRequest {
+  const subject = resolveOptions('action', v.object({ action }), { action: given?.action }).action
+  const [entries, others] = ACTIONS[subject]
+  const request = resolveOptions(subject, v.object({ action, filter: anything, ...others }), given)
+  const filter = resolveOptions(subject, v.object(entries), request.filter)
+  const fields = Object.keys(filter).filter((key) => filter[key] !== undefined)
+  // A blank search and an age of 0 match everything.
+  const selective = fields.filter(
+    (key) => filter[key] !== 0 && !(key === 'search' && String(filter[key]).trim() === ''),
+  )
+  checkArguments(
+    subject,
+    selective.length > 0 || 'the filter is empty; to select everything, pass { all: true }',
+    filter.all === undefined || fields.length === 1 || '{ all: true } cannot be combined with other fields',
+  )
+  if ('payload' in request) encodeValue('the payload', request.payload)
+  if ('result' in request) encodeValue('the result', request.result)
+  return { ...request, filter } as ActionRequest
+}
+
+export function parseActor(by: unknown): string {
+  return resolveOptions('action', v.object({ actor: storedName() }), by).actor
+}
+
+/** Accepts a whole plan too. */
+export function parsePlan(plan: { readonly id: string; readonly action: ActionName }) {
+  return resolveOptions('action', v.object({ id: name, action }), { id: plan?.id, action: plan?.action })
+}

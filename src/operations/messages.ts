@@ -1,0 +1,226 @@
+/** Lists waiting messages. Their tables are written for every message and have no index for this, so a list reads the head of each partition. */
+import { partitionOf } from '../broker/partition.ts'
+import { KEY_LANE } from '../outbox/relay-statements.ts'
+import { outboxOf, PARTITIONS } from '../outbox/tables.ts'
+import { type Sql, type Store, sql } from '../store/index.ts'
+import { limited, type MessageContent, messageContent } from './content.ts'
+import { DELAYED, PARKED, READY } from './delivery.ts'
+import { findKeys, hasIndex } from './groups.ts'
+import type { MessageAddress } from './input.ts'
+import type { MessageDetails, MessageQuery, MessageState, Page, WaitingMessage } from './model.ts'
+import { allOf, countRows, numberOrNull, type Reader, unionOf } from './reader.ts'
+import { type PageRequest, type Placed, RANGES_MAX, readPage } from './scan.ts'
+import { withoutHolder } from './unattended.ts'
+
+export const PART_OF = {
+  ready: 'outbox',
+  blocked: 'outbox',
+  delayed: 'outbox',
+  queued: 'queue',
+  parked: 'inbox',
+} as const
+
+type Filter = MessageQuery['filter']
+
+interface Row extends Placed {
+  readonly source: string
+  readonly topic: string
+  readonly partition_no: number
+  readonly place: unknown
+  readonly message_id: string
+  readonly message_key: string | null
+  readonly since_ms: unknown
+  readonly due_ms: unknown
+  readonly failures: number
+  readonly error: string | null
+}
+
+const COLUMNS = sql`source, topic, partition_no, place, message_id, message_key, since_ms, due_ms, failures, error`
+
+export async function listMessages(
+  reader: Reader,
+  filter: Filter,
+  request: PageRequest,
+): Promise<Page<WaitingMessage>> {
+  const { store, countMax } = reader
+  const { state, source, topic, key, search } = filter
+  const all = await findHeads(reader, filter)
+  const heads = all.slice(0, RANGES_MAX)
+  const first = (limit: number) =>
+    unionOf(heads.map((head) => sql`${selectOf(store, state)} where ${head} limit ${limit}`))
+  const isCut =
+    heads.length < all.length ||
+    (heads.length > 0 &&
+      (await countRows(reader, sql`select 1 from (${first(countMax + 1)}) as heads`)).isCapped)
+  const where = allOf(
+    source !== undefined && sql`source = ${source}`,
+    topic !== undefined && sql`topic = ${topic}`,
+    key !== undefined && sql`message_key = ${key}`,
+  )
+  const page = await readPage<Row>(
+    reader,
+    {
+      // The added number makes the order of the texts that of the places.
+      from: sql`(select *, (1000000000000000 + place) || ' ' || source || ' ' || topic || ' ' || message_id as id
+      from (${first(isCut ? Math.floor(countMax / heads.length) : countMax)}) as heads)`,
+      time: 'since_ms',
+      ranges: heads.length === 0 ? [] : [where],
+      isOldestFirst: true,
+      search:
+        search === undefined
+          ? undefined
+          : { text: search, plain: ['message_id', 'message_key', 'error'], kind: 'payload', name: 'topic' },
+    },
+    COLUMNS,
+    request,
+  )
+  const notes = [
+    isCut &&
+      `Read only the first ${state} messages of each partition, at most ${countMax.toLocaleString('en')} in all.`,
+    page.note,
+  ]
+  return {
+    ...page,
+    items: await describe(reader, state, page.items),
+    total: { ...page.total, isCapped: isCut },
+    note: notes.filter(Boolean).join(' ') || null,
+  }
+}
+
+/** Compares the message id too, because a store that went back in time uses places again. */
+export async function showMessage(
+  reader: Reader,
+  [state, source, topic, partition, place, messageId]: MessageAddress,
+): Promise<MessageDetails | null> {
+  const isOwn = allOf(PART_OF[state] === 'outbox' && sql`name = ${outboxOf(source) ?? ''}`)
+  const [row] = await reader.store.read<Row & MessageContent>(
+    sql`select ${COLUMNS}, ${limited('payload')}, ${limited('headers')} from (${selectOf(reader.store, state)} where ${isOwn}) as s
+      where source = ${source} and topic = ${topic} and partition_no = ${partition} and place = ${BigInt(place)} and message_id = ${messageId}`,
+  )
+  if (row === undefined) return null
+  const [message] = await describe(reader, state, [row])
+  return { ...(message as WaitingMessage), ...messageContent(reader, row) }
+}
+
+function selectOf({ table }: Store, state: MessageState): Sql {
+  const common = sql`select topic, partition_no, message_id, message_key, payload, headers`
+  const outbox = sql`${common}, 'outbox/' || name as source, published_at_ms as since_ms`
+  const unfailed = sql`0 as failures, cast(null as text) as error`
+  switch (state) {
+    case 'ready':
+      return sql`${outbox}, sequence as place, cast(null as bigint) as due_ms, ${unfailed} from ${table('outbox')}`
+    case 'delayed':
+      return sql`${outbox}, id as place, due_at_ms as due_ms, ${unfailed} from ${table('outbox_later')}`
+    case 'blocked':
+      return sql`${outbox}, sequence as place, attempts as failures, error, case when attempts > 0 then
+        (select due_at_ms from ${table('outbox_lane')} as l where l.lane = m.lane and l.name = m.name and due_at_ms > 1) end as due_ms
+        from ${table('outbox_parked')} as m`
+    case 'parked':
+      return sql`${common}, scope as source, parked_at_ms as since_ms, sequence as place, attempt - 1 as failures, error,
+        case when attempt > 1 then due_at_ms end as due_ms from ${table('inbox_parked')}`
+    case 'queued':
+      return sql`${common}, 'inbox/' || group_name as source, appended_at_ms as since_ms, log_offset as place, cast(null as bigint) as due_ms, ${unfailed}
+        from ${table('queue_cursor')} as c join ${table('queue_partition')} as p on p.id = c.partition_id
+        join ${table('queue_message')} as m on m.partition_id = p.id`
+  }
+}
+
+/** Returns a condition and an order for each index range that can contain matches. */
+async function findHeads(reader: Reader, filter: Filter): Promise<Sql[]> {
+  const { state, source, topic, key } = filter
+  if (state === 'queued') return findCursors(reader, filter)
+  if (state === 'parked')
+    return (await findKeys(reader, PARKED)).keys
+      .filter((at) => at.scope === (source ?? at.scope) && at.topic === (topic ?? at.topic))
+      .map(
+        (at) =>
+          sql`partition_no = ${Number(at.partition_no)} and scope = ${at.scope} and topic = ${at.topic} order by lane, sequence`,
+      )
+  const home = key === undefined ? undefined : partitionOf(key, PARTITIONS)
+  if (state === 'blocked') {
+    const { keys } = await findKeys(reader, { table: 'outbox_parked', columns: ['partition_no'] })
+    return home === undefined
+      ? keys.map((at) => sql`partition_no = ${Number(at.partition_no)} order by sequence`)
+      : [
+          sql`lane = ${KEY_LANE + key} order by name, sequence`,
+          sql`partition_no = ${home} and lane <> ${KEY_LANE + key} order by sequence`,
+        ]
+  }
+  const grouping = state === 'ready' ? READY : DELAYED
+  const order = sql.raw(`order by ${grouping.order}`)
+  if (!hasIndex(reader, grouping)) return [sql`1 = 1 ${order}`]
+  return (await findKeys(reader, grouping)).keys
+    .filter(
+      (at) =>
+        (source === undefined || at.name === outboxOf(source)) &&
+        (home === undefined || Number(at.partition_no) === home),
+    )
+    .map((at) => sql`name = ${at.name} and partition_no = ${Number(at.partition_no)} ${order}`)
+}
+
+async function findCursors({ store }: Reader, { source, topic }: Filter): Promise<Sql[]> {
+  const where = allOf(
+    source !== undefined && sql`'inbox/' || group_name = ${source}`,
+    topic !== undefined && sql`topic = ${topic}`,
+  )
+  const cursors = await store.read<Record<'id' | 'partition_id' | 'next_offset', string>>(
+    sql`select c.id, c.partition_id, c.next_offset from ${store.table('queue_cursor')} as c join ${store.table('queue_partition')} as p on p.id = c.partition_id
+      where p.next_offset > c.next_offset and ${where} order by c.id limit ${RANGES_MAX + 1}`,
+  )
+  return cursors.map(
+    (at) =>
+      sql`c.id = ${at.id} and p.id = ${at.partition_id} and log_offset >= ${at.next_offset} order by log_offset`,
+  )
+}
+
+async function describe(
+  reader: Reader,
+  state: MessageState,
+  rows: readonly Row[],
+): Promise<WaitingMessage[]> {
+  const unheld = await withoutHolder(
+    reader,
+    rows.map((key) => ({ key })),
+    ({ source, topic, partition_no }) => [
+      PART_OF[state] === 'outbox' ? source : `${source}/${topic}`,
+      String(partition_no),
+    ],
+  )
+  return rows.map((row) => ({
+    id: JSON.stringify([
+      state,
+      row.source,
+      row.topic,
+      Number(row.partition_no),
+      String(row.place),
+      row.message_id,
+    ] satisfies MessageAddress),
+    state,
+    source: row.source,
+    topic: row.topic,
+    key: row.message_key,
+    messageId: row.message_id,
+    sinceMs: Number(row.since_ms),
+    dueAtMs: numberOrNull(row.due_ms),
+    attempts: Number(row.failures),
+    error: row.error,
+    why: whyOf(state, row, !unheld.some(({ key }) => key === row), reader.nowMs),
+  }))
+}
+
+function whyOf(
+  state: MessageState,
+  { source, error, failures, due_ms }: Row,
+  isHeld: boolean,
+  nowMs: number,
+): string {
+  const worker = PART_OF[state] === 'outbox' ? 'relay' : 'consumer'
+  if (state === 'delayed' && Number(due_ms) > nowMs)
+    return 'The message was published with a delay that has not passed.'
+  if (!isHeld) return `No ${worker} of "${source}" holds the partition of this message; start one.`
+  if (error !== null || failures > 0)
+    return `${state === 'blocked' ? 'The broker refused the message' : 'The handler failed'}, and the ${worker} will retry: ${error ?? 'no reason is recorded'}`
+  if (state === 'blocked' || state === 'parked')
+    return 'The message waits behind a failed message with the same key.'
+  return `The ${worker} of "${source}" runs and has not finished this message yet.`
+}

@@ -1,0 +1,70 @@
+import { readGroupFigures } from '../broker/store-queue/figures.ts'
+import { isHoldfastError } from '../core/errors.ts'
+import { groupLetters } from './dead-letters.ts'
+import { readOutboxes, readParkedGroups } from './delivery.ts'
+import { listLocks } from './locks.ts'
+import type { Delivery, Now, Warning } from './model.ts'
+import { type Context, exactReader, type Reader } from './reader.ts'
+import { countConflictsSince } from './replicas.ts'
+import { groupSagas, UNFINISHED, withoutRunner } from './sagas.ts'
+import { readPrepared, readTwoPhase } from './two-phase.ts'
+import { inTopics, unconsumed, unrelayed, unresumed, unretried, unsettled } from './unattended.ts'
+
+const DAY_MS = 86_400_000
+
+const FINDERS: Readonly<Record<string, readonly ((reader: Reader) => Promise<Warning[]>)[]>> = {
+  outbox: [unrelayed],
+  queue: [unconsumed, inTopics],
+  inbox: [unresumed],
+  'dead-letter': [unretried],
+  saga: [withoutRunner],
+}
+
+/** Reads one part after the other, on one connection at a time. A part that fails does not hide the others. */
+export async function readNow(context: Context): Promise<Now> {
+  const warnings: Warning[] = []
+  const unreadable = (subject: string) => (error: unknown) => {
+    if (!isHoldfastError(error) || error.code === 'STORE_UNAVAILABLE') throw error
+    warnings.push({
+      kind: 'unreadable',
+      level: 'warning',
+      subject,
+      found: `could not read the part "${subject}": ${error.message}`,
+      advice: 'run "holdfast doctor"',
+    })
+    return null
+  }
+  const hasLeases = await context.read('lease', async () => true)
+  const read: Context['read'] = (part, work) =>
+    context
+      .read(part, async (reader) => {
+        if (hasLeases) for (const find of FINDERS[part] ?? []) warnings.push(...(await find(reader)))
+        return work(reader)
+      })
+      .catch(unreadable(part))
+  const logs = await read('two-phase', ({ store }) => readTwoPhase(store))
+  const prepared = await readPrepared(context.store)
+  warnings.push(...unsettled(logs ?? [], prepared))
+  return {
+    ...(await readDelivery({ ...context, read })),
+    deadLetters: await read('dead-letter', groupLetters),
+    sagas: await read('saga', (reader) => groupSagas(reader, UNFINISHED)),
+    locks: (await listLocks(context).catch(unreadable('lock')))?.slice(0, 5) ?? null,
+    twoPhase: logs && {
+      open: logs.reduce((sum, { open }) => sum + open, 0),
+      prepared: prepared.count,
+      oldestAgeMs: Math.max(prepared.oldestAgeMs, ...logs.map(({ oldestAgeMs }) => oldestAgeMs)),
+    },
+    conflicts: await read('replica', (reader) => countConflictsSince(reader, reader.nowMs - DAY_MS)),
+    warnings,
+  }
+}
+
+export async function readDelivery({ store, read }: Context): Promise<Delivery> {
+  return {
+    outboxes: await read('outbox', readOutboxes),
+    queueGroups: await read('queue', (reader) => readGroupFigures(reader.store)),
+    parked: await read('inbox', readParkedGroups),
+    nowMs: (await exactReader(store)).nowMs,
+  }
+}

@@ -1,0 +1,72 @@
+import * as v from 'valibot'
+import { resolveOptions } from '../core/option-schemas.ts'
+import { checkArguments } from '../core/options.ts'
+import { isStore } from '../store/arguments.ts'
+import type { Store } from '../store/index.ts'
+import { actOnBatch, planAction } from './actions.ts'
+import { listAudit } from './audit.ts'
+import { groupLetters, listLetters, showLetter } from './dead-letters.ts'
+import { find } from './find.ts'
+import {
+  CONFLICTS,
+  LETTERS,
+  MESSAGES,
+  parseActor,
+  parseAddress,
+  parsePlan,
+  parseQuery,
+  parseRequest,
+  parseText,
+  SAGAS,
+} from './input.ts'
+import { readLocksAndLeases } from './locks.ts'
+import { listMessages, PART_OF, showMessage } from './messages.ts'
+import type { Operations } from './model.ts'
+import { readDelivery, readNow } from './now.ts'
+import { type OperationsOptions, operationsEntries } from './options.ts'
+import { createContext, type Reader } from './reader.ts'
+import { pageConflicts, readConflict, readReplica } from './replicas.ts'
+import { showSaga } from './saga-story.ts'
+import { groupSagas, listSagas } from './sagas.ts'
+import { readTransactions } from './two-phase.ts'
+
+/** Returns the reads and actions of an operator. They keep no state in this process, and need not be closed. */
+export function createOperations(store: Store, options: OperationsOptions = {}): Operations {
+  checkArguments('createOperations', isStore(store))
+  const context = createContext(
+    store,
+    resolveOptions('createOperations', v.object(operationsEntries), options),
+  )
+  const read = <Given extends unknown[], T>(
+    part: string,
+    work: (reader: Reader, ...given: Given) => Promise<T>,
+    ...given: Given
+  ) => context.read(part, (reader) => work(reader, ...given))
+  return {
+    now: () => readNow(context),
+    find: async (text) => find(context, parseText(text)),
+    delivery: () => readDelivery(context),
+    async messages(query) {
+      const [filter, page] = parseQuery(MESSAGES, query)
+      return read(PART_OF[filter.state], listMessages, filter, page)
+    },
+    async message(id) {
+      const address = parseAddress(id)
+      return address === undefined ? null : read(PART_OF[address[0]], showMessage, address)
+    },
+    deadLetterGroups: () => read('dead-letter', groupLetters),
+    deadLetters: async (query) => read('dead-letter', listLetters, ...parseQuery(LETTERS, query)),
+    deadLetter: async (id) => read('dead-letter', showLetter, parseText(id)),
+    sagaGroups: () => read('saga', groupSagas),
+    sagas: async (query) => read('saga', listSagas, ...parseQuery(SAGAS, query)),
+    saga: async (id) => read('saga', showSaga, parseText(id)),
+    locks: () => readLocksAndLeases(context),
+    twoPhase: () => readTransactions(context),
+    replicas: () => read('replica', readReplica),
+    conflicts: async (query) => read('replica', pageConflicts, ...parseQuery(CONFLICTS, query)),
+    conflict: async (id) => read('replica', readConflict, parseText(id)),
+    audit: async (query) => read('audit', listAudit, parseQuery({}, query as object)[1]),
+    plan: async (request, by) => planAction(context, parseRequest(request), parseActor(by)),
+    act: async (plan, by) => actOnBatch(context, parsePlan(plan), parseActor(by)),
+  }
+}

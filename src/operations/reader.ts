@@ -1,0 +1,107 @@
+import { asOwnWork } from '../core/channels.ts'
+import { isHoldfastError } from '../core/errors.ts'
+import { type OwnTransaction, type Sql, type Store, sql } from '../store/index.ts'
+import { replanned } from '../store/replanned.ts'
+import type { Count, Redact } from './model.ts'
+import type { OperationsOptions } from './options.ts'
+
+export const COUNT_MAX = 10_000
+
+export interface Reader {
+  readonly store: Store
+  readonly nowMs: number
+  /** Counts stop here. */
+  readonly countMax: number
+  readonly redact: Redact | undefined
+}
+
+export interface Context extends OperationsOptions {
+  readonly store: Store
+  readonly statementTimeoutMs: number
+  /** Runs `work` in a read-only transaction with a time limit. Returns null if the tables of `part` were never installed. */
+  read<T>(part: string, work: (reader: Reader) => Promise<T>): Promise<T | null>
+}
+
+export function createContext(
+  store: Store,
+  options: OperationsOptions & { statementTimeoutMs: number },
+): Context {
+  const { redact, statementTimeoutMs } = options
+  const limits = {
+    readOnly: true,
+    isolation: 'read-committed',
+    timeoutMs: 5_000 + 2 * statementTimeoutMs,
+  } as const
+  return {
+    ...options,
+    store,
+    async read(part, work) {
+      let isInstalled = false
+      try {
+        return await asOwnWork(() =>
+          store.transaction(async (tx) => {
+            const [row] = await tx.query<{ now_ms: unknown }>(
+              sql`select ${store.dialect.nowMs} as now_ms${settings(store, statementTimeoutMs)} from ${store.table('revision')} where capability = ${part}`,
+            )
+            if (row === undefined) return null
+            isInstalled = true
+            return work({ store: storeIn(tx), nowMs: Number(row.now_ms), countMax: COUNT_MAX, redact })
+          }, limits),
+        )
+      } catch (error) {
+        if (!isInstalled && isHoldfastError(error, 'SCHEMA_REVISION')) return null
+        throw error
+      }
+    },
+  }
+}
+
+/**
+ * During an incident, tables grow faster than their statistics. Only a plain index scan is sure to stop at its LIMIT.
+ * SQLite has no time limit for statements, so the limits in rows have to suffice.
+ */
+function settings({ dialect }: Store, timeoutMs: number): Sql {
+  if (dialect.name !== 'postgres') return sql``
+  return sql`, set_config('statement_timeout', ${String(Math.ceil(timeoutMs))}, true), set_config('enable_seqscan', 'off', true),
+    set_config('enable_bitmapscan', 'off', true), set_config('enable_sort', 'off', true), set_config('jit', 'off', true),
+    set_config('max_parallel_workers_per_gather', '0', true)`
+}
+
+/** Returns a store whose reads and transactions are part of `tx`, so that the functions of all parts share its limits and locks. */
+export function storeIn(tx: OwnTransaction): Store {
+  const query: Store['query'] = (statement, values) =>
+    tx.query(typeof statement === 'string' ? statement : replanned(statement), values)
+  return { ...tx.store, transaction: (work) => work(tx, 1), read: query, query }
+}
+
+/** Returns a reader that counts all rows, for a command that runs once. */
+export async function exactReader(store: Store): Promise<Reader> {
+  const [row] = await store.read<{ now_ms: unknown }>(sql`select ${store.dialect.nowMs} as now_ms`)
+  return { store, nowMs: Number(row?.now_ms), countMax: 2 ** 31 - 2, redact: undefined }
+}
+
+export function capped(found: number, max: number): Count {
+  return { value: Math.min(found, max), isCapped: found > max }
+}
+
+export async function countRows({ store, countMax }: Reader, select: Sql): Promise<Count> {
+  const [row] = await store.read<{ n: unknown }>(
+    sql`select count(*) as n from (${select} limit ${countMax + 1}) as counted`,
+  )
+  return capped(Number(row?.n), countMax)
+}
+
+export function allOf(...conditions: readonly (Sql | false | undefined)[]): Sql {
+  return sql.join([sql`1 = 1`, ...conditions.flatMap((condition) => condition || [])], ' and ')
+}
+
+export function unionOf(selects: readonly Sql[]): Sql {
+  return sql.join(
+    selects.map((select) => sql`select * from (${select}) as part`),
+    ' union all ',
+  )
+}
+
+export function numberOrNull(value: unknown): number | null {
+  return value === null ? null : Number(value)
+}

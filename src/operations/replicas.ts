@@ -1,0 +1,88 @@
+import { showConflict } from '../replica/conflicts.ts'
+import { readOwnId, readPeers } from '../replica/members.ts'
+import { readStaleness } from '../replica/status.ts'
+import { sql } from '../store/index.ts'
+import { toContent } from './content.ts'
+import type {
+  ConflictDetails,
+  ConflictSelection,
+  ConflictSummary,
+  Count,
+  Page,
+  ReplicaView,
+} from './model.ts'
+import { allOf, countRows, type Reader } from './reader.ts'
+import { type PageRequest, type Placed, readPage } from './scan.ts'
+
+export async function readReplica(reader: Reader): Promise<ReplicaView | null> {
+  const { store } = reader
+  const id = await readOwnId(store)
+  if (id === undefined) return null
+  const members = (await readPeers(store)).map(({ replica }) => replica)
+  return {
+    replica: id,
+    ...(await readStaleness(store, { id, members })),
+    records: await countRows(reader, sql`select 1 from ${store.table('replica_record')} where dead = 0`),
+    conflicts: await countConflictsSince(reader, 0),
+  }
+}
+
+export function countConflictsSince(reader: Reader, sinceMs: number): Promise<Count> {
+  return countRows(
+    reader,
+    sql`select 1 from ${reader.store.table('replica_conflict')} where at_ms >= ${sinceMs}`,
+  )
+}
+
+export async function pageConflicts(
+  reader: Reader,
+  { collection, key }: ConflictSelection,
+  request: PageRequest,
+): Promise<Page<ConflictSummary>> {
+  const where = allOf(
+    collection !== undefined && sql`collection = ${collection}`,
+    key !== undefined && sql`record_key = ${key}`,
+  )
+  const scan = { from: reader.store.table('replica_conflict'), time: 'at_ms', ranges: [where] }
+  // The JSON of a decision begins with its kind. The rest may be large.
+  const page = await readPage<Placed & Record<'collection' | 'record_key' | 'policy' | 'head', string>>(
+    reader,
+    scan,
+    sql`collection, record_key, policy, substr(decision, 1, 20) as head`,
+    request,
+  )
+  const items = page.items.map((row) => ({
+    id: row.id,
+    collection: row.collection,
+    key: row.record_key,
+    policy: row.policy,
+    atMs: Number(row.at_ms),
+    decision: row.head.split('"')[3] as ConflictSummary['decision'],
+  }))
+  return { ...page, items }
+}
+
+export async function readConflict(reader: Reader, id: string): Promise<ConflictDetails | null> {
+  const conflict = await showConflict(reader.store, id)
+  if (conflict === undefined) return null
+  const { collection, key, policy, atMs, sides, decision } = conflict
+  const content = (value: unknown) =>
+    toContent(reader, JSON.stringify(value ?? null), { kind: 'conflict', name: collection })
+  const values =
+    decision.kind === 'value' ? [decision.value] : decision.kind === 'siblings' ? decision.values : []
+  return {
+    id,
+    collection,
+    key,
+    policy,
+    atMs,
+    decision: decision.kind,
+    sides: sides.map(({ replica, at, deleted, value }) => ({
+      replica,
+      at,
+      value: deleted ? null : content(value),
+    })),
+    values: values.map(content),
+    error: decision.kind === 'failed' ? decision.message : null,
+  }
+}

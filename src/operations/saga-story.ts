@@ -1,0 +1,131 @@
+import { readReason } from '../saga/look.ts'
+import { type CallRow, parseIdentity, STAGE } from '../saga/rows.ts'
+import type { Cause, StuckReason } from '../saga/run.ts'
+import { signalKey } from '../saga/signals.ts'
+import { sql } from '../store/index.ts'
+import { limited, toContent } from './content.ts'
+import type { ContentOrigin, SagaAction, SagaStory, SagaSummary, TimelineEntry } from './model.ts'
+import { numberOrNull, type Reader } from './reader.ts'
+import { summarize } from './sagas.ts'
+
+const CALLS_MAX = 500
+const SIGNALS_MAX = 100
+const RESULT_BYTES_MAX = 16_384
+
+interface Row extends Record<'input' | 'output' | 'reason', string | null> {
+  readonly incarnation: string
+  readonly pivots: unknown
+  readonly compensations: unknown
+}
+
+interface Call
+  extends Pick<
+      CallRow,
+      'position' | 'stage' | 'kind' | 'step' | 'outcome' | 'result' | 'error' | 'attempts' | 'caller'
+    >,
+    Record<'due_at_ms' | 'began_at_ms' | 'settled_at_ms' | 'finished_at_ms' | 'input_hash', unknown> {}
+
+export async function showSaga(reader: Reader, id: string): Promise<SagaStory | null> {
+  const [summary] = await summarize(reader, [id])
+  const [row] = await readSaga(reader, id)
+  if (summary === undefined || row === undefined) return null
+  const content = (kind: ContentOrigin['kind'], text: string | null) =>
+    text === null ? null : toContent(reader, text, { kind, name: summary.name })
+  const stuck = summary.state === 'stuck' ? parse<StuckReason>(row.reason) : {}
+  const calls = await readLastCalls(reader, row)
+  const received = new Set(calls.map((call) => call.input_hash))
+  const waits = summary.state === 'running' ? (row.reason ?? '') : ''
+  const awaitedSignals = [...waits.matchAll(/signal "(?!reply:)(.*?)"(?:, |$)/g)].map(([, name = '']) => name)
+  return {
+    ...summary,
+    actions: actionsOf(summary, row, stuck),
+    awaitedSignals,
+    input: content('input', row.input),
+    output: content('output', row.output),
+    timeline: calls
+      .slice(0, CALLS_MAX)
+      .reverse()
+      .map((call) => {
+        const isStuck = call.position === stuck.position
+        const cause = call.kind === 'compensate' ? parse<Cause>(call.result) : undefined
+        return {
+          step: call.step,
+          kind: call.kind,
+          status: isStuck ? 'failing' : statusOf(call, summary.endedAtMs ?? reader.nowMs),
+          attempts: Number(call.attempts),
+          error: (isStuck ? stuck.message : cause?.error?.message) ?? readReason(call.error),
+          beganAtMs: Number(call.began_at_ms),
+          settledAtMs: numberOrNull(call.settled_at_ms),
+          finishedAtMs: numberOrNull(call.finished_at_ms),
+          dueAtMs: numberOrNull(call.due_at_ms),
+          childId:
+            call.kind === 'child' ? `${parseIdentity(call.caller ?? '')?.id ?? id}/${call.step}` : null,
+          result: cause ? null : content(call.kind === 'receive' ? 'signal' : 'result', call.result),
+        }
+      }),
+    hasEarlierCalls: calls.length > CALLS_MAX,
+    signals: (await readLastSignals(reader, id)).reverse().map((signal) => ({
+      name: signal.name,
+      sentAtMs: Number(signal.sent_at_ms),
+      received: received.has(signalKey(signal.name, signal.id)),
+      payload: content('signal', signal.payload),
+    })),
+    nowMs: reader.nowMs,
+  }
+}
+
+function actionsOf(
+  { state, cancelRequested }: SagaSummary,
+  row: Row,
+  stuck: Partial<StuckReason>,
+): SagaAction[] {
+  const applies: Record<SagaAction, boolean> = {
+    'sagas.retry': state === 'stuck',
+    'sagas.skip': stuck.position !== undefined,
+    'sagas.compensate': state === 'stuck' && Number(row.compensations) === 0,
+    'sagas.signal': state === 'running',
+    'sagas.cancel': state === 'running' && !cancelRequested && Number(row.pivots) === 0,
+    'sagas.purge': state === 'completed' || state === 'failed' || state === 'cancelled',
+  }
+  return (Object.keys(applies) as SagaAction[]).filter((action) => applies[action])
+}
+
+function statusOf(
+  { stage, attempts, outcome, kind, due_at_ms }: Call,
+  nowMs: number,
+): TimelineEntry['status'] {
+  if (Number(stage) === STAGE.compensated) return 'compensated'
+  if (Number(stage) === STAGE.confirmed) return 'confirmed'
+  if (attempts > 0) return 'failing'
+  if (Number(stage) === STAGE.begun || (kind === 'sleep' && Number(due_at_ms) > nowMs)) return 'begun'
+  return outcome ?? 'begun'
+}
+
+function readSaga({ store }: Reader, id: string): Promise<Row[]> {
+  const calls = sql`select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation`
+  return store.read(
+    sql`select incarnation, reason, ${limited('input')}, ${limited('output')}, (${calls} and kind = 'compensate') as compensations,
+      (${calls} and kind in ('pivot', 'confirm') and outcome = 'done') as pivots from ${store.table('saga')} as s where id = ${id}`,
+  )
+}
+
+function readLastCalls({ store }: Reader, { incarnation }: Row): Promise<Call[]> {
+  return store.read(
+    sql`select position, stage, kind, step, outcome, ${limited('result', RESULT_BYTES_MAX)}, error, attempts, caller, input_hash,
+        due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
+      from ${store.table('saga_call')} where incarnation = ${incarnation} order by begin_order desc limit ${CALLS_MAX + 1}`,
+  )
+}
+
+/** `+ 0` keeps the planner from reading the signals of all sagas in the order of the primary key. */
+function readLastSignals({ store }: Reader, id: string) {
+  return store.read<{ id: string; name: string; sent_at_ms: unknown; payload: string | null }>(
+    sql`select id, name, sent_at_ms, ${limited('payload', RESULT_BYTES_MAX)} from ${store.table('saga_signal')}
+      where saga_id = ${id} order by number + 0 desc limit ${SIGNALS_MAX}`,
+  )
+}
+
+/** The text may have been replaced because of its size. */
+function parse<T>(text: string | null): Partial<T> {
+  return text?.startsWith('{') ? JSON.parse(text) : {}
+}

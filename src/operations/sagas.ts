@@ -1,0 +1,197 @@
+import {
+  failureOf,
+  filterSql,
+  INFO,
+  type InfoRow,
+  toInfo,
+  type WhyRow,
+  whyColumns,
+  whyOf,
+} from '../saga/look.ts'
+import { scopeOf } from '../saga/rows.ts'
+import { type Sql, sql } from '../store/index.ts'
+import { countGroups, findKeys, type Group, type Grouping, mergeGroups, totalOf } from './groups.ts'
+import type {
+  Groups,
+  Page,
+  SagaGroup,
+  SagaSelection,
+  SagaStateName,
+  SagaSummary,
+  SagaWait,
+  Warning,
+} from './model.ts'
+import { allOf, capped, type Reader } from './reader.ts'
+import { type PageRequest, RANGES_MAX, readPage, type Scan } from './scan.ts'
+import { withoutHolder } from './unattended.ts'
+
+type Column = 'standing' | 'name'
+
+const ALL: Grouping<Column> = {
+  table: 'saga',
+  columns: ['standing', 'name'],
+  order: 'started_at_ms',
+  time: 'started_at_ms',
+}
+export const UNFINISHED: Grouping<Column> = { ...ALL, includes: (standing) => standing.includes('/') }
+
+export async function groupSagas(reader: Reader, grouping = ALL): Promise<Groups<SagaGroup>> {
+  const { groups, hasMore } = await countGroups(reader, grouping)
+  const split: Group<Column>[] = []
+  for (const group of groups)
+    split.push(...(group.key.standing.endsWith('/step') ? await splitInMemory(reader, group) : [group]))
+  return {
+    groups: mergeGroups(reader, split, ['name', 'standing']).map(({ key, count, oldestAgeMs }) => ({
+      name: key.name,
+      ...parseStanding(key.standing),
+      count,
+      oldestAgeMs,
+    })),
+    hasMore,
+    total: totalOf(reader, groups, hasMore),
+  }
+}
+
+/** A saga stays in memory during short pauses between attempts. Only its calls then show that it is failing. */
+async function splitInMemory(
+  { store, nowMs, countMax }: Reader,
+  { key }: Group<Column>,
+): Promise<Group<Column>[]> {
+  const rows = await store.read<{ wait: string; n: unknown; at_ms: unknown }>(
+    sql`select wait, count(*) as n, min(started_at_ms) as at_ms from (
+        select started_at_ms, case when ${failureOf(store)} is null then 'step' else 'retry' end as wait from ${store.table('saga')} as s
+        where standing = ${key.standing} and name = ${key.name} order by started_at_ms limit ${countMax + 1}
+      ) as held group by wait`,
+  )
+  const { isCapped } = capped(
+    rows.reduce((sum, { n }) => sum + Number(n), 0),
+    countMax,
+  )
+  return rows.map(({ wait, n, at_ms }) => ({
+    key: { ...key, standing: key.standing.replace('step', wait) },
+    count: { value: Math.min(Number(n), countMax), isCapped },
+    marked: 0,
+    oldestAgeMs: Math.max(0, nowMs - Number(at_ms)),
+  }))
+}
+
+export async function withoutRunner(reader: Reader): Promise<Warning[]> {
+  const groups = mergeGroups(reader, (await countGroups(reader, UNFINISHED)).groups, ['name'])
+  return (await withoutHolder(reader, groups, ({ name }) => [scopeOf(name)])).map(({ key: { name } }) => ({
+    kind: 'saga',
+    level: 'warning',
+    subject: `saga "${name}"`,
+    found: `sagas named "${name}" have not ended, and no runner holds their partitions`,
+    advice: 'start a runner that knows this saga',
+  }))
+}
+
+export async function listSagas(
+  reader: Reader,
+  filter: SagaSelection,
+  request: PageRequest,
+  states?: readonly SagaStateName[],
+): Promise<Page<SagaSummary>> {
+  const page = await readPage(reader, await scanSagas(reader, filter, states), sql`name`, request)
+  return {
+    ...page,
+    items: await summarize(
+      reader,
+      page.items.map(({ id }) => id),
+    ),
+  }
+}
+
+/** Returns the sagas that exist, in the order of `ids`. */
+export async function summarize({ store, nowMs }: Reader, ids: readonly string[]): Promise<SagaSummary[]> {
+  if (ids.length === 0) return []
+  const rows = await store.read<InfoRow & WhyRow & { standing: string }>(
+    sql`select ${INFO}, standing, ${whyColumns(store)} from ${store.table('saga')} as s where ${filterSql(store, { ids })}`,
+  )
+  return rows
+    .sort((a, b) => ids.indexOf(a.id) - ids.indexOf(b.id))
+    .map((row) => {
+      const info = toInfo(row)
+      const { id, name, state, startedAtMs, endedAtMs, dueAtMs, parentId, cancelRequested } = info
+      const { waitsFor } = parseStanding(row.standing)
+      return {
+        id,
+        name,
+        state,
+        waitsFor: waitsFor === 'step' && row.failure !== null ? 'retry' : waitsFor,
+        why: whyOf(info, row, nowMs).replace(/^./, (first) => first.toUpperCase()),
+        startedAtMs,
+        endedAtMs,
+        dueAtMs,
+        parentId,
+        cancelRequested,
+      }
+    })
+}
+
+/** Returns a condition on the saga `s`. Ignores age and search. */
+export function isSelected(
+  { store }: Pick<Reader, 'store'>,
+  { waitsFor, search: _, olderThanMs: __, ...fields }: SagaSelection,
+  states?: readonly SagaStateName[],
+): Sql {
+  const standing = sql`case when standing like '%/step' and ${failureOf(store)} is not null then '/retry' else standing end`
+  return allOf(
+    filterSql(store, fields),
+    waitsFor && sql`${standing} like ${`%/${waitsFor}`}`,
+    states && store.dialect.isOneOf(sql`state`, 'text', states),
+  )
+}
+
+export async function scanSagas(
+  reader: Reader,
+  filter: SagaSelection,
+  states?: readonly SagaStateName[],
+): Promise<Scan> {
+  const { olderThanMs, search, ids } = filter
+  return {
+    from: reader.store.table('saga'),
+    time: 'started_at_ms',
+    ranges: (ids === undefined ? await findRanges(reader, filter, states) : undefined) ?? [
+      isSelected(reader, filter, states),
+    ],
+    untilMs: olderThanMs === undefined ? undefined : reader.nowMs - olderThanMs,
+    search:
+      search === undefined
+        ? undefined
+        : { text: search, plain: ['id', 'reason'], kind: 'input', name: 'name' },
+  }
+}
+
+/** Returns undefined if the ranges are too many. */
+async function findRanges(
+  reader: Reader,
+  { name, state, waitsFor }: SagaSelection,
+  states?: readonly SagaStateName[],
+): Promise<Sql[] | undefined> {
+  const { keys, hasMore } = await findKeys(reader, {
+    ...ALL,
+    includes(standing) {
+      const found = parseStanding(standing)
+      const mayWait =
+        waitsFor === undefined ||
+        found.waitsFor === waitsFor ||
+        (found.waitsFor === 'step' && waitsFor === 'retry')
+      return mayWait && found.state === (state ?? found.state) && (states?.includes(found.state) ?? true)
+    },
+  })
+  const ranges = keys
+    .filter((key) => key.name === (name ?? key.name))
+    .map((key) =>
+      allOf(
+        sql`standing = ${key.standing} and name = ${key.name}`,
+        key.standing.endsWith('/step') && waitsFor && isSelected(reader, { waitsFor }),
+      ),
+    )
+  return hasMore || ranges.length > RANGES_MAX ? undefined : ranges
+}
+
+function parseStanding(standing: string): Pick<SagaGroup, 'state' | 'waitsFor'> {
+  const [state, waitsFor = null] = standing.split('/') as [SagaStateName, SagaWait?]
+  return { state, waitsFor }
+}

@@ -1,0 +1,162 @@
+/** Reads a list page by page. A list is the merge of index ranges, each ordered by time and id, so a deep page costs the same as the first. */
+import { type Sql, sql } from '../store/index.ts'
+import { CONTENT_BYTES_MAX, TOO_LARGE, toContent } from './content.ts'
+import type { ContentOrigin, Page } from './model.ts'
+import { allOf, countRows, type Reader, unionOf } from './reader.ts'
+
+export type Position = readonly [atMs: number, id: string]
+
+export interface Scan {
+  /** A table or subquery with the column `id`. Its alias is `s`. */
+  readonly from: Sql
+  readonly time: string
+  /** Conditions that no row meets twice. */
+  readonly ranges: readonly Sql[]
+  /** The index column before the time. It is made part of the order, so that the planner cannot choose an index without it. */
+  readonly lead?: { readonly column: string; readonly value: string } | undefined
+  readonly untilMs?: number | undefined
+  readonly isOldestFirst?: boolean
+  readonly search?: Search | undefined
+}
+
+interface Search {
+  readonly text: string
+  /** Columns that do not need `redact`. */
+  readonly plain: readonly string[]
+  /** The column with data of the application, which is named after its kind. */
+  readonly kind: ContentOrigin['kind']
+  /** The column with the name for `redact`. */
+  readonly name: string
+}
+
+export interface PageRequest {
+  readonly after?: Position | undefined
+  readonly limit: number
+}
+
+export interface Placed {
+  readonly id: string
+  readonly at_ms: unknown
+}
+
+/** SQLite allows 500 parts in a union, and each part costs time for planning. */
+export const RANGES_MAX = 200
+const SEARCH_BYTES_MAX = 16 * 1024 * 1024
+
+export function positionOf({ at_ms, id }: Placed): Position {
+  return [Number(at_ms), id]
+}
+
+export async function readPage<Row extends Placed>(
+  reader: Reader,
+  given: Scan,
+  columns: Sql,
+  { after, limit }: PageRequest,
+): Promise<Page<Row>> {
+  const { scan, note, matches } = await applySearch(reader, given)
+  const rows = await readRows<Row>(reader, scan, columns, { after, limit: limit + 1 })
+  const last = rows.length > limit ? rows[limit - 1] : undefined
+  const known = matches ?? (after === undefined && last === undefined ? rows.length : undefined)
+  return {
+    items: rows.slice(0, limit),
+    next: last === undefined ? null : positionOf(last).join(':'),
+    total: known === undefined ? await countScan(reader, scan) : { value: known, isCapped: false },
+    note,
+    nowMs: reader.nowMs,
+  }
+}
+
+export async function readRows<Row extends Placed>(
+  { store }: Reader,
+  scan: Scan,
+  columns: Sql,
+  page: PageRequest,
+): Promise<Row[]> {
+  return scan.ranges.length === 0 ? [] : store.read<Row>(merged(scan, columns, page))
+}
+
+export async function countScan(reader: Reader, scan: Scan) {
+  if (scan.ranges.length === 0) return { value: 0, isCapped: false }
+  return countRows(reader, unionOf(selects(scan, sql`1 as one`, { limit: reader.countMax + 1 })))
+}
+
+/**
+ * Searches the first `countMax` rows, and returns a scan of the matches. With `redact`, the database never receives the
+ * search text, so neither the result nor the duration depends on a secret.
+ */
+export async function applySearch(
+  reader: Reader,
+  scan: Scan,
+): Promise<{ scan: Scan; note: string | null; matches?: number }> {
+  const { store, countMax, redact } = reader
+  if (scan.search === undefined || scan.ranges.length === 0) return { scan, note: null }
+  const { text, plain, kind, name } = scan.search
+  const words = sql.raw(plain.map((column) => `coalesce(${column}, '')`).join(" || ' ' || "))
+  const first = merged(scan, sql`${words} as words, ${sql.raw(`${name} as origin, ${kind} as body`)}`, {
+    limit: countMax + 1,
+  })
+  const isSkipped = sql`(octet_length(body) > ${CONTENT_BYTES_MAX} or bytes > ${SEARCH_BYTES_MAX})`
+  const find = sql.raw(store.dialect.name === 'postgres' ? 'strpos' : 'instr')
+  const mayMatch = sql`case when n > ${countMax} or ${isSkipped} then true else ${find}(lower(words || coalesce(body, '')), lower(${text})) > 0 end`
+  const rows = await store.read<{
+    id: string
+    n: unknown
+    words: string
+    origin: string
+    body: string | null
+  }>(
+    sql`select id, n, words, origin, case when ${isSkipped} then ${TOO_LARGE} else body end as body
+      from (select *, row_number() over w as n, sum(case when octet_length(body) <= ${CONTENT_BYTES_MAX} then octet_length(body) end) over w as bytes
+        from (${first}) as searched window w as (rows unbounded preceding)) as sized
+      where ${allOf(redact === undefined && mayMatch)}`,
+  )
+  const needle = text.toLowerCase()
+  const has = (within: string | null) => within?.toLowerCase().includes(needle)
+  const searched = rows.filter(({ n }) => Number(n) <= countMax)
+  const ids = searched
+    .filter(
+      ({ words, origin, body }) =>
+        has(words) || (body !== null && has(toContent(reader, body, { kind, name: origin }).text)),
+    )
+    .map(({ id }) => id)
+  const skipped = searched.filter(({ body }) => body === TOO_LARGE).length
+  const notes = [
+    searched.length < rows.length &&
+      `Searched only the ${scan.isOldestFirst ? 'oldest' : 'newest'} ${countMax.toLocaleString('en')} rows.`,
+    skipped > 0 &&
+      `Rows whose ${kind} exceeded the size limit of the search: ${skipped.toLocaleString('en')}.`,
+  ]
+  const ranges = ids.length === 0 ? [] : [store.dialect.isOneOf(sql`id`, 'text', ids)]
+  return {
+    scan: { ...scan, ranges, lead: undefined, untilMs: undefined, search: undefined },
+    note: notes.filter(Boolean).join(' ') || null,
+    matches: ids.length,
+  }
+}
+
+function merged(scan: Scan, columns: Sql, page: PageRequest): Sql {
+  const parts = selects(scan, columns, page)
+  if (parts.length === 1) return parts[0] as Sql
+  return sql`select * from (${unionOf(parts)}) as merged order by ${orderOf(scan, ['at_ms', 'id'])} limit ${page.limit}`
+}
+
+function selects(scan: Scan, columns: Sql, { after, limit }: PageRequest): Sql[] {
+  const { from, time, ranges, lead, untilMs, isOldestFirst } = scan
+  const order = [...(lead ? [lead.column] : []), time, 'id'].map((column) => `s.${column}`)
+  const bound = (sign: '<' | '>', position: Position | undefined) =>
+    position === undefined
+      ? lead && sql`${sql.raw(`${lead.column} ${sign}=`)} ${lead.value}`
+      : sql`${sql.raw(`(${order.join(', ')}) ${sign}`)} (${lead ? sql`${lead.value}, ` : sql``}${position[0]}, ${position[1]})`
+  const end: Position | undefined = untilMs === undefined ? undefined : [Math.floor(untilMs) + 1, '']
+  const bounds = isOldestFirst
+    ? [bound('>', after), bound('<', end)]
+    : [bound('>', undefined), bound('<', after && (end === undefined || after[0] < end[0]) ? after : end)]
+  return ranges.map(
+    (range) =>
+      sql`select id, ${sql.raw(time)} as at_ms, ${columns} from ${from} as s where ${allOf(range, ...bounds)} order by ${orderOf(scan, order)} limit ${limit}`,
+  )
+}
+
+function orderOf({ isOldestFirst }: Scan, columns: readonly string[]): Sql {
+  return sql.raw(columns.map((column) => (isOldestFirst ? column : `${column} desc`)).join(', '))
+}

@@ -1,0 +1,227 @@
+/** For each action: how to select its items, and how to change them. */
+import { createHash } from 'node:crypto'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
+import { checkArguments } from '../core/options.ts'
+import { storeLocks } from '../lock/index.ts'
+import { changeLetters, matching } from '../outbox/dead-letters.ts'
+import { forceUndo, retry, skipStep } from '../saga/decide.ts'
+import { sagaHandle } from '../saga/handle.ts'
+import { isUnasked, removeSagas } from '../saga/retention.ts'
+import { type OwnTransaction, type Sql, sql } from '../store/index.ts'
+import { scanLetters } from './dead-letters.ts'
+import { showLock } from './locks.ts'
+import type {
+  ActionRequest,
+  ItemResult,
+  LetterFilter,
+  SagaAction,
+  SagaSelection,
+  SagaStateName,
+  Target,
+} from './model.ts'
+import { allOf, type Context, type Reader, storeIn } from './reader.ts'
+import { isSelected, scanSagas } from './sagas.ts'
+import { applySearch, type PageRequest, type Placed, readRows, type Scan } from './scan.ts'
+import { readTransactions, recoverTransaction } from './two-phase.ts'
+
+/** `seen` identifies the item as it was counted: the time of a failure, the incarnation of a saga, a holder, or a log. */
+export type Item = readonly [id: string, seen: string]
+
+export interface Targets {
+  /** Items per call of `change`, and per batch. */
+  readonly sizes: { readonly change: number; readonly batch: number }
+  /** True if `seen` is the time since which the item matches. A selection can then continue without meeting new items. */
+  readonly canContinue?: boolean
+  /** Returns the items to which the action applied at `asOfMs`, oldest first. */
+  select(page: PageRequest, asOfMs: number): Promise<{ items: Item[]; note: string | null }>
+  change(items: readonly Item[]): Promise<ItemResult[]>
+}
+
+export function targetsOf(context: Context, request: ActionRequest): Targets {
+  switch (request.action) {
+    case 'dead-letters.retry':
+      return letters(context, 'retry', fieldsOf(request.filter))
+    case 'dead-letters.purge':
+      return letters(context, 'purge', fieldsOf(request.filter))
+    case 'locks.release':
+      return lock(context, request.filter)
+    case 'two-phase.recover':
+      return transactions(context, fieldsOf(request.filter).ids)
+    default:
+      return sagas(context, request)
+  }
+}
+
+function letters(context: Context, verb: 'retry' | 'purge', filter: LetterFilter): Targets {
+  const { store } = context
+  const applies = allOf(verb === 'retry' && sql`retry_requested = 0`)
+  return {
+    sizes: { change: 500, batch: 500 },
+    canContinue: true,
+    async select(page, asOfMs) {
+      // Named dead letters are selected even if a wrong clock has dated them in the future.
+      const bounded = filter.ids === undefined ? { ...filter, olderThanMs: filter.olderThanMs ?? 0 } : filter
+      const { rows, note } = await selectRows(
+        context,
+        'dead-letter',
+        (reader) => scanLetters({ ...reader, nowMs: asOfMs }, bounded, applies),
+        sql`1 as one`,
+        page,
+      )
+      return { items: rows.map(({ id, at_ms }) => [id, String(at_ms)]), note }
+    },
+    async change(items) {
+      const ids = items.map(([id]) => id)
+      const isUnchanged = store.dialect.isOneOf(
+        sql`(id || ' ' || failed_at_ms)`,
+        'text',
+        items.map((item) => item.join(' ')),
+      )
+      return resultsOf(
+        items,
+        await changeLetters(store, verb, allOf(matching(store, { ids }), applies, isUnchanged), ids.length),
+      )
+    },
+  }
+}
+
+export const SAGA_STATES: Readonly<Record<SagaAction, readonly SagaStateName[]>> = {
+  'sagas.retry': ['stuck'],
+  'sagas.skip': ['stuck'],
+  'sagas.compensate': ['stuck'],
+  'sagas.cancel': ['running'],
+  'sagas.signal': ['running', 'undoing', 'stuck'],
+  'sagas.purge': ['completed', 'failed', 'cancelled'],
+}
+
+type SagaRequest = Extract<ActionRequest, { action: SagaAction }>
+
+interface SeenSaga extends Placed {
+  readonly incarnation: unknown
+  readonly stuck_on: string | null
+}
+
+function sagas(context: Context, request: SagaRequest): Targets {
+  const { store } = context
+  const filter = fieldsOf<SagaSelection>(request.filter)
+  const states = SAGA_STATES[request.action]
+  const isPurge = request.action === 'sagas.purge'
+  // An operator who skips one step has not agreed to skip the next one. The position of the step ends the reason.
+  const stuckOn =
+    request.action === 'sagas.skip'
+      ? sql`substr(reason, ${store.dialect.greatest}(1, length(reason) - 300))`
+      : sql`null`
+  const columns = sql`incarnation, ${stuckOn} as stuck_on`
+  const seenOf = ({ incarnation, stuck_on }: SeenSaga) =>
+    `${incarnation}${stuck_on === null ? '' : createHash('sha1').update(stuck_on).digest('base64url')}`
+  const applies = allOf(isPurge && isUnasked(store, sql`s`))
+  async function scan(reader: Reader): Promise<Scan> {
+    const all = await scanSagas(reader, filter, states)
+    return { ...all, ranges: all.ranges.map((range) => allOf(range, applies)) }
+  }
+  return {
+    // One unfinished saga per transaction, because runners lock many of these rows in another order.
+    sizes: isPurge ? { change: 500, batch: 500 } : { change: 1, batch: 50 },
+    async select(page) {
+      const { rows, note } = await selectRows<SeenSaga>(context, 'saga', scan, columns, page)
+      return { items: rows.map((row) => [row.id, seenOf(row)]), note }
+    },
+    async change(items) {
+      const seen = new Map(items)
+      const where = allOf(isSelected(context, { ...filter, ids: [...seen.keys()] }, states), applies)
+      try {
+        return await store.transaction(
+          async (tx) => {
+            const rows = await tx.query<SeenSaga>(
+              sql`select id, ${columns} from ${store.table('saga')} as s where ${where} order by id${store.dialect.forUpdate()}`,
+            )
+            const unchanged = rows.filter((row) => seen.get(row.id) === seenOf(row))
+            if (isPurge) await removeSagas(tx, unchanged)
+            else for (const { id } of unchanged) await decide(tx, request, id)
+            return resultsOf(
+              items,
+              unchanged.map(({ id }) => id),
+            )
+          },
+          { isolation: 'read-committed', timeoutMs: 10_000 },
+        )
+      } catch (error) {
+        if (!isHoldfastError(error, 'SAGA_STATE')) throw error
+        return items.map(([id]) => ({ id, outcome: 'skipped', reason: error.message }))
+      }
+    },
+  }
+}
+
+function decide(tx: OwnTransaction, request: SagaRequest, id: string): Promise<unknown> {
+  if (request.action === 'sagas.signal')
+    return sagaHandle(tx.store, id).signal(request.name, request.payload, { tx })
+  if (request.action === 'sagas.cancel') return sagaHandle(tx.store, id).cancel({ tx })
+  if (request.action === 'sagas.skip') return skipStep(storeIn(tx), id, { result: request.result })
+  return (request.action === 'sagas.retry' ? retry : forceUndo)(storeIn(tx), id)
+}
+
+function lock(
+  context: Context,
+  { name, holder }: { readonly name: string; readonly holder: string },
+): Targets {
+  return {
+    sizes: { change: 1, batch: 1 },
+    async select() {
+      const isHeld = (await showLock(context, name))?.holders.some((entry) => entry.holder === holder)
+      return { items: isHeld ? [[name, holder]] : [], note: null }
+    },
+    async change(items) {
+      const released = await (context.locks?.forceRelease(name, { holder }) ??
+        storeLocks(context.store).expel(name, holder))
+      return resultsOf(items, released === undefined ? [] : [name])
+    },
+  }
+}
+
+function transactions(context: Context, ids: readonly string[] | undefined): Targets {
+  checkArguments(
+    'two-phase.recover',
+    context.participants !== undefined || 'recovery needs the option "participants"',
+  )
+  return {
+    sizes: { change: 1, batch: 5 },
+    async select() {
+      const { transactions = [], unreachable = [] } = (await readTransactions(context)) ?? {}
+      return {
+        items: transactions.filter(({ id }) => ids?.includes(id) ?? true).map(({ id, log }) => [id, log]),
+        note: unreachable.length === 0 ? null : `Could not ask ${unreachable.join(', ')}.`,
+      }
+    },
+    change: (items) => Promise.all(items.map(([id, log]) => recoverTransaction(context, log, id))),
+  }
+}
+
+async function selectRows<Row extends Placed>(
+  { read }: Context,
+  part: string,
+  scanOf: (reader: Reader) => Promise<Scan>,
+  columns: Sql,
+  page: PageRequest,
+) {
+  const found = await read(part, async (reader) => {
+    const { scan, note } = await applySearch(reader, await scanOf(reader))
+    return { rows: await readRows<Row>(reader, { ...scan, isOldestFirst: true }, columns, page), note }
+  })
+  if (found === null) throw new HoldfastError('SCHEMA_REVISION', { capability: part, found: 0, needed: 1 })
+  return found
+}
+
+function fieldsOf<Filter extends object>(filter: Target<Filter>): Partial<Filter> {
+  const { all: _, ...fields } = filter as { readonly all?: true }
+  return fields
+}
+
+function resultsOf(items: readonly Item[], changed: readonly string[]): ItemResult[] {
+  const done = new Set(changed)
+  return items.map(([id]) =>
+    done.has(id)
+      ? { id, outcome: 'done', reason: null }
+      : { id, outcome: 'skipped', reason: 'it has changed or was deleted since the count' },
+  )
+}

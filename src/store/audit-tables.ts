@@ -1,0 +1,17 @@
+import { createTables } from './create-tables.ts'
+import type { TableSet } from './migrations.ts'
+
+/** One row per action of an operator: see src/operations/audit.ts. Each part on which operators act installs it. */
+export const auditTables: TableSet = {
+  capability: 'audit',
+  migrations: [
+    {
+      revision: 1,
+      readableFrom: 1,
+      statements: createTables(({ table, index }, { bigint }) => [
+        `create table ${table('audit')} (id text primary key, at_ms ${bigint} not null, actor text not null, action_name text not null, target text not null, state text not null, totals text not null, results text not null, progress text, selection text)`,
+        `create index ${index('audit_state')} on ${table('audit')} (state, at_ms, id)`,
+      ]),
+    },
+  ],
+}
