@@ -69,7 +69,8 @@ export async function scanLetters(
   const found = isIndexed ? undefined : await findKeys(reader, { table: 'dead_letter', columns: [column] })
   return {
     from: store.table('dead_letter'),
-    time: 'failed_at_ms',
+    // With `+ 0`, no index provides the order, so ids are looked up by the primary key.
+    time: fields.ids === undefined ? 'failed_at_ms' : 'failed_at_ms + 0',
     ranges:
       found === undefined || found.hasMore
         ? [where]

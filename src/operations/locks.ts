@@ -14,15 +14,13 @@ export async function readLocksAndLeases(context: Context): Promise<LocksAndLeas
   return {
     locks: locks?.slice(0, LOCKS_MAX) ?? null,
     leases:
-      leases
-        ?.slice(0, LOCKS_MAX)
-        .map(({ scope, name, owner, epoch, left_ms }) => ({
-          scope,
-          name,
-          owner,
-          epoch: String(epoch),
-          leftMs: Math.max(0, Number(left_ms)),
-        })) ?? null,
+      leases?.slice(0, LOCKS_MAX).map(({ scope, name, owner, epoch, left_ms }) => ({
+        scope,
+        name,
+        owner,
+        epoch: String(epoch),
+        leftMs: Math.max(0, Number(left_ms)),
+      })) ?? null,
     hasMore: Math.max(locks?.length ?? 0, leases?.length ?? 0) > LOCKS_MAX,
   }
 }

@@ -129,7 +129,7 @@ const Filter = v.object({
   limit: v.optional(count(1, LIMIT_MAX)),
 } satisfies EntriesOf<DeadLetterFilter>)
 
-function checkFilter(subject: string, filter: DeadLetterFilter): void {
+export function checkFilter(subject: string, filter: DeadLetterFilter): void {
   checkArguments(subject, isObject('filter', filter))
   resolveOptions(subject, Filter, filter)
 }

@@ -43,6 +43,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect(seen.sort()).toEqual(['a x 1', 'b x 1'])
     expect(warn.mock.calls).toEqual([])
     expect(await migrated(store)).toEqual([
+      'audit',
       'dead-letter',
       'effects',
       'fence',

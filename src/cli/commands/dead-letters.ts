@@ -1,10 +1,13 @@
 import { printAge } from '../../core/print-age.ts'
+import { actOnAll } from '../../operations/actions.ts'
 import {
+  checkFilter,
   type DeadLetter,
   type DeadLetterFilter,
   type DeadLetters,
   deadLetters,
 } from '../../outbox/dead-letters.ts'
+import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { type Command, EXIT, flag, type Given, type OptionSpec, textValue } from '../command.ts'
@@ -106,7 +109,7 @@ const retry = change({
       does: 'those of one key, of one group',
     },
   ],
-  act: (letters, filter, dryRun) => letters.retry(filter, { dryRun }),
+  action: 'dead-letters.retry',
   done: 'brought back',
 })
 
@@ -118,22 +121,18 @@ const purge = change({
     { line: 'holdfast dead-letters purge --older-than 30d --dry-run', does: 'how many would it be?' },
     { line: 'holdfast dead-letters purge --older-than 30d', does: 'delete them' },
   ],
-  act: (letters, filter, dryRun) => letters.purge(filter, { dryRun }),
+  action: 'dead-letters.purge',
   done: 'deleted',
 })
 
 export const deadLetterCommands: readonly Command[] = [list, show, retry, purge]
 
 function change({
-  act,
+  action,
   done,
   ...about
 }: Pick<Command, 'name' | 'summary' | 'description' | 'examples'> & {
-  readonly act: (
-    letters: DeadLetters,
-    filter: DeadLetterFilter,
-    dryRun: boolean,
-  ) => Promise<{ count: number }>
+  readonly action: 'dead-letters.retry' | 'dead-letters.purge'
   readonly done: string
 }): Command {
   return {
@@ -142,6 +141,7 @@ function change({
     options: CHANGES,
     run(given) {
       const filter = readFilter(given)
+      checkFilter(about.name, filter)
       const all = flag(given, 'all')
       const chosen = Object.keys(filter).length > 0
       if (!chosen && !all)
@@ -151,9 +151,14 @@ function change({
       if (chosen && all) throw usageError('--all means every dead letter: leave the other filters out')
       const dryRun = flag(given, 'dry-run')
       return withStore(given, async ({ store }) => {
-        const letters = deadLetters(store)
-        const missing = await idsWithout(letters, filter)
-        const { count } = await act(letters, all ? ALL : filter, dryRun)
+        const missing = await idsWithout(deadLetters(store), filter)
+        let count = 0
+        for await (const ids of actOnAll(
+          store,
+          { action, filter: all ? { all } : filter },
+          { actor: actorOf(given), dryRun },
+        ))
+          count += ids.length
         const text = `${dryRun ? 'would have ' : ''}${done} ${count} dead ${count === 1 ? 'letter' : 'letters'}`
         if (missing.length === 0) return { exitCode: EXIT.ok, text: [text], data: { count, dryRun } }
         const others = missing.map((id) => `there is no such dead letter: ${id}`)

@@ -1,4 +1,6 @@
 import { deleteFence, findFence, listFences } from '../../fence/stored-fences.ts'
+import { audited } from '../../operations/audit.ts'
+import { actorOf } from '../actor.ts'
 import { CliError } from '../cli-error.ts'
 import { type Command, EXIT, flag } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
@@ -48,7 +50,15 @@ const reset: Command = {
     withStore(given, async ({ store }) => {
       const resource = given.positionals[0] as string
       const dryRun = flag(given, 'dry-run')
-      const fence = await (dryRun ? findFence : deleteFence)(store, resource)
+      const entry = { actor: actorOf(given), action: 'fences.reset', item: resource, filter: { resource } }
+      const fence = dryRun
+        ? await findFence(store, resource)
+        : await audited(
+            store,
+            entry,
+            () => deleteFence(store, resource),
+            (found) => (found ? 'done' : 'skipped'),
+          )
       if (fence === undefined)
         throw new CliError(
           'NOT_FOUND',

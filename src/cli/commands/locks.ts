@@ -1,5 +1,8 @@
 import { printAge } from '../../core/print-age.ts'
 import type { LockEntryInfo, LockInfo } from '../../lock/index.ts'
+import { audited } from '../../operations/audit.ts'
+import { toLockView } from '../../operations/locks.ts'
+import { actorOf } from '../actor.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { type Command, EXIT, flag } from '../command.ts'
 import { LOCKS_OPTIONS } from '../locks/locks-address.ts'
@@ -27,7 +30,7 @@ const list: Command = {
     const limit = readLimit(given, 100)
     return withLocks(given, async (opened) => {
       const locks = await opened.list({ limit })
-      return { exitCode: EXIT.ok, text: printList(locks), data: { locks: locks.map(toJson) } }
+      return { exitCode: EXIT.ok, text: printList(locks), data: { locks: locks.map(toLockView) } }
     })
   },
 }
@@ -46,7 +49,7 @@ const show: Command = {
       const name = given.positionals[0] as string
       const info = await locks.show(name)
       if (info === undefined) throw notHeld(name)
-      return { exitCode: EXIT.ok, text: printWhole(info), data: toJson(info) }
+      return { exitCode: EXIT.ok, text: printWhole(info), data: toLockView(info) }
     }),
 }
 
@@ -71,12 +74,16 @@ const release: Command = {
     if (!flag(given, 'force')) {
       throw usageError('this takes the lock away from a holder that may be at work: say --force')
     }
-    return withLocks(given, async (locks) => {
+    return withLocks(given, async (locks, store) => {
       const name = given.positionals[0] as string
-      const info = await locks.forceRelease(name)
+      const entry = { actor: actorOf(given), action: 'locks.release', item: name, filter: { name } }
+      const work = () => locks.forceRelease(name)
+      const info = await (store === undefined
+        ? work()
+        : audited(store, entry, work, (held) => (held ? 'done' : 'skipped')))
       if (info === undefined) throw notHeld(name)
       const text = info.holders.map(({ holder, token }) => `released ${name} of ${holder}, token ${token}`)
-      return { exitCode: EXIT.ok, text, data: { released: toJson(info) } }
+      return { exitCode: EXIT.ok, text, data: { released: toLockView(info) } }
     })
   },
 }
@@ -115,10 +122,4 @@ function cells({ holder, token, ageMs, leftMs }: LockEntryInfo): string[] {
     ageMs === null ? '-' : printAge(ageMs),
     leftMs === null ? '-' : printAge(leftMs),
   ]
-}
-
-/** Tokens are beyond what a JSON number keeps. */
-function toJson({ name, holders, waiters }: LockInfo): object {
-  const entry = (one: LockEntryInfo): object => ({ ...one, token: `${one.token}` })
-  return { name, holders: holders.map(entry), waiters: waiters.map(entry) }
 }

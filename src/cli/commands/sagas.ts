@@ -1,12 +1,13 @@
+import { audited } from '../../operations/audit.ts'
 import { checkUpgrade } from '../../saga/check-upgrade.ts'
 import { sagaHandle } from '../../saga/handle.ts'
 import { type SagaOperations, sagaOperations } from '../../saga/operations.ts'
-import type { SagaState } from '../../saga/rows.ts'
+import { actorOf } from '../actor.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, flag, type Given, type Report, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { printFigures } from '../sagas/figures.ts'
-import { BULK, chosen, FILTERS, findIds, readFilter } from '../sagas/filters.ts'
+import { BULK, changeSagas, checkNamed, chosen, FILTERS, readFilter } from '../sagas/filters.ts'
 import { printList } from '../sagas/list.ts'
 import { loadSagas } from '../sagas/load-module.ts'
 import { drawTimeline } from '../sagas/timeline.ts'
@@ -69,7 +70,13 @@ const signal: Command = {
     const [id = '', name = '', json] = given.positionals
     const payload = json === undefined ? undefined : parseJson(json)
     return withStore(given, async ({ store }) => {
-      const delivered = await sagaHandle(store, id).signal(name, payload)
+      const entry = entryOf(given, 'sagas.signal', { signal: name })
+      const delivered = await audited(
+        store,
+        entry,
+        () => sagaHandle(store, id).signal(name, payload),
+        (isSent) => (isSent ? 'done' : 'skipped'),
+      )
       return {
         exitCode: delivered ? EXIT.ok : EXIT.problem,
         text: [delivered ? `sent "${name}" to ${id}` : `${id} has ended: nothing was sent`],
@@ -82,9 +89,8 @@ const signal: Command = {
 const cancel = bulk({
   name: 'sagas cancel',
   summary: 'ask sagas to go back; those past their pivot go on',
-  state: ['running'],
+  action: 'sagas.cancel',
   done: 'asked to go back',
-  act: async (operations, id) => void (await operations.cancel(id)),
   examples: [
     { line: 'holdfast sagas cancel order-17', does: 'one' },
     {
@@ -97,9 +103,8 @@ const cancel = bulk({
 const retry = bulk({
   name: 'sagas retry',
   summary: 'let stuck sagas try again, once what made them stuck is mended',
-  state: ['stuck'],
+  action: 'sagas.retry',
   done: 'told to try again',
-  act: (operations, id) => operations.retry(id),
   examples: [
     { line: 'holdfast sagas retry order-17', does: 'one' },
     { line: 'holdfast sagas retry --all --dry-run', does: 'which are stuck?' },
@@ -119,7 +124,9 @@ const skipStep: Command = {
   run: (given) => {
     const text = textValue(given, 'result')
     const result = text === undefined ? undefined : parseJson(text)
-    return one(given, 'skipped what it was stuck on', (operations, id) => operations.skipStep(id, { result }))
+    return one(given, 'sagas.skip', 'skipped what it was stuck on', (operations, id) =>
+      operations.skipStep(id, { result }),
+    )
   },
 }
 
@@ -130,7 +137,7 @@ const forceUndo: Command = {
   positionals: ['ID'],
   options: STORE_OPTIONS,
   examples: [{ line: 'holdfast sagas force-undo order-17', does: 'undo what has an undo' }],
-  run: (given) => one(given, 'goes back', (operations, id) => operations.forceUndo(id)),
+  run: (given) => one(given, 'sagas.compensate', 'goes back', (operations, id) => operations.forceUndo(id)),
 }
 
 const fork: Command = {
@@ -158,7 +165,8 @@ const fork: Command = {
       throw usageError('--from STEP is missing: see the steps with "holdfast sagas show"')
     const newId = textValue(given, 'to') ?? `${given.positionals[0]}/fork-${Date.now().toString(36)}`
     return withStore(given, async ({ store }) => {
-      await sagaOperations(store).fork(given.positionals[0] as string, { from, newId })
+      const entry = entryOf(given, 'sagas.fork', { from, newId })
+      await audited(store, entry, () => sagaOperations(store).fork(entry.item, { from, newId }))
       return { exitCode: EXIT.ok, text: [`started ${newId}`], data: { id: newId } }
     })
   },
@@ -176,17 +184,8 @@ const purge: Command = {
   run(given) {
     const filter = chosen(given)
     return withStore(given, async ({ store }) => {
-      const operations = sagaOperations(store)
       const dryRun = flag(given, 'dry-run')
-      const ended: readonly SagaState[] =
-        filter.state === undefined ? ['completed', 'failed', 'cancelled'] : [filter.state]
-      let count = 0
-      for (const state of ended) {
-        if (state === 'running' || state === 'undoing' || state === 'stuck') continue
-        count += dryRun
-          ? await operations.count({ ...filter, state })
-          : await operations.purge({ ...filter, state })
-      }
+      const { length: count } = await changeSagas(given, store, 'sagas.purge', filter)
       const text = `${dryRun ? 'would have ' : ''}removed ${count} ${count === 1 ? 'saga' : 'sagas'}`
       return { exitCode: EXIT.ok, text: [text], data: { count, dryRun } }
     })
@@ -237,25 +236,29 @@ export const sagaCommands: readonly Command[] = [
 
 function one(
   given: Given,
+  action: string,
   done: string,
   act: (operations: SagaOperations, id: string) => Promise<void>,
 ): Promise<Report> {
   const id = given.positionals[0] as string
   return withStore(given, async ({ store }) => {
-    await act(sagaOperations(store), id)
+    await audited(store, entryOf(given, action), () => act(sagaOperations(store), id))
     return { exitCode: EXIT.ok, text: [`${id}: ${done}`], data: { id } }
   })
 }
 
+function entryOf(given: Given, action: string, details: object = {}) {
+  const item = given.positionals[0] as string
+  return { actor: actorOf(given), action, item, filter: { ids: [item], ...details } }
+}
+
 function bulk({
-  state,
+  action,
   done,
-  act,
   ...about
 }: Pick<Command, 'name' | 'summary' | 'examples'> & {
-  readonly state: readonly SagaState[]
+  readonly action: 'sagas.cancel' | 'sagas.retry'
   readonly done: string
-  readonly act: (operations: SagaOperations, id: string) => Promise<void>
 }): Command {
   return {
     ...about,
@@ -265,9 +268,8 @@ function bulk({
       const filter = chosen(given)
       const dryRun = flag(given, 'dry-run')
       return withStore(given, async ({ store }) => {
-        const operations = sagaOperations(store)
-        const ids = await findIds(operations, filter, state)
-        if (!dryRun) for (const id of ids) await act(operations, id)
+        await checkNamed(store, action, filter)
+        const ids = await changeSagas(given, store, action, filter)
         const what = `${ids.length} ${ids.length === 1 ? 'saga' : 'sagas'}`
         const text = `${what} ${dryRun ? 'would be ' : ''}${done}${dryRun && ids.length > 0 ? `: ${ids.slice(0, 20).join(', ')}` : ''}`
         return { exitCode: EXIT.ok, text: [text], data: { count: ids.length, ids, dryRun } }

@@ -1,5 +1,6 @@
 import { isHoldfastError } from '../../core/errors.ts'
 import { printAge } from '../../core/print-age.ts'
+import { audited } from '../../operations/audit.ts'
 import { type Store, sql } from '../../store/index.ts'
 import {
   createTwoPhase,
@@ -8,6 +9,7 @@ import {
   type Share,
   type TwoPhase,
 } from '../../two-phase/index.ts'
+import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { type Command, EXIT, flag, type Given, type OptionSpec, textValue } from '../command.ts'
@@ -133,7 +135,13 @@ const recover: Command = {
     const inDoubtMs = age === undefined ? 15_000 : parseAge('in-doubt', age)
     return withTwoPhase(given, given.positionals, async ({ twoPhase }) => {
       if (flag(given, 'dry-run')) return planned(twoPhase, inDoubtMs)
-      const report = await twoPhase.recover({ inDoubtMs })
+      const log = textValue(given, 'log-name') ?? 'default'
+      const report = await audited(
+        twoPhase.decisionStore,
+        { actor: actorOf(given), action: 'two-phase.recover', item: log, filter: { log, inDoubtMs } },
+        () => twoPhase.recover({ inDoubtMs }),
+        ({ pending, unreachable }) => (pending.length + unreachable.length === 0 ? 'done' : 'unknown'),
+      )
       const left = report.pending.filter((p) => !report.unreachable.includes(p.participant))
       return {
         exitCode: report.unreachable.length > 0 ? EXIT.unreachable : left.length > 0 ? EXIT.problem : EXIT.ok,

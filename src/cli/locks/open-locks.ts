@@ -2,6 +2,7 @@ import { type EtcdLike, etcdLocks } from '../../lock/etcd/index.ts'
 import { createLocks, type LockEngine, type Locks } from '../../lock/index.ts'
 import { type RedisLike, redisLocks } from '../../lock/redis/index.ts'
 import { type ZookeeperLike, zookeeperLocks } from '../../lock/zookeeper/index.ts'
+import type { Store } from '../../store/index.ts'
 import { CliError } from '../cli-error.ts'
 import { EXIT, type Given, textValue } from '../command.ts'
 import { loadDriver } from '../load-driver.ts'
@@ -20,9 +21,12 @@ interface OpenedEngine {
  * Opens the locks that were named, in whichever engine, hands them to `use` and closes what it opened.
  * @throws CliError for an address that cannot be read, a server that cannot be reached or a missing driver
  */
-export async function withLocks<T>(given: Given, use: (locks: Locks) => Promise<T>): Promise<T> {
+export async function withLocks<T>(
+  given: Given,
+  use: (locks: Locks, store?: Store) => Promise<T>,
+): Promise<T> {
   const address = locksAddress(given)
-  if (address.kind === 'store') return withStore(given, ({ store }) => use(createLocks(store)))
+  if (address.kind === 'store') return withStore(given, ({ store }) => use(createLocks(store), store))
   const { engine, close } = await open(address, textValue(given, 'prefix'))
   const locks = createLocks(engine)
   try {

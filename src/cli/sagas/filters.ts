@@ -1,6 +1,10 @@
 import { HoldfastError } from '../../core/errors.ts'
-import type { SagaFilter, SagaOperations } from '../../saga/operations.ts'
+import { actOnAll } from '../../operations/actions.ts'
+import { SAGA_STATES } from '../../operations/targets.ts'
+import { listSagas, type SagaFilter } from '../../saga/look.ts'
 import type { SagaState } from '../../saga/rows.ts'
+import type { Store } from '../../store/index.ts'
+import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
 import { flag, type Given, type OptionSpec, textValue } from '../command.ts'
@@ -28,38 +32,37 @@ export const BULK: Readonly<Record<string, OptionSpec>> = {
   'dry-run': { type: 'boolean', summary: 'say which it would be, and do nothing' },
 }
 
-/** How many sagas one command acts on at most. */
-const ALL = { limit: 100_000 }
+type BulkAction = 'sagas.cancel' | 'sagas.retry' | 'sagas.purge'
 
-/**
- * The ids of the sagas in these states, as far as the filter lets them through. Ids that were named are all looked at
- * before anything is done to one of them.
- * @throws SAGA_NOT_FOUND, SAGA_STATE for an id that was named
- */
-export async function findIds(
-  operations: SagaOperations,
+/** Returns the ids of the changed sagas. `filter` comes from `chosen`, so it is empty only with --all. */
+export async function changeSagas(
+  given: Given,
+  store: Store,
+  action: BulkAction,
   filter: SagaFilter,
-  states: readonly SagaState[],
-): Promise<readonly string[]> {
-  if (filter.ids !== undefined) {
-    const named = await operations.list({ ids: filter.ids }, ALL)
-    const stateOf = new Map(named.map(({ id, state }) => [id, state]))
-    for (const id of filter.ids) {
-      const state = stateOf.get(id)
-      if (state === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
-      if (!states.includes(state))
-        throw new HoldfastError('SAGA_STATE', {
-          reason: `saga "${id}" is ${state}, not ${states.join(' or ')}`,
-        })
-    }
+): Promise<string[]> {
+  const all = flag(given, 'all')
+  const changed: string[] = []
+  const options = { actor: actorOf(given), dryRun: flag(given, 'dry-run') }
+  for await (const ids of actOnAll(store, { action, filter: all ? { all } : filter }, options))
+    changed.push(...ids)
+  return changed
+}
+
+/** @throws SAGA_NOT_FOUND, SAGA_STATE if the action does not apply to a saga that was named */
+export async function checkNamed(store: Store, action: BulkAction, { ids }: SagaFilter): Promise<void> {
+  if (ids === undefined) return
+  const states = SAGA_STATES[action]
+  const named = await listSagas(store, { ids }, { limit: ids.length })
+  const stateOf = new Map(named.map(({ id, state }) => [id, state]))
+  for (const id of ids) {
+    const state = stateOf.get(id)
+    if (state === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
+    if (!states.includes(state))
+      throw new HoldfastError('SAGA_STATE', {
+        reason: `saga "${id}" is ${state}, not ${states.join(' or ')}`,
+      })
   }
-  const found: string[] = []
-  for (const state of states) {
-    if (filter.state !== undefined && filter.state !== state) continue
-    const sagas = await operations.list({ ...filter, state }, ALL)
-    found.push(...sagas.map((saga) => saga.id))
-  }
-  return found
 }
 
 /** @throws CliError when nothing says which sagas */

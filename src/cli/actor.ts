@@ -1,0 +1,10 @@
+import { hostname } from 'node:os'
+import type { Given } from './command.ts'
+
+/** Returns the operator's name for the audit log. It is a label, and proves nothing. */
+export function actorOf({ io: { env } }: Given): string {
+  return `${env.SUDO_USER ?? env.USER ?? env.USERNAME ?? 'unknown'}@${hostname()} (command line)`.slice(
+    0,
+    200,
+  )
+}

@@ -1,0 +1,176 @@
+import { deadLetterTables } from 'holdfast/tables'
+import { describe, expect, it } from 'vitest'
+import { HoldfastError } from '../../src/core/errors.ts'
+import { createOperations } from '../../src/operations/index.ts'
+import { holdfast } from '../cli/run.ts'
+import { freshStore, storeKinds } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
+import { ANN, exactly, fillLetters, finish, hideCard, putLetter, run } from './scene.ts'
+
+describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
+  const open = () => freshStore(kind, { tables: [deadLetterTables] })
+
+  it('group reasons that differ in ids, show the complaints of the schema, and report absent parts', async () => {
+    await using opened = await open()
+    const operations = createOperations(opened.store)
+    const issues = [
+      { path: '$.items[0].price', message: 'not given' },
+      { path: '$.to', message: 'a null that does not fit the schema' },
+    ]
+    for (const key of ['order-1', 'order-2']) await putLetter(opened.store, key)
+    const id = await putLetter(opened.store, 'x', {
+      error: new HoldfastError('PAYLOAD_INVALID', { subject: 'payload', issues }),
+    })
+    expect(await operations.now()).toMatchObject({
+      deadLetters: { groups: [{ cause: 'Error: # is unknown', count: exactly(2) }, { count: exactly(1) }] },
+      outboxes: null,
+      sagas: null,
+      locks: null,
+      twoPhase: null,
+      conflicts: null,
+      warnings: [],
+    })
+    expect((await operations.deadLetter(id))?.issues).toEqual(issues)
+    expect((await operations.find('order-2')).deadLetters).toMatchObject([{ key: 'order-2' }])
+    await opened.store.execute('drop table holdfast_dead_letter')
+    expect((await operations.now()).warnings).toMatchObject([{ kind: 'unreadable' }])
+  })
+
+  it('page through equal times without a gap or a repetition', async () => {
+    await using opened = await open()
+    await fillLetters(opened.store, 31)
+    const operations = createOperations(opened.store)
+    for (const [filter, count] of [
+      [{}, 31],
+      [{ cause: 'common', olderThanMs: 5 }, 30],
+      [{ source: 'inbox/g0', topic: 'paid' }, 15],
+      [{ search: '<2' }, 11],
+      [{ search: '%' }, 0],
+    ] as const) {
+      const ids: string[] = []
+      let after: string | null | undefined
+      do {
+        const page = await operations.deadLetters({ filter, limit: 4, ...(after && { after }) })
+        expect(page?.total).toEqual(exactly(count))
+        ids.push(...(page?.items ?? []).map(({ id }) => id))
+        after = page?.next
+      } while (after)
+      expect([ids.length, new Set(ids).size]).toEqual([count, count])
+    }
+  })
+
+  it('cap counts and searches, show a rare reason, and purge all that had failed at the count', async () => {
+    await using opened = await open()
+    await fillLetters(opened.store, 10_100)
+    const operations = createOperations(opened.store)
+    const many = { value: 10_000, isCapped: true }
+    expect((await operations.deadLetterGroups())?.groups).toMatchObject([
+      { cause: 'common', count: many },
+      { cause: 'rare', count: exactly(1) },
+    ])
+    expect(await operations.deadLetters({ filter: { search: '<5>' } })).toMatchObject({
+      items: [],
+      note: 'Searched only the newest 10,000 rows.',
+    })
+    const plan = await operations.plan({ action: 'dead-letters.purge', filter: { cause: 'common' } }, ANN)
+    expect(plan.count).toEqual(many)
+    const { nowMs } = await operations.delivery()
+    await until(async () => (await operations.delivery()).nowMs > nowMs)
+    const late = await putLetter(opened.store, 'late', { error: 'common' })
+    const results = await Promise.all([finish(operations, plan), finish(operations, plan)])
+    expect(results.flat()).toHaveLength(10_099)
+    expect((await operations.deadLetters())?.items.map(({ id }) => id)).toEqual([late, 'd1'])
+    expect((await operations.audit())?.items).toMatchObject([
+      { actor: 'ann', isDone: true, totals: { done: 10_099, skipped: 0, unknown: 0 } },
+    ])
+  })
+
+  it('neither show nor search what redact removes', async () => {
+    await using opened = await open()
+    const { store } = opened
+    const id = await putLetter(store, 'a', { payload: '{"card":"secret","dish":"Soup"}' })
+    const large = await putLetter(store, 'b', { payload: JSON.stringify({ card: 'secret'.repeat(50_000) }) })
+    const operations = createOperations(store, { redact: hideCard })
+    expect(JSON.stringify(await operations.deadLetter(id))).not.toContain('secret')
+    expect((await operations.deadLetter(large))?.payload).toEqual({ text: null, withheld: 'too-large' })
+    expect((await operations.find('soup')).deadLetters).toHaveLength(1)
+    expect((await operations.find('secret')).deadLetters).toEqual([])
+    expect(await run(operations, { action: 'dead-letters.purge', filter: { search: 'secret' } })).toEqual([])
+    for (const redact of [() => undefined, () => JSON.parse('secret'), () => Promise.reject(new Error('no'))])
+      expect((await createOperations(store, { redact }).deadLetter(id))?.payload).toEqual({
+        text: null,
+        withheld: 'redacted',
+      })
+  })
+
+  it('refuse empty filters, and the plan of another actor or action', async () => {
+    await using opened = await open()
+    await fillLetters(opened.store, 2)
+    const operations = createOperations(opened.store)
+    const invalid = { code: 'CONFIG_INVALID' }
+    for (const filter of [
+      undefined,
+      null,
+      [],
+      {},
+      { topic: '' },
+      { topic: undefined },
+      { topc: 'x' },
+      { ids: [] },
+      { all: false },
+      { all: true, topic: 'x' },
+      { search: ' ' },
+      { olderThanMs: 0 },
+    ])
+      await expect(
+        operations.plan({ action: 'dead-letters.purge', filter } as never, ANN),
+      ).rejects.toMatchObject(invalid)
+    const plan = await operations.plan({ action: 'dead-letters.purge', filter: { all: true } }, ANN)
+    await expect(operations.act(plan, { actor: 'bob' })).rejects.toMatchObject(invalid)
+    await expect(operations.act({ ...plan, action: 'dead-letters.retry' }, ANN)).rejects.toMatchObject(
+      invalid,
+    )
+    await opened.store.execute('update holdfast_audit set at_ms = 1')
+    await expect(operations.act(plan, ANN)).rejects.toMatchObject(invalid)
+    expect((await operations.deadLetters())?.total).toEqual(exactly(2))
+  })
+
+  it('skip a dead letter that failed again, and record failures and commands', async () => {
+    await using opened = await open()
+    const { store, at } = opened
+    await fillLetters(store, 2)
+    const operations = createOperations(store)
+    const plan = await operations.plan({ action: 'dead-letters.retry', filter: { topic: 'paid' } }, ANN)
+    await store.execute("update holdfast_dead_letter set failed_at_ms = 2000 where id = 'd1'")
+    expect(await finish(operations, plan)).toMatchObject([
+      { id: 'd1', outcome: 'skipped' },
+      { id: 'd2', outcome: 'done' },
+    ])
+    // This store has no outbox to which the message could return.
+    expect(
+      await run(operations, { action: 'dead-letters.retry', filter: { ids: [await putLetter(store, 'a')] } }),
+    ).toEqual(['failed'])
+    await store.execute('update holdfast_audit set at_ms = 1')
+    await holdfast(['dead-letters', 'purge', '--all', '--store', kind === 'sqlite' ? `sqlite:${at}` : at], {
+      USER: 'bob',
+    })
+    expect((await operations.audit())?.items).toMatchObject([
+      { actor: expect.stringMatching(/^bob@/), filter: '{"all":true}', totals: { done: 3 } },
+    ])
+  })
+})
+
+it('lets PostgreSQL cancel a slow read, and shows the other parts', async () => {
+  await using opened = await freshStore('postgres')
+  const operations = createOperations(opened.store, { statementTimeoutMs: 500 })
+  await opened.store.transaction(async (tx) => {
+    await tx.execute('lock table holdfast_dead_letter')
+    await expect(operations.deadLetters()).rejects.toMatchObject({
+      cause: { message: expect.stringContaining('statement timeout') },
+    })
+    expect(await operations.now()).toMatchObject({
+      outboxes: [],
+      warnings: [{ kind: 'unreadable', subject: 'dead-letter' }],
+    })
+  })
+})

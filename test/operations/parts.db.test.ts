@@ -1,0 +1,164 @@
+import { createInbox } from 'holdfast/inbox'
+import { createLocks } from 'holdfast/lock'
+import { createOutbox } from 'holdfast/outbox'
+import { collection, createReplica } from 'holdfast/replica'
+import { storeQueue } from 'holdfast/store-queue'
+import { failpoints } from 'holdfast/testing'
+import { afterEach, describe, expect, it, vi } from 'vitest'
+import { createOperations } from '../../src/operations/index.ts'
+import { freshStore, storeKinds } from '../support/stores.ts'
+import { move, moved, openWorld } from '../two-phase/world.ts'
+import { ANN, exactly, fill, finish, hideCard, run } from './scene.ts'
+
+const log = { warn() {}, error() {} }
+afterEach(() => failpoints.reset())
+
+describe.each(storeKinds)('operations on %s', (kind) => {
+  it('follow a key from the outbox to the inbox, and say why it waits', async () => {
+    await using opened = await freshStore(kind)
+    const { store } = opened
+    const operations = createOperations(store, { redact: hideCard })
+    const outbox = createOutbox(store)
+    const message = { topic: 'paid', key: 'order-7', payload: { card: 'secret' } }
+    const publish = () => store.transaction((tx) => outbox.publish(tx, message))
+    async function shows(...expected: RegExp[]): Promise<void> {
+      const found = async () => (await operations.find('order-7')).messages
+      await expect
+        .poll(async () => (await found()).map(({ state, why }) => `${state}: ${why}`), { timeout: 20_000 })
+        .toEqual(expected.map((text) => expect.stringMatching(text)))
+      for (const { id, state } of await found()) {
+        expect((await operations.message(id))?.payload.text).toBe('{"card":"hidden"}')
+        expect(
+          (await operations.messages({ filter: { state, key: 'order-7' } }))?.items.map((item) => item.id),
+        ).toContain(id)
+      }
+    }
+    await publish()
+    await publish()
+    await shows(/^ready: No relay/, /^ready: No relay/)
+    await using broker = storeQueue(store)
+    const refusing = vi
+      .spyOn(broker, 'publish')
+      .mockImplementation(async (batch) =>
+        batch.map((_, i) => ({ kind: i === 0 ? 'refused' : 'unknown', error: new Error('no access') })),
+      )
+    await using _relay = outbox.relay({ broker, log, retry: { attemptsMax: 1_000, baseMs: 100, capMs: 100 } })
+    await shows(/^blocked: The broker refused.*no access/, /^blocked: .*behind/)
+    refusing.mockRestore()
+    await using consumer = createInbox(store).consumer({
+      broker,
+      topic: 'paid',
+      group: 'kitchen',
+      log,
+      retry: { baseMs: 600_000, capMs: 600_000 },
+      handler: () => Promise.reject(new Error('no soup')),
+    })
+    await shows(/^parked: The handler failed.*no soup/, /^parked: .*behind/)
+    await consumer.stop()
+    await publish()
+    await store.transaction((tx) => outbox.publish(tx, { ...message, deliverAfterMs: 600_000 }))
+    await shows(/^parked: No consumer/, /^parked/, /^queued: No consumer/, /^delayed: .*delay/)
+    expect(await operations.now()).toMatchObject({
+      parked: [{ messages: exactly(2) }],
+      outboxes: [{ delayed: exactly(1) }],
+      warnings: [{ kind: 'group' }, { kind: 'parked' }],
+    })
+  })
+
+  it('cap a long backlog', async () => {
+    await using opened = await freshStore(kind)
+    await fill(
+      opened.store,
+      11_000,
+      'outbox (name, partition_no, message_id, topic, payload)',
+      "'default', i % 16, 'm' || i, 'paid', '1'",
+    )
+    const operations = createOperations(opened.store)
+    expect(await operations.now()).toMatchObject({
+      outboxes: [{ ready: { value: 10_000, isCapped: true } }],
+      warnings: [{ found: expect.stringMatching(/^10000\+ messages/) }],
+    })
+    const query = { filter: { state: 'ready' }, limit: 2 } as const
+    const first = await operations.messages(query)
+    expect(first).toMatchObject({
+      total: { isCapped: true },
+      note: expect.stringContaining('only the first'),
+    })
+    expect((await operations.messages({ ...query, after: first?.next as string }))?.items).toMatchObject([
+      { messageId: 'm3' },
+      { messageId: 'm4' },
+    ])
+  })
+
+  it('release only the holder that the operator saw', async () => {
+    await using opened = await freshStore(kind)
+    await using locks = createLocks(opened.store, { log })
+    const operations = createOperations(opened.store)
+    const release = async () => {
+      const holder = (await operations.locks()).locks?.[0]?.holders[0]?.holder as string
+      return operations.plan({ action: 'locks.release', filter: { name: 'order-7', holder } }, ANN)
+    }
+    const first = await locks.acquire('order-7')
+    const plan = await release()
+    await first.release()
+    await locks.acquire('order-7')
+    expect(await finish(operations, plan)).toMatchObject([{ outcome: 'skipped' }])
+    expect((await operations.find('order-7')).locks).toHaveLength(1)
+    expect(await finish(createOperations(opened.store, { locks }), await release())).toMatchObject([
+      { outcome: 'done' },
+    ])
+    expect(await locks.list()).toEqual([])
+  })
+
+  it('show a conflict with redacted values', async () => {
+    await using here = await freshStore(kind)
+    await using there = await freshStore('sqlite')
+    const shared = {
+      members: ['berlin', 'paris'],
+      collections: { cart: collection<{ card: string }>({ merge: 'last-writer-wins' }) },
+    }
+    const berlin = createReplica(here.store, { id: 'berlin', ...shared })
+    const paris = createReplica(there.store, { id: 'paris', ...shared })
+    await here.store.transaction((tx) => berlin.put(tx, 'cart', 'c', { card: 'secret 1' }))
+    await there.store.transaction((tx) => paris.put(tx, 'cart', 'c', { card: 'secret 2' }))
+    await using running = berlin.start({
+      peers: { paris: { ask: (question: never) => paris.answer(question) } as never },
+    })
+    await running.pull('paris')
+    const operations = createOperations(here.store, { redact: hideCard })
+    expect(await operations.replicas()).toMatchObject({
+      replica: 'berlin',
+      records: exactly(1),
+      conflicts: exactly(1),
+    })
+    const [conflict] = (await operations.conflicts({ filter: { key: 'c' } }))?.items ?? []
+    const value = { text: '{"card":"hidden"}' }
+    expect(await operations.conflict(conflict?.id as string)).toMatchObject({
+      ...conflict,
+      sides: [{ value }, { value }],
+      values: [value],
+    })
+  })
+})
+
+it('recovers only the two-phase transactions that were selected', async () => {
+  await using world = await openWorld('apart')
+  const twoPhase = world.coordinator()
+  for (const id of ['a', 'b']) {
+    failpoints.arm('two-phase.committing', 'throw', { times: 1 })
+    await move(twoPhase, world, id)
+  }
+  const operations = createOperations(world.log, {
+    participants: { orders: world.orders, payments: world.payments },
+  })
+  const [first, second] = (await operations.twoPhase())?.transactions ?? []
+  expect(first).toMatchObject({ decision: 'commit', preparedAt: ['orders'] })
+  expect(
+    await run(operations, { action: 'two-phase.recover', filter: { ids: [first?.id as string] } }),
+  ).toEqual(['done'])
+  expect((await operations.twoPhase())?.transactions).toMatchObject([
+    { id: second?.id, preparedAt: ['orders'] },
+  ])
+  expect(await run(operations, { action: 'two-phase.recover', filter: { all: true } })).toEqual(['done'])
+  expect(await world.audit()).toEqual(moved('a', 'b'))
+})

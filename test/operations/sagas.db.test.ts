@@ -1,0 +1,103 @@
+import { saga } from 'holdfast/saga'
+import { describe, expect, it } from 'vitest'
+import { createOperations } from '../../src/operations/index.ts'
+import { startRunner } from '../saga/stores.ts'
+import { freshStore, storeKinds } from '../support/stores.ts'
+import { until } from '../support/wait.ts'
+import { ANN, exactly, finish, hideCard, run } from './scene.ts'
+
+const HOUR_MS = 3_600_000
+const SECRET = { card: 'secret' }
+const fail = () => Promise.reject(new Error('the gate is closed'))
+
+describe.each(storeKinds)('operations on sagas on %s', (kind) => {
+  it('say what each saga waits for, also if it fails in memory', async () => {
+    await using opened = await freshStore(kind)
+    const { store } = opened
+    const operations = createOperations(store, { redact: hideCard })
+    const child = saga('part', (s) => s.receive('never'))
+    const order = saga('order', async (s, input: object) => {
+      await s.step('hold', () => input)
+      if (s.sagaId === 'timer') await s.sleep('rest', HOUR_MS)
+      if (s.sagaId === 'child') await s.child('part', child, undefined)
+      const pauseMs = s.sagaId === 'retry' ? 20 : HOUR_MS
+      if (s.sagaId.startsWith('retry'))
+        await s.step('ship', fail, { retry: { attemptsMax: 1_000, baseMs: pauseMs, capMs: pauseMs } })
+      return s.receive('paid')
+    })
+    for (const id of ['timer', 'signal', 'child', 'retry', 'retry-later'])
+      await order.start(store, SECRET, { id })
+    expect((await operations.now()).warnings).toMatchObject([{ kind: 'saga' }])
+    await using _runner = await startRunner(store, [order, child], { parkAfterMs: 50 })
+    const groups = async () =>
+      (await operations.sagaGroups())?.groups.map((g) => `${g.name} ${g.waitsFor} ${g.count.value}`)
+    await expect
+      .poll(groups, { timeout: 20_000 })
+      .toEqual(['order child 1', 'order retry 2', 'order signal 1', 'order timer 1', 'part signal 1'])
+    const failing = { waitsFor: 'retry', why: 'A call has failed and is retried: the gate is closed' }
+    expect((await operations.sagas({ filter: { waitsFor: 'retry' } }))?.items).toMatchObject([
+      failing,
+      failing,
+    ])
+    expect((await operations.saga('child'))?.timeline[1]).toMatchObject({ childId: 'child/part' })
+    expect(await operations.saga('signal')).toMatchObject({
+      awaitedSignals: ['paid'],
+      actions: ['sagas.signal', 'sagas.cancel'],
+    })
+    expect((await operations.find('TIME')).sagas).toMatchObject([{ id: 'timer' }])
+    expect((await operations.find('secret')).sagas).toEqual([])
+
+    expect(
+      await run(operations, {
+        action: 'sagas.signal',
+        filter: { name: 'order', waitsFor: 'signal' },
+        name: 'paid',
+        payload: SECRET,
+      }),
+    ).toEqual(['done'])
+    expect(await order.get(store, 'signal').result()).toEqual(SECRET)
+    expect(
+      JSON.stringify([
+        await operations.saga('signal'),
+        await store.read('select target, selection from holdfast_audit'),
+      ]),
+    ).not.toContain('secret')
+    expect(await run(operations, { action: 'sagas.purge', filter: { all: true } })).toEqual(['done'])
+    expect(await run(operations, { action: 'sagas.cancel', filter: { waitsFor: 'retry' } })).toEqual([
+      'done',
+      'done',
+    ])
+    await expect(order.get(store, 'retry').result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+  })
+
+  it('touch neither a saga nor a step that became stuck after the count', async () => {
+    await using opened = await freshStore(kind)
+    const { store } = opened
+    const operations = createOperations(store)
+    const order = saga('order', async (s) => {
+      await s.receive('go')
+      const paid = await s.pivot('pay', () => 7)
+      for (const step of ['pack', 'ship']) await paid.step(step, fail, { retry: { attemptsMax: 1 } })
+    })
+    await using _runner = await startRunner(store, [order])
+    const stuck = (id: string, step: string) =>
+      until(async () => (await operations.saga(id))?.why.startsWith(`It is stuck: do of step "${step}"`))
+    const old = await order.start(store, undefined, { id: 'old' })
+    await (await order.start(store, undefined, { id: 'new' })).signal('go')
+    await stuck('new', 'pack')
+    expect(await operations.saga('new')).toMatchObject({
+      actions: ['sagas.retry', 'sagas.skip', 'sagas.compensate'],
+      timeline: [{}, { status: 'done' }, { status: 'failing' }],
+    })
+    const request = { action: 'sagas.skip', filter: { state: 'stuck' } } as const
+    const [first, second] = [await operations.plan(request, ANN), await operations.plan(request, ANN)]
+    expect(first.count).toEqual(exactly(1))
+    await old.signal('go')
+    await stuck('old', 'pack')
+    expect(await finish(operations, first)).toMatchObject([{ id: 'new', outcome: 'done' }])
+    await stuck('new', 'ship')
+    expect(await finish(operations, second)).toMatchObject([{ id: 'new', outcome: 'skipped' }])
+    expect(await run(operations, { action: 'sagas.compensate', filter: { ids: ['old'] } })).toEqual(['done'])
+    await expect(old.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+  })
+})

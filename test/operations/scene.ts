@@ -1,0 +1,49 @@
+import { type Store, sql } from 'holdfast'
+import type { ActionRequest, ItemResult, Operations, Plan } from '../../src/operations/index.ts'
+import { putDeadLetters } from '../../src/outbox/dead-letter.ts'
+
+export const ANN = { actor: 'ann' }
+export const exactly = (value: number) => ({ value, isCapped: false })
+
+export async function finish(operations: Operations, plan: Plan): Promise<ItemResult[]> {
+  const { results, isDone } = await operations.act(plan, ANN)
+  return isDone ? [...results] : [...results, ...(await finish(operations, plan))]
+}
+
+/** Returns the outcome for each item. */
+export async function run(operations: Operations, request: ActionRequest): Promise<string[]> {
+  return (await finish(operations, await operations.plan(request, ANN))).map(({ outcome }) => outcome)
+}
+
+export async function putLetter(
+  store: Store,
+  key: string,
+  { error = new Error(`${key} is unknown`) as unknown, payload = '{}', topic = 'paid' } = {},
+): Promise<string> {
+  const message = { id: `m-${key}`, topic, key, payload, headers: { card: 'secret' }, publishedAtMs: 1 }
+  const [id] = await store.transaction((tx) =>
+    putDeadLetters(tx, [{ source: 'outbox/default', message, attempts: 1, error, partition: 0 }]),
+  )
+  return id as string
+}
+
+/** Inserts one row for each `i` from 1 to `count`. */
+export function fill(store: Store, count: number, into: string, values: string): Promise<number> {
+  return store.execute(
+    sql.raw(
+      `insert into holdfast_${into} with recursive n (i) as (select 1 union all select i + 1 from n where i < ${count}) select ${values} from n`,
+    ),
+  )
+}
+
+/** Seven dead letters share each time. */
+export function fillLetters(store: Store, count: number): Promise<number> {
+  return fill(
+    store,
+    count,
+    'dead_letter (id, source, attempts, failed_at_ms, message_id, topic, payload, reason)',
+    `'d' || i, 'inbox/g' || (i % 2), 1, 1000 + i / 7, 'm', 'paid', '"<' || i || '>"', case when i = 1 then 'rare' else 'common' end`,
+  )
+}
+
+export const hideCard = (value: unknown) => ({ ...(value as object), card: 'hidden' })
