@@ -53,7 +53,7 @@ export async function readPage<Row extends Placed>(
   columns: Sql,
   { after, limit }: PageRequest,
 ): Promise<Page<Row>> {
-  const { scan, note, matches } = await applySearch(reader, given)
+  const { scan, note, matches } = await applySearch(reader, given, { after, limit: limit + 1 })
   const rows = await readRows<Row>(reader, scan, columns, { after, limit: limit + 1 })
   const last = rows.length > limit ? rows[limit - 1] : undefined
   const known = matches ?? (after === undefined && last === undefined ? rows.length : undefined)
@@ -77,7 +77,10 @@ export async function readRows<Row extends Placed>(
 
 export async function countScan(reader: Reader, scan: Scan) {
   if (scan.ranges.length === 0) return { value: 0, isCapped: false }
-  return countRows(reader, unionOf(selects(scan, sql`1 as one`, { limit: reader.countMax + 1 })))
+  return countRows(
+    reader,
+    unionOf(selects(scan, sql`1 as one`, { limit: reader.countMax + 1 }, scan.lead !== undefined)),
+  )
 }
 
 /**
@@ -87,6 +90,7 @@ export async function countScan(reader: Reader, scan: Scan) {
 export async function applySearch(
   reader: Reader,
   scan: Scan,
+  page?: PageRequest,
 ): Promise<{ scan: Scan; note: string | null; matches?: number }> {
   const { store, countMax, redact } = reader
   if (scan.search === undefined || scan.ranges.length === 0) return { scan, note: null }
@@ -98,14 +102,15 @@ export async function applySearch(
   const isSkipped = sql`(octet_length(body) > ${CONTENT_BYTES_MAX} or bytes > ${SEARCH_BYTES_MAX})`
   const find = sql.raw(store.dialect.name === 'postgres' ? 'strpos' : 'instr')
   const mayMatch = sql`case when n > ${countMax} or ${isSkipped} then true else ${find}(lower(words || coalesce(body, '')), lower(${text})) > 0 end`
-  const rows = await store.read<{
-    id: string
-    n: unknown
-    words: string
-    origin: string
-    body: string | null
-  }>(
-    sql`select id, n, words, origin, case when ${isSkipped} then ${TOO_LARGE} else body end as body
+  const rows = await store.read<
+    Placed & {
+      n: unknown
+      words: string
+      origin: string
+      body: string | null
+    }
+  >(
+    sql`select id, at_ms, n, words, origin, case when ${isSkipped} then ${TOO_LARGE} else body end as body
       from (select *, row_number() over w as n, sum(case when octet_length(body) <= ${CONTENT_BYTES_MAX} then octet_length(body) end) over w as bytes
         from (${first}) as searched window w as (rows unbounded preceding)) as sized
       where ${allOf(redact === undefined && mayMatch)}`,
@@ -113,12 +118,11 @@ export async function applySearch(
   const needle = text.toLowerCase()
   const has = (within: string | null) => within?.toLowerCase().includes(needle)
   const searched = rows.filter(({ n }) => Number(n) <= countMax)
-  const ids = searched
-    .filter(
-      ({ words, origin, body }) =>
-        has(words) || (body !== null && has(toContent(reader, body, { kind, name: origin }).text)),
-    )
-    .map(({ id }) => id)
+  const matches = searched.filter(
+    ({ words, origin, body }) =>
+      has(words) || (body !== null && has(toContent(reader, body, { kind, name: origin }).text)),
+  )
+  const ids = matches.map(({ id }) => id)
   const skipped = searched.filter(({ body }) => body === TOO_LARGE).length
   const notes = [
     searched.length < rows.length &&
@@ -126,12 +130,22 @@ export async function applySearch(
     skipped > 0 &&
       `Rows whose ${kind} exceeded the size limit of the search: ${skipped.toLocaleString('en')}.`,
   ]
-  const ranges = ids.length === 0 ? [] : [store.dialect.isOneOf(sql`id`, 'text', ids)]
+  const ranges =
+    ids.length === 0 ? [] : [store.dialect.isOneOf(sql`id`, 'text', page ? around(matches, page) : ids)]
   return {
     scan: { ...scan, ranges, lead: undefined, untilMs: undefined, search: undefined },
     note: notes.filter(Boolean).join(' ') || null,
     matches: ids.length,
   }
+}
+
+/** Returns the ids that the page needs. If the last row of the previous page is gone, that can be any of them. */
+function around(matches: readonly Placed[], { after, limit }: PageRequest): readonly string[] {
+  const start =
+    after === undefined
+      ? 0
+      : matches.findIndex(({ id, at_ms }) => id === after[1] && Number(at_ms) === after[0])
+  return (start < 0 ? matches : matches.slice(start, start + limit + 1)).map(({ id }) => id)
 }
 
 function merged(scan: Scan, columns: Sql, page: PageRequest): Sql {
@@ -140,7 +154,7 @@ function merged(scan: Scan, columns: Sql, page: PageRequest): Sql {
   return sql`select * from (${unionOf(parts)}) as merged order by ${orderOf(scan, ['at_ms', 'id'])} limit ${page.limit}`
 }
 
-function selects(scan: Scan, columns: Sql, { after, limit }: PageRequest): Sql[] {
+function selects(scan: Scan, columns: Sql, { after, limit }: PageRequest, isOrdered = true): Sql[] {
   const { from, time, ranges, lead, untilMs, isOldestFirst } = scan
   const order = [...(lead ? [lead.column] : []), time, 'id'].map((column) => `s.${column}`)
   const bound = (sign: '<' | '>', position: Position | undefined) =>
@@ -151,9 +165,10 @@ function selects(scan: Scan, columns: Sql, { after, limit }: PageRequest): Sql[]
   const bounds = isOldestFirst
     ? [bound('>', after), bound('<', end)]
     : [bound('>', undefined), bound('<', after && (end === undefined || after[0] < end[0]) ? after : end)]
+  const orderBy = isOrdered ? sql` order by ${orderOf(scan, order)}` : sql``
   return ranges.map(
     (range) =>
-      sql`select id, ${sql.raw(time)} as at_ms, ${columns} from ${from} as s where ${allOf(range, ...bounds)} order by ${orderOf(scan, order)} limit ${limit}`,
+      sql`select id, ${sql.raw(time)} as at_ms, ${columns} from ${from} as s where ${allOf(range, ...bounds)}${orderBy} limit ${limit}`,
   )
 }
 
