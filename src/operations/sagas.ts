@@ -31,6 +31,7 @@ const ALL: Grouping<Column> = {
   table: 'saga',
   columns: ['standing', 'name'],
   order: 'started_at_ms',
+  partial: sql`standing is not null`,
   time: 'started_at_ms',
 }
 export const UNFINISHED: Grouping<Column> = { ...ALL, includes: (standing) => standing.includes('/') }

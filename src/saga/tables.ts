@@ -20,6 +20,7 @@ const PRIORITY_MS = '1000000000000'
  * - `queued`: the saga is due and waits for a place under its concurrency limit.
  * - `poll_at_ms` follows from these columns: when a runner has to load the saga.
  * - `standing`: the state and what the saga waits for, for operators. It relies on the texts that calls pass to `run.wait`.
+ *   Its index has a condition only so that the planner cannot choose it for the statements of runners.
  *
  * `saga_call`: one row per call of a saga's code (`CallRow`). `saga_signal`: the signals of a saga. `saga_flow`: one row per
  * limit, locked while places under it are counted. `saga_schedule`: the last tick of each recurring saga.
@@ -79,7 +80,7 @@ export const sagaTables: TableSet = {
         `create index ${index('saga_flow_key')} on ${table('saga')} (name, flow_key) where flow_key is not null and held_epoch is not null`,
         `create index ${index('saga_queued')} on ${table('saga')} (name, started_at_ms) where queued = 1`,
         `create index ${index('saga_stuck')} on ${table('saga')} (name) where state = 'stuck'`,
-        `create index ${index('saga_standing')} on ${table('saga')} (standing, name, started_at_ms, id)`,
+        `create index ${index('saga_standing')} on ${table('saga')} (standing, name, started_at_ms, id) where standing is not null`,
         `create index ${index('saga_ended')} on ${table('saga')} (ended_at_ms) where ended_at_ms is not null`,
         `create table ${table('saga_call')} (
   incarnation ${bigint} not null,

@@ -144,7 +144,11 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
     const argv = ['migrate', '--store', store, '--prefix', 'some_', '--parts']
     await runScript(store, (await holdfast([...argv, 'lease', '--diff'])).out)
     const { steps } = (await holdfast([...argv, 'outbox', '--json'])).json()
-    expect(steps).toMatchObject([{ capability: 'outbox' }, { capability: 'dead-letter' }])
+    expect(steps).toMatchObject([
+      { capability: 'outbox' },
+      { capability: 'dead-letter' },
+      { capability: 'audit' },
+    ])
     await runScript(store, (await holdfast([...argv, 'outbox,inbox', '--diff'])).out)
     expect((await holdfast([...argv, 'outbox,inbox', '--diff'])).out).toBe('-- nothing to migrate\n')
     expect((await holdfast([...argv, 'outbx'])).code).toBe(64)
