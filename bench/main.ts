@@ -35,6 +35,7 @@ const BENCHES: Readonly<Record<string, () => Promise<{ bench: Bench }>>> = {
   thrift: () => import('./thrift/bench.ts'),
   race: () => import('./race/bench.ts'),
   hunt: () => import('./hunt/bench.ts'),
+  studio: () => import('./studio/bench.ts'),
   ids: () => import('./ids/bench.ts'),
   'id-index': () => import('./id-index/bench.ts'),
   channels: () => import('./channels/bench.ts'),

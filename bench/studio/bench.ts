@@ -1,0 +1,134 @@
+import { setTimeout as sleep } from 'node:timers/promises'
+import type { Store } from 'holdfast'
+import { createOutbox } from 'holdfast/outbox'
+import { postgres } from 'holdfast/postgres'
+import { storeQueue } from 'holdfast/store-queue'
+import { studio } from 'holdfast/studio'
+import { allTables, migrate } from 'holdfast/tables'
+import { until } from '../lib/clients.ts'
+import { atMost, pairedRatio, quantile, type Sample, toRows } from '../lib/report.ts'
+import { openPool, withDatabase } from '../lib/server.ts'
+import type { Bench, BenchOptions } from '../main.ts'
+import { FILTERED, fill, type Read, SEARCHES, VIEWS } from './fill.ts'
+
+const REQUESTS = 21
+const POLL_MS = 3_000
+const MESSAGES_PER_SECOND = 200
+const TURNS = 3
+const LATENCY = 'outbox: publish to broker, p99'
+
+/** The studio shares the process and the pool with the outbox, as it does if an application mounts it. */
+export const bench: Bench = {
+  run: (options) =>
+    withDatabase(options.serverUrl, async (url) => {
+      const pool = openPool(url, 10)
+      try {
+        const store = postgres(pool)
+        await migrate(store, allTables)
+        options.progress('filling the tables')
+        await fill(pool, Math.ceil(options.scale * 1_000) * 1_000)
+        const reads = toRows(await measureReads(store, options))
+        const outbox = LATENCY.includes(options.only ?? '') ? await measureOutbox(store, options) : []
+        const targets = [
+          atMost('studio.slowestReadMs', Math.max(...reads.map(({ median }) => median)), 100),
+          atMost('studio.outboxP99', pairedRatio(outbox, LATENCY, 'ten pages', 'no page'), 1.1),
+        ]
+        return {
+          bench: 'studio',
+          rows: [...reads, ...toRows(outbox)],
+          targets: targets.filter(({ value }) => Number.isFinite(value)),
+        }
+      } finally {
+        await pool.end()
+      }
+    }),
+}
+
+function openStudio(store: Store, redact?: (value: unknown) => unknown): (read: Read) => Promise<void> {
+  const handler = studio<Request>(store, { authorize: () => 'bench', redact })
+  return async ([read, input]) => {
+    const query = new URLSearchParams({ read, ...(input !== undefined && { input: JSON.stringify(input) }) })
+    const response: Response = await handler(new Request(`http://localhost/?${query}`))
+    const text = await response.text()
+    if (!response.ok || /could not (read|search)/i.test(text)) throw new Error(`${read}: ${text}`)
+  }
+}
+
+/** Each request has a studio of its own, so none is served from a cache. */
+async function measureReads(store: Store, { rounds, only = '' }: BenchOptions): Promise<Sample[]> {
+  const samples: Sample[] = []
+  for (let round = 0; round < rounds; round++)
+    for (const [system, reads, redact] of [
+      ['studio', { ...VIEWS, ...FILTERED, ...SEARCHES }, undefined],
+      ['with redact', SEARCHES, (value: unknown) => ({ ...(value as object), card: '' })],
+    ] as const)
+      for (const [name, read] of Object.entries(reads)) {
+        const metric = `${name}, p95`
+        if (!metric.includes(only)) continue
+        const times: number[] = []
+        for (let i = 0; i < REQUESTS; i++) {
+          const startMs = performance.now()
+          await openStudio(store, redact)(read)
+          times.push(performance.now() - startMs)
+        }
+        samples.push({ system, metric, unit: 'ms', value: quantile(times, 0.95) })
+      }
+  return samples
+}
+
+async function measureOutbox(store: Store, { rounds, progress }: BenchOptions): Promise<Sample[]> {
+  const outbox = createOutbox(store)
+  const broker = storeQueue(store)
+  const publish = broker.publish.bind(broker)
+  const arrived: number[] = []
+  broker.publish = async (batch, options) => {
+    const results = await publish(batch, options)
+    for (const { payload } of batch) arrived.push(performance.now() - Number(payload))
+    return results
+  }
+  const relay = outbox.relay({ broker })
+  const get = openStudio(store)
+
+  /** Lasts for one poll of each page. A message counts from the time at which it was due, so a blocked process shows. */
+  async function turn(pages: readonly Read[]): Promise<number[]> {
+    const work: Promise<unknown>[] = pages.map((read, i) =>
+      sleep((i * POLL_MS) / pages.length).then(() => get(read)),
+    )
+    const count = (MESSAGES_PER_SECOND * POLL_MS) / 1_000
+    const startMs = performance.now()
+    for (let i = 0; i < count; i++) {
+      const dueMs = startMs + (i * POLL_MS) / count
+      if (dueMs > performance.now()) await sleep(dueMs - performance.now())
+      work.push(
+        store.transaction((tx) => outbox.publish(tx, { topic: 'live', key: `k${i}`, payload: dueMs })),
+      )
+    }
+    await Promise.all(work)
+    await until('the relay', () => arrived.length >= count, 30_000)
+    return arrived.splice(0)
+  }
+
+  const views = Object.values(VIEWS)
+  const ways: Record<string, readonly Read[]> = {
+    'no page': [],
+    'ten pages': views,
+    'ten pages of "now"': views.map(() => ['now']),
+  }
+  const samples: Sample[] = []
+  try {
+    await turn(views)
+    for (let round = 1; round <= rounds; round++) {
+      const times: Record<string, number[]> = {}
+      for (let i = 0; i < TURNS; i++)
+        for (const [system, pages] of Object.entries(ways))
+          times[system] = [...(times[system] ?? []), ...(await turn(pages))]
+      for (const [system, all] of Object.entries(times))
+        samples.push({ system, metric: LATENCY, unit: 'ms', value: quantile(all, 0.99) })
+      progress(`round ${round} of the outbox is done`)
+    }
+    return samples
+  } finally {
+    await relay.stop()
+    await broker.close()
+  }
+}
