@@ -42,6 +42,7 @@ const MAY_IMPORT = {
   server: ['thrift', ...capabilities, ...pure, ...base],
   nestjs: ['managed', 'inbox', ...base],
   race: ['history', 'dialect', 'store', 'core'], // a SQLite handle as the store has it
+  studio: ['operations', 'store', 'core'],
   hunt: ['race', 'history', 'core'],
   testing: [...capabilities, ...pure, ...base, 'dialect', 'broker-kind', 'store-queue', 'race', 'index'],
   index: [...capabilities, ...pure, ...base, 'race', 'managed'],
@@ -144,7 +145,10 @@ function whyNot(path, specifier) {
   return allowed.includes(to) ? undefined : `${from} does not import ${to}`
 }
 
-const offenders = filesUnder('src', '.ts').flatMap((path) => {
+// The browser app is bundled, and its own tsconfig.json keeps server code out of it.
+const files = filesUnder('src', '.ts').filter((path) => !path.startsWith('src/studio/app/'))
+
+const offenders = files.flatMap((path) => {
   const text = withoutComments(readFileSync(join(root, path), 'utf8'))
   const at = (index) => `${path}:${text.slice(0, index).split('\n').length}`
   const imports = [...text.matchAll(IMPORT)].flatMap((match) => {

@@ -329,6 +329,7 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
     requireRevision: [TX, must(outboxTables)],
   },
   './store-queue': { storeQueue: [STORE, options()] },
+  './studio': { studio: [STORE, required({ authorize: () => false })] },
   './tables': { tablesFor: [must(['outbox'], 'an array')] },
   './testing': {
     armFailpointsFromEnv: [may('')],

@@ -1,0 +1,97 @@
+/** Translates between the studio and node:http, Express, Fastify, Hono and the Fetch API. */
+import type { IncomingMessage, ServerResponse } from 'node:http'
+import { Refusal, type Reply } from './reply.ts'
+
+export const BODY_LIMIT_BYTES = 100_000
+
+/** One request and the way to reply to it. */
+export interface Exchange {
+  readonly method: string
+  readonly query: URLSearchParams
+  readonly host: string | undefined
+  header(name: string): string | undefined
+  json(): Promise<unknown>
+  /** Returns the value that the framework expects from a handler. */
+  send(reply: Reply): unknown
+}
+
+type NodeRequest = IncomingMessage & { readonly body?: unknown }
+interface FastifyReply {
+  code(status: number): FastifyReply
+  headers(headers: Reply['headers']): FastifyReply
+  send(body: Reply['body']): unknown
+}
+
+export function toExchange(request: unknown, response: unknown): Exchange {
+  const web = (request as { req?: { raw?: Request } }).req?.raw ?? (request as Request)
+  if (typeof web.headers.get === 'function')
+    return fromFetch(web, (request as { req?: Pick<Request, 'text'> }).req ?? web)
+  if (typeof (response as ServerResponse).writeHead === 'function') {
+    return {
+      ...fromNode(request as NodeRequest, (request as NodeRequest).body),
+      send({ status, headers, body }) {
+        const outgoing = response as ServerResponse
+        outgoing.writeHead(status, headers)
+        outgoing.end(body)
+      },
+    }
+  }
+  const fastify = request as { raw: IncomingMessage; body?: unknown }
+  return {
+    ...fromNode(fastify.raw, fastify.body),
+    send: ({ status, headers, body }) => (response as FastifyReply).code(status).headers(headers).send(body),
+  }
+}
+
+/** Hono keeps a body that a middleware has read in `cached`. */
+function fromFetch(request: Request, cached: Pick<Request, 'text'>): Exchange {
+  const url = new URL(request.url)
+  return {
+    method: request.method,
+    query: url.searchParams,
+    host: request.headers.get('host') ?? url.host,
+    header: (name) => request.headers.get(name) ?? undefined,
+    json: async () => readJson(request.bodyUsed ? [await cached.text()] : (request.body ?? [])),
+    send: ({ status, headers, body }) => new Response(body, { status, headers }),
+  }
+}
+
+/** `parsed` is the result of the application's body parser, if one has read the stream. */
+function fromNode(request: IncomingMessage, parsed: unknown): Omit<Exchange, 'send'> {
+  const header = (name: string) => request.headers[name]?.toString()
+  return {
+    method: request.method ?? 'GET',
+    query: new URLSearchParams(/\?.*/.exec(request.url ?? '')?.[0]),
+    host: header('host') ?? header(':authority'),
+    header,
+    json() {
+      // A destroyed request could not receive the refusal of its body.
+      if (!request.readableEnded)
+        return readJson(request.iterator({ destroyOnReturn: false })).finally(() => request.resume())
+      const isRaw = typeof parsed === 'string' || parsed instanceof Uint8Array
+      return readJson([isRaw ? parsed : (JSON.stringify(parsed) ?? '')])
+    },
+  }
+}
+
+type Chunk = string | Uint8Array
+
+async function readJson(source: AsyncIterable<Chunk> | Iterable<Chunk>): Promise<unknown> {
+  const chunks: Buffer[] = []
+  let sizeBytes = 0
+  for await (const chunk of source) {
+    sizeBytes += Buffer.byteLength(chunk)
+    if (sizeBytes > BODY_LIMIT_BYTES)
+      throw new Refusal(413, `the request has more than ${BODY_LIMIT_BYTES} bytes`)
+    chunks.push(Buffer.from(chunk))
+  }
+  return parseJson(Buffer.concat(chunks).toString())
+}
+
+export function parseJson(text: string): unknown {
+  try {
+    return JSON.parse(text)
+  } catch {
+    throw new Refusal(400, 'the request is not valid JSON')
+  }
+}

@@ -1,0 +1,49 @@
+/**
+ * The login of `holdfast studio`. Other users of the machine can reach a loopback port, so the page exchanges the token in
+ * its address for a session. The session is not a cookie, because browsers send cookies to every port of a host.
+ */
+import { createHash, randomBytes } from 'node:crypto'
+import type { IncomingMessage, RequestListener } from 'node:http'
+import type { Store } from '../store/store.ts'
+import { toExchange } from './exchange.ts'
+import type { StudioOptions } from './options.ts'
+import { SESSION_HEADER } from './protocol.ts'
+import { jsonReply } from './reply.ts'
+import { studio } from './studio.ts'
+
+interface LocalOptions extends Omit<StudioOptions, 'authorize'> {
+  readonly actor: string
+  /** Receives the next token after each login. */
+  readonly onToken: (token: string) => void
+}
+
+export function localStudio(store: Store, { actor, onToken, ...options }: LocalOptions) {
+  let token = newSecret()
+  const sessions = new Set<string>()
+  const presented = (request: IncomingMessage) => digest(String(request.headers[SESSION_HEADER]))
+  const isPage = ({ method, url }: IncomingMessage) => method === 'GET' && url === '/'
+  const handler = studio(store, {
+    ...options,
+    authorize: (request) => (isPage(request) || sessions.has(presented(request))) && actor,
+  })
+
+  const listener: RequestListener = (request, response) => {
+    const isLogin = request.method === 'POST' && request.url === '/?do=login'
+    if (!isLogin || presented(request) !== digest(token)) return handler(request, response)
+    const session = newSecret()
+    sessions.add(digest(session))
+    token = newSecret()
+    onToken(token)
+    return toExchange(request, response).send(jsonReply(200, session))
+  }
+  return { listener, firstToken: token }
+}
+
+function newSecret(): string {
+  return randomBytes(24).toString('base64url')
+}
+
+/** The time that a comparison of digests takes reveals nothing about the secret. */
+function digest(secret: string): string {
+  return createHash('sha256').update(secret).digest('hex')
+}

@@ -1,0 +1,33 @@
+import * as v from 'valibot'
+import type { Logger } from '../core/log.ts'
+import { type EntriesOf, flag, functionOf, log, valueThat } from '../core/option-schemas.ts'
+import { type OperationsOptions, operationsEntries } from '../operations/options.ts'
+import type { StudioAction } from './protocol.ts'
+
+type Decision = string | false | null | undefined
+
+export interface StudioOptions<Request = unknown> extends OperationsOptions {
+  /**
+   * Receives the request of your framework. Returns the name of the operator to allow the action; the audit log records
+   * this name. Any other result, `true` included, denies the action.
+   */
+  readonly authorize: (request: Request, action: StudioAction) => Decision | Promise<Decision>
+  /** The addresses of the server, such as `https://admin.example.com`. `localhost` and IP addresses need no entry. */
+  readonly origins?: readonly string[] | undefined
+  /** Refuses all actions. Default false. */
+  readonly readOnly?: boolean | undefined
+  readonly log?: Logger | undefined
+}
+
+const origin = valueThat<string>(
+  'an origin such as "https://admin.example.com"',
+  (value) => typeof value === 'string' && /^https?:\/\/[^/*]+\/?$/.test(value) && URL.canParse(value),
+)
+
+export const studioSchema = v.object({
+  ...operationsEntries,
+  authorize: functionOf<StudioOptions['authorize']>(),
+  origins: v.optional(v.array(origin, 'must be an array'), []),
+  readOnly: v.optional(flag, false),
+  log,
+} satisfies EntriesOf<StudioOptions>)

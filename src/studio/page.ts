@@ -1,0 +1,58 @@
+import { createHash } from 'node:crypto'
+import { readFileSync } from 'node:fs'
+import { gzipSync } from 'node:zlib'
+import { CONTENT_POLICY, type Reply, SECURITY_HEADERS } from './reply.ts'
+
+let page: ReturnType<typeof buildPage> | undefined
+
+/**
+ * Returns the browser app as one document without data. The app calls the address from which it was loaded. The server
+ * therefore does not need to know its path, which a framework or a proxy may have rewritten.
+ */
+export function pageReply(status: number, acceptEncoding = ''): Reply {
+  page ??= buildPage()
+  const { headers, html, compressed } = page
+  if (!/\bgzip\b(?!\s*;)/.test(acceptEncoding)) return { status, headers, body: html }
+  return { status, headers: { ...headers, 'content-encoding': 'gzip' }, body: compressed }
+}
+
+const ICON =
+  "<svg xmlns='http://www.w3.org/2000/svg' viewBox='0 0 16 16'><rect width='16' height='16' rx='4' fill='#4f56d3'/><path d='M5 4v8M11 4v8M5 8h6' stroke='#fff' stroke-width='2'/></svg>"
+
+function buildPage() {
+  const [script, style] = [readBundle('app.js'), readBundle('app.css')]
+  const html = `<!doctype html>
+<html lang="en">
+<meta charset="utf-8">
+<meta name="viewport" content="width=device-width, initial-scale=1">
+<title>Holdfast</title>
+<link rel="icon" href="data:image/svg+xml,${encodeURIComponent(ICON)}">
+<style>${style}</style>
+<noscript>The studio needs JavaScript.</noscript>
+<script type="module">${script}</script>
+</html>`
+  const policy = [
+    CONTENT_POLICY,
+    `script-src ${hashOf(script)}`,
+    `style-src ${hashOf(style)}`,
+    "connect-src 'self'",
+    'img-src data:',
+    "require-trusted-types-for 'script'",
+    "trusted-types 'none'",
+  ].join('; ')
+  const headers = {
+    ...SECURITY_HEADERS,
+    'content-type': 'text/html; charset=utf-8',
+    'content-security-policy': policy,
+  }
+  return { headers, html, compressed: gzipSync(html) }
+}
+
+/** The path works from both `src` and `dist`. */
+function readBundle(name: string): string {
+  return readFileSync(new URL(`../../dist/studio/${name}`, import.meta.url), 'utf8')
+}
+
+function hashOf(text: string): string {
+  return `'sha256-${createHash('sha256').update(text).digest('base64')}'`
+}

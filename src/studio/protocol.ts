@@ -1,0 +1,54 @@
+/**
+ * The contract between the server and the browser app. All requests go to the address of the page:
+ * `GET ?read=NAME&input=JSON`, `POST ?do=plan` and `POST ?do=act`.
+ */
+import type { ActionName, Operations } from '../operations/model.ts'
+
+export const READS = [
+  'now',
+  'find',
+  'delivery',
+  'messages',
+  'message',
+  'deadLetterGroups',
+  'deadLetters',
+  'deadLetter',
+  'sagaGroups',
+  'sagas',
+  'saga',
+  'locks',
+  'twoPhase',
+  'replicas',
+  'conflicts',
+  'conflict',
+  'audit',
+] as const satisfies readonly (keyof Operations)[]
+
+export const ACTIONS = [
+  'dead-letters.retry',
+  'dead-letters.purge',
+  'sagas.retry',
+  'sagas.skip',
+  'sagas.compensate',
+  'sagas.cancel',
+  'sagas.signal',
+  'sagas.purge',
+  'locks.release',
+  'two-phase.recover',
+] as const satisfies readonly ActionName[]
+
+/** `read` covers the page and everything that it shows. */
+export type StudioAction = 'read' | ActionName
+
+export interface Reads extends Pick<Operations, (typeof READS)[number]> {
+  access(): Promise<Access>
+}
+
+/** Lets the app disable buttons. The server decides again at each request. */
+export interface Access {
+  readonly actor: string
+  readonly allowed: readonly ActionName[]
+}
+
+/** Carries the token, and then the session, of `holdfast studio`. */
+export const SESSION_HEADER = 'x-holdfast-session'

@@ -1,0 +1,45 @@
+import { isHoldfastError } from '../core/errors.ts'
+import type { Log } from '../core/log.ts'
+
+export interface Reply {
+  readonly status: number
+  readonly headers: Readonly<Record<string, string>>
+  readonly body: string | Buffer
+}
+
+export const CONTENT_POLICY =
+  "default-src 'none'; base-uri 'none'; form-action 'none'; frame-ancestors 'none'"
+
+export const SECURITY_HEADERS = {
+  'cache-control': 'no-store',
+  'content-security-policy': CONTENT_POLICY,
+  'cross-origin-opener-policy': 'same-origin',
+  'cross-origin-resource-policy': 'same-origin',
+  'referrer-policy': 'same-origin',
+  'x-content-type-options': 'nosniff',
+  'x-frame-options': 'DENY',
+}
+
+/** Ends a request with a status. It becomes a reply, and never reaches the application. */
+export class Refusal extends Error {
+  readonly status: number
+
+  constructor(status: number, message: string) {
+    super(message)
+    this.status = status
+  }
+}
+
+export function jsonReply(status: number, value: unknown): Reply {
+  const headers = { ...SECURITY_HEADERS, 'content-type': 'application/json; charset=utf-8' }
+  return { status, headers, body: JSON.stringify(value ?? null) }
+}
+
+/** The messages of other errors than Holdfast's may contain secrets, so only the log receives them. */
+export function errorReply(error: unknown, log: Log): Reply {
+  if (error instanceof Refusal) return jsonReply(error.status, { message: error.message })
+  if (isHoldfastError(error, 'CONFIG_INVALID')) return jsonReply(400, { message: error.message })
+  log.warn('studio request failed', { error })
+  if (isHoldfastError(error)) return jsonReply(503, { code: error.code, message: error.message })
+  return jsonReply(500, { message: 'the request failed; the log of the server has the cause' })
+}

@@ -1,0 +1,78 @@
+import type { Clock } from '../core/clock.ts'
+import { Turnstile } from '../store/turnstile.ts'
+import { Refusal, type Reply } from './reply.ts'
+
+export const READ_LIMITS = {
+  freshMs: 2_000,
+  concurrency: 2,
+  waitingMax: 50,
+  entriesMax: 200,
+  sizeMax: 8_000_000,
+}
+
+/** A result stays fresh for this multiple of the time that its read took, so that a slow database is read less often. */
+const REST_FACTOR = 10
+const FRESH_MAX_MS = 30_000
+
+interface Entry {
+  readonly reply: Promise<Reply>
+  expiresAtMs: number
+  size: number
+}
+
+/** Lets all open pages share each read. It has no timer, so nothing is read while no page asks. */
+export class SharedReads {
+  readonly #clock: Clock
+  readonly #entries = new Map<string, Entry>()
+  readonly #turnstile = new Turnstile(READ_LIMITS.concurrency)
+
+  constructor(clock: Clock) {
+    this.#clock = clock
+  }
+
+  /** `read` reports a failure as a reply, which is shared like any other. */
+  async get(key: string, read: () => Promise<Reply>): Promise<Reply> {
+    const known = this.#entries.get(key)
+    if (known !== undefined && known.expiresAtMs > this.#clock.monotonic()) return known.reply
+    const entry: Entry = {
+      expiresAtMs: Number.POSITIVE_INFINITY,
+      size: 0,
+      reply: this.inTurn(async () => {
+        const startMs = this.#clock.monotonic()
+        const reply = await read()
+        const endMs = this.#clock.monotonic()
+        entry.expiresAtMs =
+          endMs + Math.min(FRESH_MAX_MS, Math.max(READ_LIMITS.freshMs, (endMs - startMs) * REST_FACTOR))
+        entry.size = reply.body.length
+        this.#evict()
+        return reply
+      }),
+    }
+    this.#entries.delete(key)
+    this.#entries.set(key, entry)
+    return entry.reply
+  }
+
+  /** Runs a read within the limit of concurrent reads. Throws synchronously if too many wait. */
+  inTurn<T>(read: () => Promise<T>): Promise<T> {
+    if (this.#turnstile.waiting >= READ_LIMITS.waitingMax)
+      throw new Refusal(503, 'too many reads are waiting for the database')
+    return this.#turnstile.enter().then((leave) => read().finally(leave))
+  }
+
+  /** Also drops reads in flight, which may have begun before an action. */
+  clear(): void {
+    this.#entries.clear()
+  }
+
+  #evict(): void {
+    const nowMs = this.#clock.monotonic()
+    let size = [...this.#entries.values()].reduce((sum, entry) => sum + entry.size, 0)
+    for (const [key, entry] of this.#entries) {
+      const isFull = size > READ_LIMITS.sizeMax || this.#entries.size > READ_LIMITS.entriesMax
+      if (!isFull && entry.expiresAtMs > nowMs) continue
+      this.#entries.delete(key)
+      size -= entry.size
+    }
+  }
+}

@@ -1,0 +1,101 @@
+import type { IncomingMessage } from 'node:http'
+import { resolveOptions } from '../core/option-schemas.ts'
+import { checkArguments } from '../core/options.ts'
+import { createOperations } from '../operations/index.ts'
+import { isStore } from '../store/arguments.ts'
+import type { Store } from '../store/store.ts'
+import { type Exchange, parseJson, toExchange } from './exchange.ts'
+import { checkHost, checkJsonPost, checkOrigin } from './guards.ts'
+import { type StudioOptions, studioSchema } from './options.ts'
+import { pageReply } from './page.ts'
+import { ACTIONS, type Access, READS, type StudioAction } from './protocol.ts'
+import { errorReply, jsonReply, Refusal, type Reply } from './reply.ts'
+import { SharedReads } from './shared-reads.ts'
+
+/** Takes the arguments of a route of node:http, Express, Fastify or Hono, or a `Request` of the Fetch API. */
+// biome-ignore lint/suspicious/noExplicitAny: each framework expects another result
+export type StudioHandler<Request> = (request: Request, response?: unknown) => Promise<any>
+
+/**
+ * Returns a request handler that serves the studio. Route GET and POST of one path to it. The handler runs nothing in the
+ * background, so it does not need to be stopped.
+ * @throws CONFIG_INVALID, also if `authorize` is missing
+ */
+export function studio<Request = IncomingMessage>(
+  store: Store,
+  options: StudioOptions<Request>,
+): StudioHandler<Request> {
+  checkArguments('studio', isStore('store', store))
+  const { authorize, origins, readOnly, log, ...rest } = resolveOptions('studio', studioSchema, options)
+  const knownOrigins = origins.map((origin) => new URL(origin))
+  const operations = createOperations(store, rest)
+  const reads = new SharedReads(store.clock)
+
+  return async (request, response) => {
+    const exchange = toExchange(request, response)
+    return exchange.send(await route(exchange, request).catch((error) => errorReply(error, log)))
+  }
+
+  async function route(exchange: Exchange, request: Request): Promise<Reply> {
+    const { method, query, header } = exchange
+    checkHost(exchange, knownOrigins)
+    const actor = await actorFor(request, 'read')
+    if (['GET', 'HEAD'].includes(method) && !query.has('read') && !query.has('do'))
+      return pageReply(actor === undefined ? 403 : 200, header('accept-encoding'))
+    checkOrigin(exchange, knownOrigins)
+    if (actor === undefined) throw new Refusal(403, 'you do not have permission to open the studio')
+    if (method !== 'GET' || query.has('do')) return write(exchange, request)
+    return query.get('read') === 'access' ? jsonReply(200, await accessOf(request, actor)) : read(query)
+  }
+
+  async function actorFor(request: Request, action: StudioAction): Promise<string | undefined> {
+    if (readOnly && action !== 'read') return undefined
+    const decision: unknown = await authorize(request, action)
+    if (!decision) return undefined
+    if (typeof decision === 'string') return decision
+    log.warn('studio denied a request; authorize must return the name of the operator to allow it', {
+      action,
+    })
+    return undefined
+  }
+
+  async function accessOf(request: Request, actor: string): Promise<Access> {
+    const actors = await Promise.all(
+      ACTIONS.map((action) => actorFor(request, action).catch(() => undefined)),
+    )
+    return { actor, allowed: ACTIONS.filter((_, index) => actors[index] !== undefined) }
+  }
+
+  function read(query: URLSearchParams): Promise<Reply> {
+    const name = READS.find((known) => known === query.get('read'))
+    if (name === undefined) throw new Refusal(404, 'this read does not exist')
+    const text = query.get('input')
+    const input = text === null ? undefined : parseJson(text)
+    return reads.get(`${name} ${text ?? ''}`, async () => {
+      try {
+        return jsonReply(200, await operations[name](input as never)) // each operation validates its input
+      } catch (error) {
+        return errorReply(error, log)
+      }
+    })
+  }
+
+  async function write(exchange: Exchange, request: Request): Promise<Reply> {
+    checkJsonPost(exchange)
+    const step = exchange.query.get('do')
+    const body = (await exchange.json()) as { action?: unknown } | null
+    const action = ACTIONS.find((known) => known === body?.action)
+    if (action === undefined || (step !== 'plan' && step !== 'act'))
+      throw new Refusal(404, 'this action does not exist')
+    const actor = await actorFor(request, action)
+    if (actor === undefined)
+      throw new Refusal(
+        403,
+        readOnly ? 'the studio is read-only' : `you do not have permission for ${action}`,
+      )
+    if (step === 'plan')
+      return jsonReply(200, await reads.inTurn(() => operations.plan(body as never, { actor })))
+    // `act` refuses a plan that was made for another action than the authorized one.
+    return jsonReply(200, await operations.act(body as never, { actor }).finally(() => reads.clear()))
+  }
+}
