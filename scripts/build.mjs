@@ -12,6 +12,8 @@ for (const project of projects) {
   if (status !== 0) process.exit(status)
 }
 
+await import('./build-studio.mjs')
+
 // Both packages ship the same IDL file.
 copyFileSync(
   join(root, 'clients/python/src/holdfast_client/holdfast.thrift'),

@@ -4,6 +4,7 @@ import { run } from './tool.mjs'
 const checks = [
   ['format and lint', 'biome', ['check', '--error-on-warnings']],
   ['types', 'tsc', ['--noEmit', '-p', 'tsconfig.json']],
+  ['types of the browser app', 'tsc', ['-p', 'src/studio/app']],
   ['import directions', process.execPath, ['scripts/check-imports.mjs']],
   ['build', process.execPath, ['scripts/build.mjs']],
   ['errors page', process.execPath, ['scripts/errors-page.mjs', '--check']],

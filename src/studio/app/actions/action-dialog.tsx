@@ -1,0 +1,125 @@
+/** An action has up to three stages: enter its values, confirm the count, and follow the batches. */
+import { useEffect, useState } from 'preact/hooks'
+import type { Plan } from '../../../operations/model.ts'
+import { call, type Result } from '../api.ts'
+import { capitalized, counted, duration } from '../format.ts'
+import { Facts } from '../parts/basics.tsx'
+import { Dialog } from '../parts/dialog.tsx'
+import type { Intent } from './actions.tsx'
+import { Progress } from './progress.tsx'
+import { ACTION_WORDS } from './words.ts'
+
+interface Props {
+  readonly intent: Intent
+  readonly onClose: () => void
+}
+
+export function ActionDialog(props: Props) {
+  const { action } = props.intent
+  const needsValues = action === 'sagas.signal' || action === 'sagas.skip'
+  const [values, setValues] = useState<object | undefined>(needsValues ? undefined : {})
+  const [plan, setPlan] = useState<Plan | undefined>(undefined)
+  return (
+    <Dialog title={ACTION_WORDS[action].verb} onClose={props.onClose}>
+      <p class="muted">{ACTION_WORDS[action].effect}</p>
+      {!values && <ValuesForm {...props} onValues={setValues} />}
+      {values && !plan && <Confirmation {...props} values={values} onConfirm={setPlan} />}
+      {plan && <Progress plan={plan} onClose={props.onClose} />}
+    </Dialog>
+  )
+}
+
+function ValuesForm({ intent, onClose, onValues }: Props & { onValues: (values: object) => void }) {
+  const isSignal = intent.action === 'sagas.signal'
+  const [name, setName] = useState(intent.signalName ?? '')
+  const [json, setJson] = useState('')
+  const [isInvalid, setInvalid] = useState(false)
+  function submit(event: Event): void {
+    event.preventDefault()
+    try {
+      const value = json.trim() === '' ? undefined : JSON.parse(json)
+      onValues(isSignal ? { name, payload: value } : { result: value })
+    } catch {
+      setInvalid(true)
+    }
+  }
+  return (
+    <form onSubmit={submit}>
+      {isSignal && (
+        <label>
+          Name of the signal{' '}
+          <input required value={name} onInput={(event) => setName(event.currentTarget.value)} />
+        </label>
+      )}
+      <label>
+        {isSignal ? 'Payload' : 'Result of the step'} (JSON, optional){' '}
+        <textarea rows={4} value={json} onInput={(event) => setJson(event.currentTarget.value)} />
+      </label>
+      {isInvalid && (
+        <p class="notice bad" role="alert">
+          This is not valid JSON. Put text in double quotes.
+        </p>
+      )}
+      <footer>
+        <button type="button" onClick={onClose}>
+          Close
+        </button>
+        <button type="submit" class="primary">
+          Continue
+        </button>
+      </footer>
+    </form>
+  )
+}
+
+function Confirmation({
+  intent: { action, filter },
+  values,
+  onClose,
+  onConfirm,
+}: Props & { values: object; onConfirm: (plan: Plan) => void }) {
+  const { verb, noun, isRisky } = ACTION_WORDS[action]
+  const [result, setResult] = useState<Result<Plan> | undefined>(undefined)
+  useEffect(() => void call<Plan>({ do: 'plan' }, { action, filter, ...values }).then(setResult), [])
+  const plan = result?.failure ? undefined : result?.value
+  return (
+    <>
+      {!result && <p role="status">Counting…</p>}
+      {result?.failure && (
+        <p class="notice bad" role="alert">
+          {capitalized(result.failure.message)}. Nothing was changed.
+        </p>
+      )}
+      {plan && (
+        <p role="status">
+          This applies to <b>{counted(plan.count, noun)}</b>. {plan.note}
+        </p>
+      )}
+      {!('ids' in filter || 'all' in filter) && (
+        <Facts facts={Object.fromEntries(Object.entries(filter).map(describeField))} />
+      )}
+      {plan && plan.sample.length > 0 && (
+        <pre>
+          {plan.sample.join('\n')}
+          {plan.count.value > plan.sample.length && '\n…'}
+        </pre>
+      )}
+      <footer>
+        <button type="button" onClick={onClose}>
+          Close
+        </button>
+        {plan && plan.count.value > 0 && (
+          <button type="button" class={isRisky ? 'danger' : 'primary'} onClick={() => onConfirm(plan)}>
+            {verb} {action === 'sagas.skip' && 'in '}
+            {counted(plan.count, noun)}
+          </button>
+        )}
+      </footer>
+    </>
+  )
+}
+
+function describeField([name, value]: [string, unknown]): [string, string] {
+  if (name === 'olderThanMs') return ['Older than', duration(Number(value))]
+  return [name === 'waitsFor' ? 'Waits for' : capitalized(name), String(value)]
+}

@@ -1,0 +1,70 @@
+import { createContext } from 'preact'
+import { useContext, useState } from 'preact/hooks'
+import type { ActionName, ActionRequest } from '../../../operations/model.ts'
+import type { Parent } from '../parts/basics.tsx'
+import { ActionDialog } from './action-dialog.tsx'
+import { ACTION_WORDS } from './words.ts'
+
+/** An action before the operator has entered its values. */
+export interface Intent {
+  readonly action: ActionName
+  readonly filter: ActionRequest['filter']
+  readonly signalName?: string | undefined
+}
+
+const Context = createContext({ allowed: [] as readonly ActionName[], begin: (_: Intent): void => {} })
+
+/** Owns the dialog, which has to stay open when the action removes the item and its button. */
+export function Actions({ allowed, children }: Parent & { allowed: readonly ActionName[] }) {
+  const [intent, begin] = useState<Intent | undefined>(undefined)
+  return (
+    <Context.Provider value={{ allowed, begin }}>
+      {children}
+      {intent && <ActionDialog intent={intent} onClose={() => begin(undefined)} />}
+    </Context.Provider>
+  )
+}
+
+export function ActionButton({ isPrimary, children, ...intent }: Intent & Parent & { isPrimary?: boolean }) {
+  const { allowed, begin } = useContext(Context)
+  const { verb, effect } = ACTION_WORDS[intent.action]
+  const isAllowed = allowed.includes(intent.action)
+  return (
+    <button
+      type="button"
+      class={isPrimary ? 'primary' : undefined}
+      disabled={!isAllowed}
+      title={isAllowed ? effect : 'You do not have permission for this action.'}
+      onClick={() => begin(intent)}
+    >
+      {children ?? verb}
+    </button>
+  )
+}
+
+/** Offers the actions for one item, each with its effect. */
+export function Remedies({
+  actions,
+  id,
+  signalName,
+}: {
+  actions: readonly ActionName[]
+  id: string
+  signalName?: string | undefined
+}) {
+  return (
+    <ul class="remedies">
+      {actions.map((action, index) => (
+        <li key={action}>
+          <ActionButton
+            action={action}
+            filter={{ ids: [id] }}
+            signalName={signalName}
+            isPrimary={index === 0 && !ACTION_WORDS[action].isRisky}
+          />
+          {ACTION_WORDS[action].effect}
+        </li>
+      ))}
+    </ul>
+  )
+}

@@ -1,0 +1,45 @@
+import type { ComponentChildren } from 'preact'
+import { useState } from 'preact/hooks'
+import type { ActionName, LetterFilter, Page, SagaSelection } from '../../../operations/model.ts'
+import { amount } from '../format.ts'
+import type { Selection } from '../parts/table.tsx'
+import { ActionButton } from './actions.tsx'
+
+interface BulkProps {
+  readonly page: Page<unknown>
+  readonly filter: LetterFilter | SagaSelection
+  readonly actions: readonly ActionName[]
+  readonly children: (selection: Selection) => ComponentChildren
+}
+
+/**
+ * Offers actions for the selected rows, or else for all matches of a filter that is not empty. A row stays selected when an
+ * update removes it from the page, so that the buttons never widen their target by themselves.
+ */
+export function Bulk({ page, filter, actions, children }: BulkProps) {
+  const [ids, setIds] = useState<readonly string[]>([])
+  const toggle = (id: string) => setIds(ids.includes(id) ? ids.filter((other) => other !== id) : [...ids, id])
+  const target = ids.length > 0 ? { ids } : filter
+  const hasTarget = Object.keys(target).length > 0
+  return (
+    <>
+      {page.items.length > 0 && (
+        <div class="bulk">
+          {hasTarget ? (
+            <b>{ids.length > 0 ? `${ids.length} selected` : `All ${amount(page.total)} that match`}</b>
+          ) : (
+            'Select rows or set a filter to act on many.'
+          )}
+          {hasTarget &&
+            actions.map((action) => <ActionButton key={action} action={action} filter={target} />)}
+          {ids.length > 0 && (
+            <button type="button" class="quiet" onClick={() => setIds([])}>
+              Clear selection
+            </button>
+          )}
+        </div>
+      )}
+      {children({ ids, toggle })}
+    </>
+  )
+}

@@ -1,0 +1,117 @@
+import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
+import type { Batch, ItemResult, Plan, Totals } from '../../../operations/model.ts'
+import { call, type Failure } from '../api.ts'
+import { amount, capitalized } from '../format.ts'
+import { Badge, type Tone } from '../parts/basics.tsx'
+import { refresh } from '../use-read.ts'
+
+const RESULTS_MAX = 1_000
+const TONES: Record<ItemResult['outcome'], Tone> = {
+  done: 'good',
+  skipped: 'plain',
+  failed: 'bad',
+  unknown: 'warn',
+}
+const NOT_BEGUN: Batch = {
+  results: [],
+  totals: { done: 0, skipped: 0, failed: 0, unknown: 0 },
+  isDone: false,
+}
+
+/** Requests one batch after another. Stopping, or closing the dialog, takes effect after the batch in flight. */
+export function Progress({ plan, onClose }: { plan: Plan; onClose: () => void }) {
+  const [{ results, totals, isDone }, setBatch] = useState(NOT_BEGUN)
+  const [isRunning, setRunning] = useState(true)
+  const [failure, setFailure] = useState<Failure | undefined>(undefined)
+  const shouldStop = useRef(false)
+  const button = useRef<HTMLButtonElement>(null)
+
+  async function run(): Promise<void> {
+    shouldStop.current = false
+    setRunning(true)
+    while (!shouldStop.current) {
+      const result = await call<Batch>({ do: 'act' }, { id: plan.id, action: plan.action })
+      setFailure(result.failure)
+      if (result.failure) break
+      setBatch((last) => ({
+        ...result.value,
+        results: problemsFirst([...last.results, ...result.value.results]),
+      }))
+      if (result.value.isDone) break
+    }
+    setRunning(false)
+    refresh()
+  }
+  function stop(): void {
+    shouldStop.current = true
+  }
+  useLayoutEffect(() => {
+    run()
+    return stop
+  }, [])
+  useEffect(() => button.current?.focus(), [isRunning])
+
+  const handled = Object.values(totals).reduce((sum, count) => sum + count)
+  const ending = isDone ? 'Finished' : 'Stopped'
+  return (
+    <>
+      <progress
+        aria-label="Progress"
+        value={isDone ? 1 : handled / (plan.count.value + (plan.count.isCapped ? handled : 0))}
+      />
+      <p role="status">
+        <b>{isRunning ? 'Working' : ending}:</b> {amount(handled)} of {amount(plan.count)}{' '}
+        <Outcomes totals={totals} />
+      </p>
+      {failure && (
+        <p class="notice bad" role="alert">
+          {capitalized(failure.message)}. The last batch may have taken effect: check the audit log.
+        </p>
+      )}
+      <Results results={results} totals={totals} />
+      <footer>
+        {!isRunning && !isDone && (
+          <button type="button" onClick={run}>
+            Continue
+          </button>
+        )}
+        <button type="button" ref={button} onClick={isRunning ? stop : onClose}>
+          {isRunning ? 'Stop' : 'Close'}
+        </button>
+      </footer>
+    </>
+  )
+}
+
+function problemsFirst(results: ItemResult[]): ItemResult[] {
+  return results
+    .sort((a, b) => Number(a.outcome === 'done') - Number(b.outcome === 'done'))
+    .slice(0, RESULTS_MAX)
+}
+
+export function Outcomes({ totals }: { totals: Totals }) {
+  const outcomes = (Object.keys(TONES) as ItemResult['outcome'][]).filter((outcome) => totals[outcome] > 0)
+  return (
+    <>
+      {outcomes.map((outcome) => (
+        <Badge key={outcome} tone={TONES[outcome]}>
+          {amount(totals[outcome])} {outcome}
+        </Badge>
+      ))}
+    </>
+  )
+}
+
+export function Results({ results, totals }: Pick<Batch, 'results' | 'totals'>) {
+  const omitted = Object.values(totals).reduce((sum, count) => sum + count) - results.length
+  return (
+    <ul class="results">
+      {results.map(({ id, outcome, reason }) => (
+        <li key={id}>
+          <Badge tone={TONES[outcome]}>{outcome}</Badge> <code>{id}</code> {reason}
+        </li>
+      ))}
+      {omitted > 0 && <li>{amount(omitted)} more are not listed.</li>}
+    </ul>
+  )
+}

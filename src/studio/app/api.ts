@@ -1,0 +1,54 @@
+import { SESSION_HEADER } from '../protocol.ts'
+import { load, save } from './preferences.ts'
+
+export interface Failure {
+  /** 0 if the server did not reply. */
+  readonly status: number
+  readonly message: string
+}
+
+export type Result<T> = { readonly value: T; readonly failure?: never } | { readonly failure: Failure }
+
+const TIMEOUT_MS = { GET: 15_000, POST: 120_000 }
+
+/** Calls the server at the address of the page: by POST if there is a body. Never rejects. */
+export async function call<T>(
+  query: Record<string, string>,
+  body?: object,
+  secret = load('session'),
+): Promise<Result<T>> {
+  const method = body === undefined ? 'GET' : 'POST'
+  try {
+    const response = await fetch(`${location.origin}${location.pathname}?${new URLSearchParams(query)}`, {
+      method,
+      headers: {
+        ...(body && { 'content-type': 'application/json' }),
+        ...(secret && { [SESSION_HEADER]: secret }),
+      },
+      body: body === undefined ? null : JSON.stringify(body),
+      redirect: 'manual',
+      signal: AbortSignal.timeout(TIMEOUT_MS[method]),
+    })
+    if (response.type === 'opaqueredirect')
+      return { failure: { status: 401, message: 'your login has expired' } }
+    if (response.ok) return { value: await response.json() }
+    const { status } = response
+    const { message = `the server replied with status ${status}` } = await response.json().catch(() => ({}))
+    return { failure: { status, message: String(message) } }
+  } catch {
+    return { failure: { status: 0, message: 'the server does not reply' } }
+  }
+}
+
+export function isDenied(failure: Failure | undefined): boolean {
+  return failure?.status === 401 || failure?.status === 403
+}
+
+/** Exchanges the token in an address that `holdfast studio` has printed for a session. */
+export async function signIn(): Promise<void> {
+  const token = /^#token=([\w-]+)/.exec(location.hash)?.[1]
+  if (token === undefined) return
+  history.replaceState(null, '', '#/now')
+  const result = await call<string>({ do: 'login' }, {}, token)
+  if (!result.failure) save('session', result.value)
+}

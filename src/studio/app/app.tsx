@@ -1,0 +1,149 @@
+import { useEffect } from 'preact/hooks'
+import type { Count, Now } from '../../operations/model.ts'
+import { Actions } from './actions/actions.tsx'
+import { isDenied } from './api.ts'
+import { type Figures, figuresOf, useHistory } from './figures.ts'
+import { amount } from './format.ts'
+import { Keyboard } from './keyboard.tsx'
+import { Badge, Icon } from './parts/basics.tsx'
+import { SearchBox } from './parts/filters.tsx'
+import { Empty } from './parts/states.tsx'
+import { switchTheme } from './preferences.ts'
+import { href, type Route, useRoute } from './route.ts'
+import { SECTIONS } from './sections.ts'
+import { type Read, useRead } from './use-read.ts'
+import { Audit } from './views/audit.tsx'
+import { DeadLetter } from './views/dead-letter.tsx'
+import { DeadLetters } from './views/dead-letters.tsx'
+import { Locks } from './views/locks.tsx'
+import { Overview } from './views/now.tsx'
+import { Message, Outbox } from './views/outbox.tsx'
+import { Conflict, Replicas } from './views/replicas.tsx'
+import { Saga } from './views/saga.tsx'
+import { Sagas } from './views/sagas.tsx'
+import { Search } from './views/search.tsx'
+import { TwoPhase } from './views/two-phase.tsx'
+
+export function App() {
+  const route = useRoute()
+  const access = useRead('access', undefined, 60_000)
+  const now = useRead('now')
+  const history = useHistory(now.value)
+  const { view, params } = route
+  useEffect(() => {
+    document.title = `${SECTIONS.find((section) => section.view === view)?.title ?? 'Search'} · Holdfast`
+    document.querySelector('nav [aria-current=page]')?.scrollIntoView({ block: 'nearest', inline: 'center' })
+    document.querySelector('main')?.focus({ preventScroll: true })
+    scrollTo(0, 0)
+  }, [view, params.id])
+
+  if (isDenied(now.failure)) return <NoPermission />
+  return (
+    <Actions allowed={access.value?.allowed ?? []}>
+      <div class="shell">
+        <aside>
+          <a class="brand" href={href('now')}>
+            <Icon path="M5 4v8M11 4v8M5 8h6" /> Holdfast
+          </a>
+          <Navigation current={view} now={now.value} />
+          {access.value && (
+            <p class="actor">
+              Signed in as <b>{access.value.actor}</b>
+            </p>
+          )}
+        </aside>
+        <header class="top">
+          <SearchBox
+            label="Find an order id, key or error"
+            value={params.text}
+            hrefFor={(text) => (text ? href('search', { text }) : href('now'))}
+          />
+          {access.value?.allowed.length === 0 && <Badge>Read-only</Badge>}
+          <span
+            class={`live ${now.failure ? 'warn' : 'good'}`}
+            title="The page updates every few seconds while it is visible."
+          >
+            {now.failure ? 'Offline' : 'Live'}
+          </span>
+          <button
+            type="button"
+            class="quiet"
+            aria-label="Switch between light and dark"
+            onClick={switchTheme}
+          >
+            <Icon path="M13.5 9.5A6 6 0 1 1 6.5 2.5a5 5 0 0 0 7 7z" />
+          </button>
+          <Keyboard />
+        </header>
+        <main tabIndex={-1}>
+          <View route={route} now={now} history={history} />
+        </main>
+      </div>
+    </Actions>
+  )
+}
+
+function View({
+  route: { view, params },
+  now,
+  history,
+}: {
+  route: Route
+  now: Read<Now>
+  history: readonly Figures[]
+}) {
+  const { id } = params
+  switch (view) {
+    case 'now':
+      return <Overview read={now} history={history} />
+    case 'outbox':
+      return id ? <Message id={id} /> : <Outbox params={params} />
+    case 'dead-letters':
+      return id ? <DeadLetter id={id} /> : <DeadLetters params={params} />
+    case 'sagas':
+      return id ? <Saga id={id} /> : <Sagas params={params} />
+    case 'locks':
+      return <Locks params={params} />
+    case 'two-phase':
+      return <TwoPhase />
+    case 'replicas':
+      return id ? <Conflict id={id} /> : <Replicas params={params} />
+    case 'audit':
+      return <Audit params={params} />
+    case 'search':
+      return <Search text={params.text ?? ''} />
+    default:
+      return <Empty title="This page does not exist" />
+  }
+}
+
+function Navigation({ current, now }: { current: string; now: Now | undefined }) {
+  const figures = now && figuresOf(now)
+  const alerts: Record<string, [Count | null | undefined, string]> = {
+    'dead-letters': [figures?.deadLetters, 'Dead letters'],
+    sagas: [figures?.stuck, 'Stuck sagas'],
+  }
+  return (
+    <nav aria-label="Views">
+      {SECTIONS.map(({ view, title, icon }) => {
+        const [count, meaning] = alerts[view] ?? []
+        return (
+          <a key={view} href={href(view)} aria-current={view === current ? 'page' : undefined}>
+            <Icon path={icon} /> {title} {count && count.value > 0 && <b title={meaning}>{amount(count)}</b>}
+          </a>
+        )
+      })}
+    </nav>
+  )
+}
+
+function NoPermission() {
+  return (
+    <main class="alone">
+      <Empty title="You do not have permission to open the studio">
+        Sign in to your application and reload this page. If you started <code>holdfast studio</code>, open
+        the last address in its terminal. Each address works once.
+      </Empty>
+    </main>
+  )
+}

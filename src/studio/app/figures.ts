@@ -1,0 +1,38 @@
+import { useEffect, useState } from 'preact/hooks'
+import type { Count, Now, SagaWait } from '../../operations/model.ts'
+import { sum } from './format.ts'
+
+export type Figures = ReturnType<typeof figuresOf>
+
+const SAMPLES_MAX = 100
+
+/** A figure is null if its part is not installed or could not be read. */
+export function figuresOf({ sagas, outboxes, queueGroups, parked, deadLetters, twoPhase, conflicts }: Now) {
+  const exactly = (value: number): Count => ({ value, isCapped: false })
+  const waitingFor = (wait: SagaWait) =>
+    sagas && sum(sagas.groups.filter(({ waitsFor }) => waitsFor === wait).map(({ count }) => count))
+  const ages = [...(outboxes ?? []), ...(queueGroups ?? []), ...(parked ?? [])].map(
+    ({ oldestAgeMs }) => oldestAgeMs,
+  )
+  return {
+    lagMs: (outboxes ?? queueGroups ?? parked) && exactly(Math.max(0, ...ages)),
+    deadLetters: deadLetters?.total ?? null,
+    stuck: waitingFor('operator'),
+    retrying: waitingFor('retry'),
+    // One transaction can be both decided and prepared, so their number is only a lower limit.
+    inDoubt: twoPhase && {
+      value: Math.max(twoPhase.open, twoPhase.prepared),
+      isCapped: twoPhase.open > 0 && twoPhase.prepared > 0,
+    },
+    conflicts,
+  }
+}
+
+/** Collects the figures while the page is open. The store does not keep their history. */
+export function useHistory(now: Now | undefined): readonly Figures[] {
+  const [history, setHistory] = useState<readonly Figures[]>([])
+  useEffect(() => {
+    if (now !== undefined) setHistory((earlier) => [...earlier, figuresOf(now)].slice(-SAMPLES_MAX))
+  }, [now])
+  return history
+}

@@ -1,0 +1,59 @@
+import type { Count } from '../../operations/model.ts'
+
+let storeAheadMs = 0
+
+/** Ages follow the store's clock, because the browser's may be wrong. */
+export function setStoreTime(nowMs: number): void {
+  storeAheadMs = nowMs - Date.now()
+}
+
+export function ageOf(atMs: number): number {
+  return Date.now() + storeAheadMs - atMs
+}
+
+export function duration(ms: number): string {
+  if (ms < 1_000) return `${Math.max(0, Math.round(ms))} ms`
+  if (ms < 120_000) return `${Math.floor(ms / 1_000)} s`
+  if (ms < 7_200_000) return `${Math.floor(ms / 60_000)} min`
+  if (ms < 172_800_000) return `${Math.floor(ms / 3_600_000)} h`
+  return `${Math.floor(ms / 86_400_000)} days`
+}
+
+export function amount(count: Count | number): string {
+  return typeof count === 'number'
+    ? count.toLocaleString('en')
+    : `${amount(count.value)}${count.isCapped ? '+' : ''}`
+}
+
+export function counted(count: Count | number, noun: string): string {
+  return `${amount(count)} ${noun}${amount(count) === '1' ? '' : 's'}`
+}
+
+export function sum(counts: readonly Count[]): Count {
+  return {
+    value: counts.reduce((total, { value }) => total + value, 0),
+    isCapped: counts.some(({ isCapped }) => isCapped),
+  }
+}
+
+export function capitalized(text: string): string {
+  return text.charAt(0).toUpperCase() + text.slice(1)
+}
+
+/** Indents JSON token by token, because parsing would round large numbers. Returns other text unchanged. */
+export function indented(text: string): string {
+  try {
+    JSON.parse(text)
+  } catch {
+    return text
+  }
+  let depth = 0
+  const line = () => `\n${'  '.repeat(Math.min(depth, 20))}`
+  return text.replace(/"[^"\\]*(?:\\.[^"\\]*)*"|\{\}|\[\]|[{}[\],:]|\s+/g, (token) => {
+    const [opens, closes] = [token === '{' || token === '[', token === '}' || token === ']']
+    depth += Number(opens) - Number(closes)
+    if (opens || token === ',') return token + line()
+    if (closes) return line() + token
+    return token === ':' ? ': ' : token.trim()
+  })
+}

@@ -1,0 +1,105 @@
+import type { ComponentChildren } from 'preact'
+import type { Content } from '../../../operations/model.ts'
+import { ageOf, duration, indented } from '../format.ts'
+import { currentRoute, href } from '../route.ts'
+import { SECTIONS } from '../sections.ts'
+
+export type Tone = 'plain' | 'good' | 'busy' | 'warn' | 'bad'
+
+export interface Parent {
+  readonly children?: ComponentChildren
+}
+
+export function Icon({ path }: { path: string }) {
+  return (
+    <svg class="icon" viewBox="0 0 16 16" aria-hidden="true">
+      <path d={path} />
+    </svg>
+  )
+}
+
+export function Badge({ tone = 'plain', children }: Parent & { tone?: Tone }) {
+  return <span class={`badge ${tone}`}>{children}</span>
+}
+
+export function Heading({ title, children }: Parent & { title: string }) {
+  return (
+    <header class="heading">
+      <h1>{title}</h1>
+      <p>{children}</p>
+    </header>
+  )
+}
+
+/** Leads from the page of one item to its list. */
+export function Breadcrumb({ children }: Parent) {
+  const { view } = currentRoute()
+  return (
+    <p class="breadcrumb">
+      <a href={href(view)}>{SECTIONS.find((section) => section.view === view)?.title}</a> /{' '}
+      <code>{children}</code>
+    </p>
+  )
+}
+
+/** Opens the page of one item with the reason for its state. */
+export function Headline({
+  tone,
+  state,
+  reason,
+  children,
+}: Parent & { tone: Tone; state: string; reason: string }) {
+  return (
+    <header class="headline">
+      <Badge tone={tone}>{state}</Badge>
+      <h1>{reason}</h1>
+      {children}
+    </header>
+  )
+}
+
+export function Panel({
+  title,
+  hint,
+  tools,
+  children,
+}: Parent & { title: string; hint?: string; tools?: ComponentChildren }) {
+  return (
+    <section class="panel" aria-label={title}>
+      <header>
+        <h2>{title}</h2>
+        {hint && <p>{hint}</p>}
+        {tools && <div class="tools">{tools}</div>}
+      </header>
+      {children}
+    </section>
+  )
+}
+
+/** Omits facts that are null. */
+export function Facts({ facts }: { facts: Record<string, ComponentChildren> }) {
+  return (
+    <dl class="facts">
+      {Object.entries(facts).map(
+        ([name, value]) =>
+          value !== null && (
+            <div key={name}>
+              <dt>{name}</dt>
+              <dd>{value}</dd>
+            </div>
+          ),
+      )}
+    </dl>
+  )
+}
+
+export function Time({ atMs }: { atMs: number }) {
+  const ageMs = ageOf(atMs)
+  const text = ageMs > 0 ? `${duration(ageMs)} ago` : `in ${duration(-ageMs)}`
+  return <time title={new Date(atMs).toString()}>{Math.abs(ageMs) < 2_000 ? 'now' : text}</time>
+}
+
+export function Payload({ content: { text, withheld } }: { content: Content }) {
+  if (text !== null) return <pre>{indented(text)}</pre>
+  return <p class="note">{withheld === 'too-large' ? 'Too large to show.' : 'Hidden by your application.'}</p>
+}

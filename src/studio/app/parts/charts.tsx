@@ -1,0 +1,37 @@
+import type { Count } from '../../../operations/model.ts'
+import { amount } from '../format.ts'
+
+export function Sparkline({ values }: { values: readonly number[] }) {
+  const max = Math.max(1, ...values)
+  const drawn = values.length === 1 ? [...values, ...values] : values
+  const points = drawn
+    .map((value, index) => `${(index / (drawn.length - 1)) * 100},${19 - (value / max) * 16}`)
+    .join(' ')
+  return (
+    <svg class="sparkline" viewBox="0 0 100 20" preserveAspectRatio="none">
+      <title>The last minutes while this page was open</title>
+      <polygon points={`0,20 ${points} 100,20`} />
+      <polyline points={points} />
+    </svg>
+  )
+}
+
+/** `from` and `to` are fractions of the width. */
+export function Bar({ from = 0, to, title }: { from?: number; to: number; title: string }) {
+  return (
+    <svg class="bar">
+      <title>{title}</title>
+      <rect width="100%" height="100%" rx="2" />
+      <rect x={`${from * 96}%`} width={`${4 + Math.max(0, to - from) * 96}%`} height="100%" rx="2" />
+    </svg>
+  )
+}
+
+export function Share({ count, among }: { count: Count; among: readonly { count: Count }[] }) {
+  const max = Math.max(1, ...among.map((group) => group.count.value))
+  return (
+    <span class="share">
+      {amount(count)} <Bar to={count.value / max} title="Compared with the largest group" />
+    </span>
+  )
+}

@@ -1,0 +1,65 @@
+import type { ComponentChildren } from 'preact'
+import { capitalized } from '../format.ts'
+import { type Read, refresh } from '../use-read.ts'
+import type { Parent } from './basics.tsx'
+
+export function Empty({ title, children }: Parent & { title: string }) {
+  return (
+    <div class="empty">
+      <b>{title}</b>
+      {children && <p>{children}</p>}
+    </div>
+  )
+}
+
+interface LoadedProps<T> {
+  readonly read: Read<T | null>
+  /** Shown if the result is null. */
+  readonly absent?: ComponentChildren
+  readonly children: (value: T) => ComponentChildren
+}
+
+/** Shows a read in each of its states: loading, failed, out of date, absent and present. */
+export function Loaded<T>({
+  read: { value, failure, readAtMs = 0 },
+  absent = <NotInstalled />,
+  children,
+}: LoadedProps<T>) {
+  if (value === undefined && !failure)
+    return (
+      <div class="loading" role="status" aria-label="Loading">
+        <i />
+        <i />
+        <i />
+      </div>
+    )
+  const isStale = value !== undefined
+  return (
+    <>
+      {failure && (
+        <div class={`notice ${isStale ? 'warn' : 'bad'}`} role="alert">
+          <p>
+            <b>
+              {isStale
+                ? `Not updated since ${new Date(readAtMs).toLocaleTimeString()}.`
+                : 'Could not load this.'}
+            </b>{' '}
+            {capitalized(failure.message)}.
+          </p>
+          <button type="button" onClick={refresh}>
+            Reload
+          </button>
+        </div>
+      )}
+      {value === null ? absent : value !== undefined && children(value)}
+    </>
+  )
+}
+
+export function NotInstalled() {
+  return (
+    <Empty title="Not used in this store">
+      The tables do not exist. <code>holdfast migrate</code> creates them.
+    </Empty>
+  )
+}

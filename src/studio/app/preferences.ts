@@ -1,0 +1,30 @@
+type Name = 'session' | 'theme'
+
+/** Serves for this page alone if the browser blocks its storage. */
+const fallback = new Map<Name, string>()
+
+export function load(name: Name): string | undefined {
+  try {
+    return fallback.get(name) ?? localStorage.getItem(`holdfast.${name}`) ?? undefined
+  } catch {
+    return undefined
+  }
+}
+
+export function save(name: Name, value: string): void {
+  try {
+    localStorage.setItem(`holdfast.${name}`, value)
+  } catch {
+    fallback.set(name, value)
+  }
+}
+
+export function applyTheme(): void {
+  document.documentElement.style.colorScheme = load('theme') ?? ''
+}
+
+export function switchTheme(): void {
+  const theme = load('theme') ?? (matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light')
+  save('theme', theme === 'dark' ? 'light' : 'dark')
+  applyTheme()
+}

@@ -1,0 +1,48 @@
+import { useEffect, useState } from 'preact/hooks'
+
+export type Params = Readonly<Record<string, string | undefined>>
+
+/** The fragment of the address: `#/sagas?state=stuck`. */
+export interface Route {
+  readonly view: string
+  readonly params: Params
+}
+
+export function href(view: string, params: Params = {}): string {
+  const query = String(new URLSearchParams(pick(params, Object.keys(params))))
+  return `#/${view}${query && `?${query}`}`
+}
+
+/** Changes the filter of the current view, and returns to its first page. */
+export function hrefWith(changes: Params): string {
+  const { view, params } = currentRoute()
+  return href(view, { ...params, after: undefined, ...changes })
+}
+
+/** Returns the named parameters that are not empty. */
+export function pick(params: Params, names: readonly string[]): Record<string, string> {
+  return Object.fromEntries(names.flatMap((name) => (params[name] ? [[name, params[name]]] : [])))
+}
+
+/** The server validates the values. */
+export function queryOf<Filter>(params: Params, names: readonly (keyof Filter & string)[]) {
+  const { olderThanMs, ...texts } = pick(params, names)
+  const filter = { ...texts, ...(olderThanMs && { olderThanMs: Number(olderThanMs) }) } as Filter
+  return { filter, ...pick(params, ['after']) }
+}
+
+export function useRoute(): Route {
+  const [route, setRoute] = useState(currentRoute)
+  useEffect(() => {
+    const update = () => setRoute(currentRoute())
+    update()
+    addEventListener('hashchange', update)
+    return () => removeEventListener('hashchange', update)
+  }, [])
+  return route
+}
+
+export function currentRoute(): Route {
+  const [, view = 'now', query] = /^#\/([\w-]+)(.*)/.exec(location.hash) ?? []
+  return { view, params: Object.fromEntries(new URLSearchParams(query)) }
+}

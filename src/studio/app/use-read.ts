@@ -1,0 +1,61 @@
+import { useEffect, useState } from 'preact/hooks'
+import type { Reads } from '../protocol.ts'
+import { call, type Failure, isDenied } from './api.ts'
+import { setStoreTime } from './format.ts'
+
+/** After a failure, `value` is the last good result. */
+export interface Read<T> {
+  readonly value?: T
+  readonly readAtMs?: number
+  readonly failure?: Failure
+}
+
+type ValueOf<Name extends keyof Reads> = Awaited<ReturnType<Reads[Name]>>
+
+const POLL_MS = 3_000
+/** A search reads many rows. */
+export const SEARCH_POLL_MS = 15_000
+const REFRESH = 'holdfast:refresh'
+
+/** Repeats all reads of the page immediately. */
+export function refresh(): void {
+  document.dispatchEvent(new Event(REFRESH))
+}
+
+/** Polls a read while the tab is visible. */
+export function useRead<Name extends keyof Reads>(
+  name: Name,
+  input?: Parameters<Reads[Name]>[0],
+  pollMs = POLL_MS,
+): Read<ValueOf<Name>> {
+  const query = { read: name, ...(input !== undefined && { input: JSON.stringify(input) }) }
+  const key = JSON.stringify(query)
+  const [state, setState] = useState<Read<ValueOf<Name>> & { key?: string }>({})
+
+  useEffect(() => {
+    const mounted = new AbortController()
+    let timer: number | undefined
+    let latest = 0
+    async function poll(): Promise<void> {
+      clearTimeout(timer)
+      if (document.hidden || mounted.signal.aborted) return
+      const number = ++latest
+      const result = await call<ValueOf<Name>>(query)
+      if (number !== latest || mounted.signal.aborted) return
+      timer = setTimeout(poll, result.failure ? POLL_MS : pollMs)
+      if (result.failure) {
+        const { failure } = result
+        setState((last) => ({ ...(last.key === key && !isDenied(failure) && last), key, failure }))
+        return
+      }
+      if (result.value !== null && 'nowMs' in result.value) setStoreTime(result.value.nowMs)
+      setState({ key, value: result.value, readAtMs: Date.now() })
+    }
+    for (const event of [REFRESH, 'visibilitychange'])
+      document.addEventListener(event, poll, { signal: mounted.signal })
+    poll()
+    return () => mounted.abort()
+  }, [key, pollMs])
+
+  return state.key === key ? state : {}
+}

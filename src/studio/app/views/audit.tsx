@@ -1,0 +1,55 @@
+import { Outcomes, Results } from '../actions/progress.tsx'
+import { Badge, Heading, Panel, Time } from '../parts/basics.tsx'
+import { Loaded } from '../parts/states.tsx'
+import { Pager, Table } from '../parts/table.tsx'
+import { type Params, pick } from '../route.ts'
+import { useRead } from '../use-read.ts'
+
+export function Audit({ params }: { params: Params }) {
+  const read = useRead('audit', pick(params, ['after']))
+  return (
+    <>
+      <Heading title="Audit log">The actions of operators, in the studio and on the command line.</Heading>
+      <Panel title="Actions" hint="Newest first">
+        <Loaded read={read}>
+          {(page) => (
+            <>
+              <Table
+                rows={page.items}
+                idOf={({ id }) => id}
+                empty="No actions yet"
+                columns={[
+                  { title: 'Action', kind: 'id', cell: ({ action }) => action },
+                  {
+                    title: 'Applied to',
+                    kind: 'text',
+                    cell: (entry) => (
+                      <details>
+                        <summary>
+                          <code>{entry.filter}</code>
+                        </summary>
+                        <Results {...entry} />
+                      </details>
+                    ),
+                  },
+                  {
+                    title: 'Result',
+                    cell: ({ totals, isDone }) => (
+                      <>
+                        <Outcomes totals={totals} />
+                        {!isDone && <Badge tone="warn">not finished</Badge>}
+                      </>
+                    ),
+                  },
+                  { title: 'Operator', cell: ({ actor }) => actor },
+                  { title: 'When', kind: 'number', cell: ({ atMs }) => <Time atMs={atMs} /> },
+                ]}
+              />
+              <Pager page={page} noun="action" />
+            </>
+          )}
+        </Loaded>
+      </Panel>
+    </>
+  )
+}

@@ -1,0 +1,80 @@
+import type { LetterDetails } from '../../../operations/model.ts'
+import { Remedies } from '../actions/actions.tsx'
+import { capitalized } from '../format.ts'
+import { Breadcrumb, Facts, Headline, Panel, Payload, Time } from '../parts/basics.tsx'
+import { Empty, Loaded } from '../parts/states.tsx'
+import { href } from '../route.ts'
+import { useRead } from '../use-read.ts'
+
+export function DeadLetter({ id }: { id: string }) {
+  const read = useRead('deadLetter', id)
+  return (
+    <>
+      <Breadcrumb>{id}</Breadcrumb>
+      <Loaded
+        read={read}
+        absent={
+          <Empty title="This dead letter no longer exists">
+            It was retried or purged. Search for its key to follow it.
+          </Empty>
+        }
+      >
+        {(letter) => <Details letter={letter} />}
+      </Loaded>
+    </>
+  )
+}
+
+function Details({ letter }: { letter: LetterDetails }) {
+  const { id, key, topic, cause, issues, retryRequested } = letter
+  return (
+    <>
+      <Headline
+        tone={retryRequested ? 'busy' : 'bad'}
+        state={retryRequested ? 'Retry requested: waiting for its consumer' : 'Dead letter'}
+        reason={capitalized(letter.reason)}
+      >
+        <Facts
+          facts={{
+            Key: key && <a href={href('search', { text: key })}>{key}</a>,
+            Topic: topic,
+            'Failed in': letter.source,
+            Failed: <Time atMs={letter.failedAtMs} />,
+            Attempts: letter.attempts,
+            Code: letter.errorCode,
+            'Message id': letter.messageId,
+          }}
+        />
+      </Headline>
+      <Panel
+        title="Actions"
+        tools={<a href={href('dead-letters', { cause, topic })}>All with this reason</a>}
+      >
+        <Remedies id={id} actions={['dead-letters.retry', 'dead-letters.purge']} />
+      </Panel>
+      <div class="pair">
+        <Panel title="Payload">
+          <Payload content={letter.payload} />
+        </Panel>
+        {issues.length > 0 ? (
+          <Panel title="Rejected by the schema">
+            <ul class="issues">
+              {issues.map(({ path, message }) => (
+                <li key={path + message}>
+                  <code>{path}</code> {message}
+                </li>
+              ))}
+            </ul>
+          </Panel>
+        ) : (
+          <Panel title="Error">
+            <pre>{letter.stack ?? letter.reason}</pre>
+          </Panel>
+        )}
+      </div>
+      <Panel title="Headers">
+        <Payload content={letter.headers} />
+      </Panel>
+    </>
+  )
+}

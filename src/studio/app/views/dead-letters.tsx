@@ -1,0 +1,95 @@
+import type { Groups, Letter, LetterFilter, LetterGroup } from '../../../operations/model.ts'
+import { Bulk } from '../actions/bulk.tsx'
+import { duration } from '../format.ts'
+import { Badge, Heading, Panel, Time } from '../parts/basics.tsx'
+import { Share } from '../parts/charts.tsx'
+import { AGES, Chips, Choice, SearchBox } from '../parts/filters.tsx'
+import { Loaded } from '../parts/states.tsx'
+import { Pager, type Selection, Table } from '../parts/table.tsx'
+import { href, type Params, queryOf } from '../route.ts'
+import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
+
+export function DeadLetters({ params }: { params: Params }) {
+  const query = queryOf<LetterFilter>(params, ['cause', 'topic', 'source', 'key', 'olderThanMs', 'search'])
+  const letters = useRead('deadLetters', query, params.search ? SEARCH_POLL_MS : undefined)
+  const groups = useRead('deadLetterGroups')
+  return (
+    <>
+      <Heading title="Dead letters">
+        Messages that failed permanently. They stay here until you retry or purge them.
+      </Heading>
+      <Panel title="By reason and topic" hint="Choose a group to act on all of it">
+        <Loaded read={groups}>{(value) => <LetterGroups {...value} />}</Loaded>
+      </Panel>
+      <Panel title="Messages" hint="Newest first">
+        <div class="filters">
+          <SearchBox label="Filter by key, error or payload" value={params.search} />
+          <Choice
+            name="topic"
+            label="Topic"
+            options={Object.fromEntries(groups.value?.groups.map(({ topic }) => [topic, topic]) ?? [])}
+          />
+          <Choice name="olderThanMs" label="Older than" options={AGES} />
+          <Chips names={['cause', 'source', 'key']} />
+        </div>
+        <Loaded read={letters}>
+          {(page) => (
+            <>
+              <Bulk page={page} filter={query.filter} actions={['dead-letters.retry', 'dead-letters.purge']}>
+                {(selection) => <LetterTable letters={page.items} selection={selection} />}
+              </Bulk>
+              <Pager page={page} noun="dead letter" />
+            </>
+          )}
+        </Loaded>
+      </Panel>
+    </>
+  )
+}
+
+export function LetterGroups({ groups, hasMore }: Groups<LetterGroup>) {
+  return (
+    <div class="groups">
+      <Table
+        rows={groups}
+        idOf={({ cause, topic }) => `${topic} ${cause}`}
+        hrefOf={({ cause, topic }) => href('dead-letters', { cause, topic })}
+        empty="No dead letters"
+        columns={[
+          { title: 'Reason', kind: 'text', hint: '# replaces numbers and ids', cell: ({ cause }) => cause },
+          { title: 'Topic', cell: ({ topic }) => topic },
+          { title: 'Messages', kind: 'number', cell: ({ count }) => <Share count={count} among={groups} /> },
+          { title: 'Oldest', kind: 'number', cell: ({ oldestAgeMs }) => duration(oldestAgeMs) },
+        ]}
+      />
+      {hasMore && <p class="note">Further groups exist.</p>}
+    </div>
+  )
+}
+
+export function LetterTable({ letters, selection }: { letters: readonly Letter[]; selection?: Selection }) {
+  return (
+    <Table
+      rows={letters}
+      selection={selection}
+      idOf={({ id }) => id}
+      hrefOf={({ id }) => href('dead-letters', { id })}
+      empty="No dead letters match"
+      columns={[
+        { title: 'Key or id', kind: 'id', cell: ({ key, messageId }) => key || messageId },
+        {
+          title: 'Reason',
+          kind: 'text',
+          cell: ({ reason, retryRequested }) => (
+            <>
+              {retryRequested && <Badge tone="busy">Retry requested</Badge>} {reason}
+            </>
+          ),
+        },
+        { title: 'Topic', cell: ({ topic }) => topic },
+        { title: 'Attempts', kind: 'number', cell: ({ attempts }) => attempts },
+        { title: 'Failed', kind: 'number', cell: ({ failedAtMs }) => <Time atMs={failedAtMs} /> },
+      ]}
+    />
+  )
+}

@@ -1,0 +1,154 @@
+import type { HeldLockView, LeaseView } from '../../../operations/model.ts'
+import { ActionButton } from '../actions/actions.tsx'
+import { counted, duration } from '../format.ts'
+import { Heading, Panel } from '../parts/basics.tsx'
+import { SearchBox } from '../parts/filters.tsx'
+import { Empty, Loaded, NotInstalled } from '../parts/states.tsx'
+import { Table } from '../parts/table.tsx'
+import { href, type Params } from '../route.ts'
+import { useRead } from '../use-read.ts'
+
+export function Locks({ params: { search = '' } }: { params: Params }) {
+  const read = useRead('locks')
+  const matches = (...texts: string[]) => texts.some((text) => text.includes(search))
+  return (
+    <>
+      <Heading title="Locks and leases">
+        Ownership with a time limit. If a holder stops renewing, the next one takes over.
+      </Heading>
+      <SearchBox label="Filter by name or holder" value={search} />
+      <Loaded read={read}>
+        {({ locks, leases, hasMore }) => (
+          <>
+            {hasMore && <p class="notice plain">The lists and the filter cover only 1,000 entries each.</p>}
+            <Panel title="Locks" hint="Acquired by your code, longest held first">
+              {locks ? (
+                <Holders
+                  locks={locks.filter(({ name, holders }) =>
+                    matches(name, ...holders.map(({ holder }) => holder)),
+                  )}
+                />
+              ) : (
+                <NotInstalled />
+              )}
+            </Panel>
+            <Panel title="Leases" hint="Divide partitions among relays, consumers and saga runners">
+              {leases ? (
+                <Leases leases={leases.filter(({ scope, name, owner }) => matches(scope, name, owner))} />
+              ) : (
+                <NotInstalled />
+              )}
+            </Panel>
+          </>
+        )}
+      </Loaded>
+    </>
+  )
+}
+
+export function LockSummary({ locks }: { locks: readonly HeldLockView[] }) {
+  return (
+    <Table
+      rows={locks}
+      idOf={({ name }) => name}
+      hrefOf={({ name }) => href('locks', { search: name })}
+      empty="No locks are held"
+      columns={[
+        { title: 'Lock', kind: 'id', cell: ({ name }) => name },
+        {
+          title: 'Holder',
+          kind: 'text',
+          cell: ({ holders }) => holders.map(({ holder }) => holder).join(', '),
+        },
+        { title: 'Waiters', kind: 'number', cell: ({ waiters }) => waiters.length },
+        { title: 'Held for', kind: 'number', cell: ({ holders }) => ifKnown(holders[0]?.ageMs ?? null) },
+      ]}
+    />
+  )
+}
+
+function Holders({ locks }: { locks: readonly HeldLockView[] }) {
+  const rows = locks.flatMap(({ holders, ...lock }) => holders.map((holder) => ({ ...lock, ...holder })))
+  return (
+    <Table
+      rows={rows}
+      idOf={({ name, holder }) => `${name} ${holder}`}
+      empty="No held locks match"
+      columns={[
+        { title: 'Lock', kind: 'id', cell: ({ name }) => name },
+        { title: 'Holder', kind: 'text', cell: ({ holder }) => holder },
+        { title: 'Mode', cell: ({ mode }) => mode },
+        {
+          title: 'Token',
+          kind: 'number',
+          hint: 'The fencing token grows with each new holder',
+          cell: ({ token }) => token,
+        },
+        {
+          title: 'Waiters',
+          kind: 'number',
+          cell: ({ waiters }) => (
+            <span title={waiters.map(({ holder }) => holder).join('\n')}>{waiters.length}</span>
+          ),
+        },
+        { title: 'Held for', kind: 'number', cell: ({ ageMs }) => ifKnown(ageMs) },
+        {
+          title: 'Expires in',
+          kind: 'number',
+          hint: 'Unless the holder renews it',
+          cell: ({ leftMs }) => ifKnown(leftMs),
+        },
+        {
+          title: 'Action',
+          kind: 'action',
+          cell: ({ name, holder }) => <ActionButton action="locks.release" filter={{ name, holder }} />,
+        },
+      ]}
+    />
+  )
+}
+
+function Leases({ leases }: { leases: readonly LeaseView[] }) {
+  if (leases.length === 0) return <Empty title="No held leases match" />
+  return (
+    <>
+      {[...new Set(leases.map(({ scope }) => scope))].map((scope) => (
+        <Scope key={scope} scope={scope} leases={leases.filter((lease) => lease.scope === scope)} />
+      ))}
+    </>
+  )
+}
+
+function Scope({ scope, leases }: { scope: string; leases: readonly LeaseView[] }) {
+  return (
+    <details class="fold">
+      <summary>
+        <code>{scope}</code>{' '}
+        <span class="muted">
+          {counted(leases.length, 'lease')},{' '}
+          {counted(new Set(leases.map(({ owner }) => owner)).size, 'holder')}
+        </span>
+      </summary>
+      <Table
+        rows={leases}
+        idOf={({ name }) => name}
+        empty="No leases"
+        columns={[
+          { title: 'Lease', kind: 'id', cell: ({ name }) => name },
+          { title: 'Holder', kind: 'text', cell: ({ owner }) => owner },
+          { title: 'Epoch', kind: 'number', hint: 'Grows with each takeover', cell: ({ epoch }) => epoch },
+          {
+            title: 'Expires in',
+            kind: 'number',
+            hint: 'Unless the holder renews it',
+            cell: ({ leftMs }) => duration(leftMs),
+          },
+        ]}
+      />
+    </details>
+  )
+}
+
+function ifKnown(ms: number | null): string {
+  return ms === null ? 'unknown' : duration(ms)
+}

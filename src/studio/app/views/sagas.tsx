@@ -1,0 +1,146 @@
+import type {
+  Groups,
+  SagaAction,
+  SagaGroup,
+  SagaSelection,
+  SagaStateName,
+  SagaSummary,
+  SagaWait,
+} from '../../../operations/model.ts'
+import { Bulk } from '../actions/bulk.tsx'
+import { amount, capitalized, duration, sum } from '../format.ts'
+import { Badge, Heading, Time, type Tone } from '../parts/basics.tsx'
+import { Share } from '../parts/charts.tsx'
+import { AGES, Choice, SearchBox } from '../parts/filters.tsx'
+import { Loaded } from '../parts/states.tsx'
+import { Pager, type Selection, Table } from '../parts/table.tsx'
+import { href, type Params, queryOf } from '../route.ts'
+import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
+
+const STATES: Record<SagaStateName, { title: string; tone: Tone; actions: readonly SagaAction[] }> = {
+  stuck: { title: 'Stuck', tone: 'bad', actions: ['sagas.retry', 'sagas.skip', 'sagas.compensate'] },
+  running: { title: 'Running', tone: 'busy', actions: ['sagas.signal', 'sagas.cancel'] },
+  undoing: { title: 'Compensating', tone: 'warn', actions: [] },
+  completed: { title: 'Completed', tone: 'good', actions: ['sagas.purge'] },
+  failed: { title: 'Failed', tone: 'plain', actions: ['sagas.purge'] },
+  cancelled: { title: 'Cancelled', tone: 'plain', actions: ['sagas.purge'] },
+}
+
+/** Most urgent first. */
+export const WAITS: Record<SagaWait, string> = {
+  operator: 'an operator',
+  retry: 'a retry',
+  runner: 'a runner',
+  reply: 'a reply',
+  signal: 'a signal',
+  child: 'a child saga',
+  queue: 'a free place',
+  timer: 'a timer',
+  step: 'a running step',
+}
+
+type Status = Pick<SagaSummary, 'state' | 'waitsFor'>
+
+export function statusOf({ state, waitsFor }: Status): { title: string; tone: Tone } {
+  return state === 'running' && waitsFor === 'retry' ? { title: 'Retrying', tone: 'warn' } : STATES[state]
+}
+
+export function Sagas({ params }: { params: Params }) {
+  const query = queryOf<SagaSelection>(params, ['state', 'waitsFor', 'name', 'olderThanMs', 'search'])
+  const sagas = useRead('sagas', query, params.search ? SEARCH_POLL_MS : undefined)
+  const groups = useRead('sagaGroups').value?.groups
+  const countOf = (state: string) =>
+    groups && amount(sum(groups.filter((group) => group.state === state).map(({ count }) => count)))
+  return (
+    <>
+      <Heading title="Sagas">
+        Operations of several steps, newest first. Open one to see its timeline.
+      </Heading>
+      <div class="tabs">
+        <a href={href('sagas')} aria-current={!params.state}>
+          All
+        </a>
+        {Object.entries(STATES).map(([state, { title }]) => (
+          <a key={state} href={href('sagas', { state })} aria-current={state === params.state}>
+            {title} <span class="muted">{countOf(state)}</span>
+          </a>
+        ))}
+      </div>
+      <section class="panel">
+        <div class="filters">
+          <SearchBox label="Filter by id, reason or input" value={params.search} />
+          <Choice name="waitsFor" label="Waits for" options={WAITS} />
+          <Choice
+            name="name"
+            label="Saga"
+            options={Object.fromEntries(groups?.map(({ name }) => [name, name]) ?? [])}
+          />
+          <Choice name="olderThanMs" label="Older than" options={AGES} />
+        </div>
+        <Loaded read={sagas}>
+          {(page) => (
+            <>
+              <Bulk page={page} filter={query.filter} actions={actionsFor(page.items)}>
+                {(selection) => <SagaTable sagas={page.items} selection={selection} />}
+              </Bulk>
+              <Pager page={page} noun="saga" />
+            </>
+          )}
+        </Loaded>
+      </section>
+    </>
+  )
+}
+
+function actionsFor(sagas: readonly SagaSummary[]): SagaAction[] {
+  const shown = Object.entries(STATES).filter(([state]) => sagas.some((saga) => saga.state === state))
+  return [...new Set(shown.flatMap(([, { actions }]) => actions))]
+}
+
+export function SagaGroups({ groups, hasMore }: Groups<SagaGroup>) {
+  const urgency = ({ waitsFor }: SagaGroup) => Object.keys(WAITS).indexOf(waitsFor ?? '')
+  const hrefOf = ({ name, state, waitsFor }: SagaGroup) =>
+    href('sagas', { name, state, waitsFor: waitsFor ?? undefined })
+  return (
+    <div class="groups">
+      <Table
+        rows={groups.toSorted((a, b) => urgency(a) - urgency(b))}
+        idOf={hrefOf}
+        hrefOf={hrefOf}
+        empty="No unfinished sagas"
+        columns={[
+          { title: 'Saga', kind: 'text', cell: ({ name }) => name },
+          { title: 'State', cell: (group) => <StatusBadge {...group} /> },
+          { title: 'Waits for', cell: ({ waitsFor }) => waitsFor && WAITS[waitsFor] },
+          { title: 'Sagas', kind: 'number', cell: ({ count }) => <Share count={count} among={groups} /> },
+          { title: 'Oldest', kind: 'number', cell: ({ oldestAgeMs }) => duration(oldestAgeMs) },
+        ]}
+      />
+      {hasMore && <p class="note">Further groups exist.</p>}
+    </div>
+  )
+}
+
+export function SagaTable({ sagas, selection }: { sagas: readonly SagaSummary[]; selection?: Selection }) {
+  return (
+    <Table
+      rows={sagas}
+      selection={selection}
+      idOf={({ id }) => id}
+      hrefOf={({ id }) => href('sagas', { id })}
+      empty="No sagas match"
+      columns={[
+        { title: 'Id', kind: 'id', cell: ({ id }) => id },
+        { title: 'Why', kind: 'text', cell: ({ why }) => capitalized(why) },
+        { title: 'State', cell: (saga) => <StatusBadge {...saga} /> },
+        { title: 'Saga', cell: ({ name }) => name },
+        { title: 'Started', kind: 'number', cell: ({ startedAtMs }) => <Time atMs={startedAtMs} /> },
+      ]}
+    />
+  )
+}
+
+function StatusBadge(status: Status) {
+  const { title, tone } = statusOf(status)
+  return <Badge tone={tone}>{title}</Badge>
+}
