@@ -14,6 +14,7 @@ import { replicaCommands } from './commands/replicas.ts'
 import { sagaCommands } from './commands/sagas.ts'
 import { serve } from './commands/serve.ts'
 import { status } from './commands/status.ts'
+import { studioCommand } from './commands/studio.ts'
 import { twoPhaseCommands } from './commands/two-phase.ts'
 
 /** The command table, in the order of the help. */
@@ -23,6 +24,7 @@ export const commands: readonly (Command | ForeignCommand)[] = [
   huntCommand,
   raceCommand,
   status,
+  studioCommand,
   ...deadLetterCommands,
   ...sagaCommands,
   ...twoPhaseCommands,

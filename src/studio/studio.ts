@@ -25,7 +25,7 @@ export function studio<Request = IncomingMessage>(
   store: Store,
   options: StudioOptions<Request>,
 ): StudioHandler<Request> {
-  checkArguments('studio', isStore('store', store))
+  checkArguments('studio', isStore(store))
   const { authorize, origins, readOnly, log, ...rest } = resolveOptions('studio', studioSchema, options)
   const knownOrigins = origins.map((origin) => new URL(origin))
   const operations = createOperations(store, rest)

@@ -9,9 +9,10 @@ import {
   type TwoPhase,
 } from '../../two-phase/index.ts'
 import { parseAge } from '../age.ts'
-import { CliError, usageError } from '../cli-error.ts'
+import { CliError } from '../cli-error.ts'
 import { type Command, EXIT, flag, type Given, type OptionSpec, textValue } from '../command.ts'
-import { openStoreAt, STORE_OPTIONS, withStore } from '../open-store.ts'
+import { STORE_OPTIONS, withStore } from '../open-store.ts'
+import { withParticipants } from '../participants.ts'
 import { alignColumns } from '../text-table.ts'
 
 const LOG_OPTIONS: Readonly<Record<string, OptionSpec>> = {
@@ -184,26 +185,18 @@ async function withTwoPhase<T>(
   participants: readonly string[],
   use: (opened: { twoPhase: TwoPhase; label: string }) => Promise<T>,
 ): Promise<T> {
-  const addresses = participants.map(readParticipant)
-  const twice = addresses.find(({ name }, i) => addresses.findIndex((a) => a.name === name) !== i)
-  if (twice !== undefined) throw usageError(`participant "${twice.name}" is given twice`)
-  return withStore(given, async ({ store, label }) => {
-    await refuseUnknownLog(store, textValue(given, 'log-name'))
-    const opened: { name: string; store: Store; close(): Promise<void> }[] = []
-    try {
-      for (const { name, url } of addresses) opened.push({ name, ...(await openStoreAt(url, given)) })
-      const stores = Object.fromEntries(opened.map((o) => [o.name, o.store]))
+  return withParticipants(given, participants, (stores) =>
+    withStore(given, async ({ store, label }) => {
+      await refuseUnknownLog(store, textValue(given, 'log-name'))
       const twoPhase = createTwoPhase(store, {
         // The log has no name of its own here: where it takes part, its own commit decides, and nothing is prepared.
-        participants: { ...stores, ...(opened.length === 0 && { log: store }) },
+        participants: { ...stores, ...(participants.length === 0 && { log: store }) },
         name: textValue(given, 'log-name') ?? 'default',
         owner: 'holdfast two-phase',
       })
-      return await use({ twoPhase, label })
-    } finally {
-      for (const one of opened) await one.close()
-    }
-  })
+      return use({ twoPhase, label })
+    }),
+  )
 }
 
 /** A name with a slip in it would be answered with "nothing is left". Without a name, a store without a log is one at rest. */
@@ -215,15 +208,6 @@ async function refuseUnknownLog(store: Store, name: string | undefined): Promise
   if (rows.some((row) => row.name === name)) return
   const names = rows.map((row) => `"${row.name}"`).join(', ') || 'none'
   throw new CliError('NOT_FOUND', EXIT.problem, `this store has no log "${name}"; it has ${names}`)
-}
-
-function readParticipant(text: string): { name: string; url: string } {
-  const [, name, url] = /^([\w.-]{1,100})=(postgres(?:ql)?:\/\/.+)$/i.exec(text) ?? []
-  if (name === undefined || url === undefined) {
-    const shown = /^[\w.-]+$/.test(text) ? `"${text}"` : 'something else'
-    throw usageError(`a participant is given as NAME=postgres://…, got ${shown}`)
-  }
-  return { name, url }
 }
 
 async function decisionsOf(twoPhase: TwoPhase, shares: readonly Share[]): Promise<Map<string, DecisionRow>> {

@@ -59,11 +59,13 @@ async function openRedis(
     'ioredis',
     'Redis',
   )
+  // The first connection fails immediately. Later ones are retried, because the studio runs for long.
+  let reconnectMs: number | null = null
   const client = new Redis(url, {
     lazyConnect: true,
     connectTimeout: CONNECT_MS,
     maxRetriesPerRequest: 0,
-    retryStrategy: () => null,
+    retryStrategy: () => reconnectMs,
   })
   // What the driver rejects with says that the connection is closed; why is in the event.
   let why: Error | undefined
@@ -77,6 +79,7 @@ async function openRedis(
     client.disconnect()
     throw unreachable(label, why ?? cause)
   }
+  reconnectMs = 500
   return { engine: redisLocks(client, options), close: () => client.disconnect() }
 }
 

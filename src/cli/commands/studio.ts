@@ -1,0 +1,107 @@
+import { once } from 'node:events'
+import { createServer } from 'node:http'
+import type { AddressInfo } from 'node:net'
+import { deferred } from '../../core/deferred.ts'
+import { messageOf } from '../../core/thrown.ts'
+import type { Locks } from '../../lock/index.ts'
+import type { OperationsOptions } from '../../operations/options.ts'
+import type { Store } from '../../store/store.ts'
+import { localStudio } from '../../studio/local.ts'
+import { actorOf } from '../actor.ts'
+import { usageError } from '../cli-error.ts'
+import { type Command, EXIT, flag, type Given, type Report, textValue } from '../command.ts'
+import { withLocks } from '../locks/open-locks.ts'
+import { STORE_OPTIONS, withStore } from '../open-store.ts'
+import { withParticipants } from '../participants.ts'
+import { terminalText } from '../terminal-text.ts'
+import { wholeNumber } from '../whole-number.ts'
+
+const SIGNALS = ['SIGINT', 'SIGTERM'] as const
+
+export const studioCommand: Command = {
+  name: 'studio',
+  summary: 'see in the browser what waits and why, and act on it',
+  description: [
+    'Listens on 127.0.0.1 and prints an address that signs in one browser. Runs until SIGINT or SIGTERM.',
+    'To recover two-phase transactions, name their participants as NAME=postgres://…',
+  ].join('\n'),
+  positionals: ['PARTICIPANT...?'],
+  options: {
+    port: { type: 'string', value: 'PORT', summary: 'default: a free port' },
+    'read-only': { type: 'boolean', summary: 'refuse all actions' },
+    locks: {
+      type: 'string',
+      value: 'URL',
+      summary:
+        'locks in Redis, etcd or ZooKeeper; default: the environment variable HOLDFAST_LOCKS, else the store',
+    },
+    'locks-prefix': { type: 'string', value: 'TEXT', summary: 'the prefix or root of the keys of --locks' },
+    ...STORE_OPTIONS,
+  },
+  examples: [
+    { line: 'holdfast studio --store sqlite:shop.db', does: 'prints the address to open' },
+    {
+      line: 'holdfast studio --read-only --port 4700',
+      does: 'for an SSH tunnel; the store comes from HOLDFAST_STORE',
+    },
+  ],
+  run(given) {
+    const port = wholeNumber(given, 'port', { min: 0, max: 65_535 }) ?? 0
+    return withParticipants(given, given.positionals, (stores) => {
+      const participants = given.positionals.length === 0 ? undefined : stores
+      return withOutsideLocks(given, (locks) =>
+        withStore(given, ({ store }) => serveUntilSignal(given, store, port, { locks, participants }), {
+          poolMax: 5,
+        }),
+      )
+    })
+  },
+}
+
+function withOutsideLocks<T>(given: Given, use: (locks?: Locks) => Promise<T>): Promise<T> {
+  const values = { locks: textValue(given, 'locks'), prefix: textValue(given, 'locks-prefix') }
+  if (values.locks ?? given.io.env.HOLDFAST_LOCKS) return withLocks({ ...given, values }, use)
+  if (values.prefix !== undefined) throw usageError('--locks-prefix needs --locks')
+  return use()
+}
+
+async function serveUntilSignal(
+  given: Given,
+  store: Store,
+  port: number,
+  options: OperationsOptions,
+): Promise<Report> {
+  const print = (purpose: string, token: string): void => {
+    const address = `http://127.0.0.1:${(server.address() as AddressInfo).port}/#token=${token}`
+    given.io.err(terminalText([`${purpose}: ${address}`], given.io))
+  }
+  const { listener, firstToken } = localStudio(store, {
+    ...options,
+    actor: actorOf(given),
+    readOnly: flag(given, 'read-only'),
+    onToken: (token) => print('signed in; for another browser', token),
+  })
+  const inFlight = new Set<Promise<unknown>>()
+  const server = createServer((request, response) => {
+    if (!server.listening) return void response.destroy()
+    const replied: Promise<unknown> = new Promise((resolve) => response.once('close', resolve)).then(() =>
+      inFlight.delete(replied),
+    )
+    inFlight.add(replied)
+    listener(request, response)
+  })
+  await once(server.listen(port, '127.0.0.1'), 'listening').catch((cause) => {
+    throw usageError(`cannot listen on port ${port}: ${messageOf(cause)}`, { cause })
+  })
+
+  const signalled = deferred<unknown>()
+  for (const name of SIGNALS) process.on(name, signalled.resolve)
+  print('open the studio (the address works once)', firstToken)
+  await signalled.promise
+  // A second signal ends the process immediately.
+  for (const name of SIGNALS) process.off(name, signalled.resolve)
+  server.close()
+  await Promise.all(inFlight)
+  server.closeAllConnections()
+  return { exitCode: EXIT.ok, text: ['stopped'], data: {} }
+}
