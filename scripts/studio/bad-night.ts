@@ -1,0 +1,167 @@
+/** Leads the shop into each kind of trouble that the studio shows. Only running code writes the rows of Holdfast. */
+import { migrate, type Store, sql } from 'holdfast'
+import { createInbox } from 'holdfast/inbox'
+import { createLocks } from 'holdfast/lock'
+import { createOutbox } from 'holdfast/outbox'
+import { collection, createReplica } from 'holdfast/replica'
+import { saga, sagaRunner } from 'holdfast/saga'
+import { allTables } from 'holdfast/tables'
+import { failpoints } from 'holdfast/testing'
+import { createTwoPhase } from 'holdfast/two-phase'
+import pg from 'pg'
+import * as v from 'valibot'
+import { openStore } from '../../examples/food-delivery/shared/store.ts'
+import { until } from '../../test/support/wait.ts'
+import { type Fault, openShop, type Shop } from './shop.ts'
+
+export type BadNight = Awaited<ReturnType<typeof startBadNight>>
+type AtStop = (stop: () => Promise<unknown>) => void
+
+/** `url` names an empty database of a server on which further databases may be created. The workers run until `stop`. */
+export async function startBadNight(url: string) {
+  const shop = await openShop(url)
+  const stops: (() => Promise<unknown>)[] = [shop.close]
+  const atStop: AtStop = (stop) => stops.unshift(stop)
+  const createDatabase = async (name: string) => {
+    const admin = new pg.Pool({ connectionString: url })
+    await admin.query(`create database ${name}`).finally(() => admin.end())
+    const address = new URL(name, url).href
+    const { store, close } = await openStore({ kind: 'postgres', url: address })
+    atStop(close)
+    await migrate(store, allTables)
+    return { store, url: address }
+  }
+  const [bank, paris] = [await createDatabase('bank'), await createDatabase('paris')]
+
+  await leavePayoutInDoubt(shop.store, bank.store, atStop)
+  await holdLocks(shop.store, atStop)
+  await writeApart(shop, paris.store, atStop)
+  const orders = await placeOrders(shop)
+  await sendReceipts(shop, orders.delivered, atStop)
+  await requestRefunds(shop.store, orders.delivered.slice(0, 2), atStop)
+  return {
+    store: shop.store,
+    bank,
+    orders,
+    async stop() {
+      for (const stop of stops) await stop()
+    },
+  }
+}
+
+async function placeOrders({ store, place }: Shop) {
+  const withoutCourier = await place(3)
+  await untilRows(store, 3, 'holdfast_dead_letter')
+  await store.transaction((tx) => tx.execute("insert into courier values ('kim', 0, 0), ('noor', 0, 0)"))
+
+  let hasExpired = true
+  const trackingFails =
+    (word: string): Fault =>
+    (service, request) => {
+      if (!hasExpired || service !== 'delivery' || !request.includes(`"says":"${word}"`)) return undefined
+      throw Object.assign(new Error('the certificate of the tracking service has expired'), { final: true })
+    }
+  const bankIsDown: Fault = (service, request) =>
+    service === 'payment' && !request.includes('undo') ? new Response(null, { status: 503 }) : undefined
+
+  const orders = {
+    withoutCourier,
+    delivered: await place(12),
+    stuckAfterPivot: await place(5, { fault: trackingFails('delivered') }),
+    stuckCompensating: await place(1, { customer: 'broke', fault: trackingFails('cancelled') }),
+    retrying: await place(2, { fault: bankIsDown }),
+  }
+  await untilRows(store, 6, "holdfast_saga where state = 'stuck'")
+  await untilRows(store, 12, "orders where status = 'delivered'")
+  hasExpired = false
+  return orders
+}
+
+/** A deploy sends the total as text, which the mailer's schema rejects. The relay for analytics was never started. */
+async function sendReceipts({ store, outbox, broker }: Shop, orderIds: string[], atStop: AtStop) {
+  const topics = { receipts: { schema: v.object({ orderId: v.string(), totalCents: v.number() }) } }
+  const mailer = createInbox(store, { topics }).consumer({
+    broker,
+    topic: 'receipts',
+    group: 'mailer',
+    handler: async () => {},
+  })
+  atStop(() => mailer.stop())
+  const analytics = createOutbox(store, { name: 'analytics' })
+  await store.transaction(async (tx) => {
+    for (let number = 760; number < 1000; number++) {
+      const orderId = `order-${number}`
+      await outbox.publish(tx, {
+        topic: 'receipts',
+        key: orderId,
+        payload: { orderId, totalCents: '25.00', email: 'ada@example.com' },
+      })
+    }
+    for (const orderId of orderIds)
+      await analytics.publish(tx, { topic: 'sales', key: orderId, payload: { orderId } })
+  })
+  await untilRows(store, 240, "holdfast_dead_letter where topic = 'receipts'")
+}
+
+async function requestRefunds(store: Store, orderIds: string[], atStop: AtStop) {
+  const review = saga('review-refund', (s, _: { orderId: string }) => s.receive('approval'))
+  const runner = sagaRunner(store, { sagas: [review] })
+  atStop(() => runner.stop())
+  for (const [index, orderId] of orderIds.entries())
+    await review.start(store, { orderId }, { id: `refund-${index + 1}` })
+}
+
+async function holdLocks(store: Store, atStop: AtStop) {
+  const locks = createLocks(store, { owner: 'back-office' })
+  atStop(() => locks.close())
+  await locks.acquire('menu-import')
+  await locks.acquire('daily-settlement')
+  await locks.acquireShared('price-list')
+}
+
+/** The coordinator hangs after the bank has prepared, and no recovery runs. */
+async function leavePayoutInDoubt(shop: Store, bank: Store, atStop: AtStop) {
+  await bank.transaction((tx) => tx.execute('create table payout (courier text, cents integer)'))
+  const twoPhase = createTwoPhase(shop, { participants: { shop, bank }, owner: 'payouts' })
+  const hang = failpoints.arm('two-phase.decided', 'pause', { times: 1 })
+  const payout = twoPhase([shop, bank], async ([atShop, atBank]) => {
+    await atShop.execute(sql`update courier set earned_cents = 0 where id = 'kim'`)
+    await atBank.execute(sql`insert into payout values ('kim', 4250)`)
+  })
+  await Promise.race([hang.reached, payout])
+  atStop(() => {
+    hang.disarm()
+    return Promise.allSettled([payout])
+  })
+}
+
+/** Two sites change the same records before they are connected. */
+async function writeApart({ store: berlin, broker }: Shop, paris: Store, atStop: AtStop) {
+  const collections = {
+    cart: collection<string[]>({ merge: 'multi-value' }),
+    dish: collection<{ priceCents: number }>({ merge: 'last-writer-wins' }),
+  }
+  const write = async (store: Store, id: string, item: string, priceCents: number) => {
+    const replica = createReplica(store, { id, members: ['berlin', 'paris'], collections })
+    await store.transaction(async (tx) => {
+      await replica.put(tx, 'cart', 'ada', ['ramen', item])
+      await replica.put(tx, 'dish', 'gyoza', { priceCents })
+    })
+    return replica
+  }
+  for (const replica of [
+    await write(berlin, 'berlin', 'gyoza', 650),
+    await write(paris, 'paris', 'mochi', 700),
+  ]) {
+    const running = replica.start({ broker })
+    atStop(() => running.stop())
+  }
+  await untilRows(berlin, 2, 'holdfast_replica_conflict')
+}
+
+function untilRows(store: Store, count: number, from: string) {
+  return until(async () => (await store.query(`select 1 from ${from}`)).length >= count, {
+    what: `${count} rows in ${from}`,
+    everyMs: 100,
+  })
+}

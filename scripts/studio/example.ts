@@ -1,0 +1,27 @@
+import { studio } from 'holdfast/studio'
+import { listen } from '../../test/studio/http.ts'
+import { startPostgres } from '../../test/support/postgres-server.ts'
+import { openRunFolder } from '../../test/support/run-folder.ts'
+import { startBadNight } from './bad-night.ts'
+
+/** Serves the studio for a temporary database, which is deleted when the process exits. */
+export async function startExample(port = 0) {
+  const folder = openRunFolder()
+  process.once('exit', () => folder.remove())
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) process.once(signal, () => process.exit(0))
+  const postgres = await startPostgres()
+  process.prependOnceListener('exit', postgres.killSync)
+
+  // The failures are intended, and hundreds of log lines about them would hide the address.
+  const log = { warn: console.warn, error: console.error }
+  console.warn = console.error = () => {}
+  const { store, bank, orders } = await startBadNight(postgres.url)
+  // The data is invented and the port is on loopback, so the example has no login.
+  const handler = studio(store, {
+    authorize: () => 'demo',
+    participants: { shop: store, bank: bank.store },
+    log,
+  })
+  const { url } = await listen(handler, port)
+  return { url, orders, storeUrl: postgres.url }
+}

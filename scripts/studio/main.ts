@@ -1,0 +1,15 @@
+/** `npm run example:studio`. The environment variable PORT selects the port. */
+import { startExample } from './example.ts'
+
+console.log('Starting the food-delivery services and giving them a bad night…')
+const { url, orders, storeUrl } = await startExample(Number(process.env.PORT ?? 0))
+console.log(`
+The studio is at ${url}/
+
+Customers ask about these orders. Find out why each one waits, and bring it to an end:
+
+  ${orders.stuckAfterPivot[0]}
+  ${orders.withoutCourier[0]}
+  ${orders.retrying[0]}
+
+The store is ${storeUrl}. Ctrl-C deletes it.`)

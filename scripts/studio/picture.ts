@@ -1,0 +1,12 @@
+/** `npm run studio-picture` takes the picture of the README again. Install the font Inter first. */
+import { launchChromium } from '../../test/studio/chromium.ts'
+import { startExample } from './example.ts'
+
+const { url } = await startExample()
+const browser = await launchChromium()
+const page = await browser.newPage({ viewport: { width: 1360, height: 820 } })
+await page.goto(url)
+await page.getByText('a signal').waitFor()
+await page.screenshot({ path: 'docs/images/studio.png' })
+await browser.close()
+process.exit(0)

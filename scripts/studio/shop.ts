@@ -1,0 +1,84 @@
+/** The four services of the food-delivery demo in one process and one store, with a network that fails on request. */
+import { sql } from 'holdfast'
+import { allTables } from 'holdfast/tables'
+import { startRuntime } from '../../examples/food-delivery/holdfast/runtime.ts'
+import { delivery } from '../../examples/food-delivery/saga/delivery.ts'
+import { order } from '../../examples/food-delivery/saga/order.ts'
+import { payment } from '../../examples/food-delivery/saga/payment.ts'
+import { restaurant } from '../../examples/food-delivery/saga/restaurant.ts'
+import { SERVICES } from '../../examples/food-delivery/shared/domain.ts'
+import { serve } from '../../examples/food-delivery/shared/http.ts'
+import { openQueue } from '../../examples/food-delivery/shared/queue.ts'
+import { createTables } from '../../examples/food-delivery/shared/schema.ts'
+
+/** Receives the headers and the body of a request as text. Throws or returns a response to keep it from its service. */
+export type Fault = (service: string, request: string) => Response | undefined
+
+export type Shop = Awaited<ReturnType<typeof openShop>>
+
+const PRICE_CENTS = 1_250
+
+/** `url` names an empty PostgreSQL database. The shop opens without couriers. */
+export async function openShop(url: string) {
+  const database = { kind: 'postgres', url } as const
+  const queue = await openQueue(database)
+  const { broker } = queue
+  const runtime = await startRuntime({ database, broker, tables: allTables, losesCommit: undefined })
+  const { store } = runtime
+  await store.transaction(async (tx) => {
+    for (const statement of SERVICES.flatMap((name) => createTables(name, 'postgres')))
+      await tx.execute(statement)
+    await tx.execute("insert into account values ('ada', 900000, 900000), ('broke', 0, 0)")
+    await tx.execute("insert into dish values ('ramen', 1000, 1000)")
+    await tx.execute(sql`insert into menu values ('ramen', ${PRICE_CENTS}, null, 1)`)
+  })
+
+  const faults = new Map<string, Fault>()
+  const send: typeof fetch = async (input, init) => {
+    const { hostname, pathname } = new URL(String(input))
+    const request = `${pathname} ${[...new Headers(init?.headers)]} ${init?.body}`
+    const fault = faults.get(/order-\d+/.exec(request)?.[0] ?? '')
+    return fault?.(hostname, request) ?? fetch(`http://127.0.0.1:${port}${pathname}`, init)
+  }
+  const services = [order, payment, restaurant, delivery].map((start) =>
+    start({ ...runtime, fetch: send, without: undefined }),
+  )
+  const { port, server } = await serve(Object.assign({}, ...services.map(({ routes }) => routes)), {
+    handlers: Object.assign({}, ...services.map(({ handlers }) => handlers)),
+    losesAnswer: () => false,
+  })
+
+  let nextNumber = 1001
+  return {
+    store,
+    broker,
+    outbox: runtime.outbox,
+    /** Places orders as a customer does, and returns their ids. */
+    async place(count: number, { customer = 'ada', fault }: { customer?: string; fault?: Fault } = {}) {
+      const ids: string[] = []
+      while (ids.length < count) {
+        const key = `order-${nextNumber++}`
+        if (fault !== undefined) faults.set(key, fault)
+        const response = await send('http://order/orders', {
+          method: 'POST',
+          headers: { 'idempotency-key': key },
+          body: JSON.stringify({
+            customer,
+            dish: 'ramen',
+            quantity: 2,
+            priceCents: PRICE_CENTS,
+            menuVersion: 1,
+          }),
+        })
+        ids.push(((await response.json()) as { orderId: string }).orderId)
+      }
+      return ids
+    },
+    async close() {
+      await Promise.all(services.map((service) => service.stop?.()))
+      server.close().closeAllConnections()
+      await runtime.stop()
+      await queue.close()
+    },
+  }
+}
