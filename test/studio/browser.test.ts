@@ -1,0 +1,332 @@
+/** Drives the studio in Chromium while the demo's services run. The views come first, because the actions remove their rows. */
+import express from 'express'
+import { sql } from 'holdfast'
+import { saga } from 'holdfast/saga'
+import { type StudioOptions, studio } from 'holdfast/studio'
+import type { Browser, Page } from 'playwright-core'
+import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
+import { type BadNight, startBadNight } from '../../scripts/studio/bad-night.ts'
+import { deferred } from '../../src/core/deferred.ts'
+import { startPostgres } from '../support/postgres-server.ts'
+import { freshStore } from '../support/stores.ts'
+import { launchChromium } from './chromium.ts'
+import { startCommand } from './command.ts'
+import { listen, proxyTo } from './http.ts'
+
+let night: BadNight
+let browser: Browser
+let page: Page
+let url: string
+let storeUrl: string
+let problems: string[]
+
+const handlerWith = (options: Partial<StudioOptions> = {}, store = night.store) =>
+  studio(store, { authorize: () => 'ada', ...options })
+
+beforeAll(async () => {
+  const postgres = await startPostgres()
+  storeUrl = postgres.url
+  night = await startBadNight(storeUrl)
+  const participants = { shop: night.store, bank: night.bank.store }
+  const server = await listen(
+    express().use(express.json()).use('/ops/holdfast', handlerWith({ participants })),
+  )
+  url = `${server.url}/ops/holdfast`
+  browser = await launchChromium()
+  return async () => {
+    await browser.close()
+    server[Symbol.dispose]()
+    await night.stop()
+    await postgres.stop()
+  }
+})
+
+beforeEach(async () => {
+  problems = []
+  page = await browser.newPage({ viewport: { width: 1360, height: 820 } })
+  page.on('pageerror', (error) => problems.push(error.message))
+  page.on('console', (line) => /Content.Security.Policy/.test(line.text()) && problems.push(line.text()))
+})
+
+afterEach(async () => {
+  await page.close()
+  expect(problems).toEqual([])
+})
+
+const open = (route: string) => page.goto(`${url}#/${route}`)
+const see = (text: string | RegExp) => page.getByText(text).filter({ visible: true }).first().waitFor()
+const follow = (name: string) => page.getByRole('main').getByRole('link', { name }).first().click()
+const button = (name: string) => page.getByRole('button', { name, exact: true })
+const rowsIn = async (from: string) => (await night.store.query(`select 1 from ${from}`)).length
+const receipts = () => rowsIn("holdfast_dead_letter where topic = 'receipts'")
+
+async function confirm(label: string, done = 1): Promise<void> {
+  await button(label).click()
+  await see('Finished:')
+  expect(await page.locator('dialog .results .badge').allTextContents()).toEqual(Array(done).fill('done'))
+  await button('Close').click()
+}
+
+function expectOrder(id: string | undefined, status: string) {
+  return expect
+    .poll(() => night.store.query(sql`select status from orders where id = ${String(id)}`), { interval: 100 })
+    .toEqual([{ status }])
+}
+
+async function findOrder(id = ''): Promise<void> {
+  await open('now')
+  await page.getByLabel('Find an order id').fill(id)
+  await page.keyboard.press('Enter')
+  await follow(id)
+}
+
+describe('views', () => {
+  it.each([
+    ['Lag', 'analytics', 'order-10', '"orderId"'],
+    ['Dead letters', 'there are no couriers', 'order-9', 'Rejected by the schema'],
+    ['Stuck sagas', 'All 6 that match', 'order-1016', 'Timeline'],
+    ['Retrying sagas', 'All 2 that match', 'order-1022', '503'],
+    ['In doubt', 'Recover all', '', ''],
+    ['Conflicts', 'last-writer-wins', 'ada', 'mochi'],
+    ['menu-import', 'exclusive', '', ''],
+  ])('leads from "%s" to its list and details, within 360 pixels', async (link, inList, item, inDetails) => {
+    await page.setViewportSize({ width: 360, height: 740 })
+    await open('now')
+    for (const [name, text] of [
+      ['', 'Longest-held locks'],
+      [link, inList],
+      [item, inDetails],
+    ]) {
+      if (name) await follow(name)
+      if (text) await see(text)
+      expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(360)
+    }
+  })
+
+  it('keeps the filter and the page in the address', async () => {
+    const keys = () => page.locator('td.id').allTextContents()
+    await open('dead-letters')
+    await page.getByLabel('Topic', { exact: true }).selectOption('receipts')
+    await see('50 of 240')
+    const first = await keys()
+    await follow('Next page')
+    await page.reload()
+    await see('50 of 240')
+    expect(new Set([...first, ...(await keys())]).size).toBe(100)
+    await page.getByLabel('Filter by key').fill('order-777')
+    await page.keyboard.press('Enter')
+    await expect.poll(keys).toEqual(['order-777'])
+  })
+
+  it('works by keyboard, in both themes', async () => {
+    const background = () => page.evaluate('getComputedStyle(document.body).backgroundColor')
+    await open('now')
+    await see('Longest-held locks')
+    const light = await background()
+    await page.emulateMedia({ colorScheme: 'dark' })
+    expect(await background()).not.toBe(light)
+    await page.keyboard.type('t?')
+    expect(await background()).toBe(light)
+    await see('Next row')
+    await page.keyboard.press('Escape')
+    await page.keyboard.type('gs')
+    await see('refund-1')
+    await page.keyboard.type('jjkx')
+    await see('1 selected')
+    await page.keyboard.press('Enter')
+    await page.getByRole('region', { name: 'Timeline' }).waitFor()
+  })
+
+  it('keeps focus, draft and selection during an update, and shows stored HTML as text', async () => {
+    const html = '<img src=x onerror=alert(1)>'
+    await open('sagas')
+    await page.getByLabel('Select refund-1').check()
+    await page.getByLabel('Filter by id').fill('dra')
+    await saga('hostile', async (_, _input: string) => {}).start(night.store, html, { id: html })
+    await see(html)
+    await page.keyboard.type('ft')
+    expect(await page.getByLabel('Filter by id').inputValue()).toBe('draft')
+    expect(await page.getByLabel('Select refund-1').isChecked()).toBe(true)
+    await follow(html)
+    await see(`"${html}"`)
+    expect(await page.locator('img').count()).toBe(0)
+    await expect(page.evaluate('document.body.innerHTML = "<b>"')).rejects.toThrow(/TrustedHTML/)
+  })
+
+  it('does not poll in a hidden tab', async () => {
+    const setHidden = (value: boolean) =>
+      page.evaluate(
+        `Object.defineProperty(document, 'hidden', { value: ${value}, configurable: true }); document.dispatchEvent(new Event('visibilitychange'))`,
+      )
+    await page.clock.install()
+    await open('now')
+    await see('Longest-held locks')
+    await setHidden(true)
+    await page.evaluate('window.calls = 0; window.fetch = () => new Promise(() => calls++); 0')
+    await page.clock.runFor(120_000)
+    expect(await page.evaluate('calls')).toBe(0)
+    await setHidden(false)
+    expect(await page.evaluate('calls')).toBe(2)
+  })
+
+  it('shows loading, an error, and figures that are out of date', async () => {
+    const cut = deferred<void>()
+    const disconnect = () => page.route(/read=now/, (route) => cut.promise.then(() => route.abort()))
+    await disconnect()
+    await open('now')
+    await page.getByLabel('Loading').waitFor()
+    cut.resolve()
+    await see('Could not load this')
+    await page.unrouteAll()
+    await page.keyboard.press('r')
+    await see('menu-import')
+    await disconnect()
+    await page.keyboard.press('r')
+    await see('Not updated since')
+    await see('menu-import')
+  })
+
+  it.each([
+    ['no rows', {}],
+    ['no tables', { tables: [] }],
+  ])('explains a store with %s, behind a proxy that removes the path', async (_, options) => {
+    await using empty = await freshStore('sqlite', options)
+    using server = await listen(handlerWith({}, empty.store))
+    using proxy = await listen(proxyTo(server.url))
+    for (const view of [
+      'outbox',
+      'dead-letters',
+      'sagas',
+      'locks',
+      'two-phase',
+      'replicas',
+      'audit',
+      'search?text=x',
+    ]) {
+      await page.goto(`${proxy.url}/${encodeURIComponent(view)}#/${view}`)
+      await page.locator('.empty').first().waitFor()
+      expect(await page.getByRole('alert').count()).toBe(0)
+    }
+  })
+
+  it('disables actions if it is read-only, and removes the data when the permission ends', async () => {
+    let actor = 'ada'
+    using server = await listen(handlerWith({ readOnly: true, authorize: () => actor }))
+    await page.goto(`${server.url}#/sagas?state=stuck`)
+    await see('Read-only')
+    expect(await button('Retry').isDisabled()).toBe(true)
+    actor = ''
+    await see('You do not have permission')
+    expect(await page.getByText('order-').count()).toBe(0)
+  })
+})
+
+describe('actions', () => {
+  it('finds a stuck order, names the cause and retries it', async () => {
+    const [id] = night.orders.stuckAfterPivot
+    await findOrder(id)
+    await page.getByRole('heading', { name: /certificate .* has expired/ }).waitFor()
+    await button('Retry').click()
+    await confirm('Retry 1 saga')
+    await expectOrder(id, 'delivered')
+    await open('audit')
+    await page.getByRole('row', { name: new RegExp(`sagas.retry.*${id}.*1 done.*ada`) }).waitFor()
+  })
+
+  it('retries the dead letter for which an order waits', async () => {
+    const [id] = night.orders.withoutCourier
+    await findOrder(id)
+    await button('Retry the message').click()
+    await confirm('Retry 1 dead letter')
+    await expectOrder(id, 'delivered')
+  })
+
+  it('skips a step', async () => {
+    const id = night.orders.stuckAfterPivot[1]
+    await open(`sagas?id=${id}`)
+    await button('Skip step').click()
+    await button('Continue').click()
+    await confirm('Skip step in 1 saga')
+    await expectOrder(id, 'delivered')
+    expect(await rowsIn(`tracking where order_id = '${id}' and says = 'confirmed'`)).toBe(1)
+  })
+
+  it('compensates the selected saga', async () => {
+    const id = night.orders.stuckAfterPivot[2]
+    await open('sagas?state=stuck')
+    await page.getByLabel(`Select ${id}`).check()
+    await button('Compensate').click()
+    await confirm('Compensate 1 saga')
+    await expectOrder(id, 'cancelled')
+    expect(await rowsIn(`ledger where order_id = '${id}' and kind = 'refund'`)).toBe(1)
+  })
+
+  it.each([
+    ['sagas?state=stuck', 'Retry', 3, 'sagas', 'stuckCompensating', 'cancelled'],
+    ['sagas?waitsFor=retry', 'Cancel', 2, 'sagas', 'retrying', 'cancelled'],
+    ['dead-letters?topic=dispatch', 'Retry', 2, 'dead letters', 'withoutCourier', 'delivered'],
+  ] as const)('acts on all that match %s: %s', async (route, verb, count, noun, kind, status) => {
+    await open(route)
+    await button(verb).click()
+    await confirm(`${verb} ${count} ${noun}`, count)
+    for (const id of night.orders[kind]) await expectOrder(id, status)
+  })
+
+  it('signals a saga, and purges it after its end', async () => {
+    await open('sagas?id=refund-1')
+    await button('Signal').click()
+    await page.getByLabel('Payload').fill('yes')
+    await button('Continue').click()
+    await see('not valid JSON')
+    await page.getByLabel('Payload').fill('"yes"')
+    await button('Continue').click()
+    await confirm('Signal 1 saga')
+    await button('Purge').click()
+    expect(await rowsIn(`holdfast_saga where id = 'refund-1' and output = '"yes"'`)).toBe(1)
+    await confirm('Purge 1 saga')
+    expect(await rowsIn("holdfast_saga where id = 'refund-1'")).toBe(0)
+  })
+
+  it('purges only with a filter, counts first, stops between batches and continues', async () => {
+    await open('dead-letters')
+    await see('Select rows or set a filter')
+    expect(await button('Purge').count()).toBe(0)
+    await follow('totalCents')
+    await button('Purge').click()
+    await see('This applies to 240 dead letters')
+    expect(await receipts()).toBe(240)
+    const stopped = deferred<void>()
+    await page.route(/do=act/, (route) => stopped.promise.then(() => route.continue()))
+    await button('Purge 240 dead letters').click()
+    await button('Stop').click()
+    stopped.resolve()
+    await see('Stopped:')
+    await see(`Stopped: ${240 - (await receipts())} of 240`)
+    expect(await receipts()).toBeGreaterThan(0)
+    await confirm('Continue', 240)
+    expect(await receipts()).toBe(0)
+  })
+
+  it('releases a lock', async () => {
+    const held = () =>
+      night.store.query("select name from holdfast_lock where entries like '%back-office%' order by name")
+    await open('locks?search=menu-import')
+    await button('Release').click()
+    await confirm('Release 1 lock')
+    expect(await held()).toEqual([{ name: 'daily-settlement' }, { name: 'price-list' }])
+  })
+
+  it('signs in to "holdfast studio" and recovers a transaction', async () => {
+    using command = startCommand('--store', storeUrl, `bank=${night.bank.url}`)
+    await page.goto((await command.address(0)).href)
+    await follow('In doubt')
+    expect(page.url()).not.toContain('token')
+    await page.reload()
+    expect(await rowsIn('pg_prepared_xacts')).toBe(1)
+    await button('Recover').click()
+    await confirm('Recover 1 transaction')
+    expect(await rowsIn('pg_prepared_xacts')).toBe(0)
+    expect(await night.bank.store.query('select cents from payout')).toEqual([{ cents: 4250 }])
+    expect(await command.stop()).toBe(0)
+  })
+})
