@@ -100,6 +100,7 @@ it('README.md says how many tables there are', () => {
   const words = [
     'ten eleven twelve thirteen fourteen fifteen sixteen seventeen eighteen nineteen twenty'.split(' '),
     ones.map((one) => `twenty-${one}`),
+    'thirty',
   ].flat()
   const readme = readFileSync(join(root, 'README.md'), 'utf8')
   expect(readme.toLowerCase()).toContain(`${words[tables.length - 10]} tables`)
