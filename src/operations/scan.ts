@@ -101,7 +101,7 @@ export async function applySearch(
   })
   const isSkipped = sql`(octet_length(body) > ${CONTENT_BYTES_MAX} or bytes > ${SEARCH_BYTES_MAX})`
   const find = sql.raw(store.dialect.name === 'postgres' ? 'strpos' : 'instr')
-  const mayMatch = sql`case when n > ${countMax} or ${isSkipped} then true else ${find}(lower(words || coalesce(body, '')), lower(${text})) > 0 end`
+  const mayMatch = sql`case when n > ${countMax} or ${isSkipped} then true else ${find}(lower(words || ' ' || coalesce(body, '')), lower(${text})) > 0 end`
   const rows = await store.read<
     Placed & {
       n: unknown
@@ -110,7 +110,7 @@ export async function applySearch(
       body: string | null
     }
   >(
-    sql`select id, at_ms, n, words, origin, case when ${isSkipped} then ${TOO_LARGE} else body end as body
+    sql`select id, at_ms, n, words, origin, case when ${isSkipped} then ${TOO_LARGE} else ${sql.raw(redact ? 'body' : 'null')} end as body
       from (select *, row_number() over w as n, sum(case when octet_length(body) <= ${CONTENT_BYTES_MAX} then octet_length(body) end) over w as bytes
         from (${first}) as searched window w as (rows unbounded preceding)) as sized
       where ${allOf(redact === undefined && mayMatch)}`,
@@ -120,7 +120,9 @@ export async function applySearch(
   const searched = rows.filter(({ n }) => Number(n) <= countMax)
   const matches = searched.filter(
     ({ words, origin, body }) =>
-      has(words) || (body !== null && has(toContent(reader, body, { kind, name: origin }).text)),
+      (redact === undefined && body !== TOO_LARGE) || // the database has compared it
+      has(words) ||
+      (body !== null && has(toContent(reader, body, { kind, name: origin }).text)),
   )
   const ids = matches.map(({ id }) => id)
   const skipped = searched.filter(({ body }) => body === TOO_LARGE).length
