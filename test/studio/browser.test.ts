@@ -103,6 +103,12 @@ describe('views', () => {
     }
   })
 
+  it('lists the leases of a scope', async () => {
+    await open('locks')
+    await page.getByText('inbox/mailer/receipts', { exact: true }).click()
+    await see('Epoch')
+  })
+
   it('keeps the filter and the page in the address', async () => {
     const keys = () => page.locator('td.id').allTextContents()
     await open('dead-letters')
@@ -225,17 +231,21 @@ describe('actions', () => {
   it('finds a stuck order, names the cause and retries it', async () => {
     const [id] = night.orders.stuckAfterPivot
     await findOrder(id)
-    await page.getByRole('heading', { name: /certificate .* has expired/ }).waitFor()
+    await page.getByRole('heading', { name: /^Step .* failed: the certificate .* has expired$/ }).waitFor()
     await button('Retry').click()
     await confirm('Retry 1 saga')
     await expectOrder(id, 'delivered')
     await open('audit')
-    await page.getByRole('row', { name: new RegExp(`sagas.retry.*${id}.*1 done.*ada`) }).waitFor()
+    await page
+      .getByRole('row')
+      .filter({ hasText: new RegExp(`sagas.retry.*${id}.*1 done.*ada`) })
+      .waitFor()
   })
 
   it('retries the dead letter for which an order waits', async () => {
     const [id] = night.orders.withoutCourier
     await findOrder(id)
+    await see('Waits for the reply to "courier"')
     await button('Retry the message').click()
     await confirm('Retry 1 dead letter')
     await expectOrder(id, 'delivered')
@@ -257,6 +267,7 @@ describe('actions', () => {
     await page.getByLabel(`Select ${id}`).check()
     await button('Compensate').click()
     await confirm('Compensate 1 saga')
+    await see('All 3 that match')
     await expectOrder(id, 'cancelled')
     expect(await rowsIn(`ledger where order_id = '${id}' and kind = 'refund'`)).toBe(1)
   })

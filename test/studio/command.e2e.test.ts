@@ -45,7 +45,7 @@ it('exchanges each token once for a session that is not a cookie, and stops on a
   })
 })
 
-describeWith('locks in Redis', await redisServer(), (url) => {
+describeWith(await redisServer(), 'locks in Redis', (url) => {
   it('lists them, also after a lost connection', async ({ onTestFinished }) => {
     const folder = tempFolder('studio')
     const client = new Redis(url)

@@ -1,4 +1,4 @@
-import { useEffect } from 'preact/hooks'
+import { useLayoutEffect } from 'preact/hooks'
 import type { Count, Now } from '../../operations/model.ts'
 import { Actions } from './actions/actions.tsx'
 import { isDenied } from './api.ts'
@@ -30,9 +30,9 @@ export function App() {
   const now = useRead('now')
   const history = useHistory(now.value)
   const { view, params } = route
-  useEffect(() => {
+  useLayoutEffect(() => {
     document.title = `${SECTIONS.find((section) => section.view === view)?.title ?? 'Search'} · Holdfast`
-    document.querySelector('nav [aria-current=page]')?.scrollIntoView({ block: 'nearest', inline: 'center' })
+
     document.querySelector('main')?.focus({ preventScroll: true })
     scrollTo(0, 0)
   }, [view, params.id])

@@ -1,4 +1,4 @@
-import { useEffect, useState } from 'preact/hooks'
+import { useLayoutEffect, useState } from 'preact/hooks'
 import { Dialog } from './parts/dialog.tsx'
 import { switchTheme } from './preferences.ts'
 import { href } from './route.ts'
@@ -20,7 +20,7 @@ const HELP = [
 /** Handles the shortcuts, and shows the button that lists them. */
 export function Keyboard() {
   const [isOpen, setOpen] = useState(false)
-  useEffect(() => listen(() => setOpen(true)), [])
+  useLayoutEffect(() => listen(() => setOpen(true)), [])
   return (
     <>
       <button

@@ -1,4 +1,4 @@
-import { useEffect, useState } from 'preact/hooks'
+import { useLayoutEffect, useState } from 'preact/hooks'
 
 export type Params = Readonly<Record<string, string | undefined>>
 
@@ -33,9 +33,8 @@ export function queryOf<Filter>(params: Params, names: readonly (keyof Filter & 
 
 export function useRoute(): Route {
   const [route, setRoute] = useState(currentRoute)
-  useEffect(() => {
+  useLayoutEffect(() => {
     const update = () => setRoute(currentRoute())
-    update()
     addEventListener('hashchange', update)
     return () => removeEventListener('hashchange', update)
   }, [])

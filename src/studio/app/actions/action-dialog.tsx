@@ -19,11 +19,15 @@ export function ActionDialog(props: Props) {
   const needsValues = action === 'sagas.signal' || action === 'sagas.skip'
   const [values, setValues] = useState<object | undefined>(needsValues ? undefined : {})
   const [plan, setPlan] = useState<Plan | undefined>(undefined)
+  function start(confirmed: Plan): void {
+    setPlan(confirmed)
+    props.intent.onStart?.()
+  }
   return (
     <Dialog title={ACTION_WORDS[action].verb} onClose={props.onClose}>
       <p class="muted">{ACTION_WORDS[action].effect}</p>
       {!values && <ValuesForm {...props} onValues={setValues} />}
-      {values && !plan && <Confirmation {...props} values={values} onConfirm={setPlan} />}
+      {values && !plan && <Confirmation {...props} values={values} onConfirm={start} />}
       {plan && <Progress plan={plan} onClose={props.onClose} />}
     </Dialog>
   )

@@ -10,6 +10,7 @@ export interface Intent {
   readonly action: ActionName
   readonly filter: ActionRequest['filter']
   readonly signalName?: string | undefined
+  readonly onStart?: () => void
 }
 
 const Context = createContext({ allowed: [] as readonly ActionName[], begin: (_: Intent): void => {} })
@@ -54,13 +55,13 @@ export function Remedies({
 }) {
   return (
     <ul class="remedies">
-      {actions.map((action, index) => (
+      {actions.map((action) => (
         <li key={action}>
           <ActionButton
             action={action}
             filter={{ ids: [id] }}
             signalName={signalName}
-            isPrimary={index === 0 && !ACTION_WORDS[action].isRisky}
+            isPrimary={action === 'sagas.signal' ? signalName !== undefined : !ACTION_WORDS[action].isRisky}
           />
           {ACTION_WORDS[action].effect}
         </li>

@@ -31,7 +31,9 @@ export function Bulk({ page, filter, actions, children }: BulkProps) {
             'Select rows or set a filter to act on many.'
           )}
           {hasTarget &&
-            actions.map((action) => <ActionButton key={action} action={action} filter={target} />)}
+            actions.map((action) => (
+              <ActionButton key={action} action={action} filter={target} onStart={() => setIds([])} />
+            ))}
           {ids.length > 0 && (
             <button type="button" class="quiet" onClick={() => setIds([])}>
               Clear selection

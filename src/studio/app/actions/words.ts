@@ -46,7 +46,7 @@ export const ACTION_WORDS: Record<ActionName, Words> = {
   'sagas.signal': {
     verb: 'Signal',
     noun: 'saga',
-    effect: 'Sends a signal to the saga, as your application would.',
+    effect: 'Sends a signal, as your application would. It helps only if the saga waits for that signal.',
   },
   'sagas.purge': {
     verb: 'Purge',

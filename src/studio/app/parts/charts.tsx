@@ -1,11 +1,12 @@
 import type { Count } from '../../../operations/model.ts'
 import { amount } from '../format.ts'
 
+/** Appears when the figure has changed. */
 export function Sparkline({ values }: { values: readonly number[] }) {
-  const max = Math.max(1, ...values)
-  const drawn = values.length === 1 ? [...values, ...values] : values
-  const points = drawn
-    .map((value, index) => `${(index / (drawn.length - 1)) * 100},${19 - (value / max) * 16}`)
+  if (new Set(values).size < 2) return null
+  const max = Math.max(...values)
+  const points = values
+    .map((value, index) => `${(index / (values.length - 1)) * 100},${19 - (value / max) * 16}`)
     .join(' ')
   return (
     <svg class="sparkline" viewBox="0 0 100 20" preserveAspectRatio="none">

@@ -6,6 +6,7 @@ import { Share } from '../parts/charts.tsx'
 import { AGES, Chips, Choice, SearchBox } from '../parts/filters.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { Pager, type Selection, Table } from '../parts/table.tsx'
+import { headlineOf } from '../reasons.ts'
 import { href, type Params, queryOf } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 
@@ -56,7 +57,12 @@ export function LetterGroups({ groups, hasMore }: Groups<LetterGroup>) {
         hrefOf={({ cause, topic }) => href('dead-letters', { cause, topic })}
         empty="No dead letters"
         columns={[
-          { title: 'Reason', kind: 'text', hint: '# replaces numbers and ids', cell: ({ cause }) => cause },
+          {
+            title: 'Reason',
+            kind: 'text',
+            hint: '# replaces numbers and ids',
+            cell: ({ cause }) => headlineOf(cause),
+          },
           { title: 'Topic', cell: ({ topic }) => topic },
           { title: 'Messages', kind: 'number', cell: ({ count }) => <Share count={count} among={groups} /> },
           { title: 'Oldest', kind: 'number', cell: ({ oldestAgeMs }) => duration(oldestAgeMs) },
@@ -82,7 +88,7 @@ export function LetterTable({ letters, selection }: { letters: readonly Letter[]
           kind: 'text',
           cell: ({ reason, retryRequested }) => (
             <>
-              {retryRequested && <Badge tone="busy">Retry requested</Badge>} {reason}
+              {retryRequested && <Badge tone="busy">Retry requested</Badge>} {headlineOf(reason)}
             </>
           ),
         },

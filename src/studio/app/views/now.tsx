@@ -119,12 +119,11 @@ function Tiles({ figures, history }: { figures: Figures; history: readonly Figur
   )
 }
 
-function Notice({ warning: { level, subject, found, advice } }: { warning: Warning }) {
+function Notice({ warning: { level, found, advice } }: { warning: Warning }) {
   return (
     <div class={`notice ${level === 'warning' ? 'warn' : 'plain'}`}>
       <p>
-        <b>{capitalized(subject)}:</b> {found}
-        <small>{capitalized(advice)}</small>
+        {capitalized(found)}.<small>{capitalized(advice)}.</small>
       </p>
     </div>
   )

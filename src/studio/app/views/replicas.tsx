@@ -118,7 +118,7 @@ export function Conflict({ id }: { id: string }) {
             </Headline>
             <div class="pair">
               {sides.map(({ replica, at, value }) => (
-                <Panel key={replica + at} title={`Written in ${replica}`} hint={at}>
+                <Panel key={replica + at} title={`Written in ${replica}`}>
                   {value ? <Payload content={value} /> : <p class="note">Deleted the record.</p>}
                 </Panel>
               ))}

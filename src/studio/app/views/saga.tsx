@@ -1,8 +1,8 @@
 import type { SagaStory } from '../../../operations/model.ts'
 import { ActionButton, Remedies } from '../actions/actions.tsx'
-import { capitalized } from '../format.ts'
 import { Breadcrumb, Facts, Headline, Panel, Payload, Time } from '../parts/basics.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
+import { headlineOf } from '../reasons.ts'
 import { href } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 import { MessageTable } from './outbox.tsx'
@@ -31,9 +31,11 @@ export function Saga({ id }: { id: string }) {
 function Story({ saga }: { saga: SagaStory }) {
   const { id, waitsFor, parentId, actions } = saga
   const { title, tone } = statusOf(saga)
+  // The timeline shows replies as the results of their calls.
+  const signals = saga.signals.filter(({ name }) => !name.startsWith('reply:'))
   return (
     <>
-      <Headline tone={tone} state={title} reason={capitalized(saga.why)}>
+      <Headline tone={tone} state={title} reason={headlineOf(saga.why)}>
         <Facts
           facts={{
             Saga: saga.name,
@@ -46,6 +48,11 @@ function Story({ saga }: { saga: SagaStory }) {
           }}
         />
       </Headline>
+      {waitsFor === 'retry' && (
+        <p class="notice warn">
+          The saga retries by itself, and continues when the call succeeds. Check the service that it calls.
+        </p>
+      )}
       {waitsFor === 'reply' && <MissingReply id={id} />}
       {actions.length > 0 && (
         <Panel title="Actions">
@@ -67,7 +74,7 @@ function Story({ saga }: { saga: SagaStory }) {
               <Payload content={saga.output} />
             </Panel>
           )}
-          {saga.signals.map(({ name, sentAtMs, received, payload }) => (
+          {signals.map(({ name, sentAtMs, received, payload }) => (
             <Panel
               key={name + sentAtMs}
               title={`Signal ${name}`}
@@ -94,7 +101,7 @@ function MissingReply({ id }: { id: string }) {
             .map((letter) => (
               <div key={letter.id} class={`notice ${letter.retryRequested ? 'busy' : 'bad'}`}>
                 <p>
-                  <b>A message of this saga on “{letter.topic}” has failed:</b> {letter.reason}
+                  <b>A message of this saga on “{letter.topic}” has failed:</b> {headlineOf(letter.reason)}
                   <small>
                     {letter.retryRequested
                       ? 'Its consumer retries it at the next poll.'

@@ -3,6 +3,7 @@ import { capitalized, counted, duration } from '../format.ts'
 import { Payload, Time, type Tone } from '../parts/basics.tsx'
 import { Bar } from '../parts/charts.tsx'
 import { Empty } from '../parts/states.tsx'
+import { headlineOf } from '../reasons.ts'
 import { href } from '../route.ts'
 
 const STATUS: Record<TimelineEntry['status'], [string, Tone]> = {
@@ -54,7 +55,7 @@ function Call({ entry, saga }: { entry: TimelineEntry; saga: SagaStory }) {
             <Payload content={result} />
           </details>
         )}
-        {error && <p class="notice">{error}</p>}
+        {error && <p class="notice">{headlineOf(error)}</p>}
       </div>
       <Bar
         from={fraction(beganAtMs)}
