@@ -45,7 +45,7 @@ export async function showLetter(reader: Reader, id: string): Promise<LetterDeta
     ...toLetter(row),
     publishedAtMs: numberOrNull(row.published_at_ms),
     stack: row.stack,
-    issues: row.error_code === 'PAYLOAD_INVALID' ? issuesOf(row.reason) : [],
+    issues: /^(MESSAGE|PAYLOAD)_INVALID$/.test(row.error_code ?? '') ? issuesOf(row.reason) : [],
     ...messageContent(reader, row),
   }
 }
