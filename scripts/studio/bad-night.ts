@@ -89,7 +89,7 @@ async function sendReceipts({ store, outbox, broker }: Shop, orderIds: string[],
   atStop(() => mailer.stop())
   const analytics = createOutbox(store, { name: 'analytics' })
   await store.transaction(async (tx) => {
-    for (let number = 760; number < 1000; number++) {
+    for (let number = 460; number < 1000; number++) {
       const orderId = `order-${number}`
       await outbox.publish(tx, {
         topic: 'receipts',
@@ -100,7 +100,7 @@ async function sendReceipts({ store, outbox, broker }: Shop, orderIds: string[],
     for (const orderId of orderIds)
       await analytics.publish(tx, { topic: 'sales', key: orderId, payload: { orderId } })
   })
-  await untilRows(store, 240, "holdfast_dead_letter where topic = 'receipts'")
+  await untilRows(store, 540, "holdfast_dead_letter where topic = 'receipts'")
 }
 
 async function requestRefunds(store: Store, orderIds: string[], atStop: AtStop) {

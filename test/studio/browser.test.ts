@@ -83,7 +83,7 @@ async function findOrder(id = ''): Promise<void> {
 describe('views', () => {
   it.each([
     ['Lag', 'analytics', 'order-10', '"orderId"'],
-    ['Dead letters', 'there are no couriers', 'order-9', 'Rejected by the schema'],
+    ['Dead letters', 'there are no couriers', 'order-', 'Why the message is invalid'],
     ['Stuck sagas', 'All 6 that match', 'order-1016', 'Timeline'],
     ['Retrying sagas', 'All 2 that match', 'order-1022', '503'],
     ['In doubt', 'Recover all', '', ''],
@@ -113,11 +113,11 @@ describe('views', () => {
     const keys = () => page.locator('td.id').allTextContents()
     await open('dead-letters')
     await page.getByLabel('Topic', { exact: true }).selectOption('receipts')
-    await see('50 of 240')
+    await see('50 of 540')
     const first = await keys()
     await follow('Next page')
     await page.reload()
-    await see('50 of 240')
+    await see('50 of 540')
     expect(new Set([...first, ...(await keys())]).size).toBe(100)
     await page.getByLabel('Filter by key').fill('order-777')
     await page.keyboard.press('Enter')
@@ -304,23 +304,23 @@ describe('actions', () => {
     expect(await button('Purge').count()).toBe(0)
     await follow('totalCents')
     await button('Purge').click()
-    await see('This applies to 240 dead letters')
-    expect(await receipts()).toBe(240)
+    await see('This applies to 540 dead letters')
+    expect(await receipts()).toBe(540)
     const stopped = deferred<void>()
     await page.route(/do=act/, (route) => stopped.promise.then(() => route.continue()))
-    await button('Purge 240 dead letters').click()
+    await button('Purge 540 dead letters').click()
     await button('Stop').click()
     stopped.resolve()
     await see('Stopped:')
-    await see(`Stopped: ${240 - (await receipts())} of 240`)
+    await see(`Stopped: ${540 - (await receipts())} of 540`)
     expect(await receipts()).toBeGreaterThan(0)
-    await confirm('Continue', 240)
+    await confirm('Continue', 540)
     expect(await receipts()).toBe(0)
   })
 
   it('releases a lock', async () => {
     const held = () =>
-      night.store.query("select name from holdfast_lock where entries like '%back-office%' order by name")
+      night.store.query("select name from holdfast_lock where entries::text like '%back-office%' order by name")
     await open('locks?search=menu-import')
     await button('Release').click()
     await confirm('Release 1 lock')

@@ -57,7 +57,7 @@ function Details({ letter }: { letter: LetterDetails }) {
           <Payload content={letter.payload} />
         </Panel>
         {issues.length > 0 ? (
-          <Panel title="Rejected by the schema">
+          <Panel title="Why the message is invalid">
             <ul class="issues">
               {issues.map(({ path, message }) => (
                 <li key={path + message}>
