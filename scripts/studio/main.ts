@@ -12,4 +12,5 @@ Customers ask about these orders. Find out why each one waits, and bring it to a
   ${orders.withoutCourier[0]}
   ${orders.retrying[0]}
 
+The outages behind the first two orders have ended. The third one continues.
 The store is ${storeUrl}. Ctrl-C deletes it.`)

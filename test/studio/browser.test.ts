@@ -3,6 +3,8 @@ import express from 'express'
 import { sql } from 'holdfast'
 import { saga } from 'holdfast/saga'
 import { type StudioOptions, studio } from 'holdfast/studio'
+import { failpoints } from 'holdfast/testing'
+import { createTwoPhase } from 'holdfast/two-phase'
 import type { Browser, Page } from 'playwright-core'
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type BadNight, startBadNight } from '../../scripts/studio/bad-night.ts'
@@ -103,6 +105,23 @@ describe('views', () => {
     }
   })
 
+  it('counts a transaction that is undecided and prepared only in another database', async () => {
+    const { store, bank } = night
+    const hang = failpoints.arm('two-phase.prepared', 'pause')
+    await using twoPhase = createTwoPhase(store, { participants: { shop: store, bank: bank.store } })
+    const ended = twoPhase([store, bank.store], ([_, tx]) => tx.execute('delete from payout where cents = 0'))
+    try {
+      await hang.reached
+      using server = await listen(handlerWith({ participants: { bank: bank.store } }))
+      await page.goto(server.url)
+      await follow('In doubt 2')
+      await see('The coordinator has not decided')
+    } finally {
+      hang.disarm()
+      await ended
+    }
+  })
+
   it('lists the leases of a scope', async () => {
     await open('locks')
     await page.getByText('inbox/mailer/receipts', { exact: true }).click()
@@ -166,13 +185,14 @@ describe('views', () => {
       )
     await page.clock.install()
     await open('now')
+    await page.waitForLoadState('networkidle')
     await see('Longest-held locks')
     await setHidden(true)
     await page.evaluate('window.calls = 0; window.fetch = () => new Promise(() => calls++); 0')
     await page.clock.runFor(120_000)
     expect(await page.evaluate('calls')).toBe(0)
     await setHidden(false)
-    expect(await page.evaluate('calls')).toBe(2)
+    expect(await page.evaluate('calls')).toBe(3)
   })
 
   it('shows loading, an error, and figures that are out of date', async () => {
@@ -320,7 +340,9 @@ describe('actions', () => {
 
   it('releases a lock', async () => {
     const held = () =>
-      night.store.query("select name from holdfast_lock where entries::text like '%back-office%' order by name")
+      night.store.query(
+        "select name from holdfast_lock where entries::text like '%back-office%' order by name",
+      )
     await open('locks?search=menu-import')
     await button('Release').click()
     await confirm('Release 1 lock')

@@ -11,7 +11,7 @@ const PHRASES: readonly [RegExp, string][] = [
   [/^it waits for an event: /i, 'waits for '],
 ]
 
-/** Removes from a stored reason the parts that the page shows beside it, such as the state and the id. */
+/** Removes from a stored reason the parts that the page shows elsewhere, such as the state and the id. */
 export function headlineOf(reason: string): string {
   return capitalized(PHRASES.reduce((text, [phrase, shorter]) => text.replace(phrase, shorter), reason))
 }

@@ -5,7 +5,7 @@ import { Heading, Panel, type Tone } from '../parts/basics.tsx'
 import { Sparkline } from '../parts/charts.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { href } from '../route.ts'
-import type { Read } from '../use-read.ts'
+import { type Read, useRead } from '../use-read.ts'
 import { LetterGroups } from './dead-letters.tsx'
 import { LockSummary } from './locks.tsx'
 import { SagaGroups } from './sagas.tsx'
@@ -101,10 +101,18 @@ export function Overview({ read, history }: { read: Read<Now>; history: readonly
 }
 
 function Tiles({ figures, history }: { figures: Figures; history: readonly Figures[] }) {
+  // Only this read asks the other participants, at which a transaction may be prepared without a decision.
+  const twoPhase = useRead('twoPhase').value
+  const inDoubt = twoPhase
+    ? {
+        value: Math.max(twoPhase.transactions.length, figures.inDoubt?.value ?? 0),
+        isCapped: twoPhase.unreachable.length > 0,
+      }
+    : figures.inDoubt
   return (
     <div class="tiles">
       {TILES.map(({ figure, title, meaning, link, tone, usualMax = 0 }) => {
-        const count = figures[figure]
+        const count = { ...figures, inDoubt }[figure]
         const text = count && (figure === 'lagMs' ? duration(count.value) : amount(count))
         return (
           <a key={figure} href={link} class={`tile ${count && count.value > usualMax ? tone : 'plain'}`}>
