@@ -3,6 +3,8 @@ import express from 'express'
 import { sql } from 'holdfast'
 import { saga } from 'holdfast/saga'
 import { type StudioOptions, studio } from 'holdfast/studio'
+import { failpoints } from 'holdfast/testing'
+import { createTwoPhase } from 'holdfast/two-phase'
 import type { Browser, Page } from 'playwright-core'
 import { afterEach, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { type BadNight, startBadNight } from '../../scripts/studio/bad-night.ts'
@@ -83,7 +85,7 @@ async function findOrder(id = ''): Promise<void> {
 describe('views', () => {
   it.each([
     ['Lag', 'analytics', 'order-10', '"orderId"'],
-    ['Dead letters', 'there are no couriers', 'order-9', 'Rejected by the schema'],
+    ['Dead letters', 'there are no couriers', 'order-', 'Why the message is invalid'],
     ['Stuck sagas', 'All 6 that match', 'order-1016', 'Timeline'],
     ['Retrying sagas', 'All 2 that match', 'order-1022', '503'],
     ['In doubt', 'Recover all', '', ''],
@@ -103,15 +105,38 @@ describe('views', () => {
     }
   })
 
+  it('counts a transaction that is undecided and prepared only in another database', async () => {
+    const { store, bank } = night
+    const hang = failpoints.arm('two-phase.prepared', 'pause')
+    await using twoPhase = createTwoPhase(store, { participants: { shop: store, bank: bank.store } })
+    const ended = twoPhase([store, bank.store], ([_, tx]) => tx.execute('delete from payout where cents = 0'))
+    try {
+      await hang.reached
+      using server = await listen(handlerWith({ participants: { bank: bank.store } }))
+      await page.goto(server.url)
+      await follow('In doubt 2')
+      await see('The coordinator has not decided')
+    } finally {
+      hang.disarm()
+      await ended
+    }
+  })
+
+  it('lists the leases of a scope', async () => {
+    await open('locks')
+    await page.getByText('inbox/mailer/receipts', { exact: true }).click()
+    await see('Epoch')
+  })
+
   it('keeps the filter and the page in the address', async () => {
     const keys = () => page.locator('td.id').allTextContents()
     await open('dead-letters')
     await page.getByLabel('Topic', { exact: true }).selectOption('receipts')
-    await see('50 of 240')
+    await see('50 of 540')
     const first = await keys()
     await follow('Next page')
     await page.reload()
-    await see('50 of 240')
+    await see('50 of 540')
     expect(new Set([...first, ...(await keys())]).size).toBe(100)
     await page.getByLabel('Filter by key').fill('order-777')
     await page.keyboard.press('Enter')
@@ -160,13 +185,14 @@ describe('views', () => {
       )
     await page.clock.install()
     await open('now')
+    await page.waitForLoadState('networkidle')
     await see('Longest-held locks')
     await setHidden(true)
     await page.evaluate('window.calls = 0; window.fetch = () => new Promise(() => calls++); 0')
     await page.clock.runFor(120_000)
     expect(await page.evaluate('calls')).toBe(0)
     await setHidden(false)
-    expect(await page.evaluate('calls')).toBe(2)
+    expect(await page.evaluate('calls')).toBe(3)
   })
 
   it('shows loading, an error, and figures that are out of date', async () => {
@@ -225,17 +251,21 @@ describe('actions', () => {
   it('finds a stuck order, names the cause and retries it', async () => {
     const [id] = night.orders.stuckAfterPivot
     await findOrder(id)
-    await page.getByRole('heading', { name: /certificate .* has expired/ }).waitFor()
+    await page.getByRole('heading', { name: /^Step .* failed: the certificate .* has expired$/ }).waitFor()
     await button('Retry').click()
     await confirm('Retry 1 saga')
     await expectOrder(id, 'delivered')
     await open('audit')
-    await page.getByRole('row', { name: new RegExp(`sagas.retry.*${id}.*1 done.*ada`) }).waitFor()
+    await page
+      .getByRole('row')
+      .filter({ hasText: new RegExp(`sagas.retry.*${id}.*1 done.*ada`) })
+      .waitFor()
   })
 
   it('retries the dead letter for which an order waits', async () => {
     const [id] = night.orders.withoutCourier
     await findOrder(id)
+    await see('Waits for the reply to "courier"')
     await button('Retry the message').click()
     await confirm('Retry 1 dead letter')
     await expectOrder(id, 'delivered')
@@ -257,6 +287,7 @@ describe('actions', () => {
     await page.getByLabel(`Select ${id}`).check()
     await button('Compensate').click()
     await confirm('Compensate 1 saga')
+    await see('All 3 that match')
     await expectOrder(id, 'cancelled')
     expect(await rowsIn(`ledger where order_id = '${id}' and kind = 'refund'`)).toBe(1)
   })
@@ -293,23 +324,25 @@ describe('actions', () => {
     expect(await button('Purge').count()).toBe(0)
     await follow('totalCents')
     await button('Purge').click()
-    await see('This applies to 240 dead letters')
-    expect(await receipts()).toBe(240)
+    await see('This applies to 540 dead letters')
+    expect(await receipts()).toBe(540)
     const stopped = deferred<void>()
     await page.route(/do=act/, (route) => stopped.promise.then(() => route.continue()))
-    await button('Purge 240 dead letters').click()
+    await button('Purge 540 dead letters').click()
     await button('Stop').click()
     stopped.resolve()
     await see('Stopped:')
-    await see(`Stopped: ${240 - (await receipts())} of 240`)
+    await see(`Stopped: ${540 - (await receipts())} of 540`)
     expect(await receipts()).toBeGreaterThan(0)
-    await confirm('Continue', 240)
+    await confirm('Continue', 540)
     expect(await receipts()).toBe(0)
   })
 
   it('releases a lock', async () => {
     const held = () =>
-      night.store.query("select name from holdfast_lock where entries like '%back-office%' order by name")
+      night.store.query(
+        "select name from holdfast_lock where entries::text like '%back-office%' order by name",
+      )
     await open('locks?search=menu-import')
     await button('Release').click()
     await confirm('Release 1 lock')
