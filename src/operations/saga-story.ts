@@ -35,7 +35,7 @@ export async function showSaga(reader: Reader, id: string): Promise<SagaStory | 
   const calls = await readLastCalls(reader, row)
   const received = new Set(calls.map((call) => call.input_hash))
   const waits = summary.state === 'running' ? (row.reason ?? '') : ''
-  const awaitedSignals = [...waits.matchAll(/signal "(?!reply:)(.*?)"(?:, |$)/g)].map(([, name = '']) => name)
+  const awaitedSignals = [...waits.matchAll(/signal "(.*?)"(?:, |$)/g)].map(([, name = '']) => name)
   return {
     ...summary,
     actions: actionsOf(summary, row, stuck),

@@ -254,7 +254,7 @@ export function whyOf(saga: SagaInfo, { runner, compensated, failure }: WhyRow, 
       return `it ended as ${saga.state}, with ${length} compensated ${length === 1 ? 'call' : 'calls'}: ${reason}`
     }
     case 'stuck':
-      return `it is stuck: ${reason}`
+      return reason
   }
   if (runner === null)
     return `no runner holds its partition ${saga.partition}; start a runner that knows the saga "${saga.name}"`
@@ -262,7 +262,8 @@ export function whyOf(saga: SagaInfo, { runner, compensated, failure }: WhyRow, 
   if (saga.inMemory) return `the runner ${runner} has it in memory`
   if (saga.isQueued) return 'it waits for a place under the concurrency limit of its name'
   const what = saga.reason === null ? '' : `: ${saga.reason}`
-  if (saga.dueAtMs === null) return `it waits for an event${what}`
-  if (saga.dueAtMs > nowMs) return `it waits until ${new Date(saga.dueAtMs).toISOString()}${what}`
+  if (saga.dueAtMs === null && saga.reason !== null) return `it waits for ${saga.reason}`
+  if (saga.dueAtMs !== null && saga.dueAtMs > nowMs)
+    return `it waits until ${new Date(saga.dueAtMs).toISOString()}${what}`
   return `it is due, and the runner ${runner} has not loaded it yet`
 }

@@ -394,7 +394,8 @@ export class SagaRun {
     if (this.#over) return
     const record = describeThrown(error)
     const step = at && this.#calls.get(at.position)?.step
-    const message = at === undefined ? record.message : `${at.phase} of step "${step}": ${record.message}`
+    const call = at?.phase === 'do' ? `step "${step}"` : `${at?.phase} of step "${step}"`
+    const message = at === undefined ? record.message : `${call} failed: ${record.message}`
     const reason: StuckReason = { ...record, message, ...at }
     // Other calls may be in flight. They may have their effect, although their results are not recorded any more.
     for (const call of this.#inFlight())

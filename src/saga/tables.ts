@@ -69,7 +69,7 @@ export const sagaTables: TableSet = {
     when held_epoch is not null then '/step'
     when queued = 1 then '/queue'
     when reason like '%retry of %' then '/retry'
-    when reason like '%signal "reply:%' then '/reply'
+    when reason like '%the reply to "%' then '/reply'
     when reason like '%signal "%' then '/signal'
     when reason like '%saga "%' then '/child'
     when reason like 'sleep "%' or (begun = 0 and due_at_ms > started_at_ms) then '/timer'

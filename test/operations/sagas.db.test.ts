@@ -81,7 +81,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     })
     await using _runner = await startRunner(store, [order])
     const stuck = (id: string, step: string) =>
-      until(async () => (await operations.saga(id))?.why.startsWith(`It is stuck: do of step "${step}"`))
+      until(async () => (await operations.saga(id))?.why.startsWith(`Step "${step}" failed`))
     const old = await order.start(store, undefined, { id: 'old' })
     await (await order.start(store, undefined, { id: 'new' })).signal('go')
     await stuck('new', 'pack')

@@ -394,7 +394,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     const handle = await bad.start(store, undefined, { id: 's' })
     await expect(handle.result()).rejects.toMatchObject({
       code: 'SAGA_STUCK',
-      message: expect.stringContaining('undo of step "a": the bank is closed'),
+      message: expect.stringContaining('undo of step "a" failed: the bank is closed'),
     })
     expect(await handle.state()).toBe('stuck')
   })

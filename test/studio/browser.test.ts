@@ -265,7 +265,7 @@ describe('actions', () => {
   it('retries the dead letter for which an order waits', async () => {
     const [id] = night.orders.withoutCourier
     await findOrder(id)
-    await see('Waits for the reply to "courier"')
+    await see('It waits for the reply to "courier"')
     await button('Retry the message').click()
     await confirm('Retry 1 dead letter')
     await expectOrder(id, 'delivered')

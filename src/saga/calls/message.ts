@@ -53,7 +53,13 @@ export function callMessage(place: Place, name: string, message: MessageCall<unk
       const signalName = `reply:${call.step}`
       const untilMs = timeoutMs === undefined ? null : row.beganAtMs + timeoutMs
       try {
-        const signal = await nextSignal(place, call.position, signalName, untilMs)
+        const signal = await nextSignal(
+          place,
+          call.position,
+          signalName,
+          untilMs,
+          `the reply to "${call.step}"`,
+        )
         const late = new HoldfastError('WAIT_TIMEOUT', {
           subject: `"${signalName}"`,
           timeoutMs: timeoutMs ?? 0,

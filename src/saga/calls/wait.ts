@@ -74,13 +74,14 @@ export async function nextSignal(
   position: string,
   name: string,
   untilMs: number | null,
+  reason = `signal "${name}"`,
 ): Promise<Signal | undefined> {
   for (;;) {
     await run.mayBegin()
     const signal = run.mail.take(name, position)
     if (signal !== undefined) return signal
     if (untilMs !== null && untilMs <= run.env.nowMs()) return undefined
-    await run.wait(untilMs ?? undefined, `signal "${name}"`, closed)
+    await run.wait(untilMs ?? undefined, reason, closed)
   }
 }
 

@@ -57,3 +57,8 @@ export function indented(text: string): string {
     return token === ':' ? ': ' : token.trim()
   })
 }
+
+/** Omits the class of an error if it is a general one. */
+export function errorText(reason: string): string {
+  return capitalized(reason.replace(/^(?:Holdfast)?Error: /, ''))
+}

@@ -1,12 +1,11 @@
 import type { Groups, Letter, LetterFilter, LetterGroup } from '../../../operations/model.ts'
 import { Bulk } from '../actions/bulk.tsx'
-import { duration } from '../format.ts'
+import { duration, errorText } from '../format.ts'
 import { Badge, Heading, Panel, Time } from '../parts/basics.tsx'
 import { Share } from '../parts/charts.tsx'
 import { AGES, Chips, Choice, SearchBox } from '../parts/filters.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { Pager, type Selection, Table } from '../parts/table.tsx'
-import { headlineOf } from '../reasons.ts'
 import { href, type Params, queryOf } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 
@@ -61,7 +60,7 @@ export function LetterGroups({ groups, hasMore }: Groups<LetterGroup>) {
             title: 'Reason',
             kind: 'text',
             hint: '# replaces numbers and ids',
-            cell: ({ cause }) => headlineOf(cause),
+            cell: ({ cause }) => errorText(cause),
           },
           { title: 'Topic', cell: ({ topic }) => topic },
           { title: 'Messages', kind: 'number', cell: ({ count }) => <Share count={count} among={groups} /> },
@@ -88,7 +87,7 @@ export function LetterTable({ letters, selection }: { letters: readonly Letter[]
           kind: 'text',
           cell: ({ reason, retryRequested }) => (
             <>
-              {retryRequested && <Badge tone="busy">Retry requested</Badge>} {headlineOf(reason)}
+              {retryRequested && <Badge tone="busy">Retry requested</Badge>} {errorText(reason)}
             </>
           ),
         },

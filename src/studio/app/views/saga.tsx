@@ -1,8 +1,8 @@
 import type { SagaStory } from '../../../operations/model.ts'
 import { ActionButton, Remedies } from '../actions/actions.tsx'
+import { errorText } from '../format.ts'
 import { Breadcrumb, Facts, Headline, Panel, Payload, Time } from '../parts/basics.tsx'
 import { Empty, Loaded } from '../parts/states.tsx'
-import { headlineOf } from '../reasons.ts'
 import { href } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 import { MessageTable } from './outbox.tsx'
@@ -35,7 +35,7 @@ function Story({ saga }: { saga: SagaStory }) {
   const signals = saga.signals.filter(({ name }) => !name.startsWith('reply:'))
   return (
     <>
-      <Headline tone={tone} state={title} reason={headlineOf(saga.why)}>
+      <Headline tone={tone} state={title} reason={saga.why}>
         <Facts
           facts={{
             Saga: saga.name,
@@ -101,7 +101,7 @@ function MissingReply({ id }: { id: string }) {
             .map((letter) => (
               <div key={letter.id} class={`notice ${letter.retryRequested ? 'busy' : 'bad'}`}>
                 <p>
-                  <b>A message of this saga on “{letter.topic}” has failed:</b> {headlineOf(letter.reason)}
+                  <b>A message of this saga on “{letter.topic}” has failed:</b> {errorText(letter.reason)}
                   <small>
                     {letter.retryRequested
                       ? 'Its consumer retries it at the next poll.'

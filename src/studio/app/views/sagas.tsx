@@ -14,7 +14,6 @@ import { Share } from '../parts/charts.tsx'
 import { AGES, Choice, SearchBox } from '../parts/filters.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { Pager, type Selection, Table } from '../parts/table.tsx'
-import { headlineOf } from '../reasons.ts'
 import { href, type Params, queryOf } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 
@@ -132,7 +131,7 @@ export function SagaTable({ sagas, selection }: { sagas: readonly SagaSummary[];
       empty="No sagas match"
       columns={[
         { title: 'Id', kind: 'id', cell: ({ id }) => id },
-        { title: 'Why', kind: 'text', cell: ({ why }) => headlineOf(why) },
+        { title: 'Why', kind: 'text', cell: ({ why }) => why },
         { title: 'State', cell: (saga) => <StatusBadge {...saga} /> },
         { title: 'Saga', cell: ({ name }) => name },
         { title: 'Started', kind: 'number', cell: ({ startedAtMs }) => <Time atMs={startedAtMs} /> },

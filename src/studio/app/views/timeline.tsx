@@ -1,9 +1,8 @@
 import type { SagaStory, TimelineEntry } from '../../../operations/model.ts'
-import { capitalized, counted, duration } from '../format.ts'
+import { capitalized, capitalized, counted, duration } from '../format.ts'
 import { Payload, Time, type Tone } from '../parts/basics.tsx'
 import { Bar } from '../parts/charts.tsx'
 import { Empty } from '../parts/states.tsx'
-import { headlineOf } from '../reasons.ts'
 import { href } from '../route.ts'
 
 const STATUS: Record<TimelineEntry['status'], [string, Tone]> = {
@@ -55,7 +54,7 @@ function Call({ entry, saga }: { entry: TimelineEntry; saga: SagaStory }) {
             <Payload content={result} />
           </details>
         )}
-        {error && <p class="notice">{headlineOf(error)}</p>}
+        {error && <p class="notice">{capitalized(error)}</p>}
       </div>
       <Bar
         from={fraction(beganAtMs)}
