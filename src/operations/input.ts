@@ -123,7 +123,7 @@ const ACTIONS: Readonly<Record<ActionName, readonly [filter: Entries, others?: E
     { name: signalName, payload: anything },
   ],
   'sagas.purge': [{ ...SAGAS, all }],
-  'locks.release': [{ name: storedName(), holder: name }],
+  'locks.release': [{ name: v.optional(storedName()), holder: field, search: field, all }],
   'two-phase.recover': [{ ids, all }],
 }
 const action = oneOf(...(Object.keys(ACTIONS) as ActionName[]))

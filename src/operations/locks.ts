@@ -1,8 +1,8 @@
 import { readLeases } from '../lease/renew.ts'
 import { type LockEngine, type LockEntryInfo, type LockInfo, storeLocks } from '../lock/index.ts'
 import { sql } from '../store/index.ts'
-import type { HeldLockView, LocksAndLeases } from './model.ts'
-import type { Context } from './reader.ts'
+import type { HeldLockView, LockFilter, LocksAndLeases } from './model.ts'
+import { COUNT_MAX, type Context } from './reader.ts'
 
 export const LOCKS_MAX = 1_000
 
@@ -35,6 +35,24 @@ export async function listLocks(context: Context): Promise<HeldLockView[] | null
 export async function showLock(context: Context, name: string): Promise<HeldLockView | null> {
   const info = name.length > 200 ? null : await inLocks(context, (engine) => engine.show(name))
   return info ? toLockView(info) : null
+}
+
+/** Returns the locks that have matching holders, each with only those holders. */
+export async function selectHolders(context: Context, { name, holder, search = '' }: LockFilter) {
+  const held =
+    (await inLocks(context, async (engine) =>
+      name === undefined ? engine.list({ limit: COUNT_MAX }) : [(await engine.show(name)) ?? []].flat(),
+    )) ?? []
+  const locks = held.map((lock) => ({
+    name: lock.name,
+    holders: lock.holders
+      .map((entry) => entry.holder)
+      .filter((one) => one === (holder ?? one) && (lock.name.includes(search) || one.includes(search))),
+  }))
+  return {
+    locks: locks.filter(({ holders }) => holders.length > 0),
+    note: held.length < COUNT_MAX ? null : `Searched only ${COUNT_MAX.toLocaleString('en')} held locks.`,
+  }
 }
 
 /** Tokens are too large for a JSON number. */

@@ -376,6 +376,14 @@ export interface LocksAndLeases {
   readonly hasMore: boolean
 }
 
+/** Selects holders. Without `name`, it covers 10,000 held locks. */
+export interface LockFilter {
+  readonly name?: string
+  readonly holder?: string
+  /** A part of the name or the holder, in the same case. */
+  readonly search?: string
+}
+
 export interface HeldLockView {
   readonly name: string
   readonly holders: readonly LockEntryView[]
@@ -476,7 +484,7 @@ export type ActionRequest =
       readonly payload?: unknown
     }
   /** A later holder keeps the lock. */
-  | { readonly action: 'locks.release'; readonly filter: { readonly name: string; readonly holder: string } }
+  | { readonly action: 'locks.release'; readonly filter: Target<LockFilter> }
   | { readonly action: 'two-phase.recover'; readonly filter: Target<{ readonly ids: readonly string[] }> }
 
 export type ActionName = ActionRequest['action']

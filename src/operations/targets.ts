@@ -9,11 +9,12 @@ import { sagaHandle } from '../saga/handle.ts'
 import { isUnasked, removeSagas } from '../saga/retention.ts'
 import { type OwnTransaction, type Sql, sql } from '../store/index.ts'
 import { scanLetters } from './dead-letters.ts'
-import { showLock } from './locks.ts'
+import { selectHolders } from './locks.ts'
 import type {
   ActionRequest,
   ItemResult,
   LetterFilter,
+  LockFilter,
   SagaAction,
   SagaSelection,
   SagaStateName,
@@ -24,7 +25,7 @@ import { isSelected, scanSagas } from './sagas.ts'
 import { applySearch, type PageRequest, type Placed, readRows, type Scan } from './scan.ts'
 import { readTransactions, recoverTransaction } from './two-phase.ts'
 
-/** `seen` identifies the item as it was counted: the time of a failure, the incarnation of a saga, a holder, or a log. */
+/** `seen` identifies the item as it was counted: the time of a failure, the incarnation of a saga, the holders, or a log. */
 export type Item = readonly [id: string, seen: string]
 
 export interface Targets {
@@ -44,7 +45,7 @@ export function targetsOf(context: Context, request: ActionRequest): Targets {
     case 'dead-letters.purge':
       return letters(context, 'purge', fieldsOf(request.filter))
     case 'locks.release':
-      return lock(context, request.filter)
+      return locks(context, fieldsOf(request.filter))
     case 'two-phase.recover':
       return transactions(context, fieldsOf(request.filter).ids)
     default:
@@ -161,20 +162,30 @@ function decide(tx: OwnTransaction, request: SagaRequest, id: string): Promise<u
   return (request.action === 'sagas.retry' ? retry : forceUndo)(storeIn(tx), id)
 }
 
-function lock(
-  context: Context,
-  { name, holder }: { readonly name: string; readonly holder: string },
-): Targets {
+function locks(context: Context, filter: LockFilter): Targets {
+  const release = (name: string, holder: string) =>
+    context.locks?.forceRelease(name, { holder }) ?? storeLocks(context.store).expel(name, holder)
   return {
-    sizes: { change: 1, batch: 1 },
+    sizes: { change: 1, batch: 50 },
     async select() {
-      const isHeld = (await showLock(context, name))?.holders.some((entry) => entry.holder === holder)
-      return { items: isHeld ? [[name, holder]] : [], note: null }
+      const { locks, note } = await selectHolders(context, filter)
+      return { items: locks.map(({ name, holders }) => [name, JSON.stringify(holders)]), note }
     },
     async change(items) {
-      const released = await (context.locks?.forceRelease(name, { holder }) ??
-        storeLocks(context.store).expel(name, holder))
-      return resultsOf(items, released === undefined ? [] : [name])
+      const released: string[] = []
+      try {
+        for (const [name, holders] of items)
+          for (const holder of JSON.parse(holders) as string[])
+            if ((await release(name, holder)) !== undefined) released.push(name)
+      } catch (error) {
+        if (released.length === 0) throw error
+        return items.map(([id]) => ({
+          id,
+          outcome: 'unknown',
+          reason: 'could not release all of its holders',
+        }))
+      }
+      return resultsOf(items, released)
     },
   }
 }

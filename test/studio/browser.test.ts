@@ -338,7 +338,7 @@ describe('actions', () => {
     expect(await receipts()).toBe(0)
   })
 
-  it('releases a lock', async () => {
+  it('releases one lock, and all that match', async () => {
     const held = () =>
       night.store.query(
         "select name from holdfast_lock where entries::text like '%back-office%' order by name",
@@ -347,6 +347,10 @@ describe('actions', () => {
     await button('Release').click()
     await confirm('Release 1 lock')
     expect(await held()).toEqual([{ name: 'daily-settlement' }, { name: 'price-list' }])
+    await open('locks?search=back-office')
+    await button('Release all that match').click()
+    await confirm('Release 2 locks', 2)
+    expect(await held()).toEqual([])
   })
 
   it('signs in to "holdfast studio" and recovers a transaction', async () => {

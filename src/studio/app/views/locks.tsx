@@ -1,4 +1,4 @@
-import type { HeldLockView, LeaseView } from '../../../operations/model.ts'
+import type { HeldLockView, LeaseView, LockEntryView } from '../../../operations/model.ts'
 import { ActionButton } from '../actions/actions.tsx'
 import { counted, duration } from '../format.ts'
 import { Heading, Panel } from '../parts/basics.tsx'
@@ -22,15 +22,7 @@ export function Locks({ params: { search = '' } }: { params: Params }) {
           <>
             {hasMore && <p class="notice plain">The lists and the filter cover only 1,000 entries each.</p>}
             <Panel title="Locks" hint="Acquired by your code, longest held first">
-              {locks ? (
-                <Holders
-                  locks={locks.filter(({ name, holders }) =>
-                    matches(name, ...holders.map(({ holder }) => holder)),
-                  )}
-                />
-              ) : (
-                <NotInstalled />
-              )}
+              {locks ? <Holders locks={locks} search={search} /> : <NotInstalled />}
             </Panel>
             <Panel title="Leases" hint="Divide partitions among relays, consumers and saga runners">
               {leases ? (
@@ -67,8 +59,29 @@ export function LockSummary({ locks }: { locks: readonly HeldLockView[] }) {
   )
 }
 
-function Holders({ locks }: { locks: readonly HeldLockView[] }) {
-  const rows = locks.flatMap(({ holders, ...lock }) => holders.map((holder) => ({ ...lock, ...holder })))
+function Holders({ locks, search }: { locks: readonly HeldLockView[]; search: string }) {
+  const rows = locks
+    .flatMap(({ holders, ...lock }) => holders.map((holder) => ({ ...lock, ...holder })))
+    .filter(({ name, holder }) => name.includes(search) || holder.includes(search))
+  return (
+    <>
+      {locks.length > 0 && (
+        <div class="bulk">
+          {search.trim() === '' ? (
+            'Set a filter to act on many.'
+          ) : (
+            <ActionButton action="locks.release" filter={{ search }}>
+              Release all that match
+            </ActionButton>
+          )}
+        </div>
+      )}
+      <HolderTable rows={rows} />
+    </>
+  )
+}
+
+function HolderTable({ rows }: { rows: readonly (Omit<HeldLockView, 'holders'> & LockEntryView)[] }) {
   return (
     <Table
       rows={rows}
