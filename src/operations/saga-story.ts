@@ -1,7 +1,7 @@
 import { readReason } from '../saga/look.ts'
 import { type CallRow, parseIdentity, STAGE } from '../saga/rows.ts'
 import type { Cause, StuckReason } from '../saga/run.ts'
-import { signalKey } from '../saga/signals.ts'
+import { readReceived } from '../saga/signals.ts'
 import { sql } from '../store/index.ts'
 import { limited, toContent } from './content.ts'
 import type { ContentOrigin, SagaAction, SagaStory, SagaSummary, TimelineEntry } from './model.ts'
@@ -23,7 +23,7 @@ interface Call
       CallRow,
       'position' | 'stage' | 'kind' | 'step' | 'outcome' | 'result' | 'error' | 'attempts' | 'caller'
     >,
-    Record<'due_at_ms' | 'began_at_ms' | 'settled_at_ms' | 'finished_at_ms' | 'input_hash', unknown> {}
+    Record<'due_at_ms' | 'began_at_ms' | 'settled_at_ms' | 'finished_at_ms', unknown> {}
 
 export async function showSaga(reader: Reader, id: string): Promise<SagaStory | null> {
   const [summary] = await summarize(reader, [id])
@@ -33,7 +33,10 @@ export async function showSaga(reader: Reader, id: string): Promise<SagaStory | 
     text === null ? null : toContent(reader, text, { kind, name: summary.name })
   const stuck = summary.state === 'stuck' ? parse<StuckReason>(row.reason) : {}
   const calls = await readLastCalls(reader, row)
-  const received = new Set(calls.map((call) => call.input_hash))
+  const isReceived = await readReceived(
+    { store: reader.store, query: reader.store.query },
+    Number(row.incarnation),
+  )
   const waits = summary.state === 'running' ? (row.reason ?? '') : ''
   const awaitedSignals = [...waits.matchAll(/signal "(.*?)"(?:, |$)/g)].map(([, name = '']) => name)
   return {
@@ -67,7 +70,7 @@ export async function showSaga(reader: Reader, id: string): Promise<SagaStory | 
     signals: (await readLastSignals(reader, id)).reverse().map((signal) => ({
       name: signal.name,
       sentAtMs: Number(signal.sent_at_ms),
-      received: received.has(signalKey(signal.name, signal.id)),
+      received: isReceived(signal),
       payload: content('signal', signal.payload),
     })),
     nowMs: reader.nowMs,
@@ -111,7 +114,7 @@ function readSaga({ store }: Reader, id: string): Promise<Row[]> {
 
 function readLastCalls({ store }: Reader, { incarnation }: Row): Promise<Call[]> {
   return store.read(
-    sql`select position, stage, kind, step, outcome, ${limited('result', RESULT_BYTES_MAX)}, error, attempts, caller, input_hash,
+    sql`select position, stage, kind, step, outcome, ${limited('result', RESULT_BYTES_MAX)}, error, attempts, caller,
         due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
       from ${store.table('saga_call')} where incarnation = ${incarnation} order by begin_order desc limit ${CALLS_MAX + 1}`,
   )

@@ -9,7 +9,7 @@ import type { Store } from '../store/store.ts'
 import type { ErrorRecord } from './errors.ts'
 import { readCalls } from './journal-statements.ts'
 import { type CallRow, type SagaState, STAGE } from './rows.ts'
-import { signalKey } from './signals.ts'
+import { readReceived } from './signals.ts'
 import { readStepMs, type StepMs } from './step-ms.ts'
 
 export interface SagaInfo {
@@ -110,9 +110,7 @@ export async function showSaga(store: Store, id: string): Promise<SagaDetails> {
       if (row === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
       const incarnation = Number(row.incarnation)
       const entries = (await readCalls(tx, [incarnation])).get(incarnation) ?? []
-      const received = new Set(
-        entries.filter(({ kind }) => kind === 'receive').map(({ inputHash }) => inputHash),
-      )
+      const isReceived = await readReceived(tx, incarnation)
       const signals = await tx.query<{ id: string; name: string; sent_at_ms: unknown }>(
         sql`select id, name, sent_at_ms from ${store.table('saga_signal')} where saga_id = ${id} order by number`,
       )
@@ -126,7 +124,7 @@ export async function showSaga(store: Store, id: string): Promise<SagaDetails> {
         signals: signals.map((s) => ({
           name: s.name,
           sentAtMs: Number(s.sent_at_ms),
-          received: received.has(signalKey(s.name, s.id)),
+          received: isReceived(s),
         })),
         why: whyOf(info, row, nowMs),
         nowMs,

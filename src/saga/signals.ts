@@ -88,6 +88,19 @@ export async function readSignals(
   return bySaga
 }
 
-export function signalKey(name: string, id: string): string {
+/** Returns a test for the signals that the saga has received. The call of a message does not record its reply's key, so its step counts. */
+export async function readReceived(
+  tx: Pick<Transaction, 'store' | 'query'>,
+  incarnation: number,
+): Promise<(signal: { readonly name: string; readonly id: string }) => boolean> {
+  const rows = await tx.query<{ receipt: string }>(
+    sql`select case when kind = 'message' then 'reply:' || step else input_hash end as receipt from ${tx.store.table('saga_call')}
+      where incarnation = ${incarnation} and kind in ('receive', 'message') and outcome = 'done'`,
+  )
+  const receipts = new Set(rows.map(({ receipt }) => receipt))
+  return ({ name, id }) => receipts.has(name) || receipts.has(signalKey(name, id))
+}
+
+function signalKey(name: string, id: string): string {
   return createHash('sha1').update(`${name}\0${id}`).digest('base64url')
 }

@@ -1,4 +1,5 @@
-import { saga } from 'holdfast/saga'
+import { createOutbox } from 'holdfast/outbox'
+import { deliverReply, saga, sagaOperations } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
 import { createOperations } from '../../src/operations/index.ts'
 import { startRunner } from '../saga/stores.ts'
@@ -68,6 +69,29 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       'done',
     ])
     await expect(order.get(store, 'retry').result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+  })
+
+  it('report a consumed reply as received, also before the calls that are shown', async () => {
+    await using opened = await freshStore(kind)
+    const { store } = opened
+    const operations = createOperations(store)
+    const outbox = createOutbox(store)
+    const order = saga('order', async (s) => {
+      await s.message('cook', { outbox, topic: 'dishes', payload: 1, reply: {} })
+      await s.receive('paid')
+      for (let i = 0; i < 501; i++) await s.sleep(`pause ${i}`, 0)
+    })
+    await using _runner = await startRunner(store, [order], { parkAfterMs: 50 })
+    const handle = await order.start(store, undefined, { id: 'o' })
+    await expect
+      .poll(() => operations.saga('o'), { timeout: 20_000 })
+      .toMatchObject({ waitsFor: 'reply', why: 'It waits for the reply to "cook"', awaitedSignals: [] })
+    for (const name of ['other', 'paid']) await handle.signal(name)
+    const headers = { 'holdfast-saga': 'o', 'holdfast-step': 'cook' }
+    await store.transaction((tx) => deliverReply(tx, { id: 'r', headers, payload: 1 }))
+    await handle.result()
+    for (const shown of [await operations.saga('o'), await sagaOperations(store).show('o')])
+      expect(shown?.signals.map(({ received }) => received)).toEqual([false, true, true])
   })
 
   it('touch neither a saga nor a step that became stuck after the count', async () => {
