@@ -107,11 +107,10 @@ function sagas(context: Context, request: SagaRequest): Targets {
   const filter = fieldsOf<SagaSelection>(request.filter)
   const states = SAGA_STATES[request.action]
   const isPurge = request.action === 'sagas.purge'
-  // An operator who skips one step has not agreed to skip the next one. The position of the step ends the reason.
-  const stuckOn =
-    request.action === 'sagas.skip'
-      ? sql`substr(reason, ${store.dialect.greatest}(1, length(reason) - 300))`
-      : sql`null`
+  // A decision about one stuck step does not apply to the next one. The position of the step ends the reason.
+  const stuckOn = states.every((state) => state === 'stuck')
+    ? sql`substr(reason, ${store.dialect.greatest}(1, length(reason) - 300))`
+    : sql`null`
   const columns = sql`incarnation, ${stuckOn} as stuck_on`
   const seenOf = ({ incarnation, stuck_on }: SeenSaga) =>
     `${incarnation}${stuck_on === null ? '' : createHash('sha1').update(stuck_on).digest('base64url')}`

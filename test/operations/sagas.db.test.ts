@@ -115,12 +115,15 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     })
     const request = { action: 'sagas.skip', filter: { state: 'stuck' } } as const
     const [first, second] = [await operations.plan(request, ANN), await operations.plan(request, ANN)]
+    const undo = await operations.plan({ ...request, action: 'sagas.compensate' }, ANN)
+    const retry = await operations.plan({ ...request, action: 'sagas.retry' }, ANN)
     expect(first.count).toEqual(exactly(1))
     await old.signal('go')
     await stuck('old', 'pack')
     expect(await finish(operations, first)).toMatchObject([{ id: 'new', outcome: 'done' }])
     await stuck('new', 'ship')
-    expect(await finish(operations, second)).toMatchObject([{ id: 'new', outcome: 'skipped' }])
+    for (const stale of [second, undo, retry])
+      expect(await finish(operations, stale)).toMatchObject([{ id: 'new', outcome: 'skipped' }])
     expect(await run(operations, { action: 'sagas.compensate', filter: { ids: ['old'] } })).toEqual(['done'])
     await expect(old.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
   })
