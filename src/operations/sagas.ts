@@ -160,8 +160,19 @@ export async function scanSagas(
     search:
       search === undefined
         ? undefined
-        : { text: search, plain: ['id', 'reason'], kind: 'input', name: 'name' },
+        : { text: search, plain: ['id', shownReason(reader)], kind: 'input', name: 'name' },
   }
+}
+
+/** An error is stored as JSON. A search of that text would match the names of its fields, and fields that are never shown. */
+function shownReason({ store }: Reader): Sql {
+  const messageOf = (error: Sql) =>
+    store.dialect.name === 'postgres'
+      ? sql`cast(${error} as json) ->> 'message'`
+      : sql`${error} ->> 'message'`
+  return sql`case when state not in ('running', 'undoing') and reason like '{%' then ${messageOf(sql`reason`)}
+    when standing like '%/retry' or standing like '%/step' then coalesce(reason, '') || ' ' || coalesce(${messageOf(failureOf(store))}, '')
+    else reason end`
 }
 
 /** Returns undefined if the ranges are too many. */

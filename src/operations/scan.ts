@@ -21,8 +21,8 @@ export interface Scan {
 
 interface Search {
   readonly text: string
-  /** Columns that do not need `redact`. */
-  readonly plain: readonly string[]
+  /** Columns or expressions that do not need `redact`. */
+  readonly plain: readonly (string | Sql)[]
   /** The column with data of the application, which is named after its kind. */
   readonly kind: ContentOrigin['kind']
   /** The column with the name for `redact`. */
@@ -95,7 +95,10 @@ export async function applySearch(
   const { store, countMax, redact } = reader
   if (scan.search === undefined || scan.ranges.length === 0) return { scan, note: null }
   const { text, plain, kind, name } = scan.search
-  const words = sql.raw(plain.map((column) => `coalesce(${column}, '')`).join(" || ' ' || "))
+  const words = sql.join(
+    plain.map((one) => sql`coalesce(${typeof one === 'string' ? sql.raw(one) : one}, '')`),
+    " || ' ' || ",
+  )
   const first = merged(scan, sql`${words} as words, ${sql.raw(`${name} as origin, ${kind} as body`)}`, {
     limit: countMax + 1,
   })

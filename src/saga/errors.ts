@@ -4,7 +4,7 @@ export type { ErrorRecord }
 
 /** Describes whatever was thrown, an Error or not. NUL has no place in a PostgreSQL text. */
 export function describeThrown(thrown: unknown): ErrorRecord {
-  const clean = (text: string): string => text.replaceAll('\0', '␀').toWellFormed().slice(0, 4_000)
+  const clean = (text: string): string => text.replaceAll('\0', '␀').slice(0, 4_000).toWellFormed()
   if (!(thrown instanceof Error)) {
     let text: string
     try {

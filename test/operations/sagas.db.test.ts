@@ -45,6 +45,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       awaitedSignals: ['paid'],
       actions: ['sagas.signal', 'sagas.cancel'],
     })
+    expect((await operations.find('gate is closed')).sagas).toMatchObject([failing, failing])
     expect((await operations.find('TIME')).sagas).toMatchObject([{ id: 'timer' }])
     expect((await operations.find('secret')).sagas).toEqual([])
 
@@ -92,6 +93,22 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     await handle.result()
     for (const shown of [await operations.saga('o'), await sagaOperations(store).show('o')])
       expect(shown?.signals.map(({ received }) => received)).toEqual([false, true, true])
+  })
+
+  it('search the message of an error, and not its stored form', async () => {
+    await using opened = await freshStore(kind)
+    const operations = createOperations(opened.store)
+    // The limit of the message divides a surrogate pair.
+    const error = Object.assign(new Error(`no "soup"${'🍜'.repeat(3_000)}`), { reason: 'secret' })
+    const order = saga('order', () => Promise.reject(error))
+    await using _runner = await startRunner(opened.store, [order])
+    await expect((await order.start(opened.store, undefined, { id: 'o' })).result()).rejects.toThrow()
+    for (const [search, count] of [
+      ['message', 0],
+      ['secret', 0],
+      ['no "soup"', 1],
+    ] as const)
+      expect((await operations.sagas({ filter: { search } }))?.total, search).toEqual(exactly(count))
   })
 
   it('touch neither a saga nor a step that became stuck after the count', async () => {
