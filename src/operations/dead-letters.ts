@@ -44,7 +44,7 @@ export async function showLetter(reader: Reader, id: string): Promise<LetterDeta
   return {
     ...toLetter(row),
     publishedAtMs: numberOrNull(row.published_at_ms),
-    stack: row.stack,
+    stack: reader.redact === undefined ? row.stack : framesOf(row.stack),
     issues: /^(MESSAGE|PAYLOAD)_INVALID$/.test(row.error_code ?? '') ? issuesOf(row.reason) : [],
     ...messageContent(reader, row),
   }
@@ -112,6 +112,11 @@ function toLetter(row: Row): Letter {
     failedAtMs: Number(row.at_ms),
     retryRequested: Number(row.retry_requested) === 1,
   }
+}
+
+/** Omits the messages in a stack. Its causes come from drivers and parsers, which quote the values that they reject. */
+function framesOf(stack: string | null): string | null {
+  return stack?.match(/^ {4}at .*:\d+:\d+\)?$|^caused by/gm)?.join('\n') ?? null
 }
 
 /** Reverses the message of PAYLOAD_INVALID, which omits the path of the whole value. */

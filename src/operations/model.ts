@@ -98,7 +98,7 @@ export interface ContentOrigin {
 
 /**
  * Receives the parsed JSON, or the text if it is not JSON, and returns the value to show. If it returns undefined or a
- * promise, or throws, the value is withheld. Ids, keys and error messages do not pass through it.
+ * promise, or throws, the value is withheld. Ids, keys, error messages and stacks do not pass through it.
  */
 export type Redact = (value: unknown, origin: ContentOrigin) => unknown
 
@@ -267,6 +267,7 @@ export interface Letter {
 
 export interface LetterDetails extends Letter {
   readonly publishedAtMs: number | null
+  /** With `redact`, only the code locations. */
   readonly stack: string | null
   /** The complaints of the schema, with paths such as `$.items[0].price`. */
   readonly issues: readonly { readonly path: string; readonly message: string }[]

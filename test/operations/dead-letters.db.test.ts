@@ -88,10 +88,12 @@ describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
   it('neither show nor search what redact removes', async () => {
     await using opened = await open()
     const { store } = opened
-    const id = await putLetter(store, 'a', { payload: '{"card":"secret","dish":"Soup"}' })
+    const error = new Error('rejected', { cause: new Error('invalid input: "secret"\nsecret') })
+    const id = await putLetter(store, 'a', { error, payload: '{"card":"secret","dish":"Soup"}' })
     const large = await putLetter(store, 'b', { payload: JSON.stringify({ card: 'secret'.repeat(50_000) }) })
     const operations = createOperations(store, { redact: hideCard })
     expect(JSON.stringify(await operations.deadLetter(id))).not.toContain('secret')
+    expect((await operations.deadLetter(id))?.stack).toContain('dead-letters.db.test.ts')
     expect((await operations.deadLetter(large))?.payload).toEqual({ text: null, withheld: 'too-large' })
     expect((await operations.find('soup')).deadLetters).toHaveLength(1)
     expect((await operations.find('secret')).deadLetters).toEqual([])
