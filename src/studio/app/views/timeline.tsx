@@ -1,5 +1,5 @@
 import type { SagaStory, TimelineEntry } from '../../../operations/model.ts'
-import { capitalized, capitalized, counted, duration } from '../format.ts'
+import { capitalized, counted, duration } from '../format.ts'
 import { Payload, Time, type Tone } from '../parts/basics.tsx'
 import { Bar } from '../parts/charts.tsx'
 import { Empty } from '../parts/states.tsx'
