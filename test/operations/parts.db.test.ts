@@ -117,7 +117,7 @@ describe.each(storeKinds)('operations on %s', (kind) => {
       await using locks = createLocks(opened.store, { log })
       const operations = createOperations(opened.store, isGiven ? { locks } : {})
       const action = 'locks.release'
-      const share = (name: string) => locks.acquire(name, { mode: 'shared' })
+      const share = (name: string) => locks.acquireShared(name)
       for (const name of ['order a', 'order a', 'order b', 'menu']) await share(name)
       const replaced = await share('order c')
       const plan = await operations.plan({ action, filter: { search: 'order ' } }, ANN)
