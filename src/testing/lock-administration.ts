@@ -75,6 +75,35 @@ export function describeLockAdministration({ it, expect }: TestKit, opened: () =
     await (await writer).release()
   })
 
+  it('releases only the named holder by force', async () => {
+    const { a, b, lockName, options, waiting } = opened()
+    const first = await a.acquireShared(lockName, options)
+    const second = await a.acquireShared(lockName, options)
+    const writer = a.acquire(lockName, options)
+    await waiting(1)
+    const released = await b.forceRelease(lockName, { holder: second.holder })
+    expect(released?.holders.map(({ holder }) => holder)).toEqual([second.holder])
+    expect(await b.show(lockName)).toMatchObject({ holders: [{ holder: first.holder }], waiters: [{}] })
+    await b.forceRelease(lockName, { holder: first.holder })
+    expect(await (await writer).release()).toBe(true)
+    expect([await first.release(), await second.release()]).toEqual([false, false])
+  })
+
+  it('releases nothing by force if the named holder has left or still waits', async () => {
+    const { a, b, lockName, options, waiting } = opened()
+    const former = await a.acquire(lockName, options)
+    await former.release()
+    const lock = await a.acquire(lockName, options)
+    const next = b.acquire(lockName, options)
+    await waiting(1)
+    const waiter = (await b.show(lockName))?.waiters[0]?.holder as string
+    for (const holder of [former.holder, waiter])
+      expect(await b.forceRelease(lockName, { holder })).toBeUndefined()
+    expect(await b.show(lockName)).toMatchObject({ waiters: [{ holder: waiter }] })
+    expect(await lock.release()).toBe(true)
+    expect(await (await next).release()).toBe(true)
+  })
+
   it('what nobody holds is neither shown nor released', async () => {
     const { a, b, lockName, options } = opened()
     expect(await b.show(lockName)).toBeUndefined()
