@@ -39,7 +39,7 @@ const MAY_IMPORT = {
   tables: [...capabilities, ...pure, ...base, 'store-queue'],
   managed: ['tables', 'inbox', 'outbox', 'store-queue', ...base], // an outbox with its relay and consumers
   operations: [...capabilities, ...base, 'store-queue'],
-  server: ['thrift', ...capabilities, ...pure, ...base],
+  server: ['operations', 'thrift', ...capabilities, ...pure, ...base],
   nestjs: ['managed', 'inbox', ...base],
   race: ['history', 'dialect', 'store', 'core'], // a SQLite handle as the store has it
   studio: ['operations', 'store', 'core'],

@@ -1,6 +1,16 @@
-import { matching } from '../outbox/dead-letters.ts'
+import {
+  type DeadLetter,
+  type LetterRow,
+  letterColumns,
+  matching,
+  readLetter,
+  SUMMARY,
+  type SummaryRow,
+  toDeadLetter,
+  toSummary,
+} from '../outbox/dead-letters.ts'
 import { type Sql, sql } from '../store/index.ts'
-import { limited, type MessageContent, messageContent } from './content.ts'
+import { limited, messageContent } from './content.ts'
 import { countGroups, findKeys, type Grouping, totalOf } from './groups.ts'
 import type { Groups, Letter, LetterDetails, LetterFilter, LetterGroup, Page } from './model.ts'
 import { allOf, numberOrNull, type Reader } from './reader.ts'
@@ -29,17 +39,28 @@ export async function listLetters(
   filter: LetterFilter,
   request: PageRequest,
 ): Promise<Page<Letter>> {
-  const page = await readPage<Row>(reader, await scanLetters(reader, filter), COLUMNS, request)
+  const page = await readPage<SummaryRow & Placed>(
+    reader,
+    await scanLetters(reader, filter),
+    SUMMARY,
+    request,
+  )
   return { ...page, items: page.items.map(toLetter) }
 }
 
+/** Returns the oldest dead letters with their payloads, for the command line. Does not redact. */
+export async function listWholeLetters(
+  reader: Reader,
+  filter: LetterFilter,
+  limit: number,
+): Promise<Page<DeadLetter>> {
+  const scan = { ...(await scanLetters(reader, filter)), isOldestFirst: true }
+  const page = await readPage<LetterRow & Placed>(reader, scan, letterColumns(), { limit })
+  return { ...page, items: page.items.map(toDeadLetter) }
+}
+
 export async function showLetter(reader: Reader, id: string): Promise<LetterDetails | null> {
-  const [row] = await reader.store.read<
-    Row & MessageContent & { published_at_ms: unknown; stack: string | null }
-  >(
-    sql`select id, failed_at_ms as at_ms, ${COLUMNS}, published_at_ms, stack, ${limited('payload')}, ${limited('headers')}
-      from ${reader.store.table('dead_letter')} where id = ${id}`,
-  )
+  const row = await readLetter(reader.store, id, sql`${limited('payload')}, ${limited('headers')}`)
   if (row === undefined) return null
   return {
     ...toLetter(row),
@@ -84,34 +105,8 @@ export async function scanLetters(
   }
 }
 
-interface Row extends Placed {
-  readonly source: string
-  readonly topic: string
-  readonly message_key: string | null
-  readonly message_id: string
-  readonly cause: string
-  readonly reason: string
-  readonly error_code: string | null
-  readonly attempts: number
-  readonly retry_requested: number
-}
-
-const COLUMNS = sql`source, topic, message_key, message_id, cause, reason, error_code, attempts, retry_requested`
-
-function toLetter(row: Row): Letter {
-  return {
-    id: row.id,
-    source: row.source,
-    topic: row.topic,
-    key: row.message_key,
-    messageId: row.message_id,
-    cause: row.cause,
-    reason: row.reason,
-    errorCode: row.error_code,
-    attempts: Number(row.attempts),
-    failedAtMs: Number(row.at_ms),
-    retryRequested: Number(row.retry_requested) === 1,
-  }
+function toLetter(row: SummaryRow): Letter {
+  return { ...toSummary(row), cause: row.cause }
 }
 
 /** Omits the messages in a stack. Its causes come from drivers and parsers, which quote the values that they reject. */

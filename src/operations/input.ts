@@ -1,4 +1,5 @@
 /** Validates requests, which may come from a browser. Every function throws CONFIG_INVALID. */
+
 import * as v from 'valibot'
 import {
   count,
@@ -19,6 +20,7 @@ import type {
   MessageQuery,
   SagaSelection,
 } from './model.ts'
+import { isReply } from './named-sagas.ts'
 import type { PageRequest, Position } from './scan.ts'
 
 const name = storedName(1_000)
@@ -105,10 +107,9 @@ type Entries = Readonly<Record<string, v.GenericSchema>>
 
 const all = v.optional(valueThat('true', (value) => value === true))
 const anything = v.optional(v.unknown())
-/** The reply to a saga's message is stored as a signal, and must not be forged. */
 const signalName = valueThat(
   'a name that does not begin with "reply:"',
-  (text) => v.is(storedName(600), text) && !text.startsWith('reply:'),
+  (text) => v.is(storedName(600), text) && !isReply(text),
 )
 
 const ACTIONS: Readonly<Record<ActionName, readonly [filter: Entries, others?: Entries]>> = {

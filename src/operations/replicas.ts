@@ -1,6 +1,5 @@
-import { showConflict } from '../replica/conflicts.ts'
-import { readOwnId, readPeers } from '../replica/members.ts'
-import { readStaleness } from '../replica/status.ts'
+import { matchingConflicts, showConflict } from '../replica/conflicts.ts'
+import { readMembership, readStaleness } from '../replica/status.ts'
 import { sql } from '../store/index.ts'
 import { toContent } from './content.ts'
 import type {
@@ -11,17 +10,16 @@ import type {
   Page,
   ReplicaView,
 } from './model.ts'
-import { allOf, countRows, type Reader } from './reader.ts'
+import { countRows, type Reader } from './reader.ts'
 import { type PageRequest, type Placed, readPage } from './scan.ts'
 
 export async function readReplica(reader: Reader): Promise<ReplicaView | null> {
   const { store } = reader
-  const id = await readOwnId(store)
-  if (id === undefined) return null
-  const members = (await readPeers(store)).map(({ replica }) => replica)
+  const known = await readMembership(store)
+  if (known === undefined) return null
   return {
-    replica: id,
-    ...(await readStaleness(store, { id, members })),
+    replica: known.id,
+    ...(await readStaleness(store, known)),
     records: await countRows(reader, sql`select 1 from ${store.table('replica_record')} where dead = 0`),
     conflicts: await countConflictsSince(reader, 0),
   }
@@ -36,14 +34,14 @@ export function countConflictsSince(reader: Reader, sinceMs: number): Promise<Co
 
 export async function pageConflicts(
   reader: Reader,
-  { collection, key }: ConflictSelection,
+  filter: ConflictSelection,
   request: PageRequest,
 ): Promise<Page<ConflictSummary>> {
-  const where = allOf(
-    collection !== undefined && sql`collection = ${collection}`,
-    key !== undefined && sql`record_key = ${key}`,
-  )
-  const scan = { from: reader.store.table('replica_conflict'), time: 'at_ms', ranges: [where] }
+  const scan = {
+    from: reader.store.table('replica_conflict'),
+    time: 'at_ms',
+    ranges: [matchingConflicts(filter)],
+  }
   // The JSON of a decision begins with its kind. The rest may be large.
   const page = await readPage<Placed & Record<'collection' | 'record_key' | 'policy' | 'head', string>>(
     reader,

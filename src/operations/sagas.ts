@@ -1,8 +1,10 @@
 import {
   failureOf,
   filterSql,
-  INFO,
   type InfoRow,
+  type SagaFilter,
+  type SagaInfo,
+  selectSagas,
   toInfo,
   type WhyRow,
   whyColumns,
@@ -107,7 +109,7 @@ export async function listSagas(
 export async function summarize({ store, nowMs }: Reader, ids: readonly string[]): Promise<SagaSummary[]> {
   if (ids.length === 0) return []
   const rows = await store.read<InfoRow & WhyRow & { standing: string }>(
-    sql`select ${INFO}, standing, ${whyColumns(store)} from ${store.table('saga')} as s where ${filterSql(store, { ids })}`,
+    selectSagas(store, { ids }, [sql`standing`, whyColumns(store)]),
   )
   return rows
     .sort((a, b) => ids.indexOf(a.id) - ids.indexOf(b.id))
@@ -120,7 +122,7 @@ export async function summarize({ store, nowMs }: Reader, ids: readonly string[]
         name,
         state,
         waitsFor: waitsFor === 'step' && row.failure !== null ? 'retry' : waitsFor,
-        why: whyOf(info, row, nowMs).replace(/^./, (first) => first.toUpperCase()),
+        why: whyOf(info, row, nowMs),
         startedAtMs,
         endedAtMs,
         dueAtMs,
@@ -128,6 +130,19 @@ export async function summarize({ store, nowMs }: Reader, ids: readonly string[]
         cancelRequested,
       }
     })
+}
+
+/** Returns all fields of the first sagas, for the command line. Sorts all matches, to put stuck sagas first. */
+export async function listWholeSagas(
+  { store, nowMs }: Reader,
+  filter: SagaFilter,
+  limit: number,
+): Promise<(SagaInfo & { readonly why: string })[]> {
+  const rows = await store.read<InfoRow & WhyRow>(selectSagas(store, filter, [whyColumns(store)], limit))
+  return rows.map((row) => {
+    const info = toInfo(row)
+    return { ...info, why: whyOf(info, row, nowMs) }
+  })
 }
 
 /** Returns a condition on the saga `s`. Ignores age and search. */

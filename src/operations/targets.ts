@@ -1,4 +1,5 @@
 /** For each action: how to select its items, and how to change them. */
+
 import { createHash } from 'node:crypto'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { checkArguments } from '../core/options.ts'
@@ -20,6 +21,7 @@ import type {
   SagaStateName,
   Target,
 } from './model.ts'
+import { sendSignal } from './named-sagas.ts'
 import { allOf, type Context, type Reader, storeIn } from './reader.ts'
 import { isSelected, scanSagas } from './sagas.ts'
 import { applySearch, type PageRequest, type Placed, readRows, type Scan } from './scan.ts'
@@ -155,7 +157,7 @@ function sagas(context: Context, request: SagaRequest): Targets {
 
 function decide(tx: OwnTransaction, request: SagaRequest, id: string): Promise<unknown> {
   if (request.action === 'sagas.signal')
-    return sagaHandle(tx.store, id).signal(request.name, request.payload, { tx })
+    return sendSignal(tx.store, id, request.name, request.payload, { tx })
   if (request.action === 'sagas.cancel') return sagaHandle(tx.store, id).cancel({ tx })
   if (request.action === 'sagas.skip') return skipStep(storeIn(tx), id, { result: request.result })
   return (request.action === 'sagas.retry' ? retry : forceUndo)(storeIn(tx), id)

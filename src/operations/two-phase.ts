@@ -1,7 +1,9 @@
 import { type Store, sql } from '../store/index.ts'
 import { parseGid } from '../two-phase/gid.ts'
-import { createTwoPhase } from '../two-phase/index.ts'
-import { listDecisions } from '../two-phase/log.ts'
+import { createTwoPhase, type TwoPhase } from '../two-phase/index.ts'
+import { type Decision, type DecisionFilter, listDecisions } from '../two-phase/log.ts'
+import { IN_DOUBT_MS } from '../two-phase/options.ts'
+import { mayStillDecide, type Share } from '../two-phase/recover.ts'
 import type { ItemResult, OpenTransaction, TwoPhaseView } from './model.ts'
 import type { Context, Reader } from './reader.ts'
 
@@ -42,12 +44,18 @@ export async function readPrepared({ prepared }: Store): Promise<PreparedStatus>
 const SHOWN_MAX = 1_000
 
 /** Asks the participants first, so that no transaction stays open while one of them is silent. */
-export async function readTransactions({
+export async function readTransactions(context: Context): Promise<TwoPhaseView | null> {
+  const { shares, unreachable } = await findShares(context)
+  const transactions = await context.read('two-phase', (reader) => describeOpen(reader, shares))
+  return transactions && { transactions, unreachable, canRecover: context.participants !== undefined }
+}
+
+/** Returns the prepared transactions of all logs. Without participants, it asks the store itself. */
+export async function findShares({
   store,
   participants,
-  read,
   statementTimeoutMs,
-}: Context): Promise<TwoPhaseView | null> {
+}: Omit<Context, 'read'>): Promise<{ shares: Share[]; unreachable: string[] }> {
   const unreachable: string[] = []
   const lists = await Promise.all(
     Object.entries(participants ?? { 'this database': store }).map(([name, { prepared }]) =>
@@ -58,28 +66,67 @@ export async function readTransactions({
     .flatMap((list = []) => list)
     .flatMap(({ gid, ageMs }) => {
       const parsed = parseGid(gid)
-      return parsed === undefined ? [] : [{ ...parsed, ageMs }]
+      return parsed === undefined ? [] : [{ ...parsed, gid, ageMs }]
     })
-  const transactions = await read('two-phase', (reader) => describeOpen(reader, shares))
-  return transactions && { transactions, unreachable, canRecover: participants !== undefined }
+  // Two participants may be one database.
+  return { shares: [...new Map(shares.map((share) => [share.gid, share])).values()], unreachable }
 }
 
-async function describeOpen(
-  { store }: Reader,
-  shares: readonly { log: string; id: string; participant: string; ageMs: number }[],
-): Promise<OpenTransaction[]> {
+export function listLogs(store: Store): Promise<{ name: string; id: string }[]> {
+  return store.read(sql`select name, id from ${store.table('two_phase_log')} order by name`)
+}
+
+export interface PreparedShare extends Pick<Share, 'id' | 'participant' | 'gid' | 'ageMs'> {
+  /** Null: in doubt. */
+  readonly decision: Decision | null
+}
+
+/** Returns the decisions and shares of one log that match the filter. `known` also has the decisions of these shares. */
+export async function readLog(
+  store: Store,
+  logId: string | undefined,
+  shares: readonly Share[],
+  filter: DecisionFilter = {},
+) {
+  const read = async (wanted: DecisionFilter) =>
+    logId === undefined ? [] : listDecisions(store, logId, wanted)
+  const own = shares.filter(({ log, id }) => log === logId && (filter.ids?.includes(id) ?? true))
+  const decisions = await read(filter)
+  const ofShares = await read({ ids: own.map(({ id }) => id), finished: true })
+  const known = new Map([...decisions, ...ofShares].map((row) => [row.id, row]))
+  const prepared = own.map(
+    ({ id, participant, gid, ageMs }): PreparedShare => ({
+      id,
+      participant,
+      gid,
+      ageMs: Math.round(ageMs),
+      decision: known.get(id)?.decision ?? null,
+    }),
+  )
+  return { decisions, prepared, known }
+}
+
+/** Returns the action that `twoPhase.recover` would take for each share. Writes nothing. */
+export async function previewRecovery(
+  twoPhase: Pick<TwoPhase, 'prepared' | 'decisionStore'>,
+  logId: string | undefined,
+  inDoubtMs: number,
+) {
+  const { shares, unreachable } = await twoPhase.prepared()
+  const { prepared } = await readLog(twoPhase.decisionStore, logId, shares)
+  const would = prepared.map((share) => {
+    const own = shares.filter(({ id }) => id === share.id)
+    if (share.decision === null && mayStillDecide(own, inDoubtMs)) return { ...share, action: 'wait' }
+    return { ...share, action: share.decision === 'commit' ? 'commit' : 'roll back' }
+  })
+  return { would, unreachable }
+}
+
+async function describeOpen({ store }: Reader, shares: readonly Share[]): Promise<OpenTransaction[]> {
   const open: OpenTransaction[] = []
-  for (const log of await store.read<{ name: string; id: string }>(
-    sql`select name, id from ${store.table('two_phase_log')}`,
-  )) {
-    const own = shares.filter((share) => share.log === log.id)
-    const ids = own.map(({ id }) => id)
-    const rows = [
-      ...(await listDecisions(store, log.id, { limit: SHOWN_MAX })),
-      ...(await listDecisions(store, log.id, { ids, finished: true })),
-    ]
-    const decisions = new Map(rows.map((row) => [row.id, row]))
-    for (const id of new Set([...ids, ...decisions.keys()])) {
+  for (const log of await listLogs(store)) {
+    const { prepared: own, known: decisions } = await readLog(store, log.id, shares, { limit: SHOWN_MAX })
+    for (const id of new Set([...own.map((share) => share.id), ...decisions.keys()])) {
       const prepared = own.filter((share) => share.id === id)
       const preparedAt = [...new Set(prepared.map(({ participant }) => participant))]
       const { decision = null, participants = preparedAt, ageMs = 0 } = decisions.get(id) ?? {}
@@ -92,7 +139,7 @@ async function describeOpen(
         ageMs: Math.round(Math.max(0, ageMs, ...prepared.map((share) => share.ageMs))),
         why:
           decision === null
-            ? 'The coordinator has not decided. Recovery rolls the transaction back once it is 15 seconds old.'
+            ? `The coordinator has not decided. Recovery rolls the transaction back once it is ${IN_DOUBT_MS / 1_000} seconds old.`
             : `The decision is to ${decision}, and not every participant is known to have carried it out.`,
       })
     }
@@ -108,7 +155,11 @@ export async function recoverTransaction(
   await using twoPhase = createTwoPhase(store, { participants, name: log, owner: 'operator' })
   const { waiting, pending, unreachable } = await twoPhase.recover({ ids: [id] })
   if (waiting > 0)
-    return { id, outcome: 'skipped', reason: 'its coordinator may still decide; retry in 15 seconds' }
+    return {
+      id,
+      outcome: 'skipped',
+      reason: `its coordinator may still decide; retry in ${IN_DOUBT_MS / 1_000} seconds`,
+    }
   const left = [...new Set([...pending.map(({ participant }) => participant), ...unreachable])]
   return left.length === 0
     ? { id, outcome: 'done', reason: null }

@@ -84,12 +84,13 @@ export function deadLetters(store: Store): DeadLetters {
   return {
     async list(filter = {}) {
       checkFilter('deadLetters.list', filter)
-      return read(store, matching(store, filter), filter.limit ?? LIST_DEFAULT)
+      const oldest = sql`${matching(store, filter)} order by failed_at_ms, id limit ${filter.limit ?? LIST_DEFAULT}`
+      return (await read(store, oldest)).map(toDeadLetter)
     },
     async show(id) {
       checkArguments('deadLetters.show', isName('id', id))
-      const [letter] = await read(store, sql`id = ${id}`, 1)
-      return letter
+      const row = await readLetter(store, id)
+      return row && toDeadLetter(row)
     },
     async retry(filter, options = {}) {
       checkFilter('deadLetters.retry', filter)
@@ -147,48 +148,68 @@ export function matching(store: Store, { ids, source, topic, key, olderThanMs }:
   return sql.join(clauses, ' and ')
 }
 
-interface LetterRow {
+/** The columns of a `SummaryRow`, without `id`. */
+export const SUMMARY = sql`source, topic, message_key, message_id, cause, reason, error_code, attempts, failed_at_ms, retry_requested`
+
+export interface SummaryRow {
   readonly id: string
   readonly source: string
-  readonly partition_no: number | null
-  readonly attempts: number
-  readonly retry_requested: number
-  readonly failed_at_ms: SqlValue
-  readonly published_at_ms: SqlValue
-  readonly message_id: string
   readonly topic: string
   readonly message_key: string | null
-  readonly payload: string
-  readonly headers: string | null
+  readonly message_id: string
+  readonly cause: string
   readonly reason: string
   readonly error_code: string | null
-  readonly stack: string | null
+  readonly attempts: number
+  readonly failed_at_ms: SqlValue
+  readonly retry_requested: number
 }
 
-async function read(store: Store, where: Sql, limit: number): Promise<DeadLetter[]> {
-  const rows = await store.transaction(
-    (tx) =>
-      tx.query<LetterRow>(
-        sql`select id, source, partition_no, attempts, retry_requested, failed_at_ms, published_at_ms, message_id, topic, message_key, payload, headers, reason, error_code, stack from ${store.table('dead_letter')} where ${where} order by failed_at_ms, id limit ${limit}`,
-      ),
-    { readOnly: true, isolation: 'read-committed' },
+export interface LetterRow extends SummaryRow {
+  readonly published_at_ms: SqlValue
+  readonly stack: string | null
+  readonly payload: string
+  readonly headers: string | null
+}
+
+/** Returns the columns of a `LetterRow`, without `id`. */
+export function letterColumns(content = sql`payload, headers`): Sql {
+  return sql`${SUMMARY}, published_at_ms, stack, ${content}`
+}
+
+export async function readLetter(store: Store, id: string, content?: Sql): Promise<LetterRow | undefined> {
+  return (await read(store, sql`id = ${id}`, content))[0]
+}
+
+function read(store: Store, selection: Sql, content?: Sql): Promise<LetterRow[]> {
+  return store.read(
+    sql`select id, ${letterColumns(content)} from ${store.table('dead_letter')} where ${selection}`,
   )
-  return rows.map((row) => ({
+}
+
+export function toSummary(row: SummaryRow) {
+  return {
     id: row.id,
     source: row.source,
     topic: row.topic,
     key: row.message_key,
     messageId: row.message_id,
-    payload: row.payload,
-    headers: row.headers === null ? {} : JSON.parse(row.headers),
     reason: row.reason,
     errorCode: row.error_code,
-    stack: row.stack,
     attempts: Number(row.attempts),
     failedAtMs: Number(row.failed_at_ms),
-    publishedAtMs: row.published_at_ms === null ? null : Number(row.published_at_ms),
     retryRequested: Number(row.retry_requested) === 1,
-  }))
+  }
+}
+
+export function toDeadLetter(row: LetterRow): DeadLetter {
+  return {
+    ...toSummary(row),
+    payload: row.payload,
+    headers: row.headers === null ? {} : JSON.parse(row.headers),
+    stack: row.stack,
+    publishedAtMs: row.published_at_ms === null ? null : Number(row.published_at_ms),
+  }
 }
 
 type Locked = Pick<LetterRow, 'id' | 'source'>

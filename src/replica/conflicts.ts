@@ -5,7 +5,7 @@ import { canonicalJson } from '../core/index.ts'
 import { count, resolveOptions, text } from '../core/option-schemas.ts'
 import { checkArguments, isText } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
-import { sql } from '../store/sql.ts'
+import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
 import type { Collection } from './collection.ts'
@@ -99,17 +99,21 @@ export type ConflictFilter = v.InferInput<typeof ConflictFilter>
 /** Newest first. */
 export async function listConflicts(store: Store, filter: ConflictFilter = {}): Promise<Conflict[]> {
   checkArguments('replica.conflicts', isStore(store))
-  const { collection, key, limit } = resolveOptions('replica.conflicts', ConflictFilter, filter)
+  const { limit, ...fields } = resolveOptions('replica.conflicts', ConflictFilter, filter)
+  const rows = await store.read<Record<string, unknown>>(
+    sql`select * from ${store.table('replica_conflict')} where ${matchingConflicts(fields)}
+      order by at_ms desc, id desc limit ${limit}`,
+  )
+  return rows.map(fromRow)
+}
+
+export function matchingConflicts({ collection, key }: ConflictFilter): Sql {
   const where = [
     sql`1 = 1`,
     ...(collection === undefined ? [] : [sql`collection = ${collection}`]),
     ...(key === undefined ? [] : [sql`record_key = ${key}`]),
   ]
-  const rows = await store.read<Record<string, unknown>>(
-    sql`select * from ${store.table('replica_conflict')} where ${sql.join(where, ' and ')}
-      order by at_ms desc, id limit ${limit}`,
-  )
-  return rows.map(fromRow)
+  return sql.join(where, ' and ')
 }
 
 export async function showConflict(store: Store, id: string): Promise<Conflict | undefined> {

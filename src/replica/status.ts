@@ -46,10 +46,17 @@ export async function readStaleness(
 /** What a store says of itself, without its application: the peers are those it has heard of. Undefined: no replica. */
 export async function readReplicaStatus(store: Store, set = 'default'): Promise<ReplicaStatus | undefined> {
   checkArguments('readReplicaStatus', isStore(store), isName('set', set, 40))
+  const known = await readMembership(store)
+  return known && readStatus(store, { ...known, outbox: createOutbox(store, { name: outboxName(set) }) })
+}
+
+/** Returns the store's own id and the peers that it has heard of, or undefined if it is not a replica. */
+export async function readMembership(
+  store: Store,
+): Promise<{ id: ReplicaId; members: ReplicaId[] } | undefined> {
   const id = await readOwnId(store)
   if (id === undefined) return undefined
-  const members = (await readPeers(store)).map(({ replica }) => replica)
-  return readStatus(store, { id, members, outbox: createOutbox(store, { name: outboxName(set) }) })
+  return { id, members: (await readPeers(store)).map(({ replica }) => replica) }
 }
 
 export async function readStatus(

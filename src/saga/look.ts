@@ -84,10 +84,14 @@ export async function listSagas(
   options: { limit?: number } = {},
 ): Promise<SagaInfo[]> {
   const { limit } = resolveOptions('sagas.list', ListOptions, options)
-  const rows = await store.read<InfoRow>(
-    sql`select ${INFO} from ${store.table('saga')} where ${filterSql(store, filter)} order by case when state = 'stuck' then 0 when ended_at_ms is null then 1 else 2 end, started_at_ms, id limit ${limit}`,
-  )
-  return rows.map(toInfo)
+  return (await store.read<InfoRow>(selectSagas(store, filter, [], limit))).map(toInfo)
+}
+
+/** Selects an `InfoRow` and further columns of each saga `s`. With a limit, stuck and unfinished sagas come first. */
+export function selectSagas(store: Store, filter: SagaFilter, columns: readonly Sql[], limit?: number): Sql {
+  const all = sql`select ${sql.join([INFO, ...columns], ', ')} from ${store.table('saga')} as s where ${filterSql(store, filter)}`
+  if (limit === undefined) return all
+  return sql`${all} order by case when state = 'stuck' then 0 when ended_at_ms is null then 1 else 2 end, started_at_ms, id limit ${limit}`
 }
 
 export async function countSagas(store: Store, filter: SagaFilter = {}): Promise<number> {
@@ -105,7 +109,10 @@ export async function showSaga(store: Store, id: string): Promise<SagaDetails> {
         InfoRow &
           WhyRow & { incarnation: unknown; input: string | null; output: string | null; now_ms: unknown }
       >(
-        sql`select ${INFO}, ${whyColumns(store)}, incarnation, input, output, ${store.dialect.nowMs} as now_ms from ${store.table('saga')} as s where id = ${id}`,
+        selectSagas(store, { ids: [id] }, [
+          whyColumns(store),
+          sql`incarnation, input, output, ${store.dialect.nowMs} as now_ms`,
+        ]),
       )
       if (row === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
       const incarnation = Number(row.incarnation)
@@ -165,7 +172,7 @@ export interface InfoRow {
   readonly reason: string | null
 }
 
-export const INFO = sql.raw(
+const INFO = sql.raw(
   'id, name, state, partition_name, due_at_ms, held_epoch, queued, cancel, started_at_ms, ended_at_ms, parent_id, reason',
 )
 
@@ -240,8 +247,12 @@ export function failureOf(store: Store): Sql {
     and c.stage < ${STAGE.compensated} and c.error is not null limit 1)`
 }
 
-/** Returns why the saga is in its state. Pure. */
-export function whyOf(saga: SagaInfo, { runner, compensated, failure }: WhyRow, nowMs: number): string {
+/** Returns why the saga is in its state, as a headline. Pure. */
+export function whyOf(saga: SagaInfo, row: WhyRow, nowMs: number): string {
+  return explain(saga, row, nowMs).replace(/^./, (first) => first.toUpperCase())
+}
+
+function explain(saga: SagaInfo, { runner, compensated, failure }: WhyRow, nowMs: number): string {
   const reason = saga.reason ?? 'no reason is recorded'
   switch (saga.state) {
     case 'completed':

@@ -1,6 +1,6 @@
-import { HoldfastError } from '../core/errors.ts'
 import { checkArguments, isCount, isName, show } from '../core/options.ts'
-import { type AnySaga, type SagaInfo, sagaHandle, sagaOperations } from '../saga/index.ts'
+import { findSagas, sendSignal } from '../operations/named-sagas.ts'
+import { type AnySaga, type SagaInfo, sagaHandle } from '../saga/index.ts'
 import type { Store } from '../store/store.ts'
 import { parseExactJson } from '../thrift/exact-json.ts'
 import { readSaga, signalSaga, startSaga, type WireSaga } from '../thrift/idl.ts'
@@ -14,14 +14,11 @@ const POLL_MS = { first: 5, longest: 250 }
 export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): Handler[] {
   const { clock } = store
   const byName = new Map(sagas.map((saga) => [saga.name, saga]))
-  const operations = sagaOperations(store)
 
   async function find(id: string): Promise<SagaInfo> {
     checkArguments('saga', isName('id', id, 500))
-    const [info] = await operations.list({ ids: [id] })
-    if (info === undefined || !byName.has(info.name))
-      throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
-    return info
+    const [info] = await findSagas(store, [id], [...byName.keys()])
+    return info as SagaInfo
   }
 
   async function describe({ id, name, state, reason }: SagaInfo, signal: AbortSignal): Promise<WireSaga> {
@@ -48,11 +45,9 @@ export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): Handler[]
       }
     }),
     handler(signalSaga, async ({ id, name, signalId, payloadJson }) => {
-      // The reply to a saga's message is stored as a signal. A client must not be able to forge it.
-      checkArguments('signalSaga', !name.startsWith('reply:') || 'the name must not begin with "reply:"')
       const payload = parse('payload', payloadJson)
       await find(id)
-      return sagaHandle(store, id).signal(name, payload, signalId === undefined ? {} : { id: signalId })
+      return sendSignal(store, id, name, payload, signalId === undefined ? {} : { id: signalId })
     }),
   ]
 }

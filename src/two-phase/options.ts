@@ -117,8 +117,10 @@ export function checkTakeOver(options: TakeOverOptions): void {
   )
 }
 
+export const IN_DOUBT_MS = 15_000
+
 export function resolveRecover(options: RecoverOptions): { inDoubtMs: number; timeoutMs: number } {
-  const { inDoubtMs = 15_000, timeoutMs = 5_000 } = optionsOf('recover', options)
+  const { inDoubtMs = IN_DOUBT_MS, timeoutMs = 5_000 } = optionsOf('recover', options)
   checkOptions(
     'recover',
     options,

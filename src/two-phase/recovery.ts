@@ -11,6 +11,7 @@ import type { Store } from '../store/index.ts'
 import { type Background, background } from '../worker/background.ts'
 import { every } from '../worker/every.ts'
 import type { RecoverOptions, RecoveryOptions, ResolvedTwoPhase } from './options.ts'
+import { IN_DOUBT_MS } from './options.ts'
 import type { RecoveryReport } from './recover.ts'
 
 export interface Recovery extends Background {
@@ -20,7 +21,7 @@ export interface Recovery extends Background {
 
 const Options = v.object({
   everyMs: v.optional(durationMs(), 5_000),
-  inDoubtMs: v.optional(ageMs, 15_000),
+  inDoubtMs: v.optional(ageMs, IN_DOUBT_MS),
   timeoutMs: v.optional(durationMs(), 5_000),
   autostart: v.optional(flag, true),
   signal: v.optional(abortSignal),

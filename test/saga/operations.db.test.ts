@@ -37,7 +37,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     )
     for (const handle of handles) await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_STUCK' })
     const shown = await cli('show', 'retry')
-    expect(shown.out).toContain('step "ship" failed: the gate is closed')
+    expect(shown.out).toContain('Step "ship" failed: the gate is closed')
     expect(shown.out).toMatch(
       /✓ {2}hold[\s\S]*▲ {2}pay \(pivot\) → 7[\s\S]*· {2}ship: begun; .*; 2 failed attempts, the last: the gate is closed/,
     )
@@ -84,7 +84,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     await using runner = await startRunner(store, [ask])
     const handle = await ask.start(store, undefined, { id: 'q' })
     await until(() => runner.figures().inMemory === 0)
-    expect((await cli('show', 'q')).out).toContain('it waits for signal "answer"')
+    expect((await cli('show', 'q')).out).toContain('It waits for signal "answer"')
     expect((await cli('signal', 'q', 'answer', '42')).code).toBe(0)
     expect(await handle.result()).toEqual([1, 42])
     expect((await cli('fork', 'q', '--from', 'answer', '--to', 'q2')).code).toBe(0)

@@ -1,12 +1,14 @@
 import { printAge } from '../../core/print-age.ts'
 import { actOnAll } from '../../operations/actions.ts'
+import { listLetters, listWholeLetters } from '../../operations/dead-letters.ts'
+import { exactReader } from '../../operations/reader.ts'
 import {
   checkFilter,
   type DeadLetter,
   type DeadLetterFilter,
-  type DeadLetters,
   deadLetters,
 } from '../../outbox/dead-letters.ts'
+import type { Store } from '../../store/index.ts'
 import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'
 import { CliError, usageError } from '../cli-error.ts'
@@ -55,14 +57,14 @@ const list: Command = {
   ],
   run(given) {
     const filter = readFilter(given)
+    checkFilter('dead-letters list', filter)
     const limit = readLimit(given, 50)
     return withStore(given, async ({ store }) => {
-      const letters = await deadLetters(store).list({ ...filter, limit })
-      const total = letters.length < limit ? letters.length : await count(deadLetters(store), filter)
+      const { items: letters, total, nowMs } = await listWholeLetters(await exactReader(store), filter, limit)
       return {
         exitCode: EXIT.ok,
-        text: printList(letters, total, store.clock.now()),
-        data: { letters, total },
+        text: printList(letters, total.value, nowMs),
+        data: { letters, total: total.value },
       }
     })
   },
@@ -151,7 +153,7 @@ function change({
       if (chosen && all) throw usageError('--all means every dead letter: leave the other filters out')
       const dryRun = flag(given, 'dry-run')
       return withStore(given, async ({ store }) => {
-        const missing = await idsWithout(deadLetters(store), filter)
+        const missing = await idsWithout(store, filter)
         let count = 0
         for await (const ids of actOnAll(
           store,
@@ -169,17 +171,12 @@ function change({
 }
 
 /** Those of the ids given that no dead letter has which fits the rest of the filter. */
-async function idsWithout(letters: DeadLetters, filter: DeadLetterFilter): Promise<readonly string[]> {
+async function idsWithout(store: Store, filter: DeadLetterFilter): Promise<readonly string[]> {
   const { ids } = filter
   if (ids === undefined) return []
-  const there = new Set((await letters.list({ ...filter, limit: ids.length })).map(({ id }) => id))
+  const { items } = await listLetters(await exactReader(store), filter, { limit: ids.length })
+  const there = new Set(items.map(({ id }) => id))
   return ids.filter((id) => !there.has(id))
-}
-
-const ALL: DeadLetterFilter = { olderThanMs: 0 }
-
-async function count(letters: DeadLetters, filter: DeadLetterFilter): Promise<number> {
-  return (await letters.purge(Object.keys(filter).length === 0 ? ALL : filter, { dryRun: true })).count
 }
 
 function readFilter(given: Given): DeadLetterFilter {

@@ -1,6 +1,8 @@
 import { audited } from '../../operations/audit.ts'
+import { sendSignal } from '../../operations/named-sagas.ts'
+import { exactReader } from '../../operations/reader.ts'
+import { listWholeSagas } from '../../operations/sagas.ts'
 import { checkUpgrade } from '../../saga/check-upgrade.ts'
-import { sagaHandle } from '../../saga/handle.ts'
 import { type SagaOperations, sagaOperations } from '../../saga/operations.ts'
 import { actorOf } from '../actor.ts'
 import { usageError } from '../cli-error.ts'
@@ -30,13 +32,13 @@ const list: Command = {
     const filter = readFilter(given)
     const limit = readLimit(given, 50)
     return withStore(given, async ({ store }) => {
-      const operations = sagaOperations(store)
-      const sagas = await operations.list(filter, { limit })
-      const figures = await operations.figures()
+      const reader = await exactReader(store)
+      const sagas = await listWholeSagas(reader, filter, limit)
+      const figures = await sagaOperations(store).figures()
       const head = printFigures(figures)
       return {
         exitCode: EXIT.ok,
-        text: sagas.length === 0 ? [head] : [head, '', ...linesOf(printList(sagas, store.clock.now()))],
+        text: sagas.length === 0 ? [head] : [head, '', ...linesOf(printList(sagas, reader.nowMs))],
         data: { sagas, figures },
       }
     })
@@ -74,7 +76,7 @@ const signal: Command = {
       const delivered = await audited(
         store,
         entry,
-        () => sagaHandle(store, id).signal(name, payload),
+        () => sendSignal(store, id, name, payload),
         (isSent) => (isSent ? 'done' : 'skipped'),
       )
       return {

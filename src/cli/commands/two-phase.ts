@@ -1,14 +1,22 @@
 import { isHoldfastError } from '../../core/errors.ts'
 import { printAge } from '../../core/print-age.ts'
 import { audited } from '../../operations/audit.ts'
-import { type Store, sql } from '../../store/index.ts'
+import {
+  findShares,
+  listLogs,
+  type PreparedShare,
+  previewRecovery,
+  readLog,
+} from '../../operations/two-phase.ts'
+import type { Store } from '../../store/index.ts'
 import {
   createTwoPhase,
   type DecisionRow,
   type RecoveryReport,
-  type Share,
   type TwoPhase,
 } from '../../two-phase/index.ts'
+import type { DecisionFilter } from '../../two-phase/log.ts'
+import { IN_DOUBT_MS } from '../../two-phase/options.ts'
 import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'
 import { CliError } from '../cli-error.ts'
@@ -51,10 +59,9 @@ const list: Command = {
     },
   ],
   run: (given) =>
-    withTwoPhase(given, given.positionals, async ({ twoPhase, label }) => {
-      const decisions = await twoPhase.decisions({ finished: flag(given, 'all') })
-      const { shares, unreachable } = await twoPhase.prepared()
-      const known = await decisionsOf(twoPhase, shares)
+    withLog(given, given.positionals, async (log) => {
+      const { label } = log
+      const { decisions, prepared, unreachable } = await read(log, { finished: flag(given, 'all') })
       return {
         exitCode: unreachable.length > 0 ? EXIT.unreachable : EXIT.ok,
         text: [
@@ -62,10 +69,10 @@ const list: Command = {
           '',
           ...printDecisions(decisions),
           '',
-          ...printShares(shares, known),
+          ...printShares(prepared),
           ...printUnreachable(unreachable),
         ],
-        data: { store: label, decisions, prepared: shares.map((s) => toData(s, known)), unreachable },
+        data: { store: label, decisions, prepared, unreachable },
       }
     }),
 }
@@ -83,28 +90,20 @@ const show: Command = {
     },
   ],
   run: (given) =>
-    withTwoPhase(given, given.positionals.slice(1), async ({ twoPhase }) => {
+    withLog(given, given.positionals.slice(1), async (log) => {
       const id = given.positionals[0] as string
-      const [decision] = await twoPhase.decisions({ ids: [id], finished: true })
-      const { shares, unreachable } = await twoPhase.prepared()
-      const own = shares.filter((share) => share.id === id)
-      if (decision === undefined && own.length === 0 && unreachable.length === 0) {
+      const { decisions, prepared, unreachable } = await read(log, { ids: [id], finished: true })
+      if (decisions.length === 0 && prepared.length === 0 && unreachable.length === 0) {
         throw new CliError(
           'NOT_FOUND',
           EXIT.problem,
           `nothing is known of "${id}": it was carried out and forgotten, or never decided, which means that it was rolled back`,
         )
       }
-      const known = new Map(decision === undefined ? [] : [[id, decision]])
       return {
         exitCode: EXIT.ok,
-        text: [
-          ...printDecisions(decision === undefined ? [] : [decision]),
-          '',
-          ...printShares(own, known),
-          ...printUnreachable(unreachable),
-        ],
-        data: { id, decision: decision ?? null, prepared: own.map((s) => toData(s, known)), unreachable },
+        text: [...printDecisions(decisions), '', ...printShares(prepared), ...printUnreachable(unreachable)],
+        data: { id, decision: decisions[0] ?? null, prepared, unreachable },
       }
     }),
 }
@@ -133,12 +132,12 @@ const recover: Command = {
   ],
   run(given) {
     const age = textValue(given, 'in-doubt')
-    const inDoubtMs = age === undefined ? 15_000 : parseAge('in-doubt', age)
-    return withTwoPhase(given, given.positionals, async ({ twoPhase }) => {
-      if (flag(given, 'dry-run')) return planned(twoPhase, inDoubtMs)
-      const log = textValue(given, 'log-name') ?? 'default'
+    const inDoubtMs = age === undefined ? IN_DOUBT_MS : parseAge('in-doubt', age)
+    return withLog(given, given.positionals, async ({ store, participants = {}, name: log, id }) => {
+      const twoPhase = createTwoPhase(store, { participants, name: log, owner: 'holdfast two-phase' })
+      if (flag(given, 'dry-run')) return planned(twoPhase, id, inDoubtMs)
       const report = await audited(
-        twoPhase.decisionStore,
+        store,
         { actor: actorOf(given), action: 'two-phase.recover', item: log, filter: { log, inDoubtMs } },
         () => twoPhase.recover({ inDoubtMs }),
         ({ pending, unreachable }) => (pending.length + unreachable.length === 0 ? 'done' : 'unknown'),
@@ -163,19 +162,8 @@ const recover: Command = {
 
 export const twoPhaseCommands: readonly Command[] = [list, show, recover]
 
-async function planned(twoPhase: TwoPhase, inDoubtMs: number) {
-  const { shares, unreachable } = await twoPhase.prepared()
-  const known = await decisionsOf(twoPhase, shares)
-  const would = shares.map((share) => {
-    const decision = known.get(share.id)?.decision
-    const action =
-      decision === 'commit'
-        ? 'commit'
-        : decision === 'abort' || share.ageMs >= inDoubtMs
-          ? 'roll back'
-          : 'wait'
-    return { ...toData(share, known), action }
-  })
+async function planned(twoPhase: TwoPhase, logId: string | undefined, inDoubtMs: number) {
+  const { would, unreachable } = await previewRecovery(twoPhase, logId, inDoubtMs)
   const rows = would.map((w) => [w.id, w.participant, `would ${w.action}`, printAge(w.ageMs)])
   const table =
     rows.length === 0
@@ -188,45 +176,39 @@ async function planned(twoPhase: TwoPhase, inDoubtMs: number) {
   }
 }
 
-async function withTwoPhase<T>(
+interface OpenedLog {
+  readonly store: Store
+  readonly label: string
+  readonly participants: Readonly<Record<string, Store>> | undefined
+  readonly name: string
+  /** Undefined if the default log was never used. */
+  readonly id: string | undefined
+}
+
+function withLog<T>(
   given: Given,
-  participants: readonly string[],
-  use: (opened: { twoPhase: TwoPhase; label: string }) => Promise<T>,
+  addresses: readonly string[],
+  use: (log: OpenedLog) => Promise<T>,
 ): Promise<T> {
-  return withParticipants(given, participants, (stores) =>
+  const named = textValue(given, 'log-name')
+  const name = named ?? 'default'
+  return withParticipants(given, addresses, (stores) =>
     withStore(given, async ({ store, label }) => {
-      await refuseUnknownLog(store, textValue(given, 'log-name'))
-      const twoPhase = createTwoPhase(store, {
-        // The log has no name of its own here: where it takes part, its own commit decides, and nothing is prepared.
-        participants: { ...stores, ...(participants.length === 0 && { log: store }) },
-        name: textValue(given, 'log-name') ?? 'default',
-        owner: 'holdfast two-phase',
-      })
-      return use({ twoPhase, label })
+      const logs = await listLogs(store)
+      const id = logs.find((log) => log.name === name)?.id
+      // A mistyped name must not look like a log without open transactions.
+      if (id === undefined && named !== undefined) {
+        const names = logs.map((log) => `"${log.name}"`).join(', ') || 'none'
+        throw new CliError('NOT_FOUND', EXIT.problem, `this store has no log "${name}"; it has ${names}`)
+      }
+      return use({ store, label, name, id, participants: addresses.length === 0 ? undefined : stores })
     }),
   )
 }
 
-/** A name with a slip in it would be answered with "nothing is left". Without a name, a store without a log is one at rest. */
-async function refuseUnknownLog(store: Store, name: string | undefined): Promise<void> {
-  if (name === undefined) return
-  const rows = await store.query<{ name: string }>(
-    sql`select name from ${store.table('two_phase_log')} order by name`,
-  )
-  if (rows.some((row) => row.name === name)) return
-  const names = rows.map((row) => `"${row.name}"`).join(', ') || 'none'
-  throw new CliError('NOT_FOUND', EXIT.problem, `this store has no log "${name}"; it has ${names}`)
-}
-
-async function decisionsOf(twoPhase: TwoPhase, shares: readonly Share[]): Promise<Map<string, DecisionRow>> {
-  const ids = [...new Set(shares.map((share) => share.id))]
-  if (ids.length === 0) return new Map()
-  const rows = await twoPhase.decisions({ ids, finished: true })
-  return new Map(rows.map((row) => [row.id, row]))
-}
-
-function toData({ id, participant, gid, ageMs }: Share, known: ReadonlyMap<string, DecisionRow>) {
-  return { id, participant, gid, ageMs: Math.round(ageMs), decision: known.get(id)?.decision ?? null }
+async function read({ store, participants, id }: OpenedLog, filter: DecisionFilter) {
+  const { shares, unreachable } = await findShares({ store, participants, statementTimeoutMs: 5_000 })
+  return { ...(await readLog(store, id, shares, filter)), unreachable }
 }
 
 function printDecisions(decisions: readonly DecisionRow[]): string[] {
@@ -242,15 +224,9 @@ function printDecisions(decisions: readonly DecisionRow[]): string[] {
   return alignColumns([['decision', 'is', 'participants', 'state', 'age', 'decided by'], ...rows])
 }
 
-function printShares(shares: readonly Share[], known: ReadonlyMap<string, DecisionRow>): string[] {
+function printShares(shares: readonly PreparedShare[]): string[] {
   if (shares.length === 0) return ['prepared: nothing']
-  const rows = shares.map((s) => [
-    s.id,
-    s.participant,
-    known.get(s.id)?.decision ?? 'in doubt',
-    printAge(s.ageMs),
-    s.gid,
-  ])
+  const rows = shares.map((s) => [s.id, s.participant, s.decision ?? 'in doubt', printAge(s.ageMs), s.gid])
   return alignColumns([['prepared', 'participant', 'decision', 'age', 'name in the database'], ...rows])
 }
 

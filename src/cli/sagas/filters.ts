@@ -1,7 +1,8 @@
 import { HoldfastError } from '../../core/errors.ts'
 import { actOnAll } from '../../operations/actions.ts'
+import { findSagas } from '../../operations/named-sagas.ts'
 import { SAGA_STATES } from '../../operations/targets.ts'
-import { listSagas, type SagaFilter } from '../../saga/look.ts'
+import type { SagaFilter } from '../../saga/look.ts'
 import type { SagaState } from '../../saga/rows.ts'
 import type { Store } from '../../store/index.ts'
 import { actorOf } from '../actor.ts'
@@ -53,11 +54,7 @@ export async function changeSagas(
 export async function checkNamed(store: Store, action: BulkAction, { ids }: SagaFilter): Promise<void> {
   if (ids === undefined) return
   const states = SAGA_STATES[action]
-  const named = await listSagas(store, { ids }, { limit: ids.length })
-  const stateOf = new Map(named.map(({ id, state }) => [id, state]))
-  for (const id of ids) {
-    const state = stateOf.get(id)
-    if (state === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
+  for (const { id, state } of await findSagas(store, ids)) {
     if (!states.includes(state))
       throw new HoldfastError('SAGA_STATE', {
         reason: `saga "${id}" is ${state}, not ${states.join(' or ')}`,

@@ -1,5 +1,5 @@
 /** Fits into one line of a terminal. */
-export function oneLine(text: string): string {
+export function oneLine(text: string, lengthMax = 80): string {
   const flat = text.replaceAll(/\s+/g, ' ')
-  return flat.length > 80 ? `${flat.slice(0, 79)}…` : flat
+  return flat.length > lengthMax ? `${flat.slice(0, lengthMax - 1)}…` : flat
 }

@@ -1,0 +1,40 @@
+import { HoldfastError } from '../core/errors.ts'
+import { checkArguments } from '../core/options.ts'
+import { type SagaHandle, sagaHandle } from '../saga/handle.ts'
+import { listSagas, type SagaInfo } from '../saga/look.ts'
+import type { Store } from '../store/index.ts'
+
+/**
+ * Returns the sagas in the order of `ids`. Reads only their own rows, so a caller can poll it.
+ * @throws SAGA_NOT_FOUND if a saga does not exist or has none of the `names`
+ */
+export async function findSagas(
+  store: Store,
+  ids: readonly string[],
+  names?: readonly string[],
+): Promise<SagaInfo[]> {
+  const found = new Map(
+    (await listSagas(store, { ids }, { limit: ids.length })).map((saga) => [saga.id, saga]),
+  )
+  return ids.map((sagaId) => {
+    const saga = found.get(sagaId)
+    if (saga === undefined || names?.includes(saga.name) === false)
+      throw new HoldfastError('SAGA_NOT_FOUND', { sagaId })
+    return saga
+  })
+}
+
+/** The reply to a saga's message is stored as a signal, and must not be forged. */
+export function isReply(signalName: string): boolean {
+  return signalName.startsWith('reply:')
+}
+
+/** Sends a signal from outside the application. Returns false if the saga has ended. */
+export async function sendSignal(
+  store: Store,
+  id: string,
+  ...[name, payload, options]: Parameters<SagaHandle<unknown>['signal']>
+): Promise<boolean> {
+  checkArguments('signal', !isReply(name) || 'the name must not begin with "reply:"')
+  return sagaHandle(store, id).signal(name, payload, options)
+}
