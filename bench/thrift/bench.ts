@@ -9,7 +9,7 @@ import { saga, sagaRunner } from 'holdfast/saga'
 import { serveThrift } from 'holdfast/server'
 import { allTables } from 'holdfast/tables'
 import { handler } from '../../src/server/handler.ts'
-import { listen } from '../../src/server/listener.ts'
+import { listenOnSocket } from '../../src/server/listener.ts'
 import { resolveSettings } from '../../src/server/options.ts'
 import { acquireLock, holdfastStep, releaseLock } from '../../src/thrift/idl.ts'
 import { returnConnection, takeConnection } from '../../src/thrift/pool.ts'
@@ -94,7 +94,7 @@ async function startService(store: Store, name: string) {
   const participant = createParticipant(store, { name })
   const http = createServer(expressStep(participant, { do: async (_, input) => input }))
   await once(http.listen(0, '127.0.0.1'), 'listening')
-  const thrift = await listen(resolveSettings({ port: 0 }), [
+  const thrift = await listenOnSocket(resolveSettings({ port: 0 }), [
     handler(holdfastStep, async ({ call: { saga, step, phase, epoch, inputJson } }) => {
       const call = { saga, step, phase: phase as StepPhase, epoch }
       const { kind, result } = await participant.transaction(call, async () => JSON.parse(inputJson), {

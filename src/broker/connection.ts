@@ -28,7 +28,7 @@ export interface ConnectionOptions {
  * The state of the application's connection, as the driver's events report it. The driver reconnects; this object logs
  * each outage with its address and reason, and lets calls fail early instead of waiting for the driver's own timeout.
  */
-export class Connection {
+export class BrokerConnection {
   readonly #options: ConnectionOptions
   #lost = newSignal()
   #outage: Outage | undefined

@@ -2,7 +2,7 @@ import { setMaxListeners } from 'node:events'
 import { HoldfastError } from '../core/errors.ts'
 
 /** The open subscriptions and running publishes of a broker. Closing refuses new calls and waits for running ones. */
-export class BrokerLife<S extends { close(): Promise<unknown> }> {
+export class BrokerLifecycle<S extends { close(): Promise<unknown> }> {
   readonly #name: string
   readonly #stop = new AbortController()
   readonly #subscriptions = new Set<S>()

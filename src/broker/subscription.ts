@@ -21,8 +21,8 @@ import type { Clock } from '../core/clock.ts'
 import { within } from '../core/timer.ts'
 import type { Delivery, Message, SubscribeOptions, Subscription } from './broker.ts'
 import { ByteLimit } from './byte-limit.ts'
-import type { Connection } from './connection.ts'
-import type { BrokerLife } from './life.ts'
+import type { BrokerConnection } from './connection.ts'
+import type { BrokerLifecycle } from './life.ts'
 import { brokerUnavailable } from './unavailable.ts'
 
 /** Limits for calls that a server in trouble may leave unanswered. */
@@ -30,7 +30,7 @@ const OPEN_MS = 10_000
 const CLOSE_MS = 5_000
 
 /** One consumer on the server. */
-export interface Link {
+export interface ServerConsumer {
   /** Resolves if the server delivers from now on. */
   open(events: LinkEvents): Promise<void>
   /**
@@ -53,14 +53,14 @@ export interface LinkEvents {
 
 export interface LinkSource {
   readonly options: SubscribeOptions
-  readonly createLink: (options: SubscribeOptions) => Link
+  readonly createLink: (options: SubscribeOptions) => ServerConsumer
 }
 
 export interface SubscriptionPlace {
   /** The last prefetch that fitted each topic. Outlives subscriptions, because a flood can break the connection. */
   readonly prefetches: Map<string, number>
-  readonly life: BrokerLife<LinkSubscription>
-  readonly connection: Connection
+  readonly life: BrokerLifecycle<LinkSubscription>
+  readonly connection: BrokerConnection
   readonly clock: Clock
 }
 
@@ -94,7 +94,7 @@ export class LinkSubscription implements Subscription {
   #closed: Promise<void> | undefined
   #isLost = false
   #hasReleased = false
-  #link: Link | undefined
+  #link: ServerConsumer | undefined
   #linkEnded = new AbortController()
   #linkClosed: Promise<unknown> = Promise.resolve()
 

@@ -1,5 +1,5 @@
 import { isName } from '../core/index.ts'
-import { malformed, readTuples } from './read.ts'
+import { malformedState, readTuples } from './read.ts'
 import { type Dot, includesDot, type VersionVector } from './version-vector.ts'
 
 /** A value and the event that wrote it. */
@@ -62,15 +62,15 @@ export function decodeDots<V>(
   const dots: Dotted<V>[] = []
   for (const [i, [replica, count, value]] of readTuples(subject, json, 3, path).entries()) {
     const named = isName('replica', replica)
-    if (named !== true) throw malformed(subject, `${path}[${i}][0]`, named)
+    if (named !== true) throw malformedState(subject, `${path}[${i}][0]`, named)
     if (!Number.isSafeInteger(count) || (count as number) < 1)
-      throw malformed(subject, `${path}[${i}][1]`, 'a count is a whole number from 1 to 2^53 - 1')
+      throw malformedState(subject, `${path}[${i}][1]`, 'a count is a whole number from 1 to 2^53 - 1')
     const dot = { replica: replica as string, count: count as number, value: decode(value) }
     if (!includesDot(seen, dot))
-      throw malformed(subject, `${path}[${i}]`, 'the context has not seen this dot')
+      throw malformedState(subject, `${path}[${i}]`, 'the context has not seen this dot')
     const last = dots.at(-1)
     if (last !== undefined && compareDots(last, dot) >= 0)
-      throw malformed(subject, `${path}[${i}]`, 'dots must be in order, each once')
+      throw malformedState(subject, `${path}[${i}]`, 'dots must be in order, each once')
     dots.push(dot)
   }
   return dots

@@ -2,7 +2,7 @@ import { HoldfastError } from '../core/errors.ts'
 import { checkArguments, isFunction, isName } from '../core/index.ts'
 import { decodeDots, encodeDots, type LiveDots, mergeDots, withDotAlive } from './live-dots.ts'
 import { isKind, type Mergeable, ofStates } from './mergeable.ts'
-import { malformed, readMembers, readPairs } from './read.ts'
+import { malformedState, readMembers, readPairs } from './read.ts'
 import {
   bumpVector,
   checkReplica,
@@ -98,10 +98,10 @@ export function observedRemoveMap<S>(values: Mergeable<S>): ObservedRemoveMapKin
       for (const [i, [key, dots]] of readPairs(kind, members.entries, '$.entries').entries()) {
         const path = `$.entries[${i}]`
         const named = isName('key', key, KEY_LENGTH_MAX)
-        if (named !== true) throw malformed(kind, path, named)
-        if (entries.has(key as string)) throw malformed(kind, path, 'the key is there twice')
+        if (named !== true) throw malformedState(kind, path, named)
+        if (entries.has(key as string)) throw malformedState(kind, path, 'the key is there twice')
         const alive = decodeDots(kind, dots, context, values.decode, path)
-        if (alive.length === 0) throw malformed(kind, path, 'a key without a live dot')
+        if (alive.length === 0) throw malformedState(kind, path, 'a key without a live dot')
         entries.set(key as string, alive)
       }
       return { context, entries }

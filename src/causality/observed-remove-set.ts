@@ -1,7 +1,7 @@
 import { canonicalJson } from '../core/index.ts'
 import type { Mergeable } from './mergeable.ts'
 import { type ObservedRemoveMap, observedRemoveMap } from './observed-remove-map.ts'
-import { malformed } from './read.ts'
+import { malformedState } from './read.ts'
 import { plainValue } from './value.ts'
 import type { ReplicaId } from './version-vector.ts'
 
@@ -37,7 +37,7 @@ export function observedRemoveSet<T>(): ObservedRemoveSetKind<T> {
       const state = map.decode(json)
       for (const [key, alive] of state.entries)
         if (alive.some((dot) => canonicalJson(dot.value) !== key))
-          throw malformed('observed-remove-set', '$.entries', 'an element is under the text of another')
+          throw malformedState('observed-remove-set', '$.entries', 'an element is under the text of another')
       return state
     },
     add(state, replica, element) {

@@ -1,16 +1,20 @@
 import { HoldfastError } from '../core/errors.ts'
 
 /** What a state from outside is not, with the place. */
-export function malformed(subject: string, path: string, message: string): HoldfastError<'PAYLOAD_INVALID'> {
+export function malformedState(
+  subject: string,
+  path: string,
+  message: string,
+): HoldfastError<'PAYLOAD_INVALID'> {
   return new HoldfastError('PAYLOAD_INVALID', { subject: subject, issues: [{ path, message }] })
 }
 
 /** A list of `width`-tuples. @throws PAYLOAD_INVALID */
 export function readTuples(subject: string, json: unknown, width: number, path = '$'): unknown[][] {
-  if (!Array.isArray(json)) throw malformed(subject, path, 'must be a list')
+  if (!Array.isArray(json)) throw malformedState(subject, path, 'must be a list')
   for (const [i, tuple] of json.entries())
     if (!Array.isArray(tuple) || tuple.length !== width)
-      throw malformed(subject, `${path}[${i}]`, `must be a list of ${width}`)
+      throw malformedState(subject, `${path}[${i}]`, `must be a list of ${width}`)
   return json
 }
 
@@ -26,10 +30,11 @@ export function readMembers<Name extends string>(
   names: readonly Name[],
 ): Readonly<Record<Name, unknown>> {
   if (typeof json !== 'object' || json === null || Array.isArray(json))
-    throw malformed(subject, '$', 'must be an object')
+    throw malformedState(subject, '$', 'must be an object')
   const given = Object.keys(json)
-  for (const name of names) if (!given.includes(name)) throw malformed(subject, `$.${name}`, 'is missing')
+  for (const name of names)
+    if (!given.includes(name)) throw malformedState(subject, `$.${name}`, 'is missing')
   for (const name of given)
-    if (!names.includes(name as Name)) throw malformed(subject, `$.${name}`, 'is not part of it')
+    if (!names.includes(name as Name)) throw malformedState(subject, `$.${name}`, 'is not part of it')
   return json as Record<Name, unknown>
 }

@@ -1,5 +1,5 @@
 import { isName } from '../core/index.ts'
-import { malformed } from './read.ts'
+import { malformedState } from './read.ts'
 import type { ReplicaId } from './version-vector.ts'
 
 /**
@@ -39,7 +39,7 @@ export function decodeStamp(text: unknown): Stamp {
   const parts = typeof text === 'string' ? /^([0-9a-f]{12})-([0-9a-f]{4})-(.+)$/s.exec(text) : null
   const [, wall, logical, replica] = parts ?? []
   if (wall === undefined || logical === undefined || isName('replica', replica) !== true)
-    throw malformed(
+    throw malformedState(
       'stamp',
       '$',
       'must be 12 hex digits, 4 hex digits and the name of a replica, with dashes between',
@@ -59,11 +59,11 @@ export function decodeStamp(text: unknown): Stamp {
 export function assertStamp(stamp: Stamp): void {
   const { wallMs, logical, replica } = stamp ?? {}
   if (!isWhole(wallMs, WALL_MS_MAX))
-    throw malformed('stamp', '$.wallMs', 'must be whole milliseconds from 0 to 2^48 - 1')
+    throw malformedState('stamp', '$.wallMs', 'must be whole milliseconds from 0 to 2^48 - 1')
   if (!isWhole(logical, LOGICAL_MAX))
-    throw malformed('stamp', '$.logical', 'must be a whole number from 0 to 65535')
+    throw malformedState('stamp', '$.logical', 'must be a whole number from 0 to 65535')
   const named = isName('replica', replica)
-  if (named !== true) throw malformed('stamp', '$.replica', named)
+  if (named !== true) throw malformedState('stamp', '$.replica', named)
 }
 
 function isWhole(value: unknown, max: number): boolean {

@@ -1,7 +1,7 @@
 import { HoldfastError } from '../core/errors.ts'
 import { type Check, checkArguments, isCount, isName, isObject, show } from '../core/index.ts'
 import { type CausalOrder, orderOf } from './order.ts'
-import { malformed, readPairs } from './read.ts'
+import { malformedState, readPairs } from './read.ts'
 
 /** The name of one place that writes. Never two writers under one name, nor one that forgot its writes. */
 export type ReplicaId = string
@@ -89,11 +89,11 @@ export function decodeVector(json: unknown): VersionVector {
   for (const [i, [replica, count]] of pairs.entries()) {
     const path = `$[${i}]`
     const named = isName('replica', replica)
-    if (named !== true) throw malformed('version vector', path, named)
+    if (named !== true) throw malformedState('version vector', path, named)
     if (!Number.isSafeInteger(count) || (count as number) < 1)
-      throw malformed('version vector', path, 'a count is a whole number from 1 to 2^53 - 1')
+      throw malformedState('version vector', path, 'a count is a whole number from 1 to 2^53 - 1')
     if (last !== undefined && !(last < (replica as string)))
-      throw malformed('version vector', path, 'names must be in order, each once')
+      throw malformedState('version vector', path, 'names must be in order, each once')
     last = replica as string
     vector.set(last, count as number)
   }

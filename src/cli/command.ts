@@ -69,6 +69,6 @@ export function textValue(given: Given, name: string): string | undefined {
   return typeof value === 'string' ? value : undefined
 }
 
-export function flag(given: Given, name: string): boolean {
+export function hasFlag(given: Given, name: string): boolean {
   return given.values[name] === true
 }

@@ -23,7 +23,7 @@ const ADDRESS = usageError(
 )
 
 /** What a command that threw says and ends with. Pure. */
-export function describeError(error: unknown): DescribedError {
+export function describeCommandError(error: unknown): DescribedError {
   if (error instanceof CliError) {
     const { exitCode, code } = error
     return { exitCode, code, outcome: 'not-applied', message: oneSentence(error.message) }
@@ -31,7 +31,7 @@ export function describeError(error: unknown): DescribedError {
   if (isHoldfastError(error)) {
     const { code, outcome, cause } = error
     if (code === 'STORE_UNAVAILABLE' && (cause as { code?: unknown } | undefined)?.code === 'ERR_INVALID_URL')
-      return describeError(ADDRESS)
+      return describeCommandError(ADDRESS)
     const unreachable = [...UNAVAILABLE, ...NOT_SEARCHED].includes(code) || outcome === 'unknown'
     const exitCode = code === 'CONFIG_INVALID' ? EXIT.usage : unreachable ? EXIT.unreachable : EXIT.problem
     return {

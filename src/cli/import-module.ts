@@ -4,7 +4,7 @@ import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
 import { pathToFileURL } from 'node:url'
 import { registerTsx } from '../core/register-tsx.ts'
-import { messageOf, tame } from '../core/thrown.ts'
+import { messageOf, toInspectable } from '../core/thrown.ts'
 import { CliError, usageError } from './cli-error.ts'
 import { EXIT } from './command.ts'
 import { framesOf } from './frames.ts'
@@ -33,7 +33,7 @@ async function importFile(path: string): Promise<Record<string, unknown>> {
   try {
     return (await import(pathToFileURL(path).href)) as Record<string, unknown>
   } catch (thrown) {
-    const cause = tame(thrown)
+    const cause = toInspectable(thrown)
     const { code, message } = (cause ?? {}) as { code?: string; message?: string }
     if (code === 'ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX') {
       throw unsupported(

@@ -1,7 +1,7 @@
 import { compileSql, type Store, sql, type TableSet } from '../store/index.ts'
 
 /** Tables of `set`, without the prefix. Pure: the migrations are asked for their statements, and what they name is noted. */
-export function tablesOf({ migrations }: TableSet, dialect: 'sqlite' | 'postgres'): string[] {
+export function tableNamesOf({ migrations }: TableSet, dialect: 'sqlite' | 'postgres'): string[] {
   const names = new Set<string>()
   for (const { statements } of migrations) {
     const table = (name: string): string => {

@@ -1,7 +1,7 @@
 import { HoldfastError } from '../core/errors.ts'
 import type { Store, TableSet } from '../store/index.ts'
 import { sql } from '../store/index.ts'
-import { missingTables, tablesOf } from './missing-tables.ts'
+import { missingTables, tableNamesOf } from './missing-tables.ts'
 
 export interface Revision {
   readonly capability: string
@@ -67,7 +67,7 @@ export async function readLosses(
   const migrated = new Set(revisions.filter((r) => r.state === 'current').map((r) => r.capability))
   const parts = sets
     .filter((set) => migrated.has(set.capability))
-    .map((set) => ({ capability: set.capability, names: tablesOf(set, dialect) }))
+    .map((set) => ({ capability: set.capability, names: tableNamesOf(set, dialect) }))
   const missing = new Set(
     await missingTables(
       store,

@@ -1,17 +1,17 @@
 import { printable } from '../core/printable.ts'
 import { CliError } from './cli-error.ts'
-import { describeError } from './describe-error.ts'
+import { describeCommandError } from './describe-error.ts'
 import type { Io } from './io.ts'
-import { quoted, terminalText } from './terminal-text.ts'
+import { indentStoredText, terminalText } from './terminal-text.ts'
 
 /** Prints the error and returns the exit code. */
 export function tellError(
   error: unknown,
   { io, json, verbose }: { readonly io: Io; readonly json: boolean; readonly verbose: boolean },
 ): number {
-  const { exitCode, code, outcome, message } = describeError(error)
+  const { exitCode, code, outcome, message } = describeCommandError(error)
   const more = verbose
-    ? quoted(stacksOf(error))
+    ? indentStoredText(stacksOf(error))
     : error instanceof CliError
       ? error.frames.map((frame) => `    ${frame}`)
       : []

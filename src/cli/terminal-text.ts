@@ -24,7 +24,7 @@ function paint(line: string): string {
 }
 
 /** Returns the lines of a stored text, such as a stack. They are indented, so that none looks like a line of Holdfast. */
-export function quoted(text: string): string[] {
+export function indentStoredText(text: string): string[] {
   return text.split('\n').map((line) => `  ${line}`)
 }
 

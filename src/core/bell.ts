@@ -1,5 +1,5 @@
 /** Wakes a loop. `wait` returns at the first `ring` since the previous `wait`, or after `ms`. */
-export class Bell {
+export class Wakeup {
   #rung = false
   #waiter: (() => void) | undefined
 

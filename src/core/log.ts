@@ -1,6 +1,6 @@
 import { isHoldfastError, remedyOf } from './errors.ts'
 import { printable, printableLine } from './printable.ts'
-import { isError, reasonOf, tame } from './thrown.ts'
+import { isError, reasonOf, toInspectable } from './thrown.ts'
 
 export type LogFields = Readonly<Record<string, unknown>>
 
@@ -114,7 +114,7 @@ function toJsonValue(value: unknown, depth: number): unknown {
 
 /** The text of an error and its causes. Not its other fields, because they may hold rows. */
 function describeThrown(thrown: Error, depth: number): object {
-  const { name, message, stack, cause, code } = tame(thrown) as Error & { readonly code?: unknown }
+  const { name, message, stack, cause, code } = toInspectable(thrown) as Error & { readonly code?: unknown }
   return {
     __proto__: null, // pino then takes the type from `name`
     name,
@@ -139,7 +139,7 @@ function toLine(message: string, { error, ...fields }: LogFields = {}): string {
 }
 
 function textOf(thrown: unknown): string {
-  const error = tame(thrown)
+  const error = toInspectable(thrown)
   const reason = reasonOf(error)
   if (isHoldfastError(error)) {
     const remedy = remedyOf(error)

@@ -21,7 +21,10 @@ export function observe(observers: Observers, onError: (error: unknown) => void)
       const found = running.get(call)
       found?.onEnd((systemClock.monotonic() - found.startMs) / 1_000)
     }
-    return [listen(`tracing:${name}:start`, start, onError), listen(`tracing:${name}:asyncEnd`, end, onError)]
+    return [
+      subscribeSafely(`tracing:${name}:start`, start, onError),
+      subscribeSafely(`tracing:${name}:asyncEnd`, end, onError),
+    ]
   })
   return () => {
     for (const stop of stops) stop()
@@ -29,7 +32,7 @@ export function observe(observers: Observers, onError: (error: unknown) => void)
 }
 
 /** Passes errors of `listener` to `onError`, because Node would end the process. Returns the function that unsubscribes. */
-export function listen<Event>(
+export function subscribeSafely<Event>(
   name: string,
   listener: (event: Event) => void,
   onError: (error: unknown) => void,

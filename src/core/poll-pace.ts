@@ -19,7 +19,7 @@ export interface PollBounds {
  * process wrote itself must not count as found, announced or not: it would keep the quick pace up for nothing.
  * Times are on the monotonic clock. No I/O, no clock.
  */
-export class PollPace {
+export class PollInterval {
   nextAtMs = 0
   #lastFoundMs: number | undefined
   #pauseMs = 0

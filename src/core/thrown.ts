@@ -9,7 +9,7 @@ const WITHIN = ['cause', 'driverError', 'original'] as const
 const MATCHED = ['code', 'errcode', 'rawCode', 'outcome', 'deadlock', 'step', 'problems'] as const
 
 /** What was thrown, or an error in its place where it throws when it is looked at: a Proxy, a getter, a `toString`. */
-export function tame(thrown: unknown): unknown {
+export function toInspectable(thrown: unknown): unknown {
   try {
     lookAt(thrown, 0)
     return thrown
@@ -20,7 +20,7 @@ export function tame(thrown: unknown): unknown {
 
 /** Its message, or it as a text. */
 export function messageOf(thrown: unknown): string {
-  const tamed = tame(thrown)
+  const tamed = toInspectable(thrown)
   return tamed instanceof Error ? String(tamed.message) : String(tamed)
 }
 
@@ -31,7 +31,7 @@ export function isError(value: unknown): value is Error {
 
 /** Returns the messages of an error and its causes as one text. */
 export function reasonOf(thrown: unknown, depth = 0): string {
-  const tamed = tame(thrown)
+  const tamed = toInspectable(thrown)
   const { message, cause, errors } = Object(tamed) as Partial<AggregateError>
   if (typeof message !== 'string') return String(tamed)
   if (depth >= DEPTH_MAX) return message

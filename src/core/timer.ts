@@ -1,5 +1,5 @@
 import { type Clock, systemClock } from './clock.ts'
-import { armWhenOlder, forget } from './young-timers.ts'
+import { armLazily, cancelLazyArming } from './young-timers.ts'
 
 /** Something that happens once, unless it is cancelled first. */
 export interface Alarm {
@@ -29,7 +29,7 @@ class TimerAlarm implements Alarm {
     this.#ms = ms
     this.#act = act
     this.#idle = idle
-    if (idle || !armWhenOlder(this, ms)) this.arm()
+    if (idle || !armLazily(this, ms)) this.arm()
   }
 
   arm(): void {
@@ -40,7 +40,7 @@ class TimerAlarm implements Alarm {
 
   cancel(): void {
     this.#over = true
-    if (this.#timer === undefined) forget(this)
+    if (this.#timer === undefined) cancelLazyArming(this)
     else clearTimeout(this.#timer)
   }
 }

@@ -4,7 +4,7 @@ import { asOwnWork } from './channels.ts'
 const LONG_MS = 1_000
 
 /** How old an alarm gets before it is given a timer, and so how late it may be. */
-export const YOUNG_MS = 10
+export const LAZY_DELAY_MS = 10
 
 interface Armable {
   arm(): void
@@ -21,19 +21,19 @@ const plainSetTimeout = globalThis.setTimeout
  *
  * False for a short one, and where timers are replaced (fake ones of a test, those of the explorer): there each has its own, in its own context.
  */
-export function armWhenOlder(one: Armable, ms: number): boolean {
+export function armLazily(one: Armable, ms: number): boolean {
   if (ms < LONG_MS || globalThis.setTimeout !== plainSetTimeout) return false
   young.push(one)
   if (!sweeping) {
     sweeping = true
     // The alarms of all callers inherit the context of this timer.
-    asOwnWork(() => setTimeout(sweep, YOUNG_MS))
+    asOwnWork(() => setTimeout(sweep, LAZY_DELAY_MS))
   }
   return true
 }
 
 /** Lets go of it where that costs nothing; else it must do nothing when it is armed after its end. */
-export function forget(one: Armable): void {
+export function cancelLazyArming(one: Armable): void {
   if (young.at(-1) === one) young.pop()
 }
 

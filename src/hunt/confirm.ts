@@ -8,29 +8,29 @@ import { headline } from '../race/difference-text.ts'
 import { usesIssued } from './credentials.ts'
 import { type Host, withHost } from './host.ts'
 import type { Project } from './launch.ts'
-import type { Result } from './memory.ts'
+import type { RememberedResult } from './memory.ts'
 import {
   type Action,
-  type Call,
   digest,
-  type Entry,
   type Meeting,
+  type RecordedCall,
   requestShape,
+  type StopCondition,
   statementShape,
 } from './model.ts'
 import { type Pair, type Variant, writtenTables } from './predict.ts'
 import { writeRaceFile } from './race-file.ts'
-import type { Recording } from './record.ts'
+import type { HuntRecording } from './record.ts'
 import type { State } from './state.ts'
 
-export interface ConfirmOptions {
+export interface ConfirmPairOptions {
   readonly seconds: number
   readonly schedules: number | undefined
   readonly remedies: boolean
   readonly out: string
   readonly signal: AbortSignal
   /** Results of earlier runs. */
-  readonly known: ReadonlyMap<Pair, Result | undefined>
+  readonly known: ReadonlyMap<Pair, RememberedResult | undefined>
   progress(text: string): void
 }
 
@@ -39,11 +39,11 @@ interface Job {
   readonly variant: Variant
   readonly score: number
   /** The entries that are left to try. Empty once the result is final. */
-  entries: readonly Entry[]
-  result: Result
+  entries: readonly StopCondition[]
+  result: RememberedResult
 }
 
-const UNTRIED: Result = {
+const UNTRIED: RememberedResult = {
   kind: 'untried',
   reason: 'the time expired; run the command again, or raise --seconds',
 }
@@ -53,12 +53,17 @@ const START_MS = 60_000
 
 export class Confirmation {
   readonly #project: Project
-  readonly #recording: Recording
-  readonly #options: ConfirmOptions
+  readonly #recording: HuntRecording
+  readonly #options: ConfirmPairOptions
   readonly #jobs: readonly Job[]
   readonly #beganMs = performance.now()
 
-  constructor(project: Project, recording: Recording, pairs: readonly Pair[], options: ConfirmOptions) {
+  constructor(
+    project: Project,
+    recording: HuntRecording,
+    pairs: readonly Pair[],
+    options: ConfirmPairOptions,
+  ) {
     this.#project = project
     this.#recording = recording
     this.#options = options
@@ -97,17 +102,17 @@ export class Confirmation {
   }
 
   /** A pair is clean only if none of its variants is left without a verdict. */
-  resultOf(pair: Pair): Result {
+  resultOf(pair: Pair): RememberedResult {
     const results = this.#jobs.filter((job) => job.pair === pair).map(({ result }) => result)
     const [worst] = ['race', 'unknown', 'untried'].flatMap((kind) =>
       results.filter((one) => one.kind === kind),
     )
     const runs = results.reduce((sum, one) => sum + (one.kind === 'clean' ? one.runs : 0), 0)
     if (worst?.kind === 'untried') return { ...worst, variants: results }
-    return worst ?? (runs > 0 ? { kind: 'clean', runs } : (results[0] as Result))
+    return worst ?? (runs > 0 ? { kind: 'clean', runs } : (results[0] as RememberedResult))
   }
 
-  async #useHost(host: Host, entry: Entry): Promise<void> {
+  async #useHost(host: Host, entry: StopCondition): Promise<void> {
     const { seconds: budget, schedules, remedies, out, progress } = this.#options
     const found = new Map<Job, string>()
     const hasStarted = host.isAlive
@@ -164,12 +169,12 @@ export class Confirmation {
 }
 
 /** The function of an operation exists only in its own process. */
-function fits(variant: Variant, { script }: Entry): boolean {
+function fits(variant: Variant, { script }: StopCondition): boolean {
   return variant.every((call) => call.operation === undefined || call.script === script)
 }
 
 /** The first request of a test file is reached soonest. The request itself has the stubs of its own test in place. */
-function entriesOf(variant: Variant, { calls, exitCode }: Recording): Entry[] {
+function entriesOf(variant: Variant, { calls, exitCode }: HuntRecording): StopCondition[] {
   const { script, isTest } = variant[0]
   const operations = [...new Set(variant.flatMap(({ operation }) => operation ?? []))].sort()
   const own = variant.find(({ request }) => request !== undefined)
@@ -184,7 +189,7 @@ function entriesOf(variant: Variant, { calls, exitCode }: Recording): Entry[] {
   return [...[...shapes].map((request) => ({ script, operations, request })), ...(listens ? [listening] : [])]
 }
 
-function meetingOf([first, second]: Variant, calls: readonly Call[]): Meeting {
+function meetingOf([first, second]: Variant, calls: readonly RecordedCall[]): Meeting {
   return {
     actions: [actionOf(first, calls), actionOf(second, calls)],
     atMs: first.atMs,
@@ -193,8 +198,8 @@ function meetingOf([first, second]: Variant, calls: readonly Call[]): Meeting {
 }
 
 function actionOf(
-  { name, request, operation, status, statements, state }: Call,
-  calls: readonly Call[],
+  { name, request, operation, status, statements, state }: RecordedCall,
+  calls: readonly RecordedCall[],
 ): Action {
   const issuer = calls.find((call) => usesIssued(request, call.issued))
   const login = issuer?.request && {

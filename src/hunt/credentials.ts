@@ -6,7 +6,7 @@ const IDENTIFYING = /cookie|auth|token|csrf|xsrf|session|api-?key|user|customer/
 const TOKEN = /^[\w.%+/=~:-]{8,}$/
 
 /** Returns the headers that say who sends the request. */
-export function identityOf(request: HttpRequest | undefined): Record<string, string> {
+export function credentialHeaders(request: HttpRequest | undefined): Record<string, string> {
   const headers = Object.entries(request?.headers ?? {})
   return Object.fromEntries(
     headers.filter(([name]) => IDENTIFYING.test(name) && !/^(user-agent|sec-)/.test(name)),
@@ -15,9 +15,9 @@ export function identityOf(request: HttpRequest | undefined): Record<string, str
 
 /** Returns the request as the sender of `other` would send it. */
 export function sentAs(request: HttpRequest, other: HttpRequest): HttpRequest {
-  const own = identityOf(request)
+  const own = credentialHeaders(request)
   const rest = Object.entries(request.headers).filter(([name]) => !(name in own))
-  return { ...request, headers: { ...Object.fromEntries(rest), ...identityOf(other) } }
+  return { ...request, headers: { ...Object.fromEntries(rest), ...credentialHeaders(other) } }
 }
 
 export function issuedBy(headers: Readonly<Record<string, unknown>>, body: string): Issued {
@@ -32,7 +32,7 @@ export function issuedBy(headers: Readonly<Record<string, unknown>>, body: strin
 }
 
 export function usesIssued(request: HttpRequest | undefined, issued: Issued = {}): boolean {
-  const identity = Object.values(identityOf(request)).join('\n')
+  const identity = Object.values(credentialHeaders(request)).join('\n')
   return Object.values(issued).some((token) => identity.includes(token))
 }
 

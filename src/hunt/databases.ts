@@ -8,19 +8,19 @@ import { messageOf } from '../core/thrown.ts'
 import type { RawClient } from '../race/intercept-pg.ts'
 import { dropIndex } from '../race/remedy/unique-index.ts'
 import type { Memory } from './memory.ts'
-import { type Address, databaseName, digest } from './model.ts'
+import { type DatabaseAddress, databaseName, digest } from './model.ts'
 import {
   filledTables,
-  readState,
+  readDatabaseState,
   type State,
   scriptOf,
   type TableCache,
   type TableState,
-  writeState,
+  writeDatabaseState,
 } from './state.ts'
 import { WriteGuard } from './write-guard.ts'
 
-type Client = RawClient & EventEmitter & Address
+type Client = RawClient & EventEmitter & DatabaseAddress
 type ClientClass = new (options: object) => Client
 
 export interface DatabaseRules {
@@ -68,7 +68,7 @@ export class Databases {
   }
 
   /** Checks a database before the application's first connection. Returns false if the database does not exist. */
-  async admit(address: Address, folders: readonly string[]): Promise<boolean> {
+  async admit(address: DatabaseAddress, folders: readonly string[]): Promise<boolean> {
     const name = databaseName(address)
     if (!this.#admissions.has(name)) this.#admissions.set(name, this.#admit(name, address, folders))
     try {
@@ -81,7 +81,7 @@ export class Databases {
     }
   }
 
-  async #admit(name: string, address: Address, folders: readonly string[]): Promise<void> {
+  async #admit(name: string, address: DatabaseAddress, folders: readonly string[]): Promise<void> {
     const { root, memory, named, isTemporary, refusal } = this.#rules
     const Client = driverOf([root, ...folders, import.meta.url])
     if (Client === undefined) throw failure('the package pg cannot be found: run "npm install --save-dev pg"')
@@ -195,7 +195,7 @@ class Database {
   async read(): Promise<State> {
     for (let attempt = 1; ; attempt += 1) {
       try {
-        return await this.#use((client) => readState(client, this.#cache))
+        return await this.#use((client) => readDatabaseState(client, this.#cache))
       } catch (error) {
         if (attempt === READ_ATTEMPTS || !hasCode(error, PASSING)) throw error
       }
@@ -260,7 +260,7 @@ class Database {
       }
       await this.#use(async (client) => {
         await dropIndex(client)
-        await writeState(client, state, this.#cache)
+        await writeDatabaseState(client, state, this.#cache)
       })
       const { tables } = await this.read()
       const missing = filledTables(state).find((name) => tables[name] === undefined)

@@ -1,19 +1,19 @@
 /** Runs the command again up to an entry. The process that reaches the entry hosts the searches. */
 import { messageOf } from '../core/thrown.ts'
 import type { Channel } from './channel.ts'
-import { launch, type Project, within } from './launch.ts'
-import type { Entry, Search, Verdict } from './model.ts'
+import { launch, orUndefinedAfter, type Project } from './launch.ts'
+import type { PairVerdict, Search, StopCondition } from './model.ts'
 
 export interface Host {
   /** False once the process has ended or stopped replying. */
   readonly isAlive: boolean
-  search(search: Search): Promise<Verdict>
+  search(search: Search): Promise<PairVerdict>
   /** Tries remedies for the race of this name. Returns undefined if no trial came to a result. */
   remedy(name: string, seconds: number): Promise<string | undefined>
 }
 
 export interface HostOptions {
-  readonly entry: Entry
+  readonly entry: StopCondition
   readonly startMs: number
   readonly signal: AbortSignal
 }
@@ -39,20 +39,23 @@ export async function withHost<T>(
   }))
   try {
     // An abort waits for the entry too: a command that is killed during its migrations may leave tables missing.
-    const channel = await within(startMs, Promise.race([arrived, launched.ended.then(() => undefined)]))
+    const channel = await orUndefinedAfter(
+      startMs,
+      Promise.race([arrived, launched.ended.then(() => undefined)]),
+    )
     let problem =
       channel === undefined
         ? `the second run of the command did not reach ${entry.operations.at(-1) ?? entry.request ?? 'its server'} in ${entry.script}; its output ends with: ${launched.output()}`
         : undefined
     const others = [...launched.channels].filter((other) => other !== channel)
-    await within(PAUSE_MS, Promise.allSettled(others.map((other) => other.call('pause'))))
+    await orUndefinedAfter(PAUSE_MS, Promise.allSettled(others.map((other) => other.call('pause'))))
     await project.databases.saveMigrated()
     await project.databases.guard()
     const call = async <R>(method: string, value: unknown, seconds = 60): Promise<R | undefined> => {
       if (channel === undefined || problem !== undefined) return undefined
       try {
         const reply = channel.call<R>(method, value).then((result) => ({ result }))
-        const replied = await within(seconds * 1_000 + OVERTIME_MS, reply, signal)
+        const replied = await orUndefinedAfter(seconds * 1_000 + OVERTIME_MS, reply, signal)
         if (replied === undefined)
           problem = signal.aborted ? 'the search was interrupted' : 'the application stopped replying'
         return replied?.result
@@ -66,7 +69,7 @@ export async function withHost<T>(
         return problem === undefined
       },
       search: async (search) =>
-        (await call<Verdict>('search', search, search.options.seconds)) ?? {
+        (await call<PairVerdict>('search', search, search.options.seconds)) ?? {
           kind: 'unknown',
           reason: problem ?? '',
         },

@@ -8,7 +8,13 @@ import { join } from 'node:path'
 import { HoldfastError } from '../core/index.ts'
 import { Channel, type Handlers } from './channel.ts'
 import type { Databases } from './databases.ts'
-import { type Address, type AgentSettings, type Entry, OWN_SESSION, SETTINGS } from './model.ts'
+import {
+  type AgentSettings,
+  type DatabaseAddress,
+  OWN_SESSION,
+  SETTINGS,
+  type StopCondition,
+} from './model.ts'
 
 export interface Project {
   readonly command: readonly string[]
@@ -33,7 +39,7 @@ const KILL_MS = 5_000
 
 export async function launch(
   { command: [program = '', ...args], root, env, allow, databases }: Project,
-  entry: Entry | undefined,
+  entry: StopCondition | undefined,
   handlersOf: (channel: () => Channel) => Handlers,
 ): Promise<Launched> {
   // Only this user can enter the folder. Passwords pass through the socket.
@@ -51,7 +57,7 @@ export async function launch(
         socket.on('close', () => pids.delete(pid))
       },
       // A refused connection waits until its process is stopped.
-      admit: ({ address, folders }: { address: Address; folders: string[] }) =>
+      admit: ({ address, folders }: { address: DatabaseAddress; folders: string[] }) =>
         new Promise((resolve) => databases.admit(address, folders).then(resolve, fail)),
     })
     channels.add(channel)
@@ -93,10 +99,10 @@ export async function launch(
     async stop(graceMs = 0) {
       if (graceMs > 0) {
         send('SIGINT', group)
-        await within(graceMs, Promise.all([settled, ...closed]))
+        await orUndefinedAfter(graceMs, Promise.all([settled, ...closed]))
       }
       send('SIGKILL', [...group, ...pids])
-      await within(KILL_MS, Promise.all([settled, ...closed]))
+      await orUndefinedAfter(KILL_MS, Promise.all([settled, ...closed]))
       server.close()
       rmSync(folder, { recursive: true, force: true })
     },
@@ -112,7 +118,11 @@ function send(signal: NodeJS.Signals, pids: readonly number[]): void {
 }
 
 /** Resolves with undefined if the time passes or the signal aborts first. */
-export async function within<T>(ms: number, work: Promise<T>, signal?: AbortSignal): Promise<T | undefined> {
+export async function orUndefinedAfter<T>(
+  ms: number,
+  work: Promise<T>,
+  signal?: AbortSignal,
+): Promise<T | undefined> {
   let end = (): void => {}
   const late = new Promise<undefined>((resolve) => {
     end = () => resolve(undefined)

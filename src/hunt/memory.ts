@@ -1,19 +1,19 @@
 /** The folder `.holdfast`: results of earlier runs, and the backup of a database during a search. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
-import { type Call, digest, statementShape } from './model.ts'
+import { digest, type RecordedCall, statementShape } from './model.ts'
 import type { Pair } from './predict.ts'
 
-export type Result =
+export type RememberedResult =
   | { readonly kind: 'race'; readonly difference: string; readonly remedy: string; readonly file: string }
   | { readonly kind: 'clean'; readonly runs: number }
   | { readonly kind: 'apart' | 'unknown'; readonly reason: string }
   /** `variants`: the result of each variant so far. */
-  | { readonly kind: 'untried'; readonly reason: string; readonly variants?: readonly Result[] }
+  | { readonly kind: 'untried'; readonly reason: string; readonly variants?: readonly RememberedResult[] }
 
 interface Stored {
   /** By the names of the pair. */
-  readonly pairs: Record<string, { readonly key: string; readonly result: Result }>
+  readonly pairs: Record<string, { readonly key: string; readonly result: RememberedResult }>
   /** By database: the digest of the rows that a recorded run left in an empty database. */
   readonly rows: Record<string, string>
 }
@@ -51,25 +51,25 @@ export class Memory {
   }
 
   /** Notes the files that belong to particular calls. Every result depends on all other source files. */
-  attribute(calls: readonly Call[]): void {
+  attribute(calls: readonly RecordedCall[]): void {
     this.#attributed = new Set(calls.flatMap((call) => [...call.files]))
   }
 
   /** `settings`: the options on which the result depends. */
-  recall(pair: Pair, settings: unknown): Result | undefined {
+  recall(pair: Pair, settings: unknown): RememberedResult | undefined {
     const { key, result } = this.#stored.pairs[pair.id] ?? {}
     if (result === undefined || key !== this.#keyOf(pair, result, settings)) return undefined
     return result.kind !== 'race' || existsSync(resolve(this.#root, result.file)) ? result : undefined
   }
 
-  remember(pair: Pair, settings: unknown, result: Result): void {
+  remember(pair: Pair, settings: unknown, result: RememberedResult): void {
     if (result.kind === 'unknown') delete this.#stored.pairs[pair.id]
     else this.#stored.pairs[pair.id] = { key: this.#keyOf(pair, result, settings), result }
     this.#write()
   }
 
   /** A race may be fixed in any file. Other results ignore the files that sent only the statements of other calls. */
-  #keyOf({ variants }: Pair, { kind }: Result, settings: unknown): string {
+  #keyOf({ variants }: Pair, { kind }: RememberedResult, settings: unknown): string {
     const calls = variants.flat()
     const needsAll = kind === 'race' || calls.some((call) => call.files.size === 0)
     this.#sources ??= sourcesIn(this.#root)

@@ -1,7 +1,7 @@
 /** The values that the command and the application's processes exchange. See docs/design/0026-hunt.md. */
 import { createHash } from 'node:crypto'
 import type { RaceOptions, RaceReport } from '../race/index.ts'
-import type { Statement } from '../race/interruptions.ts'
+import type { StepStatement } from '../race/interruptions.ts'
 import type { State } from './state.ts'
 
 /** The environment variable that holds the `AgentSettings`. */
@@ -16,11 +16,11 @@ export interface AgentSettings {
   /** Outside servers that requests may use, as `host:port`. */
   readonly allow: readonly string[]
   /** Undefined while recording. */
-  readonly entry: Entry | undefined
+  readonly entry: StopCondition | undefined
 }
 
 /** The options of a `pg` client. They are never written to a file. */
-export interface Address {
+export interface DatabaseAddress {
   readonly host: string
   readonly port: number
   readonly database: string
@@ -71,15 +71,15 @@ export interface Begun {
   readonly databases: readonly string[]
 }
 
-export interface Ended extends Pick<Action, 'name' | 'request' | 'status'> {
+export interface CallEnd extends Pick<Action, 'name' | 'request' | 'status'> {
   readonly issued?: Issued | undefined
 }
 
 /** One recorded request or operation. */
-export interface Call extends Begun, Ended {
+export interface RecordedCall extends Begun, CallEnd {
   readonly id: number
   readonly atMs: number
-  readonly statements: readonly Statement[]
+  readonly statements: readonly StepStatement[]
   /** The user's files that sent the statements. */
   readonly files: ReadonlySet<string>
   /** Reasons why the call cannot be repeated. */
@@ -90,7 +90,7 @@ export interface Call extends Begun, Ended {
 }
 
 /** The moment at which a second run of the command is stopped for the search. All conditions must hold. */
-export interface Entry {
+export interface StopCondition {
   readonly script: string
   /** These operations have been called. */
   readonly operations: readonly string[]
@@ -116,12 +116,12 @@ export interface Search {
   readonly expected?: readonly string[] | undefined
 }
 
-export type Verdict =
+export type PairVerdict =
   | { readonly kind: 'searched'; readonly report: RaceReport; readonly isComplete: boolean }
   /** `apart`: the second action does not apply to the rows of the first. */
   | { readonly kind: 'apart' | 'unknown'; readonly reason: string }
 
-export function databaseName({ database, host, port }: Address): string {
+export function databaseName({ database, host, port }: DatabaseAddress): string {
   return `"${database}" on ${host === 'localhost' ? '127.0.0.1' : host}:${port}`
 }
 
@@ -131,7 +131,7 @@ export function requestShape({ method, url }: Pick<HttpRequest, 'method' | 'url'
   return `${method} ${segments.map((one) => (/^\d+$|^(?=.*\d).{12,}$/.test(one) ? '*' : one)).join('/')}`
 }
 
-export function statementShape({ text }: Pick<Statement, 'text'>): string {
+export function statementShape({ text }: Pick<StepStatement, 'text'>): string {
   return text
     .replace(/'(?:[^']|'')*'|\$?\b\d+\b/g, '?')
     .replace(/\?(\s*,\s*\?)+/g, '?')

@@ -6,13 +6,13 @@
  *
  * @see Warszawski, Bailis 2017, ACIDRain: Concurrency-Related Attacks on Database-Backed Web Applications
  */
-import { type Access, accessesOf, meet, type Statement } from '../race/interruptions.ts'
+import { accessesOf, meet, type StepStatement, type TableAccess } from '../race/interruptions.ts'
 import { PURE_FUNCTIONS } from '../race/sql-words.ts'
-import { identityOf, sentAs } from './credentials.ts'
-import { type Call, digest, requestShape, statementShape } from './model.ts'
+import { credentialHeaders, sentAs } from './credentials.ts'
+import { digest, type RecordedCall, requestShape, statementShape } from './model.ts'
 
 /** Two calls. They start from the rows before the first one. */
-export type Variant = readonly [Call, Call]
+export type Variant = readonly [RecordedCall, RecordedCall]
 
 export interface Pair {
   readonly id: string
@@ -29,7 +29,7 @@ const COMBINATIONS_MAX = 3
 const HOUSEKEEPING = /^(updated_?at|last_?\w*(at|login|seen))$/
 
 /** Returns the suspected pairs of routes, the most likely first. */
-export function predict(calls: readonly Call[]): Pair[] {
+export function predict(calls: readonly RecordedCall[]): Pair[] {
   const usable = calls.filter(({ statements }) => statements.length > 0)
   const routes = [...grouped(usable, routeOf)].sort(([a], [b]) => (a < b ? -1 : 1))
   const profiles = routes.map(([route, all]) => ({
@@ -48,11 +48,11 @@ export function predict(calls: readonly Call[]): Pair[] {
     .sort(byScore)
 }
 
-export function writtenTables(statements: readonly Statement[]): string[] {
+export function writtenTables(statements: readonly StepStatement[]): string[] {
   return [...new Set(usesOf(statements).flatMap(({ writes, table }) => (writes ? table : [])))]
 }
 
-interface Use extends Access {
+interface Use extends TableAccess {
   readonly inserts: boolean
   /** False for a table that is only joined. */
   readonly isMain: boolean
@@ -60,7 +60,7 @@ interface Use extends Access {
 }
 
 interface Profile {
-  readonly call: Call
+  readonly call: RecordedCall
   readonly path: string
   readonly uses: readonly Use[]
 }
@@ -76,7 +76,7 @@ function pairOf(
   id: string,
   ones: readonly Profile[],
   others: readonly Profile[],
-  calls: readonly Call[],
+  calls: readonly RecordedCall[],
 ): (Pair & Suspicion)[] {
   const suspects = ones
     .flatMap((a, at) =>
@@ -108,7 +108,7 @@ function pairOf(
 }
 
 /** The same request with the session of the nearest other user. */
-function withOtherUser(call: Call, calls: readonly Call[]): Variant[] {
+function withOtherUser(call: RecordedCall, calls: readonly RecordedCall[]): Variant[] {
   const [other] = calls
     .filter(
       (one) => one.script === call.script && one.status < 400 && ![userOf(call), ''].includes(userOf(one)),
@@ -171,7 +171,7 @@ function changes({ writes, sets }: Use, { words }: Use): boolean {
   return writes && (!sets?.length || words.has('*') || sets.some((column) => words.has(column)))
 }
 
-function usesOf(statements: readonly Statement[]): Use[] {
+function usesOf(statements: readonly StepStatement[]): Use[] {
   const accesses = [...accessesOf(statements), ...statements.flatMap(hiddenAccesses)]
   return accesses.flatMap((access, index) => {
     const text = access.text.toLowerCase()
@@ -191,7 +191,7 @@ function usesOf(statements: readonly Statement[]): Use[] {
 }
 
 /** The tables of a stored function are not known, so all such functions share one imaginary table. */
-function hiddenAccesses({ text }: Statement, at: number): Access[] {
+function hiddenAccesses({ text }: StepStatement, at: number): TableAccess[] {
   const name = /^(?:call|select(?:\s+\*\s+from)?)\s+([\w."]+)\(/i.exec(text)?.[1]?.toLowerCase()
   if (name === undefined || PURE_FUNCTIONS.includes(name)) return []
   if (/^(pg_|current_|(now|exists|distinct|set_config|nextval|version)$)/.test(name)) return []
@@ -220,22 +220,22 @@ function hasLevel({ call }: Profile, level: string): boolean {
   )
 }
 
-function routeOf({ name, request }: Call): string {
+function routeOf({ name, request }: RecordedCall): string {
   return request === undefined
     ? name
     : requestShape({ method: request.method, url: name.replace(/^\S+ /, '') })
 }
 
 /** Equal for calls that took the same path through the code. */
-function pathOf({ status, statements }: Call): string {
+function pathOf({ status, statements }: RecordedCall): string {
   return digest([status, [...new Set(statements.map(statementShape))]])
 }
 
-function userOf({ request }: Call): string {
-  return Object.values(identityOf(request)).join('\n')
+function userOf({ request }: RecordedCall): string {
+  return Object.values(credentialHeaders(request)).join('\n')
 }
 
-function distance(a: Call, b: Call): number {
+function distance(a: RecordedCall, b: RecordedCall): number {
   return Math.abs(a.id - b.id)
 }
 

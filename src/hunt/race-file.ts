@@ -2,14 +2,14 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, relative, resolve } from 'node:path'
 import type { Project } from './launch.ts'
-import { digest, type Entry, type Meeting } from './model.ts'
+import { digest, type Meeting, type StopCondition } from './model.ts'
 
 export interface RecordedRace extends Meeting {
   readonly command: readonly string[]
   /** The folder of the command, relative to the file. */
   readonly root: string
   readonly allow: readonly string[]
-  readonly entry: Entry
+  readonly entry: StopCondition
 }
 
 export const SECRETS_WARNING =
@@ -28,7 +28,7 @@ export function writeRaceFile(
   { command, root, allow, env }: Project,
   out: string,
   id: string,
-  race: Meeting & { readonly entry: Entry },
+  race: Meeting & { readonly entry: StopCondition },
 ): string {
   const folder = resolve(root, out)
   const words =

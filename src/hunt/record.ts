@@ -1,12 +1,12 @@
 /** Records one ordinary run. Calls take turns, in all processes together, so that each has its own state. */
 import { messageOf } from '../core/thrown.ts'
-import type { Statement } from '../race/interruptions.ts'
-import { launch, type Project, within } from './launch.ts'
-import type { Begun, Call, Ended } from './model.ts'
+import type { StepStatement } from '../race/interruptions.ts'
+import { launch, orUndefinedAfter, type Project } from './launch.ts'
+import type { Begun, CallEnd, RecordedCall } from './model.ts'
 import type { State } from './state.ts'
 
-export interface Recording {
-  readonly calls: readonly Call[]
+export interface HuntRecording {
+  readonly calls: readonly RecordedCall[]
   /** Undefined if the user stopped the command. */
   readonly exitCode: number | null | undefined
   readonly durationMs: number
@@ -15,8 +15,8 @@ export interface Recording {
 }
 
 /** An addition to a call, which may also arrive after the response. */
-export interface Note {
-  readonly statement?: Statement
+export interface CallUpdate {
+  readonly statement?: StepStatement
   readonly database?: string
   readonly files?: readonly string[]
   readonly obstacle?: string
@@ -27,8 +27,8 @@ interface Open {
   readonly begun: Begun
   readonly atMs: number
   readonly states: Map<string, State | undefined>
-  readonly notes: Note[]
-  ended?: Ended
+  readonly notes: CallUpdate[]
+  ended?: CallEnd
   problem?: string
   release?: (value: unknown) => void
 }
@@ -37,7 +37,7 @@ interface Open {
 const TURN_MS = 1_000
 const SHUTDOWN_MS = 5_000
 
-export async function record(project: Project, signal: AbortSignal): Promise<Recording> {
+export async function recordRun(project: Project, signal: AbortSignal): Promise<HuntRecording> {
   const open: Open[] = []
   const beganMs = performance.now()
   let turn: Promise<unknown> = Promise.resolve()
@@ -58,21 +58,21 @@ export async function record(project: Project, signal: AbortSignal): Promise<Rec
         call.release = resolve
       })
       const ready = turn.then(() => read(call, begun.databases))
-      turn = ready.then(() => within(TURN_MS, released))
+      turn = ready.then(() => orUndefinedAfter(TURN_MS, released))
       await ready
       return id
     },
     connects: ({ id, database }: { id: number; database: string }) => read(open[id] as Open, [database]),
-    note: ({ id, ...note }: Note & { id: number }) => open[id]?.notes.push(note),
-    end({ id, ended }: { id: number; ended: Ended }) {
+    note: ({ id, ...note }: CallUpdate & { id: number }) => open[id]?.notes.push(note),
+    end({ id, ended }: { id: number; ended: CallEnd }) {
       const call = open[id] as Open
       call.ended = ended
       call.release?.(undefined)
     },
   }))
-  let exitCode: Recording['exitCode']
+  let exitCode: HuntRecording['exitCode']
   try {
-    exitCode = await within(Number.POSITIVE_INFINITY, launched.ended, signal)
+    exitCode = await orUndefinedAfter(Number.POSITIVE_INFINITY, launched.ended, signal)
   } finally {
     await launched.stop(SHUTDOWN_MS)
   }
@@ -82,7 +82,7 @@ export async function record(project: Project, signal: AbortSignal): Promise<Rec
   return { calls: open.flatMap(callOf), otherDrivers, exitCode, durationMs: performance.now() - beganMs }
 }
 
-function callOf({ begun, ended, atMs, states, notes, problem }: Open, id: number): Call[] {
+function callOf({ begun, ended, atMs, states, notes, problem }: Open, id: number): RecordedCall[] {
   if (ended === undefined) return []
   const [database, second] = new Set(notes.flatMap((note) => note.database ?? []))
   const state = states.get(database ?? begun.databases.at(-1) ?? '')

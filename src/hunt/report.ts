@@ -1,10 +1,13 @@
 /** The results of a hunt, for people and for CI servers. Pure. */
 import { oneLine } from '../core/printable.ts'
 import { escapeText } from '../history/report/svg-text.ts'
-import type { Result } from './memory.ts'
+import type { RememberedResult } from './memory.ts'
 import { SECRETS_WARNING } from './race-file.ts'
 
-export type PairResult = Result & { readonly pair: readonly [string, string]; readonly isRemembered: boolean }
+export type PairResult = RememberedResult & {
+  readonly pair: readonly [string, string]
+  readonly isRemembered: boolean
+}
 
 export interface HuntReport {
   readonly requests: number
@@ -21,7 +24,7 @@ const LABELS = {
   untried: 'not finished in time',
 } as const
 
-export function racesOf({ results }: HuntReport): Extract<PairResult, { kind: 'race' }>[] {
+export function confirmedRaces({ results }: HuntReport): Extract<PairResult, { kind: 'race' }>[] {
   return results.filter((one) => one.kind === 'race')
 }
 
@@ -32,7 +35,7 @@ export function isComplete({ results, problems }: HuntReport): boolean {
 }
 
 export function raceLines(report: HuntReport): string[] {
-  return racesOf(report).flatMap(({ pair, difference, remedy, file, isRemembered }) => [
+  return confirmedRaces(report).flatMap(({ pair, difference, remedy, file, isRemembered }) => [
     `RACE  ${pair.join(' × ')}${isRemembered ? ' (remembered)' : ''}`,
     `  ${difference}`,
     `  remedy: ${remedy}`,
@@ -44,7 +47,7 @@ export function raceLines(report: HuntReport): string[] {
 /** Says how much was tested. */
 export function summaryLines(report: HuntReport): string[] {
   const { requests, results, problems } = report
-  const races = racesOf(report).length
+  const races = confirmedRaces(report).length
   const counts = Object.entries(LABELS).flatMap(([kind, label]) => {
     const { length } = results.filter((one) => one.kind === kind)
     return length === 0 ? [] : `${length} ${label}`
@@ -78,7 +81,7 @@ export function junitOf({ results, problems }: HuntReport): string {
   const element = (tag: string, message: string, text = ''): string =>
     `<${tag} message="${escapeText(oneLine(message))}">${escapeText(text)}</${tag}>`
   const apart = results.every(({ kind }) => kind === 'apart') ? 'error' : 'skipped'
-  const bodyOf = (result: Result): string => {
+  const bodyOf = (result: RememberedResult): string => {
     if (result.kind === 'clean') return ''
     if (result.kind !== 'race') return element(result.kind === 'apart' ? apart : 'error', result.reason)
     return element(

@@ -59,7 +59,7 @@ const EXACT = `set local row_security = off; set local datestyle = iso; set loca
 set local standard_conforming_strings = on; set local jit = off`
 
 /** Reads one snapshot. The wait for a lock is shorter than `deadlock_timeout`, so the application is never the victim. */
-export async function readState(client: RawClient, cache: TableCache): Promise<State> {
+export async function readDatabaseState(client: RawClient, cache: TableCache): Promise<State> {
   await client.query(
     `begin isolation level repeatable read read only; set local lock_timeout = 500; ${EXACT}`,
   )
@@ -101,8 +101,8 @@ export async function readState(client: RawClient, cache: TableCache): Promise<S
 }
 
 /** Writes the tables that differ, in one transaction. Tables that the state does not know stay as they are. */
-export async function writeState(client: RawClient, state: State, cache: TableCache): Promise<void> {
-  const present = await readState(client, cache)
+export async function writeDatabaseState(client: RawClient, state: State, cache: TableCache): Promise<void> {
+  const present = await readDatabaseState(client, cache)
   try {
     await client.query(scriptOf(state, present))
   } catch (error) {

@@ -5,7 +5,7 @@ import { isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import { checkArguments } from '../core/options.ts'
 import { isOwned, ownFile } from './file-owner.ts'
-import { invalidState, readState, recordPath, writeState } from './file-state.ts'
+import { invalidState, readCounterFile, recordPath, writeCounterFile } from './file-state.ts'
 import { checkFits, type OpenSource, type SequenceSource } from './source.ts'
 
 /**
@@ -38,7 +38,7 @@ async function openFile(path: string): Promise<OpenSource> {
   })
   let next: bigint
   try {
-    next = readState(path)
+    next = readCounterFile(path)
   } catch (error) {
     await owner.release()
     throw error
@@ -52,7 +52,7 @@ async function openFile(path: string): Promise<OpenSource> {
       checkFits(first, count)
       await failpoint('id.file.reserving')
       try {
-        writeState(path, first + BigInt(count))
+        writeCounterFile(path, first + BigInt(count))
       } catch (error) {
         failed = error
         throw error
@@ -79,7 +79,7 @@ export async function inspectFileCounter(path: string): Promise<FileCounterState
   checkArguments('inspectFileCounter', isPath(path))
   const full = await locate(path)
   if (!existsSync(full)) throw invalidState(full, 'does not exist')
-  return { next: readState(full), inUse: await isOwned(full), hasRecord: existsSync(recordPath(full)) }
+  return { next: readCounterFile(full), inUse: await isOwned(full), hasRecord: existsSync(recordPath(full)) }
 }
 
 function isPath(path: unknown): true | string {

@@ -29,7 +29,7 @@ const SLOT_BYTES = 512
  * Returns the first number that is not reserved, or 0 if the file does not exist.
  * @throws ID_STATE_INVALID if the state is not a number, or is behind the record
  */
-export function readState(path: string): bigint {
+export function readCounterFile(path: string): bigint {
   const text = readOrEmpty(path)
   if (text.length > DIGITS_MAX) throw invalidState(path, 'is too long for a number; is it the right file?')
   const trimmed = text.trim()
@@ -96,7 +96,7 @@ function checksum(digits: string): string {
  * never ahead of the state.
  * @throws ID_STATE_INVALID: the stored state is unknown, and the block must not be used
  */
-export function writeState(path: string, next: bigint): void {
+export function writeCounterFile(path: string, next: bigint): void {
   try {
     const temporary = `${path}.new`
     const file = createAnew(temporary)

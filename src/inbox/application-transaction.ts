@@ -3,7 +3,7 @@ import { HoldfastError } from '../core/errors.ts'
 import { joinIn, requireTransaction } from '../store/call-in.ts'
 import { Deadline } from '../store/deadline.ts'
 import type { Store, Transaction } from '../store/index.ts'
-import { Turnstile } from '../store/turnstile.ts'
+import { PrioritySemaphore } from '../store/turnstile.ts'
 import type { OpenTransaction } from './consumer-options.ts'
 import { waitForTurn } from './handler-turns.ts'
 
@@ -11,7 +11,7 @@ import { waitForTurn } from './handler-turns.ts'
 export type Attempt<T> = (tx: Transaction, handle: unknown, signal: AbortSignal) => Promise<T>
 
 const subject = 'the transaction option of a consumer'
-const sqliteWriters = new WeakMap<Store, Turnstile>()
+const sqliteWriters = new WeakMap<Store, PrioritySemaphore>()
 
 /**
  * Runs an attempt in a transaction that the application opens. Resolves only if that transaction has committed, because the
@@ -87,7 +87,7 @@ export async function inApplicationTransaction<T>(
 /** Libraries share one SQLite connection among transactions, or block the process while they wait for the write lock. */
 async function writersTurn(store: Store, signal: AbortSignal): Promise<(() => void) | undefined> {
   if (!store.dialect.singleWriter) return undefined
-  const turns = sqliteWriters.get(store) ?? new Turnstile(1)
+  const turns = sqliteWriters.get(store) ?? new PrioritySemaphore(1)
   sqliteWriters.set(store, turns)
   const leave = turns.tryEnter() ?? (await waitForTurn(turns, signal))
   await new Promise(setImmediate) // lets the store's running transaction release the write lock

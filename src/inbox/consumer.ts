@@ -7,7 +7,7 @@ import { effectTables, pruneEffects } from '../effects/index.ts'
 import { leaseTables, listLeases } from '../lease/index.ts'
 import { deadLetterTables } from '../outbox/index.ts'
 import { requireRevision, type Store } from '../store/index.ts'
-import { Turnstile } from '../store/turnstile.ts'
+import { PrioritySemaphore } from '../store/turnstile.ts'
 import { type Background, background, type Life } from '../worker/background.ts'
 import { every } from '../worker/every.ts'
 import { runPartitions } from '../worker/run-partitions.ts'
@@ -17,13 +17,13 @@ import { pruneAttempts } from './crash-records.ts'
 import { retryDeadLetters } from './dead-letter-retries.ts'
 import type { InboxRules } from './handle.ts'
 import { handlerConnectionsMax } from './handler-turns.ts'
-import { Partition } from './partition.ts'
-import { Runner, type Totals } from './runner.ts'
-import { Scheduler } from './scheduler.ts'
+import { ConsumerPartition } from './partition.ts'
+import { HandlerRunner, type HandlerTotals } from './runner.ts'
+import { MessageScheduler } from './scheduler.ts'
 import { inboxTables } from './tables.ts'
-import type { Feed } from './work.ts'
+import type { MessageSource } from './work.ts'
 
-export interface ConsumerFigures extends Readonly<Totals> {
+export interface ConsumerFigures extends Readonly<HandlerTotals> {
   readonly group: string
   /** Partitions that this process reads now, of `partitionsTotal` over all topics. */
   readonly partitions: number
@@ -67,13 +67,13 @@ export function startConsumer(
   options: ResolvedConsumer,
 ): Consumer {
   const { group, topics, broker, log, autostart, signal } = options
-  const totals: Totals = { handled: 0, duplicates: 0, retries: 0, deadLetters: 0 }
+  const totals: HandlerTotals = { handled: 0, duplicates: 0, retries: 0, deadLetters: 0 }
   let run: ConsumerRun | undefined
   const part = background(
     { name: 'consumer', fields: { group }, clock: store.clock, log, drainMs: DRAIN_MS, autostart, signal },
     async (life) => {
       await requireTables(store, life.stopping)
-      run = new ConsumerRun(life, store, options, new Runner(life, store, rules, options, totals))
+      run = new ConsumerRun(life, store, options, new HandlerRunner(life, store, rules, options, totals))
       await run.run(windowMs)
     },
   )
@@ -92,7 +92,7 @@ export function startConsumer(
     const { idleMs, deadlineMs, signal } = resolveOptions('drainUntilIdle', DrainOptions, given)
     const { clock } = store
     const endMs = clock.monotonic() + deadlineMs
-    let reading: { readonly sinceMs: number; readonly feeds: readonly Feed[] } | undefined
+    let reading: { readonly sinceMs: number; readonly feeds: readonly MessageSource[] } | undefined
     for (;;) {
       throwIfAborted(signal)
       const { state, lastError } = part.health()
@@ -155,26 +155,26 @@ async function requireTables(store: Store, signal: AbortSignal): Promise<void> {
 }
 
 class ConsumerRun {
-  readonly scheduler: Scheduler
+  readonly scheduler: MessageScheduler
   readonly #life: Life
   readonly #store: Store
   readonly #options: ResolvedConsumer
-  readonly #partitions = new Set<Partition>()
+  readonly #partitions = new Set<ConsumerPartition>()
   /** Topics of which the leases were not read yet. */
   readonly #unknownTopics: Set<string>
-  readonly #parkingTurns: Turnstile
+  readonly #parkingTurns: PrioritySemaphore
   readonly #failed = deferred<never>()
 
-  constructor(life: Life, store: Store, options: ResolvedConsumer, runner: Runner) {
+  constructor(life: Life, store: Store, options: ResolvedConsumer, runner: HandlerRunner) {
     this.#life = life
     this.#store = store
     this.#options = options
     this.#unknownTopics = new Set(options.topics)
-    this.scheduler = new Scheduler(life, runner, options)
+    this.scheduler = new MessageScheduler(life, runner, options)
     const handlers = store.dialect.singleWriter
       ? 1
       : Math.min(options.concurrency, handlerConnectionsMax(store))
-    this.#parkingTurns = new Turnstile(Math.max(1, Math.floor(handlers / 2)))
+    this.#parkingTurns = new PrioritySemaphore(Math.max(1, Math.floor(handlers / 2)))
   }
 
   get parkedKeys(): number {
@@ -194,7 +194,7 @@ class ConsumerRun {
   }
 
   /** One for each partition that this process reads now. */
-  feeds(): Feed[] {
+  feeds(): MessageSource[] {
     return [...this.#partitions].flatMap(({ feed }) => feed ?? [])
   }
 
@@ -237,7 +237,7 @@ class ConsumerRun {
       ttlMs,
       drainMs: DRAIN_MS,
       open: (lease) => {
-        const partition = new Partition(context, topic, lease)
+        const partition = new ConsumerPartition(context, topic, lease)
         this.#partitions.add(partition)
         void partition.ended.then(() => this.#partitions.delete(partition))
         return partition

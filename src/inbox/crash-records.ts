@@ -11,7 +11,7 @@
 import type { EffectKey } from '../effects/index.ts'
 import { type Sql, sql, type Transaction } from '../store/index.ts'
 
-export interface Session {
+export interface ConsumerSession {
   /** `inbox/<group>/<topic>`, the scope of the lease. */
   readonly scope: string
   readonly partition: number
@@ -19,7 +19,10 @@ export interface Session {
 }
 
 /** Records that `owner` reads the partition. Returns true if the previous reader has crashed. */
-export async function openSession(tx: Transaction, { scope, partition, owner }: Session): Promise<boolean> {
+export async function openSession(
+  tx: Transaction,
+  { scope, partition, owner }: ConsumerSession,
+): Promise<boolean> {
   const table = tx.store.table('inbox_session')
   const found = await tx.execute(
     sql`update ${table} set owner = ${owner} where scope = ${scope} and partition_no = ${partition}`,
@@ -32,7 +35,10 @@ export async function openSession(tx: Transaction, { scope, partition, owner }: 
 }
 
 /** Records that the owner has stopped reading. Has no effect if another owner reads the partition now. */
-export async function closeSession(tx: Transaction, { scope, partition, owner }: Session): Promise<void> {
+export async function closeSession(
+  tx: Transaction,
+  { scope, partition, owner }: ConsumerSession,
+): Promise<void> {
   await tx.execute(
     sql`delete from ${tx.store.table('inbox_session')}
       where scope = ${scope} and partition_no = ${partition} and owner = ${owner}`,

@@ -12,8 +12,8 @@ import {
   restoreRequest,
   takeRequest,
 } from './dead-letter.ts'
-import type { Scheduler } from './scheduler.ts'
-import type { Feed } from './work.ts'
+import type { MessageScheduler } from './scheduler.ts'
+import type { MessageSource } from './work.ts'
 
 /**
  * Passes dead letters that an operator wants to retry to the handler, until the part stops. Each request leads to one
@@ -23,16 +23,16 @@ export async function retryDeadLetters(
   life: Life,
   store: Store,
   options: ResolvedConsumer,
-  scheduler: Scheduler,
-  feeds: () => readonly Feed[],
+  scheduler: MessageScheduler,
+  feeds: () => readonly MessageSource[],
 ): Promise<void> {
   const { group, broker, deadLetterPollMs: everyMs } = options
   if (everyMs === 0) return
   /** By feed, because the end of a feed drops its letters. */
-  const inFlight = new WeakMap<Feed, Set<string>>()
+  const inFlight = new WeakMap<MessageSource, Set<string>>()
 
   /** Returns a promise for the end of the attempt, or undefined if the letter is in flight already. */
-  function accept(letter: RequestedLetter, feed: Feed): Promise<void> | undefined {
+  function accept(letter: RequestedLetter, feed: MessageSource): Promise<void> | undefined {
     const { id, message, attempts } = letter
     const ids = inFlight.get(feed) ?? new Set()
     inFlight.set(feed, ids)

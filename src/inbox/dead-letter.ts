@@ -4,7 +4,7 @@ import type { LeaseRef } from '../lease/index.ts'
 import { describeError, patternOf, putDeadLetter } from '../outbox/dead-letter.ts'
 import { type Store, sql, type Transaction } from '../store/index.ts'
 import { effectOf } from './handle.ts'
-import { fittingIds, MESSAGE_BYTES, type MessageRow, PAGE_MAX, toMessage } from './page.ts'
+import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow, PAGE_MAX } from './page.ts'
 
 /** The source of this group's dead letters. */
 function sourceOf(group: string): string {
@@ -91,7 +91,7 @@ async function readLetters(tx: Transaction, ids: readonly string[]): Promise<Req
   )
   return rows
     .sort((a, b) => ids.indexOf(a.id) - ids.indexOf(b.id))
-    .map((row) => ({ id: row.id, attempts: Number(row.attempts), message: toMessage(row) }))
+    .map((row) => ({ id: row.id, attempts: Number(row.attempts), message: messageOfInboxRow(row) }))
 }
 
 /** Passes the letter to the holder of `partition`. */

@@ -1,9 +1,9 @@
 import { orAbort } from '../core/abort.ts'
 import type { Store } from '../store/index.ts'
 import { poolOfStore } from '../store/pool-of.ts'
-import { Turnstile } from '../store/turnstile.ts'
+import { PrioritySemaphore } from '../store/turnstile.ts'
 
-const turnsOfPool = new WeakMap<object, Turnstile>()
+const turnsOfPool = new WeakMap<object, PrioritySemaphore>()
 
 /**
  * Returns how many connections the handlers of all consumers may hold together. One connection stays free, besides the one
@@ -15,15 +15,15 @@ export function handlerConnectionsMax(store: Store): number {
 }
 
 /** Returns the turnstile that all consumers on the store's pool share. */
-export function handlerTurns(store: Store): Turnstile {
+export function handlerTurns(store: Store): PrioritySemaphore {
   const pool = (poolOfStore.get(store) ?? store) as object
-  const turns = turnsOfPool.get(pool) ?? new Turnstile(handlerConnectionsMax(store))
+  const turns = turnsOfPool.get(pool) ?? new PrioritySemaphore(handlerConnectionsMax(store))
   turnsOfPool.set(pool, turns)
   return turns
 }
 
 /** Returns the function that ends the turn. @throws the signal's reason */
-export async function waitForTurn(turns: Turnstile, signal: AbortSignal): Promise<() => void> {
+export async function waitForTurn(turns: PrioritySemaphore, signal: AbortSignal): Promise<() => void> {
   const entering = turns.enter()
   try {
     return await orAbort(entering, signal)

@@ -31,7 +31,7 @@ import {
   type WithTransaction,
 } from './consumer-options.ts'
 import { type Handled, handleMessage } from './handle.ts'
-import type { PayloadOf, ReceivedMessage } from './received-message.ts'
+import type { ReceivedMessage, ReceivedPayloadOf } from './received-message.ts'
 import { traceHandling } from './trace-handling.ts'
 
 export interface InboxOptions<Topics extends InboxTopics> {
@@ -60,12 +60,12 @@ export type ConsumerWork<Topics extends InboxTopics, Name extends string, Tx = O
 ) &
   (
     | {
-        readonly handler: Handler<PayloadOf<Topics, Name>, Tx>
+        readonly handler: Handler<ReceivedPayloadOf<Topics, Name>, Tx>
         readonly batchHandler?: undefined
         readonly batch?: undefined
       }
     | {
-        readonly batchHandler: BatchHandler<PayloadOf<Topics, Name>, Tx>
+        readonly batchHandler: BatchHandler<ReceivedPayloadOf<Topics, Name>, Tx>
         /** Limit of messages in one transaction. Default 100. */
         readonly batch?: { readonly sizeMax?: number }
         readonly handler?: undefined
@@ -90,7 +90,7 @@ export interface Inbox<Topics extends InboxTopics = InboxTopics> {
   handle<Result, Name extends string>(
     tx: AnyTransaction,
     message: Message & { readonly topic: Name },
-    work: (message: ReceivedMessage<PayloadOf<Topics, Name>>) => Result | PromiseLike<Result>,
+    work: (message: ReceivedMessage<ReceivedPayloadOf<Topics, Name>>) => Result | PromiseLike<Result>,
     options?: HandleMessageOptions,
   ): Promise<Handled<Result>>
 

@@ -15,5 +15,5 @@ export {
   type InboxOptions,
 } from './inbox.ts'
 export type { ConsumerRetry } from './next-step.ts'
-export type { PayloadOf, ReceivedMessage } from './received-message.ts'
+export type { ReceivedMessage, ReceivedPayloadOf } from './received-message.ts'
 export { inboxTables } from './tables.ts'

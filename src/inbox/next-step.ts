@@ -14,7 +14,7 @@ export type NextStep =
   /** Another process holds the partition now. */
   | { readonly kind: 'lost' }
 
-export interface Failure {
+export interface HandlerFailure {
   readonly error: unknown
   /** The attempt that failed, from 1. */
   readonly attempt: number
@@ -30,7 +30,7 @@ const STORE_FAILURES: ReadonlySet<unknown> = new Set([
 ])
 
 /** Returns what follows a failed attempt. Uses no clock and no I/O. */
-export function nextStep({ error, attempt, storeFailures }: Failure, attemptsMax: number): NextStep {
+export function nextStep({ error, attempt, storeFailures }: HandlerFailure, attemptsMax: number): NextStep {
   const code = codeOf(error)
   if (code === 'STALE_EPOCH') return { kind: 'lost' }
   if (isStoreFailure(error)) return { kind: 'store-failed', failures: storeFailures }

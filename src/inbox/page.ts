@@ -25,7 +25,7 @@ export interface MessageRow {
   readonly published_at_ms: string | number | null
 }
 
-export function toMessage(row: MessageRow): Message {
+export function messageOfInboxRow(row: MessageRow): Message {
   return {
     id: row.message_id,
     topic: row.topic,

@@ -1,7 +1,7 @@
 /** The statements on `inbox_parked`. Only the holder of a partition writes its rows. See parking.ts. */
 import type { Message } from '../broker/index.ts'
 import { type Sql, type SqlValue, sql, type Transaction } from '../store/index.ts'
-import { fittingIds, MESSAGE_BYTES, type MessageRow, toMessage } from './page.ts'
+import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow } from './page.ts'
 import type { Work } from './work.ts'
 
 export interface ParkingPlace {
@@ -141,7 +141,7 @@ async function readMessages(
       from ${tx.store.table('inbox_parked')} p where ${are(tx, place, ids)} order by sequence`,
   )
   return rows.map((row) => ({
-    message: toMessage(row),
+    message: messageOfInboxRow(row),
     fault: row.fault ?? undefined,
     attempt: Number(row.attempt),
     begun: Number(row.begun ?? 0),

@@ -23,7 +23,7 @@ import { deferred } from '../core/deferred.ts'
 import { type Alarm, after } from '../core/timer.ts'
 import type { LeaseEpoch } from '../effects/index.ts'
 import type { Store, Transaction } from '../store/index.ts'
-import type { Turnstile } from '../store/turnstile.ts'
+import type { PrioritySemaphore } from '../store/turnstile.ts'
 import { holdLease } from './hold-lease.ts'
 import { PAGE_MAX } from './page.ts'
 import {
@@ -59,7 +59,7 @@ export interface ParkingOptions {
   readonly place: ParkingPlace
   readonly lease: LeaseEpoch
   /** Limits the resumed lanes of the consumer, so that retries leave handlers for other keys. */
-  readonly turns: Turnstile
+  readonly turns: PrioritySemaphore
   /** Limits a stored pause, which may stem from other options or from a clock that was set back since. */
   readonly waitMaxMs: number
   /** Passes a message to the scheduler. */

@@ -6,16 +6,16 @@ import { deferred } from '../core/deferred.ts'
 import { isHoldfastError, isPermanent } from '../core/errors.ts'
 import type { HeldLease } from '../lease/index.ts'
 import type { Store } from '../store/index.ts'
-import type { Turnstile } from '../store/turnstile.ts'
+import type { PrioritySemaphore } from '../store/turnstile.ts'
 import type { Activity, Life } from '../worker/background.ts'
 import type { LeasedPart } from '../worker/run-partitions.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
-import { closeSession, openSession, type Session } from './crash-records.ts'
+import { type ConsumerSession, closeSession, openSession } from './crash-records.ts'
 import { holdLease } from './hold-lease.ts'
 import { readLanes } from './parked-rows.ts'
 import { Parking } from './parking.ts'
-import type { Scheduler } from './scheduler.ts'
-import type { Feed } from './work.ts'
+import type { MessageScheduler } from './scheduler.ts'
+import type { MessageSource } from './work.ts'
 
 /** Limit of the statement that ends a session. If it fails, the next holder counts a few attempts without need. */
 const CLOSE_MS = 2_000
@@ -30,8 +30,8 @@ export interface PartitionContext {
   readonly life: Life
   readonly store: Store
   readonly options: ResolvedConsumer
-  readonly scheduler: Scheduler
-  readonly parkingTurns: Turnstile
+  readonly scheduler: MessageScheduler
+  readonly parkingTurns: PrioritySemaphore
   /** Called when the partition is read for the first time. */
   readonly onRead: () => void
   /** Called if the partition ends with an error that waiting cannot fix. */
@@ -42,14 +42,14 @@ export interface PartitionContext {
  * Reads one partition of a topic while this process holds its lease, and passes the messages to the scheduler. If the
  * subscription is lost, it subscribes again.
  */
-export class Partition implements LeasedPart {
+export class ConsumerPartition implements LeasedPart {
   /** Resolves when the subscription is closed and the broker has the acknowledgments. Never rejects. */
   readonly ended: Promise<void>
   readonly #context: PartitionContext
   readonly #topic: string
   readonly #lease: HeldLease
   readonly #draining = new AbortController()
-  #feed: Feed | undefined
+  #feed: MessageSource | undefined
   #hasParked = false
 
   constructor(context: PartitionContext, topic: string, lease: HeldLease) {
@@ -60,7 +60,7 @@ export class Partition implements LeasedPart {
   }
 
   /** Undefined while there is no subscription. */
-  get feed(): Feed | undefined {
+  get feed(): MessageSource | undefined {
     return this.#feed
   }
 
@@ -107,7 +107,7 @@ export class Partition implements LeasedPart {
     const { life, store, options, scheduler, onRead } = this.#context
     const { group, prefetch, from, owner, broker } = options
     const [topic, partition] = [this.#topic, Number(this.#lease.name)]
-    const session: Session = { scope: this.#lease.scope, partition, owner }
+    const session: ConsumerSession = { scope: this.#lease.scope, partition, owner }
     const place = { scope: `inbox/${group}`, topic, partition }
     const { lease, hasCrashed, lanes } = await store.transaction(
       async (tx) => {
@@ -131,7 +131,16 @@ export class Partition implements LeasedPart {
       resume: (key, work) => scheduler.push(feed, key, work),
       lose: lost.reject,
     })
-    const feed: Feed = { topic, partition, lease, suspects, signal, handling, parking, lose: lost.reject }
+    const feed: MessageSource = {
+      topic,
+      partition,
+      lease,
+      suspects,
+      signal,
+      handling,
+      parking,
+      lose: lost.reject,
+    }
     scheduler.open(feed)
     parking.start(lanes, { hasCrashed, wasUsed: this.#hasParked })
     let subscription: Subscription | undefined

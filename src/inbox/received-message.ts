@@ -12,7 +12,7 @@ export interface ReceivedMessage<Payload = unknown> extends Omit<Message, 'paylo
 }
 
 /** The type of the payload on topic `Name`: the output of its schema, or unknown. */
-export type PayloadOf<T extends Topics, Name extends string> = Name extends keyof T
+export type ReceivedPayloadOf<T extends Topics, Name extends string> = Name extends keyof T
   ? T[Name] extends { readonly schema: infer Schema }
     ? SchemaOutput<Schema>
     : unknown

@@ -3,7 +3,7 @@ import { failpoint } from '../core/failpoint.ts'
 import { describeError } from '../outbox/dead-letter.ts'
 import type { OwnTransaction, Store, Transaction } from '../store/index.ts'
 import { runSteps } from '../store/steps.ts'
-import type { Turnstile } from '../store/turnstile.ts'
+import type { PrioritySemaphore } from '../store/turnstile.ts'
 import type { Life } from '../worker/background.ts'
 import { type Attempt, inApplicationTransaction } from './application-transaction.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
@@ -14,9 +14,9 @@ import { handlerTurns, waitForTurn } from './handler-turns.ts'
 import { isStoreFailure, type NextStep, nextStep } from './next-step.ts'
 import { deleteParked } from './parked-rows.ts'
 import { traceHandling } from './trace-handling.ts'
-import type { Ending, Feed, Retried, Work } from './work.ts'
+import type { Disposition, MessageSource, Retried, Work } from './work.ts'
 
-export interface Totals {
+export interface HandlerTotals {
   handled: number
   /** Messages that the group had handled before. */
   duplicates: number
@@ -26,15 +26,15 @@ export interface Totals {
 }
 
 /** Handles one message, or one batch, in a transaction, and returns what the scheduler does next. Never rejects. */
-export class Runner {
+export class HandlerRunner {
   readonly #life: Life
   readonly #store: Store
   readonly #rules: InboxRules
   readonly #options: ResolvedConsumer
-  readonly #totals: Totals
-  readonly #turns: Turnstile
+  readonly #totals: HandlerTotals
+  readonly #turns: PrioritySemaphore
 
-  constructor(life: Life, store: Store, rules: InboxRules, options: ResolvedConsumer, totals: Totals) {
+  constructor(life: Life, store: Store, rules: InboxRules, options: ResolvedConsumer, totals: HandlerTotals) {
     this.#life = life
     this.#store = store
     this.#rules = rules
@@ -43,7 +43,7 @@ export class Runner {
     this.#turns = handlerTurns(store)
   }
 
-  async run(feed: Feed, work: Work): Promise<Ending> {
+  async run(feed: MessageSource, work: Work): Promise<Disposition> {
     if (work.retried !== undefined) return this.#runRetried(feed, work, work.retried)
     try {
       if (!(await this.#count(feed, work))) return { kind: 'alone' }
@@ -70,7 +70,7 @@ export class Runner {
   }
 
   /** Handles all messages in one transaction. If it fails, they are handled one by one, which finds the failing one. */
-  async runBatch(feed: Feed, works: readonly Work[]): Promise<Ending> {
+  async runBatch(feed: MessageSource, works: readonly Work[]): Promise<Disposition> {
     const { group, batchHandler } = this.#options
     try {
       const handled = await this.#attempt(feed, works, async (tx, handle, signal) => {
@@ -119,7 +119,7 @@ export class Runner {
     tx: Transaction,
     handle: unknown,
     signal: AbortSignal,
-    feed: Feed,
+    feed: MessageSource,
     work: Work,
   ): Promise<Handled<unknown>> {
     const { group, handler, batchHandler } = this.#options
@@ -142,7 +142,7 @@ export class Runner {
   }
 
   /** Runs the transaction in which the handler is called. */
-  async #handlerTransaction<T>(feed: Feed, run: Attempt<T>): Promise<T> {
+  async #handlerTransaction<T>(feed: MessageSource, run: Attempt<T>): Promise<T> {
     const { transaction, handlerTimeoutMs: timeoutMs } = this.#options
     if (transaction === undefined) return this.#transaction(feed, (tx) => run(tx, tx, tx.signal))
     const leave = this.#turns.tryEnter() ?? (await waitForTurn(this.#turns, feed.signal))
@@ -159,7 +159,7 @@ export class Runner {
   }
 
   /** Logs an error of an `afterCommit` hook instead of throwing it, because the transaction is committed. */
-  async #transaction<T>(feed: Feed, run: (tx: OwnTransaction) => Promise<T>): Promise<T> {
+  async #transaction<T>(feed: MessageSource, run: (tx: OwnTransaction) => Promise<T>): Promise<T> {
     const { handlerTimeoutMs, isolation } = this.#options
     let committed: { readonly result: T } | undefined
     const leave = this.#turns.tryEnter() ?? (await waitForTurn(this.#turns, feed.signal))
@@ -190,7 +190,7 @@ export class Runner {
   }
 
   /** Counts the attempt if that is needed. Returns false if the message must run alone first. See crash-records.ts. */
-  async #count(feed: Feed, work: Work): Promise<boolean> {
+  async #count(feed: MessageSource, work: Work): Promise<boolean> {
     if (work.counted || (work.attempt === 1 && !work.redelivered)) return true
     const effect = effectOf(this.#options.group, work.message)
     const recount = work.alone || work.attempt > 1
@@ -205,7 +205,7 @@ export class Runner {
     return true
   }
 
-  async #afterFailure(feed: Feed, work: Work, error: unknown): Promise<Ending> {
+  async #afterFailure(feed: MessageSource, work: Work, error: unknown): Promise<Disposition> {
     if (feed.signal.aborted) return { kind: 'dropped' }
     const { retry } = this.#options
     const step = this.#stepAfter(work, error)
@@ -247,7 +247,7 @@ export class Runner {
   }
 
   /** If the dead letter cannot be stored, the message stays with the broker and is handled again. */
-  async #storeDeadLetter(feed: Feed, work: Work, error: unknown): Promise<Ending> {
+  async #storeDeadLetter(feed: MessageSource, work: Work, error: unknown): Promise<Disposition> {
     const { group, broker, retry } = this.#options
     const { log } = this.#life
     try {
@@ -288,7 +288,7 @@ export class Runner {
   }
 
   /** Makes one attempt for each request. */
-  async #runRetried(feed: Feed, work: Work, retried: Retried): Promise<Ending> {
+  async #runRetried(feed: MessageSource, work: Work, retried: Retried): Promise<Disposition> {
     const { log } = this.#life
     try {
       if (!(await retried.begin())) return { kind: 'settled' }
@@ -321,7 +321,7 @@ export class Runner {
 
   /** Runs one attempt and traces it. */
   #attempt<T extends Handled<unknown> | number>(
-    feed: Feed,
+    feed: MessageSource,
     works: readonly Work[],
     run: Attempt<T>,
   ): Promise<T> {

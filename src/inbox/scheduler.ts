@@ -3,8 +3,8 @@ import type { Life } from '../worker/background.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { type Lane, Lanes } from './lanes.ts'
 import { storable } from './received-message.ts'
-import type { Runner } from './runner.ts'
-import { type Ending, type Feed, mayBatch, newWork, type Retried, type Work } from './work.ts'
+import type { HandlerRunner } from './runner.ts'
+import { type Disposition, type MessageSource, mayBatch, newWork, type Retried, type Work } from './work.ts'
 
 /** A short failure of the store is retried in memory. A longer one may concern only this key, if its handler uses another store. */
 const PARK_FROM_STORE_FAILURES = 3
@@ -13,19 +13,23 @@ const PARK_FROM_STORE_FAILURES = 3
  * Decides which message runs next: in order within a key, with at most `concurrency` handlers. The prefetch of the
  * subscriptions limits the number of messages that wait here.
  */
-export class Scheduler {
+export class MessageScheduler {
   /** When a message last arrived or ended, on the monotonic clock. */
   lastActivityMs: number
   readonly #life: Life
-  readonly #runner: Runner
+  readonly #runner: HandlerRunner
   readonly #options: Pick<ResolvedConsumer, 'concurrency' | 'batchSizeMax'>
-  readonly #lanes = new Lanes<Work, Feed>()
-  readonly #runningOf = new Map<Feed, number>()
-  readonly #onFeedIdle = new Map<Feed, () => void>()
+  readonly #lanes = new Lanes<Work, MessageSource>()
+  readonly #runningOf = new Map<MessageSource, number>()
+  readonly #onFeedIdle = new Map<MessageSource, () => void>()
   #running = 0
   #isExclusive = false
 
-  constructor(life: Life, runner: Runner, options: Pick<ResolvedConsumer, 'concurrency' | 'batchSizeMax'>) {
+  constructor(
+    life: Life,
+    runner: HandlerRunner,
+    options: Pick<ResolvedConsumer, 'concurrency' | 'batchSizeMax'>,
+  ) {
     this.#life = life
     this.#runner = runner
     this.#options = options
@@ -42,31 +46,31 @@ export class Scheduler {
     return this.#running
   }
 
-  open(feed: Feed): void {
+  open(feed: MessageSource): void {
     this.#lanes.open(feed)
   }
 
   /** Drops the waiting messages of `feed`, which the broker delivers again. Resolves when none of its handlers runs. */
-  drop(feed: Feed): Promise<void> {
+  drop(feed: MessageSource): Promise<void> {
     this.#lanes.drop(feed)
     this.#pump()
     if (!this.#runningOf.has(feed)) return Promise.resolve()
     return new Promise((resolve) => this.#onFeedIdle.set(feed, resolve))
   }
 
-  accept(feed: Feed, delivery: Delivery): void {
+  accept(feed: MessageSource, delivery: Delivery): void {
     const redelivered = delivery.redelivered || feed.suspects > 0
     if (feed.suspects > 0) feed.suspects -= 1
     const work = newWork({ ...storable(delivery.message), delivery, redelivered, retried: undefined })
     if (!feed.parking.append(work)) this.push(feed, work.message.key, work)
   }
 
-  acceptRetried(feed: Feed, message: Message, retried: Retried): void {
+  acceptRetried(feed: MessageSource, message: Message, retried: Retried): void {
     const delivery = { ack: () => {} }
     this.push(feed, message.key, newWork({ message, fault: undefined, delivery, redelivered: true, retried }))
   }
 
-  push(feed: Feed, key: string | null, work: Work): void {
+  push(feed: MessageSource, key: string | null, work: Work): void {
     this.lastActivityMs = this.#life.clock.monotonic()
     this.#lanes.push(feed, key, work)
     this.#pump()
@@ -85,7 +89,7 @@ export class Scheduler {
     }
   }
 
-  #start(lane: Lane<Work, Feed>): void {
+  #start(lane: Lane<Work, MessageSource>): void {
     const feed = lane.owner
     this.#lanes.take(lane)
     this.#running += 1
@@ -104,7 +108,7 @@ export class Scheduler {
     })
   }
 
-  #ended(feed: Feed): void {
+  #ended(feed: MessageSource): void {
     const left = (this.#runningOf.get(feed) ?? 1) - 1
     if (left > 0) {
       this.#runningOf.set(feed, left)
@@ -116,12 +120,12 @@ export class Scheduler {
   }
 
   /** Returns what runs together: the first message of the lane or, in batches, also new ones of it and of other lanes. */
-  #gather(first: Lane<Work, Feed>): { lane: Lane<Work, Feed>; works: readonly Work[] }[] {
+  #gather(first: Lane<Work, MessageSource>): { lane: Lane<Work, MessageSource>; works: readonly Work[] }[] {
     const [work] = first.queue as [Work]
     const { batchSizeMax } = this.#options
     if (batchSizeMax === 1 || !mayBatch(work)) return [{ lane: first, works: [work] }]
     let left = batchSizeMax
-    const part = (lane: Lane<Work, Feed>) => {
+    const part = (lane: Lane<Work, MessageSource>) => {
       const end = lane.queue.findIndex((w, i) => i === left || !mayBatch(w))
       const works = lane.queue.slice(0, end === -1 ? undefined : end)
       left -= works.length
@@ -137,7 +141,7 @@ export class Scheduler {
     return batch
   }
 
-  #end(lane: Lane<Work, Feed>, count: number, ending: Ending): void {
+  #end(lane: Lane<Work, MessageSource>, count: number, ending: Disposition): void {
     switch (ending.kind) {
       case 'settled':
         this.#lanes.finish(lane, count)
@@ -157,7 +161,7 @@ export class Scheduler {
     }
   }
 
-  #retryLater(lane: Lane<Work, Feed>, waitMs: number, blocksKey: boolean): void {
+  #retryLater(lane: Lane<Work, MessageSource>, waitMs: number, blocksKey: boolean): void {
     if (!this.#lanes.isOpen(lane.owner)) return
     const { parking } = lane.owner
     const { isParked, storeFailures } = lane.queue[0] as Work
@@ -170,7 +174,7 @@ export class Scheduler {
     parking.park(works, { waitMs, isOrdered: blocksKey && lane.key !== null })
   }
 
-  #wakeLater(lane: Lane<Work, Feed>, waitMs: number): void {
+  #wakeLater(lane: Lane<Work, MessageSource>, waitMs: number): void {
     this.#lanes.park(lane)
     this.#life.clock.sleep(waitMs, lane.owner.signal).then(
       () => {

@@ -5,7 +5,7 @@ import type { Activity } from '../worker/background.ts'
 import type { Parking } from './parking.ts'
 
 /** The source of messages: one subscription to one partition, under one epoch of its lease. */
-export interface Feed {
+export interface MessageSource {
   readonly topic: string
   readonly partition: number
   readonly lease: LeaseEpoch
@@ -88,7 +88,7 @@ export function mayBatch(work: Work): boolean {
 }
 
 /** The scheduler's next step with a message, or with the messages of a batch, after an attempt. */
-export type Ending =
+export type Disposition =
   /** The message is finished. */
   | { readonly kind: 'settled' }
   /** Run it again while nothing else runs. */

@@ -9,7 +9,7 @@ export function lastingError(engine: LockEngine, error: unknown): Error | undefi
 /** Errors of a driver that a retry cannot fix, recognized by their message. The first match counts. */
 export type Diagnoses = readonly (readonly [message: RegExp, reason: string, remedy: string])[]
 
-export function diagnose(engine: string, diagnoses: Diagnoses, cause: unknown): Error | undefined {
+export function diagnoseEngineError(engine: string, diagnoses: Diagnoses, cause: unknown): Error | undefined {
   const found =
     cause instanceof Error ? diagnoses.find(([message]) => message.test(cause.message)) : undefined
   if (found === undefined) return undefined

@@ -1,6 +1,6 @@
 import { orAbort, throwIfAborted } from '../core/abort.ts'
 import { backoffMs } from '../core/backoff.ts'
-import { Bell } from '../core/bell.ts'
+import { Wakeup } from '../core/bell.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import { within } from '../core/timer.ts'
@@ -32,7 +32,7 @@ export async function take(
   const { clock } = engine
   const how = { wait: waitMs > 0 }
   const endMs = clock.monotonic() + waitMs
-  const bell = new Bell()
+  const bell = new Wakeup()
   let handed: Grant | undefined
   let unwatch: (() => void) | undefined
   let failure: unknown

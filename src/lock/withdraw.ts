@@ -10,7 +10,7 @@ export const ANSWER_MS = 5_000
 const WITHDRAW_MS = 2_000
 
 /** The state in which an `acquire` ended. */
-export interface Ending {
+export interface UnfinishedAcquire {
   /** The error of its last request. */
   readonly failure: unknown
   /** The request that may still be in flight. */
@@ -22,7 +22,11 @@ export interface Ending {
  * Removes the entry of an `acquire` that did not get the lock. Returns undefined if only the time had run out.
  * @throws the signal's reason; an error that a retry cannot fix; LOCK_ENGINE_UNAVAILABLE, `not-applied` if the entry is gone
  */
-export async function withdraw(engine: LockEngine, request: LockRequest, ending: Ending): Promise<undefined> {
+export async function withdraw(
+  engine: LockEngine,
+  request: LockRequest,
+  ending: UnfinishedAcquire,
+): Promise<undefined> {
   const { failure, asking, signal } = ending
   const cause = signal?.aborted ? signal.reason : failure
   const details = { action: 'acquire', name: request.name } as const

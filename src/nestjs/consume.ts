@@ -1,9 +1,11 @@
 import { checkArguments, isName, isObject } from '../core/options.ts'
 import type { TopicName, Topics } from '../core/topics.ts'
-import type { HandlerContext, PayloadOf, ReceivedMessage } from '../inbox/index.ts'
+import type { HandlerContext, ReceivedMessage, ReceivedPayloadOf } from '../inbox/index.ts'
 import type { ManagedConsumerOptions } from '../managed/managed-outbox.ts'
 
-export type MessageOf<T extends Topics, Name extends TopicName<T>> = ReceivedMessage<PayloadOf<T, Name>>
+export type MessageOf<T extends Topics, Name extends TopicName<T>> = ReceivedMessage<
+  ReceivedPayloadOf<T, Name>
+>
 
 export type ConsumerTuning = Omit<
   ManagedConsumerOptions<Topics, string>,

@@ -2,12 +2,12 @@
 import type * as api from '@opentelemetry/api'
 import type { ChannelCalls } from '../core/channel-calls.ts'
 import { isHoldfastError } from '../core/errors.ts'
-import { isError, tame } from '../core/thrown.ts'
+import { isError, toInspectable } from '../core/thrown.ts'
 
 export type Api = typeof api
 
 /** Has `error` after a failure. */
-export interface Ending {
+export interface EndedOperation {
   readonly error?: unknown
 }
 
@@ -28,15 +28,15 @@ export function processing({ topic, broker, group }: ChannelCalls['holdfast:hand
   return { ...messaging('process', topic, broker), 'messaging.consumer.group.name': group }
 }
 
-export function errorType(ending: Ending): api.Attributes {
+export function errorType(ending: EndedOperation): api.Attributes {
   if (!('error' in ending)) return {}
-  const error = tame(ending.error)
+  const error = toInspectable(ending.error)
   if (isHoldfastError(error)) return { 'error.type': error.code }
   return { 'error.type': isError(error) ? error.name : '_OTHER' }
 }
 
 /** Returns the ending of one message of the batch. */
-export function endingOfSend(call: ChannelCalls['holdfast:relay'], index: number): Ending {
+export function endingOfSend(call: ChannelCalls['holdfast:relay'], index: number): EndedOperation {
   const result = call.result?.[index]
   return result?.kind === 'stored' ? {} : { error: result?.error ?? call.error }
 }

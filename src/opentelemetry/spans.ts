@@ -7,10 +7,17 @@
 import type { Attributes, Context, Link, Span } from '@opentelemetry/api'
 import type { ChannelCalls, ContextChange, TracedMessage } from '../core/channel-calls.ts'
 import { AROUND, CONTEXT_CHANNEL } from '../core/channels.ts'
-import { listen, type Observers, observe } from '../core/observe.ts'
-import { isError, messageOf, tame } from '../core/thrown.ts'
+import { type Observers, observe, subscribeSafely } from '../core/observe.ts'
+import { isError, messageOf, toInspectable } from '../core/thrown.ts'
 import { lockOutcomeOf } from '../metrics/measures.ts'
-import { type Api, type Ending, endingOfSend, errorType, messaging, processing } from './conventions.ts'
+import {
+  type Api,
+  type EndedOperation,
+  endingOfSend,
+  errorType,
+  messaging,
+  processing,
+} from './conventions.ts'
 
 /** The key that `suppressTracing` of `@opentelemetry/core` sets. The API package has no function for it. */
 const SUPPRESS_TRACING = 'OpenTelemetry SDK Context Key SUPPRESS_TRACING'
@@ -70,7 +77,7 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
     },
   }
   const stopCalls = observe(observers, onError)
-  const stopChanges = listen<ContextChange>(
+  const stopChanges = subscribeSafely<ContextChange>(
     CONTEXT_CHANNEL,
     (change) => runIn(change, change.owner === 'holdfast' ? ownWork : contextOf(change.message)),
     onError,
@@ -145,10 +152,10 @@ export function recordSpans(api: Api, onError: (error: unknown) => void): () => 
     return span
   }
 
-  function end(span: Span, ending: Ending, attributes: Attributes = {}): void {
+  function end(span: Span, ending: EndedOperation, attributes: Attributes = {}): void {
     span.setAttributes({ ...attributes, ...errorType(ending) })
     if ('error' in ending) {
-      const error = tame(ending.error)
+      const error = toInspectable(ending.error)
       span.setStatus({ code: SpanStatusCode.ERROR, message: messageOf(error) })
       if (isError(error)) span.recordException(error)
     }

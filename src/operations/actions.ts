@@ -9,7 +9,7 @@
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { type Store, sql } from '../store/index.ts'
 import { type NewEntry, openEntry, PLAN_MS, recordResults, recordStart, resultOfError } from './audit.ts'
-import type { ActionRequest, Batch, ItemResult, Plan } from './model.ts'
+import type { ActionBatch, ActionPlan, ActionRequest, ItemResult } from './model.ts'
 import { COUNT_MAX, type Context, capped, createContext, exactReader, storeIn } from './reader.ts'
 import { type Item, type Targets, targetsOf } from './targets.ts'
 
@@ -27,7 +27,11 @@ interface Progress {
 
 const START: Progress = { taken: 0 }
 
-export async function planAction(context: Context, request: ActionRequest, actor: string): Promise<Plan> {
+export async function planAction(
+  context: Context,
+  request: ActionRequest,
+  actor: string,
+): Promise<ActionPlan> {
   const { selection, ...plan } = await select(context, request, COUNT_MAX)
   return {
     id: await openEntry(context.store, entryOf(request, actor), JSON.stringify(selection)),
@@ -38,9 +42,9 @@ export async function planAction(context: Context, request: ActionRequest, actor
 
 export async function actOnBatch(
   context: Context,
-  plan: Pick<Plan, 'id' | 'action'>,
+  plan: Pick<ActionPlan, 'id' | 'action'>,
   actor: string,
-): Promise<Batch> {
+): Promise<ActionBatch> {
   const { store } = context
   for (;;) {
     const row = await readPlan(store, plan, actor)
@@ -152,7 +156,7 @@ async function change(
   return { results, errors }
 }
 
-async function readPlan(store: Store, { id, action }: Pick<Plan, 'id' | 'action'>, actor: string) {
+async function readPlan(store: Store, { id, action }: Pick<ActionPlan, 'id' | 'action'>, actor: string) {
   const [row] = await store.read<{ selection: string | null; progress: string | null; totals: string }>(
     sql`select selection, progress, totals from ${store.table('audit')}
       where id = ${id} and action_name = ${action} and actor = ${actor} and at_ms > ${store.dialect.nowMs} - ${PLAN_MS}`,

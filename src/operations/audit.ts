@@ -8,8 +8,8 @@ import { randomUUID } from 'node:crypto'
 import { isHoldfastError } from '../core/errors.ts'
 import { type Store, sql } from '../store/index.ts'
 import type { AuditEntry, ItemResult, Page, Totals } from './model.ts'
-import type { Reader } from './reader.ts'
-import { type PageRequest, type Placed, readPage } from './scan.ts'
+import type { BoundedReader } from './reader.ts'
+import { type PageRequest, type PositionedRow, readPage } from './scan.ts'
 
 export const PLAN_MS = 3_600_000
 const KEPT_MS = 90 * 86_400_000
@@ -133,7 +133,7 @@ export function resultOfError(id: string, error: unknown): ItemResult {
   return { id, outcome, reason: error.message.slice(0, 300) }
 }
 
-export async function listAudit(reader: Reader, request: PageRequest): Promise<Page<AuditEntry>> {
+export async function listAudit(reader: BoundedReader, request: PageRequest): Promise<Page<AuditEntry>> {
   const scan = {
     from: reader.store.table('audit'),
     time: 'at_ms',
@@ -142,7 +142,7 @@ export async function listAudit(reader: Reader, request: PageRequest): Promise<P
   const columns = sql`actor, action_name, state, totals, results,
     case when octet_length(target) > ${FILTER_SHOWN_MAX} then '{"note":"too long to show"}' else target end as target`
   const page = await readPage<
-    Placed & Record<'actor' | 'action_name' | 'target' | 'state' | 'totals' | 'results', string>
+    PositionedRow & Record<'actor' | 'action_name' | 'target' | 'state' | 'totals' | 'results', string>
   >(reader, scan, columns, request)
   const items = page.items.map((row) => ({
     id: row.id,

@@ -1,6 +1,6 @@
 import { type Sql, sql } from '../store/index.ts'
 import type { Content, ContentOrigin } from './model.ts'
-import type { Reader } from './reader.ts'
+import type { BoundedReader } from './reader.ts'
 
 export const CONTENT_BYTES_MAX = 262_144
 
@@ -14,7 +14,7 @@ export function limited(column: string, bytesMax = CONTENT_BYTES_MAX): Sql {
 }
 
 /** All data of the application passes through this function before it is returned or searched. */
-export function toContent({ redact }: Reader, text: string, origin: ContentOrigin): Content {
+export function toContent({ redact }: BoundedReader, text: string, origin: ContentOrigin): Content {
   if (text === TOO_LARGE || text.length > CONTENT_BYTES_MAX) return { text: null, withheld: 'too-large' }
   if (redact === undefined) return { text, withheld: null }
   try {
@@ -33,7 +33,7 @@ export interface MessageContent {
   readonly headers: string | null
 }
 
-export function messageContent(reader: Reader, { topic: name, payload, headers }: MessageContent) {
+export function messageContent(reader: BoundedReader, { topic: name, payload, headers }: MessageContent) {
   return {
     payload: toContent(reader, payload, { kind: 'payload', name }),
     headers: toContent(reader, headers ?? '{}', { kind: 'headers', name }),

@@ -13,8 +13,8 @@ import { type Sql, sql } from '../store/index.ts'
 import { limited, messageContent } from './content.ts'
 import { countGroups, findKeys, type Grouping, totalOf } from './groups.ts'
 import type { Groups, Letter, LetterDetails, LetterFilter, LetterGroup, Page } from './model.ts'
-import { allOf, numberOrNull, type Reader } from './reader.ts'
-import { type PageRequest, type Placed, readPage, type Scan } from './scan.ts'
+import { allOf, type BoundedReader, numberOrNull } from './reader.ts'
+import { type PageRequest, type PositionedRow, readPage, type Scan } from './scan.ts'
 
 const BY_CAUSE: Grouping<'topic' | 'cause'> = {
   table: 'dead_letter',
@@ -23,7 +23,7 @@ const BY_CAUSE: Grouping<'topic' | 'cause'> = {
   time: 'failed_at_ms',
 }
 
-export async function groupLetters(reader: Reader): Promise<Groups<LetterGroup>> {
+export async function groupLetters(reader: BoundedReader): Promise<Groups<LetterGroup>> {
   const { groups, hasMore } = await countGroups(reader, BY_CAUSE)
   return {
     groups: groups
@@ -35,11 +35,11 @@ export async function groupLetters(reader: Reader): Promise<Groups<LetterGroup>>
 }
 
 export async function listLetters(
-  reader: Reader,
+  reader: BoundedReader,
   filter: LetterFilter,
   request: PageRequest,
 ): Promise<Page<Letter>> {
-  const page = await readPage<SummaryRow & Placed>(
+  const page = await readPage<SummaryRow & PositionedRow>(
     reader,
     await scanLetters(reader, filter),
     SUMMARY,
@@ -50,16 +50,16 @@ export async function listLetters(
 
 /** Returns the oldest dead letters with their payloads, for the command line. Does not redact. */
 export async function listWholeLetters(
-  reader: Reader,
+  reader: BoundedReader,
   filter: LetterFilter,
   limit: number,
 ): Promise<Page<DeadLetter>> {
   const scan = { ...(await scanLetters(reader, filter)), isOldestFirst: true }
-  const page = await readPage<LetterRow & Placed>(reader, scan, letterColumns(), { limit })
+  const page = await readPage<LetterRow & PositionedRow>(reader, scan, letterColumns(), { limit })
   return { ...page, items: page.items.map(toDeadLetter) }
 }
 
-export async function showLetter(reader: Reader, id: string): Promise<LetterDetails | null> {
+export async function showLetter(reader: BoundedReader, id: string): Promise<LetterDetails | null> {
   const row = await readLetter(reader.store, id, sql`${limited('payload')}, ${limited('headers')}`)
   if (row === undefined) return null
   return {
@@ -72,7 +72,7 @@ export async function showLetter(reader: Reader, id: string): Promise<LetterDeta
 }
 
 export async function scanLetters(
-  reader: Reader,
+  reader: BoundedReader,
   { cause, olderThanMs, search, ...fields }: LetterFilter,
   condition?: Sql,
 ): Promise<Scan> {

@@ -1,7 +1,7 @@
 import { sql } from '../store/index.ts'
 import { countGroups, type Group, type Grouping, mergeGroups, totalOf } from './groups.ts'
 import type { OutboxView, ParkedView } from './model.ts'
-import type { Reader } from './reader.ts'
+import type { BoundedReader } from './reader.ts'
 
 type ByPartition = Grouping<'name' | 'partition_no'>
 
@@ -36,7 +36,7 @@ export const PARKED: Grouping<'partition_no' | 'scope' | 'topic'> = {
 }
 
 /** Returns the outboxes that have messages, sorted by name. */
-export async function readOutboxes(reader: Reader): Promise<OutboxView[]> {
+export async function readOutboxes(reader: BoundedReader): Promise<OutboxView[]> {
   const { groups: ready } = await countGroups(reader, READY)
   const { groups: blocked } = await countGroups(reader, BLOCKED)
   const { groups: delayed } = await countGroups(reader, DELAYED)
@@ -54,7 +54,7 @@ export async function readOutboxes(reader: Reader): Promise<OutboxView[]> {
   })
 }
 
-export async function readParkedGroups(reader: Reader): Promise<ParkedView[]> {
+export async function readParkedGroups(reader: BoundedReader): Promise<ParkedView[]> {
   const { groups } = await countGroups(reader, PARKED)
   return mergeGroups(reader, groups, ['scope', 'topic']).map(({ key, count, oldestAgeMs }) => ({
     source: key.scope,

@@ -2,17 +2,17 @@ import { isHoldfastError } from '../core/errors.ts'
 import { listLetters } from './dead-letters.ts'
 import { listLocks, showLock } from './locks.ts'
 import { listMessages, PART_OF } from './messages.ts'
-import type { Findings, Page, WaitingMessage } from './model.ts'
-import { type Context, exactReader, type Reader } from './reader.ts'
-import { listSagas } from './sagas.ts'
+import type { FoundItems, Page, WaitingMessage } from './model.ts'
+import { type BoundedReader, type Context, exactReader } from './reader.ts'
+import { readSagaPage } from './sagas.ts'
 
 const PAGE = { limit: 20 }
 /** Lower than in a list, because all kinds are searched together. */
 const SEARCHED_MAX = 1_000
 
-export async function find(context: Context, search: string): Promise<Findings> {
+export async function find(context: Context, search: string): Promise<FoundItems> {
   const notes = new Set<string>()
-  const few = (reader: Reader): Reader => ({ ...reader, countMax: SEARCHED_MAX })
+  const few = (reader: BoundedReader): BoundedReader => ({ ...reader, countMax: SEARCHED_MAX })
   const unreadable = (subject: string) => (error: unknown) => {
     if (!isHoldfastError(error) || error.code === 'STORE_UNAVAILABLE') throw error
     notes.add(`Could not search the ${subject}: ${error.message}`)
@@ -21,7 +21,7 @@ export async function find(context: Context, search: string): Promise<Findings> 
   async function collect<Item extends { id: string }>(
     part: string,
     subject: string,
-    work: (reader: Reader) => Promise<Page<Item>[]>,
+    work: (reader: BoundedReader) => Promise<Page<Item>[]>,
   ): Promise<Item[]> {
     const pages = (await context.read(part, work).catch(unreadable(subject))) ?? []
     if (pages.some(({ note }) => note !== null))
@@ -33,10 +33,10 @@ export async function find(context: Context, search: string): Promise<Findings> 
   }
 
   const sagas = await collect('saga', 'sagas', async (reader) => [
-    await listSagas(reader, { ids: [search] }, PAGE),
-    await listSagas(few(reader), { search }, PAGE, ['stuck']),
-    await listSagas(few(reader), { search }, PAGE, ['running', 'undoing']),
-    await listSagas(few(reader), { search }, PAGE, ['completed', 'failed', 'cancelled']),
+    await readSagaPage(reader, { ids: [search] }, PAGE),
+    await readSagaPage(few(reader), { search }, PAGE, ['stuck']),
+    await readSagaPage(few(reader), { search }, PAGE, ['running', 'undoing']),
+    await readSagaPage(few(reader), { search }, PAGE, ['completed', 'failed', 'cancelled']),
   ])
   const deadLetters = await collect('dead-letter', 'dead letters', async (reader) => [
     await listLetters(reader, { ids: [search] }, PAGE),
@@ -58,7 +58,7 @@ export async function find(context: Context, search: string): Promise<Findings> 
   return { sagas, deadLetters, messages: messages.slice(0, PAGE.limit), locks, notes: [...notes], nowMs }
 }
 
-async function findLocks(context: Context, search: string): Promise<Findings['locks']> {
+async function findLocks(context: Context, search: string): Promise<FoundItems['locks']> {
   const exact = await showLock(context, search)
   const others = ((await listLocks(context)) ?? []).filter(
     ({ name }) => name !== search && name.toLowerCase().includes(search.toLowerCase()),

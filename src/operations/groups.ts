@@ -8,7 +8,7 @@
  */
 import { type Sql, sql } from '../store/index.ts'
 import type { Count } from './model.ts'
-import { allOf, COUNT_MAX, capped, type Reader } from './reader.ts'
+import { allOf, type BoundedReader, COUNT_MAX, capped } from './reader.ts'
 
 export interface Grouping<Column extends string> {
   readonly table: string
@@ -20,15 +20,15 @@ export interface Grouping<Column extends string> {
   /** The condition of a partial index. */
   readonly partial?: Sql
   readonly time: string
-  readonly isMarked?: (reader: Reader) => Sql
+  readonly isMarked?: (reader: BoundedReader) => Sql
   /** Selects groups by their first column. */
   readonly includes?: (value: string) => boolean
 }
 
-export type Key<Column extends string> = Readonly<Record<Column, string>>
+export type GroupKey<Column extends string> = Readonly<Record<Column, string>>
 
 export interface Group<Column extends string> {
-  readonly key: Key<Column>
+  readonly key: GroupKey<Column>
   readonly count: Count
   /** The counted rows for which `isMarked` is true. */
   readonly marked: number
@@ -45,11 +45,11 @@ const GROUPS_MAX = 1_000
 const SMALL_TABLE = 500
 const ROWS_BUDGET = 40_000
 
-const counted = new WeakMap<Reader, Map<object, unknown>>()
+const counted = new WeakMap<BoundedReader, Map<object, unknown>>()
 
 /** A reader counts each grouping once. */
 export async function countGroups<Column extends string>(
-  reader: Reader,
+  reader: BoundedReader,
   grouping: Grouping<Column>,
 ): Promise<Counted<Column>> {
   const known = counted.get(reader) ?? new Map<object, unknown>()
@@ -58,12 +58,12 @@ export async function countGroups<Column extends string>(
   return known.get(grouping) as Counted<Column>
 }
 
-export function hasIndex({ store }: Reader, { order, isPostgresIndex }: Grouping<string>): boolean {
+export function hasIndex({ store }: BoundedReader, { order, isPostgresIndex }: Grouping<string>): boolean {
   return order !== undefined && !(isPostgresIndex && store.dialect.name !== 'postgres')
 }
 
 async function count<Column extends string>(
-  reader: Reader,
+  reader: BoundedReader,
   grouping: Grouping<Column>,
 ): Promise<Counted<Column>> {
   if (reader.countMax > COUNT_MAX || !hasIndex(reader, grouping))
@@ -85,11 +85,11 @@ async function count<Column extends string>(
 
 /** Returns the distinct values of `columns`. The limit applies per parent, so one topic cannot displace the others. */
 export async function findKeys<Column extends string>(
-  reader: Reader,
+  reader: BoundedReader,
   { table, columns, partial, includes }: Pick<Grouping<Column>, 'table' | 'columns' | 'partial' | 'includes'>,
-): Promise<{ keys: Key<Column>[]; hasMore: boolean }> {
+): Promise<{ keys: GroupKey<Column>[]; hasMore: boolean }> {
   const { store } = reader
-  let keys = [{} as Key<Column>]
+  let keys = [{} as GroupKey<Column>]
   let hasMore = false
   for (const [i, column] of columns.entries()) {
     if (keys.length === 0) break
@@ -109,14 +109,14 @@ export async function findKeys<Column extends string>(
     hasMore ||= rows.some(({ n }) => n > max)
     keys = rows
       .filter(({ n, found }) => n <= max && (i > 0 || (includes?.(String(found)) ?? true)))
-      .map(({ place, found }) => ({ ...keys[Number(place)], [column]: String(found) }) as Key<Column>)
+      .map(({ place, found }) => ({ ...keys[Number(place)], [column]: String(found) }) as GroupKey<Column>)
   }
   return { keys, hasMore }
 }
 
 /** Adds up the groups that agree in `columns`, and sorts them by these columns. */
 export function mergeGroups<Column extends string>(
-  reader: Reader,
+  reader: BoundedReader,
   groups: readonly Group<NoInfer<Column>>[],
   columns: readonly Column[],
 ): Group<Column>[] {
@@ -140,7 +140,7 @@ export function mergeGroups<Column extends string>(
 }
 
 export function totalOf(
-  { countMax }: Reader,
+  { countMax }: BoundedReader,
   groups: readonly { readonly count: Count }[],
   hasMore = false,
 ): Count {
@@ -155,7 +155,7 @@ export function totalOf(
 const FIGURES = sql`count(*) || ' ' || sum(marked) || ' ' || min(at_ms)`
 
 async function countFirst<Column extends string>(
-  reader: Reader,
+  reader: BoundedReader,
   grouping: Grouping<Column>,
   max: number,
 ): Promise<Counted<Column>> {
@@ -167,7 +167,7 @@ async function countFirst<Column extends string>(
   )
   const hasMore = rows.reduce((sum, row) => sum + Number.parseInt(row.figures, 10), 0) > max
   const groups = rows.map((row) => {
-    const key = Object.fromEntries(columns.map((column) => [column, String(row[column])])) as Key<Column>
+    const key = Object.fromEntries(columns.map((column) => [column, String(row[column])])) as GroupKey<Column>
     const group = toGroup(reader, key, row.figures, max)
     return { ...group, count: { ...group.count, isCapped: hasMore } }
   })
@@ -176,9 +176,9 @@ async function countFirst<Column extends string>(
 
 /** The last column is compared as a range. It then stays part of the order, which only the intended index provides. */
 async function countEach<Column extends string>(
-  reader: Reader,
+  reader: BoundedReader,
   grouping: Grouping<Column>,
-  keys: readonly Key<Column>[],
+  keys: readonly GroupKey<Column>[],
   max: number,
 ): Promise<Group<Column>[]> {
   const { table, columns, partial, order } = grouping
@@ -194,17 +194,17 @@ async function countEach<Column extends string>(
       from ${keyRows(reader, columns, keys)}`,
   )
   return rows.flatMap(({ place, figures }) =>
-    figures === null ? [] : [toGroup(reader, keys[Number(place)] as Key<Column>, figures, max)],
+    figures === null ? [] : [toGroup(reader, keys[Number(place)] as GroupKey<Column>, figures, max)],
   )
 }
 
-function measured(reader: Reader, { time, isMarked }: Grouping<string>): Sql {
+function measured(reader: BoundedReader, { time, isMarked }: Grouping<string>): Sql {
   return sql`${sql.raw(time)} as at_ms, case when ${isMarked?.(reader) ?? sql`1 = 0`} then 1 else 0 end as marked`
 }
 
 function toGroup<Column extends string>(
-  { nowMs }: Reader,
-  key: Key<Column>,
+  { nowMs }: BoundedReader,
+  key: GroupKey<Column>,
   figures: string,
   max: number,
 ): Group<Column> {
@@ -222,9 +222,9 @@ function isSame(column: string): Sql {
 }
 
 function keyRows<Column extends string>(
-  { store }: Reader,
+  { store }: BoundedReader,
   columns: readonly Column[],
-  keys: readonly Key<Column>[],
+  keys: readonly GroupKey<Column>[],
 ): Sql {
   const isNumber = (name: string) => name === 'place' || name === 'partition_no'
   return store.dialect.rowsAs(

@@ -11,7 +11,7 @@ import {
   valueThat,
 } from '../core/option-schemas.ts'
 import { checkArguments } from '../core/options.ts'
-import { encodeValue } from '../saga/value.ts'
+import { encodeSagaValue } from '../saga/value.ts'
 import type {
   ActionName,
   ActionRequest,
@@ -21,7 +21,7 @@ import type {
   SagaSelection,
 } from './model.ts'
 import { isReply } from './named-sagas.ts'
-import type { PageRequest, Position } from './scan.ts'
+import type { PageRequest, ScanPosition } from './scan.ts'
 
 const name = storedName(1_000)
 const field = v.optional(name)
@@ -66,7 +66,7 @@ const position = v.pipe(
     'the `next` of a page',
     (text) => v.is(storedName(4_000), text) && /^-?\d{1,15}:/.test(text),
   ),
-  v.transform((text): Position => [Number.parseInt(text, 10), text.slice(text.indexOf(':') + 1)]),
+  v.transform((text): ScanPosition => [Number.parseInt(text, 10), text.slice(text.indexOf(':') + 1)]),
 )
 const Query = v.object({
   filter: v.optional(v.unknown()),
@@ -144,8 +144,8 @@ export function parseRequest(given: ActionRequest): ActionRequest {
     selective.length > 0 || 'the filter is empty; to select everything, pass { all: true }',
     filter.all === undefined || fields.length === 1 || '{ all: true } cannot be combined with other fields',
   )
-  if ('payload' in request) encodeValue('the payload', request.payload)
-  if ('result' in request) encodeValue('the result', request.result)
+  if ('payload' in request) encodeSagaValue('the payload', request.payload)
+  if ('result' in request) encodeSagaValue('the result', request.result)
   return { ...request, filter } as ActionRequest
 }
 

@@ -1,15 +1,15 @@
 /** Lists waiting messages. Their tables are written for every message and have no index for this, so a list reads the head of each partition. */
 import { partitionOf } from '../broker/partition.ts'
 import { KEY_LANE } from '../outbox/relay-statements.ts'
-import { outboxOf, PARTITIONS } from '../outbox/tables.ts'
+import { OUTBOX_PARTITIONS, outboxOf } from '../outbox/tables.ts'
 import { type Sql, type Store, sql } from '../store/index.ts'
 import { limited, type MessageContent, messageContent } from './content.ts'
 import { DELAYED, PARKED, READY } from './delivery.ts'
 import { findKeys, hasIndex } from './groups.ts'
 import type { MessageAddress } from './input.ts'
 import type { MessageDetails, MessageQuery, MessageState, Page, WaitingMessage } from './model.ts'
-import { allOf, countRows, numberOrNull, type Reader, unionOf } from './reader.ts'
-import { type PageRequest, type Placed, RANGES_MAX, readPage } from './scan.ts'
+import { allOf, type BoundedReader, countRows, numberOrNull, unionOf } from './reader.ts'
+import { type PageRequest, type PositionedRow, RANGES_MAX, readPage } from './scan.ts'
 import { withoutHolder } from './unattended.ts'
 
 export const PART_OF = {
@@ -22,7 +22,7 @@ export const PART_OF = {
 
 type Filter = MessageQuery['filter']
 
-interface Row extends Placed {
+interface Row extends PositionedRow {
   readonly source: string
   readonly topic: string
   readonly partition_no: number
@@ -38,7 +38,7 @@ interface Row extends Placed {
 const COLUMNS = sql`source, topic, partition_no, place, message_id, message_key, since_ms, due_ms, failures, error`
 
 export async function listMessages(
-  reader: Reader,
+  reader: BoundedReader,
   filter: Filter,
   request: PageRequest,
 ): Promise<Page<WaitingMessage>> {
@@ -89,7 +89,7 @@ export async function listMessages(
 
 /** Compares the message id too, because a store that went back in time uses places again. */
 export async function showMessage(
-  reader: Reader,
+  reader: BoundedReader,
   [state, source, topic, partition, place, messageId]: MessageAddress,
 ): Promise<MessageDetails | null> {
   const isOwn = allOf(PART_OF[state] === 'outbox' && sql`name = ${outboxOf(source) ?? ''}`)
@@ -126,7 +126,7 @@ function selectOf({ table }: Store, state: MessageState): Sql {
 }
 
 /** Returns a condition and an order for each index range that can contain matches. */
-async function findHeads(reader: Reader, filter: Filter): Promise<Sql[]> {
+async function findHeads(reader: BoundedReader, filter: Filter): Promise<Sql[]> {
   const { state, source, topic, key } = filter
   if (state === 'queued') return findCursors(reader, filter)
   if (state === 'parked')
@@ -136,7 +136,7 @@ async function findHeads(reader: Reader, filter: Filter): Promise<Sql[]> {
         (at) =>
           sql`partition_no = ${Number(at.partition_no)} and scope = ${at.scope} and topic = ${at.topic} order by lane, sequence`,
       )
-  const home = key === undefined ? undefined : partitionOf(key, PARTITIONS)
+  const home = key === undefined ? undefined : partitionOf(key, OUTBOX_PARTITIONS)
   if (state === 'blocked') {
     const { keys } = await findKeys(reader, { table: 'outbox_parked', columns: ['partition_no'] })
     return home === undefined
@@ -158,7 +158,7 @@ async function findHeads(reader: Reader, filter: Filter): Promise<Sql[]> {
     .map((at) => sql`name = ${at.name} and partition_no = ${Number(at.partition_no)} ${order}`)
 }
 
-async function findCursors({ store }: Reader, { source, topic }: Filter): Promise<Sql[]> {
+async function findCursors({ store }: BoundedReader, { source, topic }: Filter): Promise<Sql[]> {
   const where = allOf(
     source !== undefined && sql`'inbox/' || group_name = ${source}`,
     topic !== undefined && sql`topic = ${topic}`,
@@ -174,7 +174,7 @@ async function findCursors({ store }: Reader, { source, topic }: Filter): Promis
 }
 
 async function describe(
-  reader: Reader,
+  reader: BoundedReader,
   state: MessageState,
   rows: readonly Row[],
 ): Promise<WaitingMessage[]> {

@@ -8,9 +8,9 @@
 export interface Operations {
   now(): Promise<Now>
   /** Finds sagas, dead letters, waiting messages and locks by id or key. */
-  find(text: string): Promise<Findings>
+  find(text: string): Promise<FoundItems>
 
-  delivery(): Promise<Delivery>
+  delivery(): Promise<DeliveryOverview>
   messages(query: MessageQuery): Promise<Page<WaitingMessage> | null>
   message(id: string): Promise<MessageDetails | null>
 
@@ -38,12 +38,12 @@ export interface Operations {
    * Counts the items to which the action applies, and stores this selection for an hour. Changes no item, but writes.
    * @throws CONFIG_INVALID for an empty filter
    */
-  plan(request: ActionRequest, by: Actor): Promise<Plan>
+  plan(request: ActionRequest, by: Actor): Promise<ActionPlan>
   /**
    * Acts on the next batch of a plan. Call it until `isDone`. The store keeps the cursor, so no item is handled twice.
    * @throws CONFIG_INVALID if the plan has expired, or has another action or actor
    */
-  act(plan: Pick<Plan, 'id' | 'action'>, by: Actor): Promise<Batch>
+  act(plan: Pick<ActionPlan, 'id' | 'action'>, by: Actor): Promise<ActionBatch>
 }
 
 // --- common ------------------------------------------------------------------------------------------------------------
@@ -104,7 +104,7 @@ export type Redact = (value: unknown, origin: ContentOrigin) => unknown
 
 // --- now ---------------------------------------------------------------------------------------------------------------
 
-export interface Now extends Delivery {
+export interface Now extends DeliveryOverview {
   readonly deadLetters: Groups<LetterGroup> | null
   /** Only sagas that have not ended. */
   readonly sagas: Groups<SagaGroup> | null
@@ -142,7 +142,7 @@ export interface Warning {
 }
 
 /** At most 20 of each kind. Exact matches come first, then items whose id, key, error or data contains the text. */
-export interface Findings {
+export interface FoundItems {
   readonly sagas: readonly SagaSummary[]
   readonly deadLetters: readonly Letter[]
   readonly messages: readonly WaitingMessage[]
@@ -154,7 +154,7 @@ export interface Findings {
 
 // --- outbox and queue --------------------------------------------------------------------------------------------------
 
-export interface Delivery {
+export interface DeliveryOverview {
   readonly outboxes: readonly OutboxView[] | null
   readonly queueGroups: readonly QueueGroupView[] | null
   readonly parked: readonly ParkedView[] | null
@@ -409,13 +409,13 @@ export interface LeaseView {
 
 export interface TwoPhaseView {
   /** Unfinished transactions, oldest first, at most 1,000. */
-  readonly transactions: readonly OpenTransaction[]
+  readonly transactions: readonly UnfinishedTwoPhase[]
   readonly unreachable: readonly string[]
   /** False without the option `participants`. Only this database is then searched for prepared transactions. */
   readonly canRecover: boolean
 }
 
-export interface OpenTransaction {
+export interface UnfinishedTwoPhase {
   readonly id: string
   readonly log: string
   /** Null: in doubt. */
@@ -469,24 +469,30 @@ export interface ConflictDetails extends ConflictSummary {
 export type SagaAction = `sagas.${'retry' | 'skip' | 'compensate' | 'cancel' | 'signal' | 'purge'}`
 
 /** A filter needs at least one field. Only `{ all: true }` selects everything. */
-export type Target<Filter> = Filter | { readonly all: true }
+export type ActionTarget<Filter> = Filter | { readonly all: true }
 
 export type ActionRequest =
-  | { readonly action: 'dead-letters.retry' | 'dead-letters.purge'; readonly filter: Target<LetterFilter> }
+  | {
+      readonly action: 'dead-letters.retry' | 'dead-letters.purge'
+      readonly filter: ActionTarget<LetterFilter>
+    }
   | {
       readonly action: 'sagas.retry' | 'sagas.compensate' | 'sagas.cancel' | 'sagas.purge'
-      readonly filter: Target<SagaSelection>
+      readonly filter: ActionTarget<SagaSelection>
     }
-  | { readonly action: 'sagas.skip'; readonly filter: Target<SagaSelection>; readonly result?: unknown }
+  | { readonly action: 'sagas.skip'; readonly filter: ActionTarget<SagaSelection>; readonly result?: unknown }
   | {
       readonly action: 'sagas.signal'
-      readonly filter: Target<SagaSelection>
+      readonly filter: ActionTarget<SagaSelection>
       readonly name: string
       readonly payload?: unknown
     }
   /** A later holder keeps the lock. */
-  | { readonly action: 'locks.release'; readonly filter: Target<LockFilter> }
-  | { readonly action: 'two-phase.recover'; readonly filter: Target<{ readonly ids: readonly string[] }> }
+  | { readonly action: 'locks.release'; readonly filter: ActionTarget<LockFilter> }
+  | {
+      readonly action: 'two-phase.recover'
+      readonly filter: ActionTarget<{ readonly ids: readonly string[] }>
+    }
 
 export type ActionName = ActionRequest['action']
 
@@ -495,7 +501,7 @@ export interface Actor {
   readonly actor: string
 }
 
-export interface Plan {
+export interface ActionPlan {
   readonly id: string
   readonly action: ActionName
   readonly count: Count
@@ -514,7 +520,7 @@ export interface ItemResult {
 
 export type Totals = Readonly<Record<ItemResult['outcome'], number>>
 
-export interface Batch {
+export interface ActionBatch {
   readonly results: readonly ItemResult[]
   /** Of all batches so far. */
   readonly totals: Totals

@@ -3,8 +3,8 @@ import { isHoldfastError } from '../core/errors.ts'
 import { groupLetters } from './dead-letters.ts'
 import { readOutboxes, readParkedGroups } from './delivery.ts'
 import { listLocks } from './locks.ts'
-import type { Delivery, Now, Warning } from './model.ts'
-import { type Context, exactReader, type Reader } from './reader.ts'
+import type { DeliveryOverview, Now, Warning } from './model.ts'
+import { type BoundedReader, type Context, exactReader } from './reader.ts'
 import { countConflictsSince } from './replicas.ts'
 import { groupSagas, UNFINISHED, withoutRunner } from './sagas.ts'
 import { readPrepared, readTwoPhase } from './two-phase.ts'
@@ -12,7 +12,7 @@ import { inTopics, unconsumed, unrelayed, unresumed, unretried, unsettled } from
 
 const DAY_MS = 86_400_000
 
-const FINDERS: Readonly<Record<string, readonly ((reader: Reader) => Promise<Warning[]>)[]>> = {
+const FINDERS: Readonly<Record<string, readonly ((reader: BoundedReader) => Promise<Warning[]>)[]>> = {
   outbox: [unrelayed],
   queue: [unconsumed, inTopics],
   inbox: [unresumed],
@@ -60,7 +60,7 @@ export async function readNow(context: Context): Promise<Now> {
   }
 }
 
-export async function readDelivery({ store, read }: Context): Promise<Delivery> {
+export async function readDelivery({ store, read }: Context): Promise<DeliveryOverview> {
   return {
     outboxes: await read('outbox', readOutboxes),
     queueGroups: await read('queue', (reader) => readGroupFigures(reader.store)),

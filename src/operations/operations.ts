@@ -24,10 +24,10 @@ import { listMessages, PART_OF, showMessage } from './messages.ts'
 import type { Operations } from './model.ts'
 import { readDelivery, readNow } from './now.ts'
 import { type OperationsOptions, operationsEntries } from './options.ts'
-import { createContext, type Reader } from './reader.ts'
+import { type BoundedReader, createContext } from './reader.ts'
 import { pageConflicts, readConflict, readReplica } from './replicas.ts'
-import { showSaga } from './saga-story.ts'
-import { groupSagas, listSagas } from './sagas.ts'
+import { readSagaStory } from './saga-story.ts'
+import { groupSagas, readSagaPage } from './sagas.ts'
 import { readTransactions } from './two-phase.ts'
 
 /** Returns the reads and actions of an operator. They keep no state in this process, and need not be closed. */
@@ -39,7 +39,7 @@ export function createOperations(store: Store, options: OperationsOptions = {}):
   )
   const read = <Given extends unknown[], T>(
     part: string,
-    work: (reader: Reader, ...given: Given) => Promise<T>,
+    work: (reader: BoundedReader, ...given: Given) => Promise<T>,
     ...given: Given
   ) => context.read(part, (reader) => work(reader, ...given))
   return {
@@ -58,8 +58,8 @@ export function createOperations(store: Store, options: OperationsOptions = {}):
     deadLetters: async (query) => read('dead-letter', listLetters, ...parseQuery(LETTERS, query)),
     deadLetter: async (id) => read('dead-letter', showLetter, parseText(id)),
     sagaGroups: () => read('saga', groupSagas),
-    sagas: async (query) => read('saga', listSagas, ...parseQuery(SAGAS, query)),
-    saga: async (id) => read('saga', showSaga, parseText(id)),
+    sagas: async (query) => read('saga', readSagaPage, ...parseQuery(SAGAS, query)),
+    saga: async (id) => read('saga', readSagaStory, parseText(id)),
     locks: () => readLocksAndLeases(context),
     twoPhase: () => readTransactions(context),
     replicas: () => read('replica', readReplica),

@@ -7,7 +7,7 @@ import type { OperationsOptions } from './options.ts'
 
 export const COUNT_MAX = 10_000
 
-export interface Reader {
+export interface BoundedReader {
   readonly store: Store
   readonly nowMs: number
   /** Counts stop here. */
@@ -19,7 +19,7 @@ export interface Context extends OperationsOptions {
   readonly store: Store
   readonly statementTimeoutMs: number
   /** Runs `work` in a read-only transaction with a time limit. Returns null if the tables of `part` were never installed. */
-  read<T>(part: string, work: (reader: Reader) => Promise<T>): Promise<T | null>
+  read<T>(part: string, work: (reader: BoundedReader) => Promise<T>): Promise<T | null>
 }
 
 export function createContext(
@@ -75,7 +75,7 @@ export function storeIn(tx: OwnTransaction): Store {
 }
 
 /** Returns a reader that counts all rows, for a command that runs once. */
-export async function exactReader(store: Store): Promise<Reader> {
+export async function exactReader(store: Store): Promise<BoundedReader> {
   const [row] = await store.read<{ now_ms: unknown }>(sql`select ${store.dialect.nowMs} as now_ms`)
   return { store, nowMs: Number(row?.now_ms), countMax: 2 ** 31 - 2, redact: undefined }
 }
@@ -84,7 +84,7 @@ export function capped(found: number, max: number): Count {
   return { value: Math.min(found, max), isCapped: found > max }
 }
 
-export async function countRows({ store, countMax }: Reader, select: Sql): Promise<Count> {
+export async function countRows({ store, countMax }: BoundedReader, select: Sql): Promise<Count> {
   const [row] = await store.read<{ n: unknown }>(
     sql`select count(*) as n from (${select} limit ${countMax + 1}) as counted`,
   )

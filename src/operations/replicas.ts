@@ -10,10 +10,10 @@ import type {
   Page,
   ReplicaView,
 } from './model.ts'
-import { countRows, type Reader } from './reader.ts'
-import { type PageRequest, type Placed, readPage } from './scan.ts'
+import { type BoundedReader, countRows } from './reader.ts'
+import { type PageRequest, type PositionedRow, readPage } from './scan.ts'
 
-export async function readReplica(reader: Reader): Promise<ReplicaView | null> {
+export async function readReplica(reader: BoundedReader): Promise<ReplicaView | null> {
   const { store } = reader
   const known = await readMembership(store)
   if (known === undefined) return null
@@ -25,7 +25,7 @@ export async function readReplica(reader: Reader): Promise<ReplicaView | null> {
   }
 }
 
-export function countConflictsSince(reader: Reader, sinceMs: number): Promise<Count> {
+export function countConflictsSince(reader: BoundedReader, sinceMs: number): Promise<Count> {
   return countRows(
     reader,
     sql`select 1 from ${reader.store.table('replica_conflict')} where at_ms >= ${sinceMs}`,
@@ -33,7 +33,7 @@ export function countConflictsSince(reader: Reader, sinceMs: number): Promise<Co
 }
 
 export async function pageConflicts(
-  reader: Reader,
+  reader: BoundedReader,
   filter: ConflictSelection,
   request: PageRequest,
 ): Promise<Page<ConflictSummary>> {
@@ -43,12 +43,9 @@ export async function pageConflicts(
     ranges: [matchingConflicts(filter)],
   }
   // The JSON of a decision begins with its kind. The rest may be large.
-  const page = await readPage<Placed & Record<'collection' | 'record_key' | 'policy' | 'head', string>>(
-    reader,
-    scan,
-    sql`collection, record_key, policy, substr(decision, 1, 20) as head`,
-    request,
-  )
+  const page = await readPage<
+    PositionedRow & Record<'collection' | 'record_key' | 'policy' | 'head', string>
+  >(reader, scan, sql`collection, record_key, policy, substr(decision, 1, 20) as head`, request)
   const items = page.items.map((row) => ({
     id: row.id,
     collection: row.collection,
@@ -60,7 +57,7 @@ export async function pageConflicts(
   return { ...page, items }
 }
 
-export async function readConflict(reader: Reader, id: string): Promise<ConflictDetails | null> {
+export async function readConflict(reader: BoundedReader, id: string): Promise<ConflictDetails | null> {
   const conflict = await showConflict(reader.store, id)
   if (conflict === undefined) return null
   const { collection, key, policy, atMs, sides, decision } = conflict

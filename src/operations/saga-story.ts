@@ -5,8 +5,8 @@ import { readReceived } from '../saga/signals.ts'
 import { sql } from '../store/index.ts'
 import { limited, toContent } from './content.ts'
 import type { ContentOrigin, SagaAction, SagaStory, SagaSummary, TimelineEntry } from './model.ts'
-import { numberOrNull, type Reader } from './reader.ts'
-import { summarize } from './sagas.ts'
+import { type BoundedReader, numberOrNull } from './reader.ts'
+import { summarizeSaga } from './sagas.ts'
 
 const CALLS_MAX = 500
 const SIGNALS_MAX = 100
@@ -25,8 +25,8 @@ interface Call
     >,
     Record<'due_at_ms' | 'began_at_ms' | 'settled_at_ms' | 'finished_at_ms', unknown> {}
 
-export async function showSaga(reader: Reader, id: string): Promise<SagaStory | null> {
-  const [summary] = await summarize(reader, [id])
+export async function readSagaStory(reader: BoundedReader, id: string): Promise<SagaStory | null> {
+  const [summary] = await summarizeSaga(reader, [id])
   const [row] = await readSaga(reader, id)
   if (summary === undefined || row === undefined) return null
   const content = (kind: ContentOrigin['kind'], text: string | null) =>
@@ -104,7 +104,7 @@ function statusOf(
   return outcome ?? 'begun'
 }
 
-function readSaga({ store }: Reader, id: string): Promise<Row[]> {
+function readSaga({ store }: BoundedReader, id: string): Promise<Row[]> {
   const calls = sql`select count(*) from ${store.table('saga_call')} as c where c.incarnation = s.incarnation`
   return store.read(
     sql`select incarnation, reason, ${limited('input')}, ${limited('output')}, (${calls} and kind = 'compensate') as compensations,
@@ -112,7 +112,7 @@ function readSaga({ store }: Reader, id: string): Promise<Row[]> {
   )
 }
 
-function readLastCalls({ store }: Reader, { incarnation }: Row): Promise<Call[]> {
+function readLastCalls({ store }: BoundedReader, { incarnation }: Row): Promise<Call[]> {
   return store.read(
     sql`select position, stage, kind, step, outcome, ${limited('result', RESULT_BYTES_MAX)}, error, attempts, caller,
         due_at_ms, began_at_ms, settled_at_ms, finished_at_ms
@@ -121,7 +121,7 @@ function readLastCalls({ store }: Reader, { incarnation }: Row): Promise<Call[]>
 }
 
 /** `+ 0` keeps the planner from reading the signals of all sagas in the order of the primary key. */
-function readLastSignals({ store }: Reader, id: string) {
+function readLastSignals({ store }: BoundedReader, id: string) {
   return store.read<{ id: string; name: string; sent_at_ms: unknown; payload: string | null }>(
     sql`select id, name, sent_at_ms, ${limited('payload', RESULT_BYTES_MAX)} from ${store.table('saga_signal')}
       where saga_id = ${id} order by number + 0 desc limit ${SIGNALS_MAX}`,

@@ -23,7 +23,7 @@ import type {
   SagaWait,
   Warning,
 } from './model.ts'
-import { allOf, capped, type Reader } from './reader.ts'
+import { allOf, type BoundedReader, capped } from './reader.ts'
 import { type PageRequest, RANGES_MAX, readPage, type Scan } from './scan.ts'
 import { withoutHolder } from './unattended.ts'
 
@@ -38,7 +38,7 @@ const ALL: Grouping<Column> = {
 }
 export const UNFINISHED: Grouping<Column> = { ...ALL, includes: (standing) => standing.includes('/') }
 
-export async function groupSagas(reader: Reader, grouping = ALL): Promise<Groups<SagaGroup>> {
+export async function groupSagas(reader: BoundedReader, grouping = ALL): Promise<Groups<SagaGroup>> {
   const { groups, hasMore } = await countGroups(reader, grouping)
   const split: Group<Column>[] = []
   for (const group of groups)
@@ -57,7 +57,7 @@ export async function groupSagas(reader: Reader, grouping = ALL): Promise<Groups
 
 /** A saga stays in memory during short pauses between attempts. Only its calls then show that it is failing. */
 async function splitInMemory(
-  { store, nowMs, countMax }: Reader,
+  { store, nowMs, countMax }: BoundedReader,
   { key }: Group<Column>,
 ): Promise<Group<Column>[]> {
   const rows = await store.read<{ wait: string; n: unknown; at_ms: unknown }>(
@@ -78,7 +78,7 @@ async function splitInMemory(
   }))
 }
 
-export async function withoutRunner(reader: Reader): Promise<Warning[]> {
+export async function withoutRunner(reader: BoundedReader): Promise<Warning[]> {
   const groups = mergeGroups(reader, (await countGroups(reader, UNFINISHED)).groups, ['name'])
   return (await withoutHolder(reader, groups, ({ name }) => [scopeOf(name)])).map(({ key: { name } }) => ({
     kind: 'saga',
@@ -89,8 +89,8 @@ export async function withoutRunner(reader: Reader): Promise<Warning[]> {
   }))
 }
 
-export async function listSagas(
-  reader: Reader,
+export async function readSagaPage(
+  reader: BoundedReader,
   filter: SagaSelection,
   request: PageRequest,
   states?: readonly SagaStateName[],
@@ -98,7 +98,7 @@ export async function listSagas(
   const page = await readPage(reader, await scanSagas(reader, filter, states), sql`name`, request)
   return {
     ...page,
-    items: await summarize(
+    items: await summarizeSaga(
       reader,
       page.items.map(({ id }) => id),
     ),
@@ -106,7 +106,10 @@ export async function listSagas(
 }
 
 /** Returns the sagas that exist, in the order of `ids`. */
-export async function summarize({ store, nowMs }: Reader, ids: readonly string[]): Promise<SagaSummary[]> {
+export async function summarizeSaga(
+  { store, nowMs }: BoundedReader,
+  ids: readonly string[],
+): Promise<SagaSummary[]> {
   if (ids.length === 0) return []
   const rows = await store.read<InfoRow & WhyRow & { standing: string }>(
     selectSagas(store, { ids }, [sql`standing`, whyColumns(store)]),
@@ -134,7 +137,7 @@ export async function summarize({ store, nowMs }: Reader, ids: readonly string[]
 
 /** Returns all fields of the first sagas, for the command line. Sorts all matches, to put stuck sagas first. */
 export async function listWholeSagas(
-  { store, nowMs }: Reader,
+  { store, nowMs }: BoundedReader,
   filter: SagaFilter,
   limit: number,
 ): Promise<(SagaInfo & { readonly why: string })[]> {
@@ -147,7 +150,7 @@ export async function listWholeSagas(
 
 /** Returns a condition on the saga `s`. Ignores age and search. */
 export function isSelected(
-  { store }: Pick<Reader, 'store'>,
+  { store }: Pick<BoundedReader, 'store'>,
   { waitsFor, search: _, olderThanMs: __, ...fields }: SagaSelection,
   states?: readonly SagaStateName[],
 ): Sql {
@@ -160,7 +163,7 @@ export function isSelected(
 }
 
 export async function scanSagas(
-  reader: Reader,
+  reader: BoundedReader,
   filter: SagaSelection,
   states?: readonly SagaStateName[],
 ): Promise<Scan> {
@@ -180,7 +183,7 @@ export async function scanSagas(
 }
 
 /** An error is stored as JSON. A search of that text would match the names of its fields, and fields that are never shown. */
-function shownReason({ store }: Reader): Sql {
+function shownReason({ store }: BoundedReader): Sql {
   const messageOf = (error: Sql) =>
     store.dialect.name === 'postgres'
       ? sql`cast(${error} as json) ->> 'message'`
@@ -192,7 +195,7 @@ function shownReason({ store }: Reader): Sql {
 
 /** Returns undefined if the ranges are too many. */
 async function findRanges(
-  reader: Reader,
+  reader: BoundedReader,
   { name, state, waitsFor }: SagaSelection,
   states?: readonly SagaStateName[],
 ): Promise<Sql[] | undefined> {

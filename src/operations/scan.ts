@@ -2,9 +2,9 @@
 import { type Sql, sql } from '../store/index.ts'
 import { CONTENT_BYTES_MAX, TOO_LARGE, toContent } from './content.ts'
 import type { ContentOrigin, Page } from './model.ts'
-import { allOf, countRows, type Reader, unionOf } from './reader.ts'
+import { allOf, type BoundedReader, countRows, unionOf } from './reader.ts'
 
-export type Position = readonly [atMs: number, id: string]
+export type ScanPosition = readonly [atMs: number, id: string]
 
 export interface Scan {
   /** A table or subquery with the column `id`. Its alias is `s`. */
@@ -30,11 +30,11 @@ interface Search {
 }
 
 export interface PageRequest {
-  readonly after?: Position | undefined
+  readonly after?: ScanPosition | undefined
   readonly limit: number
 }
 
-export interface Placed {
+export interface PositionedRow {
   readonly id: string
   readonly at_ms: unknown
 }
@@ -43,12 +43,12 @@ export interface Placed {
 export const RANGES_MAX = 200
 const SEARCH_BYTES_MAX = 16 * 1024 * 1024
 
-export function positionOf({ at_ms, id }: Placed): Position {
+export function positionOf({ at_ms, id }: PositionedRow): ScanPosition {
   return [Number(at_ms), id]
 }
 
-export async function readPage<Row extends Placed>(
-  reader: Reader,
+export async function readPage<Row extends PositionedRow>(
+  reader: BoundedReader,
   given: Scan,
   columns: Sql,
   { after, limit }: PageRequest,
@@ -66,8 +66,8 @@ export async function readPage<Row extends Placed>(
   }
 }
 
-export async function readRows<Row extends Placed>(
-  { store }: Reader,
+export async function readRows<Row extends PositionedRow>(
+  { store }: BoundedReader,
   scan: Scan,
   columns: Sql,
   page: PageRequest,
@@ -75,7 +75,7 @@ export async function readRows<Row extends Placed>(
   return scan.ranges.length === 0 ? [] : store.read<Row>(merged(scan, columns, page))
 }
 
-export async function countScan(reader: Reader, scan: Scan) {
+export async function countScan(reader: BoundedReader, scan: Scan) {
   if (scan.ranges.length === 0) return { value: 0, isCapped: false }
   return countRows(
     reader,
@@ -88,7 +88,7 @@ export async function countScan(reader: Reader, scan: Scan) {
  * search text, so neither the result nor the duration depends on a secret.
  */
 export async function applySearch(
-  reader: Reader,
+  reader: BoundedReader,
   scan: Scan,
   page?: PageRequest,
 ): Promise<{ scan: Scan; note: string | null; matches?: number }> {
@@ -106,7 +106,7 @@ export async function applySearch(
   const find = sql.raw(store.dialect.name === 'postgres' ? 'strpos' : 'instr')
   const mayMatch = sql`case when n > ${countMax} or ${isSkipped} then true else ${find}(lower(words || ' ' || coalesce(body, '')), lower(${text})) > 0 end`
   const rows = await store.read<
-    Placed & {
+    PositionedRow & {
       n: unknown
       words: string
       origin: string
@@ -145,7 +145,7 @@ export async function applySearch(
 }
 
 /** Returns the ids that the page needs. If the last row of the previous page is gone, that can be any of them. */
-function around(matches: readonly Placed[], { after, limit }: PageRequest): readonly string[] {
+function around(matches: readonly PositionedRow[], { after, limit }: PageRequest): readonly string[] {
   const start =
     after === undefined
       ? 0
@@ -162,11 +162,11 @@ function merged(scan: Scan, columns: Sql, page: PageRequest): Sql {
 function selects(scan: Scan, columns: Sql, { after, limit }: PageRequest, isOrdered = true): Sql[] {
   const { from, time, ranges, lead, untilMs, isOldestFirst } = scan
   const order = [...(lead ? [lead.column] : []), time, 'id'].map((column) => `s.${column}`)
-  const bound = (sign: '<' | '>', position: Position | undefined) =>
+  const bound = (sign: '<' | '>', position: ScanPosition | undefined) =>
     position === undefined
       ? lead && sql`${sql.raw(`${lead.column} ${sign}=`)} ${lead.value}`
       : sql`${sql.raw(`(${order.join(', ')}) ${sign}`)} (${lead ? sql`${lead.value}, ` : sql``}${position[0]}, ${position[1]})`
-  const end: Position | undefined = untilMs === undefined ? undefined : [Math.floor(untilMs) + 1, '']
+  const end: ScanPosition | undefined = untilMs === undefined ? undefined : [Math.floor(untilMs) + 1, '']
   const bounds = isOldestFirst
     ? [bound('>', after), bound('<', end)]
     : [bound('>', undefined), bound('<', after && (end === undefined || after[0] < end[0]) ? after : end)]

@@ -5,7 +5,7 @@ import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { checkArguments } from '../core/options.ts'
 import { storeLocks } from '../lock/index.ts'
 import { changeLetters, matching } from '../outbox/dead-letters.ts'
-import { forceUndo, retry, skipStep } from '../saga/decide.ts'
+import { forceUndo, retrySaga, skipStep } from '../saga/decide.ts'
 import { sagaHandle } from '../saga/handle.ts'
 import { isUnasked, removeSagas } from '../saga/retention.ts'
 import { type OwnTransaction, type Sql, sql } from '../store/index.ts'
@@ -13,18 +13,18 @@ import { scanLetters } from './dead-letters.ts'
 import { selectHolders } from './locks.ts'
 import type {
   ActionRequest,
+  ActionTarget,
   ItemResult,
   LetterFilter,
   LockFilter,
   SagaAction,
   SagaSelection,
   SagaStateName,
-  Target,
 } from './model.ts'
 import { sendSignal } from './named-sagas.ts'
-import { allOf, type Context, type Reader, storeIn } from './reader.ts'
+import { allOf, type BoundedReader, type Context, storeIn } from './reader.ts'
 import { isSelected, scanSagas } from './sagas.ts'
-import { applySearch, type PageRequest, type Placed, readRows, type Scan } from './scan.ts'
+import { applySearch, type PageRequest, type PositionedRow, readRows, type Scan } from './scan.ts'
 import { readTransactions, recoverTransaction } from './two-phase.ts'
 
 /** `seen` identifies the item as it was counted: the time of a failure, the incarnation of a saga, the holders, or a log. */
@@ -99,7 +99,7 @@ export const SAGA_STATES: Readonly<Record<SagaAction, readonly SagaStateName[]>>
 
 type SagaRequest = Extract<ActionRequest, { action: SagaAction }>
 
-interface SeenSaga extends Placed {
+interface SeenSaga extends PositionedRow {
   readonly incarnation: unknown
   readonly stuck_on: string | null
 }
@@ -117,7 +117,7 @@ function sagas(context: Context, request: SagaRequest): Targets {
   const seenOf = ({ incarnation, stuck_on }: SeenSaga) =>
     `${incarnation}${stuck_on === null ? '' : createHash('sha1').update(stuck_on).digest('base64url')}`
   const applies = allOf(isPurge && isUnasked(store, sql`s`))
-  async function scan(reader: Reader): Promise<Scan> {
+  async function scan(reader: BoundedReader): Promise<Scan> {
     const all = await scanSagas(reader, filter, states)
     return { ...all, ranges: all.ranges.map((range) => allOf(range, applies)) }
   }
@@ -160,7 +160,7 @@ function decide(tx: OwnTransaction, request: SagaRequest, id: string): Promise<u
     return sendSignal(tx.store, id, request.name, request.payload, { tx })
   if (request.action === 'sagas.cancel') return sagaHandle(tx.store, id).cancel({ tx })
   if (request.action === 'sagas.skip') return skipStep(storeIn(tx), id, { result: request.result })
-  return (request.action === 'sagas.retry' ? retry : forceUndo)(storeIn(tx), id)
+  return (request.action === 'sagas.retry' ? retrySaga : forceUndo)(storeIn(tx), id)
 }
 
 function locks(context: Context, filter: LockFilter): Targets {
@@ -209,10 +209,10 @@ function transactions(context: Context, ids: readonly string[] | undefined): Tar
   }
 }
 
-async function selectRows<Row extends Placed>(
+async function selectRows<Row extends PositionedRow>(
   { read }: Context,
   part: string,
-  scanOf: (reader: Reader) => Promise<Scan>,
+  scanOf: (reader: BoundedReader) => Promise<Scan>,
   columns: Sql,
   page: PageRequest,
 ) {
@@ -224,7 +224,7 @@ async function selectRows<Row extends Placed>(
   return found
 }
 
-function fieldsOf<Filter extends object>(filter: Target<Filter>): Partial<Filter> {
+function fieldsOf<Filter extends object>(filter: ActionTarget<Filter>): Partial<Filter> {
   const { all: _, ...fields } = filter as { readonly all?: true }
   return fields
 }

@@ -3,9 +3,9 @@ import { parseGid } from '../two-phase/gid.ts'
 import { createTwoPhase, type TwoPhase } from '../two-phase/index.ts'
 import { type Decision, type DecisionFilter, listDecisions } from '../two-phase/log.ts'
 import { IN_DOUBT_MS } from '../two-phase/options.ts'
-import { mayStillDecide, type Share } from '../two-phase/recover.ts'
-import type { ItemResult, OpenTransaction, TwoPhaseView } from './model.ts'
-import type { Context, Reader } from './reader.ts'
+import { mayStillDecide, type PreparedBranch } from '../two-phase/recover.ts'
+import type { ItemResult, TwoPhaseView, UnfinishedTwoPhase } from './model.ts'
+import type { BoundedReader, Context } from './reader.ts'
 
 export interface TwoPhaseStatus {
   /** The `name` given to createTwoPhase. */
@@ -55,7 +55,7 @@ export async function findShares({
   store,
   participants,
   statementTimeoutMs,
-}: Omit<Context, 'read'>): Promise<{ shares: Share[]; unreachable: string[] }> {
+}: Omit<Context, 'read'>): Promise<{ shares: PreparedBranch[]; unreachable: string[] }> {
   const unreachable: string[] = []
   const lists = await Promise.all(
     Object.entries(participants ?? { 'this database': store }).map(([name, { prepared }]) =>
@@ -76,7 +76,7 @@ export function listLogs(store: Store): Promise<{ name: string; id: string }[]> 
   return store.read(sql`select name, id from ${store.table('two_phase_log')} order by name`)
 }
 
-export interface PreparedShare extends Pick<Share, 'id' | 'participant' | 'gid' | 'ageMs'> {
+export interface PreparedShare extends Pick<PreparedBranch, 'id' | 'participant' | 'gid' | 'ageMs'> {
   /** Null: in doubt. */
   readonly decision: Decision | null
 }
@@ -85,7 +85,7 @@ export interface PreparedShare extends Pick<Share, 'id' | 'participant' | 'gid' 
 export async function readLog(
   store: Store,
   logId: string | undefined,
-  shares: readonly Share[],
+  shares: readonly PreparedBranch[],
   filter: DecisionFilter = {},
 ) {
   const read = async (wanted: DecisionFilter) =>
@@ -122,8 +122,11 @@ export async function previewRecovery(
   return { would, unreachable }
 }
 
-async function describeOpen({ store }: Reader, shares: readonly Share[]): Promise<OpenTransaction[]> {
-  const open: OpenTransaction[] = []
+async function describeOpen(
+  { store }: BoundedReader,
+  shares: readonly PreparedBranch[],
+): Promise<UnfinishedTwoPhase[]> {
+  const open: UnfinishedTwoPhase[] = []
   for (const log of await listLogs(store)) {
     const { prepared: own, known: decisions } = await readLog(store, log.id, shares, { limit: SHOWN_MAX })
     for (const id of new Set([...own.map((share) => share.id), ...decisions.keys()])) {

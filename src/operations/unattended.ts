@@ -4,7 +4,7 @@ import { sourceOf } from '../outbox/tables.ts'
 import { type Sql, type Store, sql } from '../store/index.ts'
 import { BLOCKED, DELAYED, PARKED, READY } from './delivery.ts'
 import { countGroups, type Group, type Grouping, mergeGroups } from './groups.ts'
-import { exactReader, type Reader } from './reader.ts'
+import { type BoundedReader, exactReader } from './reader.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
 
 /** Work that waits although no process handles it, or a group that waits for messages that nobody publishes. */
@@ -33,7 +33,7 @@ export async function readUnattended(store: Store): Promise<Unattended[]> {
   return [...found, ...unsettled(await ifMigrated(() => readTwoPhase(store)), await readPrepared(store))]
 }
 
-export async function unrelayed(reader: Reader): Promise<Unattended[]> {
+export async function unrelayed(reader: BoundedReader): Promise<Unattended[]> {
   const due = (await countGroups(reader, DELAYED)).groups
     .filter(({ marked }) => marked > 0)
     .map((group) => ({
@@ -57,7 +57,7 @@ export async function unrelayed(reader: Reader): Promise<Unattended[]> {
   }))
 }
 
-export async function unconsumed({ store }: Reader): Promise<Unattended[]> {
+export async function unconsumed({ store }: BoundedReader): Promise<Unattended[]> {
   const rows = await store.read<Waiting & { topic: string; group_name: string }>(
     sql`select p.topic, c.group_name, sum(p.next_offset - c.next_offset) as messages, ${store.dialect.nowMs} - min(${appendedAt(store, sql`c.next_offset`)}) as oldest
       from ${store.table('queue_cursor')} as c join ${store.table('queue_partition')} as p on p.id = c.partition_id
@@ -75,7 +75,7 @@ export async function unconsumed({ store }: Reader): Promise<Unattended[]> {
   }))
 }
 
-export async function unresumed(reader: Reader): Promise<Unattended[]> {
+export async function unresumed(reader: BoundedReader): Promise<Unattended[]> {
   const { groups } = await countGroups(reader, PARKED)
   const unheld = await withoutHolder(reader, groups, (key) => [`${key.scope}/${key.topic}`, key.partition_no])
   const rows = mergeGroups(reader, unheld, ['scope', 'topic']).map(toWaiting)
@@ -95,7 +95,7 @@ interface Topic extends Waiting {
   readonly groups: readonly string[]
 }
 
-export async function inTopics({ store }: Reader): Promise<Unattended[]> {
+export async function inTopics({ store }: BoundedReader): Promise<Unattended[]> {
   const topics = await store.read<Omit<Topic, 'groups'>>(
     sql`select p.topic, sum(p.next_offset) as published, sum(p.next_offset - p.first_offset) as messages,
         ${store.dialect.nowMs} - min(${appendedAt(store, sql`p.first_offset`)}) as oldest
@@ -160,7 +160,7 @@ const REQUESTED: Grouping<'source' | 'topic'> = {
 }
 
 /** The consumer of the group takes dead letters back; those of an outbox return to it. */
-export async function unretried(reader: Reader): Promise<Unattended[]> {
+export async function unretried(reader: BoundedReader): Promise<Unattended[]> {
   const { groups } = await countGroups(reader, REQUESTED)
   const rows = (await withoutHolder(reader, groups, (key) => [`${key.source}/${key.topic}`])).map(toWaiting)
   return rows.map(({ source, topic, messages }) => ({
@@ -204,7 +204,7 @@ function toWaiting<Column extends string>({ key, count, oldestAgeMs }: Group<Col
 
 /** Returns the groups whose lease has no holder. Without a name, any lease of the scope will do. */
 export async function withoutHolder<G extends { readonly key: unknown }>(
-  { store, nowMs }: Reader,
+  { store, nowMs }: BoundedReader,
   groups: readonly G[],
   leaseOf: (key: G['key']) => [scope: string, name?: string],
 ): Promise<G[]> {

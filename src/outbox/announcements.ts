@@ -9,7 +9,7 @@ import { asOwnWork } from '../core/channels.ts'
 import { HoldfastError } from '../core/errors.ts'
 import type { Log } from '../core/log.ts'
 import type { Notify } from '../store/dialect.ts'
-import { channelOf, Listener, type OpenListenClient } from '../store/listener.ts'
+import { channelOf, NotificationListener, type OpenListenClient } from '../store/listener.ts'
 import type { Store } from '../store/store.ts'
 
 /** Announces commits, one statement at a time. Commits during a statement share the next one. */
@@ -69,10 +69,13 @@ export interface ListenOptions {
 }
 
 /** Returns a listener, which is not started. @throws UNSUPPORTED */
-export function listenForCommits(store: Store, { name, open, log, onHeard }: ListenOptions): Listener {
+export function listenForCommits(
+  store: Store,
+  { name, open, log, onHeard }: ListenOptions,
+): NotificationListener {
   const channel = channelOf(store, 'outbox', name)
   let isBroken = false
-  const listener: Listener = new Listener({
+  const listener: NotificationListener = new NotificationListener({
     clock: store.clock,
     open,
     listen: notifyOf(store, 'relay({ listen })').listen(channel),

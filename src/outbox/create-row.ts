@@ -1,5 +1,5 @@
 import { channels } from '../core/channels.ts'
-import { checkMessage, encodeHeaders, type OutboundMessage, type OutboxRow } from './message.ts'
+import { encodeHeaders, type OutboundMessage, type OutboxRow, prepareMessage } from './message.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
 
 /** `checkMessage` for a message that is published: subscribers of `holdfast:publish` see it and may add headers. */
@@ -8,7 +8,7 @@ export function createRow(
   message: OutboundMessage,
 ): OutboxRow | Promise<OutboxRow> {
   if (!channels.publish.hasSubscribers || typeof message?.topic !== 'string')
-    return checkMessage(options, message)
+    return prepareMessage(options, message)
   const headers = { ...message.headers }
   const withHeaders = (row: OutboxRow): OutboxRow => {
     try {
@@ -20,7 +20,7 @@ export function createRow(
   return channels.publish.trace(
     { outbox: options.name, topic: message.topic, headers },
     () => {
-      const row = checkMessage(options, message)
+      const row = prepareMessage(options, message)
       return row instanceof Promise ? row.then(withHeaders) : withHeaders(row)
     },
     ({ id }) => ({ id }),

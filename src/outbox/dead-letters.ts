@@ -83,7 +83,7 @@ export function deadLetters(store: Store): DeadLetters {
   checkArguments('deadLetters', isStore(store))
   return {
     async list(filter = {}) {
-      checkFilter('deadLetters.list', filter)
+      checkDeadLetterFilter('deadLetters.list', filter)
       const oldest = sql`${matching(store, filter)} order by failed_at_ms, id limit ${filter.limit ?? LIST_DEFAULT}`
       return (await read(store, oldest)).map(toDeadLetter)
     },
@@ -93,14 +93,14 @@ export function deadLetters(store: Store): DeadLetters {
       return row && toDeadLetter(row)
     },
     async retry(filter, options = {}) {
-      checkFilter('deadLetters.retry', filter)
+      checkDeadLetterFilter('deadLetters.retry', filter)
       const dryRun = isDryRun('deadLetters.retry', options)
       const where = sql`${matching(store, filter)} and retry_requested = 0`
       return change(store, where, { limit: filter.limit, dryRun }, 'retry')
     },
     async purge(filter, options = {}) {
       const dryRun = isDryRun('deadLetters.purge', options)
-      checkFilter('deadLetters.purge', filter)
+      checkDeadLetterFilter('deadLetters.purge', filter)
       checkArguments(
         'deadLetters.purge',
         CRITERIA.some((name) => filter[name] !== undefined) ||
@@ -130,7 +130,7 @@ const Filter = v.object({
   limit: v.optional(count(1, LIMIT_MAX)),
 } satisfies EntriesOf<DeadLetterFilter>)
 
-export function checkFilter(subject: string, filter: DeadLetterFilter): void {
+export function checkDeadLetterFilter(subject: string, filter: DeadLetterFilter): void {
   checkArguments(subject, isObject('filter', filter))
   resolveOptions(subject, Filter, filter)
 }

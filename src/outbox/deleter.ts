@@ -1,10 +1,10 @@
-import { Bell } from '../core/bell.ts'
+import { Wakeup } from '../core/bell.ts'
 import { isPermanent } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import type { Activity } from '../worker/background.ts'
-import type { Partition } from './partition.ts'
+import type { RelayPartition } from './partition.ts'
 import type { RelayContext } from './relay-context.ts'
-import { deleteMessages, findRows, nameOfRow, type ReadyRow, type RowName } from './relay-statements.ts'
+import { deleteMessages, findOutboxRows, nameOfRow, type ReadyRow, type RowName } from './relay-statements.ts'
 
 /** Limit of the rows that one transaction deletes, unless a single batch has more. */
 const DELETE_MAX = 5_000
@@ -23,7 +23,7 @@ const DELETE_OPTIONS = { isolation: 'read-committed', timeoutMs: 2_000 } as cons
 
 /** Messages of one partition that the broker has stored. */
 interface Stored {
-  readonly partition: Partition
+  readonly partition: RelayPartition
   readonly rows: readonly RowName[]
   /** Another transaction had locked some of them during the last attempt. */
   readonly isContended: boolean
@@ -36,7 +36,7 @@ export class Deleter {
   readonly #context: RelayContext
   readonly #deleting: Activity
   readonly #queue: Stored[] = []
-  readonly #enough = new Bell()
+  readonly #enough = new Wakeup()
   #running: Promise<void> | undefined
   #waiting = 0
   #nextAtMs = 0
@@ -48,7 +48,7 @@ export class Deleter {
   }
 
   /** Excludes `rows` from all further reads, and deletes them soon. */
-  add(partition: Partition, rows: readonly ReadyRow[]): void {
+  add(partition: RelayPartition, rows: readonly ReadyRow[]): void {
     // Only the names, so that the payloads do not stay in memory until the delete.
     const names = rows.map(({ partition_no, sequence, message_id, published_at_ms, server_run }) => ({
       server_run,
@@ -159,7 +159,7 @@ export class Deleter {
         return NONE
       }
       const find = async (lock: boolean): Promise<ReadonlySet<string>> =>
-        new Set((await tx.query<RowName>(findRows(store, outbox.name, rows, { lock }))).map(nameOfRow))
+        new Set((await tx.query<RowName>(findOutboxRows(store, outbox.name, rows, { lock }))).map(nameOfRow))
       const locked = await find(true)
       const free = rows.filter((row) => locked.has(nameOfRow(row)))
       if (free.length > 0) await tx.execute(deleteMessages(store, outbox.name, free))

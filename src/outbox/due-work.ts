@@ -14,8 +14,8 @@ import { type SqlValue, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Activity } from '../worker/background.ts'
 import { advanceLanes, moveInTransaction, type PartitionName } from './parking.ts'
-import type { Partition } from './partition.ts'
-import type { Publisher } from './publisher.ts'
+import type { RelayPartition } from './partition.ts'
+import type { RelayPublisher } from './publisher.ts'
 import type { RelayContext } from './relay-context.ts'
 import { type DueTimes, MOVED_COLUMNS, readDueTimes } from './relay-statements.ts'
 
@@ -37,15 +37,15 @@ export class DueWork {
   /** The round that runs now. Never rejects. */
   running: Promise<void> | undefined
   readonly #context: RelayContext
-  readonly #publisher: Publisher
+  readonly #publisher: RelayPublisher
   readonly #activity: Activity
   #restUntilMs = 0
   #drainStartedMs: number
   #owesRetry = false
   /** The retries that run now, and when each became due. */
-  readonly #retrying = new Map<Partition, number>()
+  readonly #retrying = new Map<RelayPartition, number>()
 
-  constructor(context: RelayContext, publisher: Publisher) {
+  constructor(context: RelayContext, publisher: RelayPublisher) {
     this.#context = context
     this.#publisher = publisher
     this.#activity = context.life.activity('find delayed and parked messages')
@@ -118,7 +118,7 @@ export class DueWork {
     return misdated.length === 0 ? rows : store.read<DueTimes>(statement)
   }
 
-  #retry(partition: Partition, dueAtMs: number): void {
+  #retry(partition: RelayPartition, dueAtMs: number): void {
     const route = partition.parked
     if (!partition.isOpen || route.isBusy) return
     if (dueAtMs === NEVER) route.clear()
@@ -141,7 +141,7 @@ export class DueWork {
     })
   }
 
-  async #move(partition: Partition, dueAtMs: number): Promise<void> {
+  async #move(partition: RelayPartition, dueAtMs: number): Promise<void> {
     const { store, outbox, bell } = this.#context
     if (!partition.isOpen || partition.lastMovedId !== undefined || !this.#isDue(dueAtMs)) return
     const startedMs = this.#now()

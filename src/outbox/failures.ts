@@ -20,7 +20,10 @@ export interface Settled {
 }
 
 /** Sorts the messages of a batch by result. Uses no clock and no I/O. */
-export function settle(rows: readonly ReadyRow[], results: readonly PublishResult[]): Settled {
+export function classifyPublishResults(
+  rows: readonly ReadyRow[],
+  results: readonly PublishResult[],
+): Settled {
   const stored: ReadyRow[] = []
   const refused: Refusal[] = []
   let unknown: Refusal | undefined
@@ -45,7 +48,7 @@ export function settle(rows: readonly ReadyRow[], results: readonly PublishResul
 }
 
 /** A message that the broker has not stored, and the decision about it. */
-export interface Failure extends Refusal {
+export interface PublishFailure extends Refusal {
   /**
    * - `wait`: it stays the first message of its key until the next attempt.
    * - `aside`: later messages of its key overtake it.
@@ -59,7 +62,7 @@ export interface Failure extends Refusal {
 }
 
 /** Counts the attempt and decides about the next one. */
-export function countedFailure({ life, outbox, options }: RelayContext, refusal: Refusal): Failure {
+export function countedFailure({ life, outbox, options }: RelayContext, refusal: Refusal): PublishFailure {
   const { row, isFinal } = refusal
   const topic = outbox.topics.get(row.topic)
   const { attemptsMax = options.retry.attemptsMax } = topic ?? {}
@@ -72,7 +75,7 @@ export function countedFailure({ life, outbox, options }: RelayContext, refusal:
 }
 
 /** Lets other keys overtake a message without counting its attempt, because the broker may be at fault. */
-export function uncountedFailure(refusal: Refusal, delayMs: number): Failure {
+export function uncountedFailure(refusal: Refusal, delayMs: number): PublishFailure {
   const { message_key, attempts = 0 } = refusal.row
   return { ...refusal, fate: message_key === null ? 'aside' : 'wait', attempts, delayMs: Math.ceil(delayMs) }
 }
@@ -81,7 +84,7 @@ export function uncountedFailure(refusal: Refusal, delayMs: number): Failure {
 const LOG_AGAIN_MS = 30_000
 
 /** Logs a stored failure and adds it to the figures. */
-export function reportFailure(context: RelayContext, { row, error, fate, attempts }: Failure): void {
+export function reportFailure(context: RelayContext, { row, error, fate, attempts }: PublishFailure): void {
   if (attempts === (row.attempts ?? 0)) return
   const { counts, life } = context
   const fields = { topic: row.topic, id: row.message_id, attempts, error }

@@ -6,7 +6,7 @@ import { type Check, isName, show } from '../core/options.ts'
 import { checkSchema, type SchemaInput, type StandardSchemaV1 } from '../core/standard-schema.ts'
 import type { Topics } from '../core/topics.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
-import { PARTITIONS } from './tables.ts'
+import { OUTBOX_PARTITIONS } from './tables.ts'
 
 /** The payload of a topic: the input of its schema, or any JSON value. */
 export type PayloadOf<T extends Topics, Name extends string> = Name extends keyof T
@@ -49,7 +49,7 @@ const HEADERS_LIMIT_BYTES = 16_384
  * Checks a message and encodes it. Returns a promise only if the schema does.
  * @throws PAYLOAD_INVALID for an invalid payload or headers; CONFIG_INVALID for anything else, with all problems
  */
-export function checkMessage(
+export function prepareMessage(
   options: ResolvedOutboxOptions,
   message: OutboundMessage,
 ): OutboxRow | Promise<OutboxRow> {
@@ -99,7 +99,7 @@ function isDelay(value: number): Check {
 function toRow(options: ResolvedOutboxOptions, message: OutboundMessage): OutboxRow {
   const { topic, key = null, id = randomUUID(), payload, headers, deliverAfterMs = 0 } = message
   return {
-    partition: partitionOf(key ?? id, PARTITIONS),
+    partition: partitionOf(key ?? id, OUTBOX_PARTITIONS),
     id,
     topic,
     key,

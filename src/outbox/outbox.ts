@@ -12,7 +12,7 @@ import type { AnyTransaction, Flush, SyncTransaction, Transaction } from '../sto
 import { Announcer } from './announcements.ts'
 import { createRow } from './create-row.ts'
 import { Rate } from './figures.ts'
-import { checkMessage, type OutboundMessage, type OutboxRow, type PayloadOf } from './message.ts'
+import { type OutboundMessage, type OutboxRow, type PayloadOf, prepareMessage } from './message.ts'
 import { type OutboxOptions, type ResolvedOutboxOptions, resolveOutboxOptions } from './outbox-options.ts'
 import { OutboxRelay, type Relay } from './relay.ts'
 import type { RelayOptions } from './relay-options.ts'
@@ -162,7 +162,7 @@ class StoreOutbox implements Outbox {
 
   async check(store: Store, message: OutboundMessage): Promise<void> {
     this.#assertOwn({ store })
-    await checkMessage(this.#options, message)
+    await prepareMessage(this.#options, message)
   }
 
   publishSync(tx: SyncTransaction, message: OutboundMessage): Published

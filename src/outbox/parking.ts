@@ -22,18 +22,18 @@ import { type Sql, type SqlValue, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
 import { describeError, putDeadLetters } from './dead-letter.ts'
-import type { Failure } from './failures.ts'
+import type { PublishFailure } from './failures.ts'
 import {
   deleteMessages,
   isAmong,
   KEY_LANE,
   MOVED_COLUMNS,
+  messageOfOutboxRow,
   nameColumns,
   nameOfRow,
   READ_COLUMNS,
   type ReadyRow,
   type RowName,
-  toMessage,
 } from './relay-statements.ts'
 import { sourceOf } from './tables.ts'
 
@@ -67,7 +67,7 @@ export function moveInTransaction<T>(
 }
 
 /** The lane for a message, and the wait before the lane's next attempt. */
-type Placement = Pick<Failure, 'row' | 'attempts' | 'delayMs'> & {
+type Placement = Pick<PublishFailure, 'row' | 'attempts' | 'delayMs'> & {
   readonly lane: string
   readonly reason?: string
 }
@@ -79,8 +79,11 @@ type Placement = Pick<Failure, 'row' | 'attempts' | 'delayMs'> & {
 export function park(
   store: Store,
   at: PartitionName,
-  { failures, behind }: { readonly failures: readonly Failure[]; readonly behind: readonly ReadyRow[] },
-): Promise<readonly Failure[]> {
+  {
+    failures,
+    behind,
+  }: { readonly failures: readonly PublishFailure[]; readonly behind: readonly ReadyRow[] },
+): Promise<readonly PublishFailure[]> {
   return moveInTransaction(store, at, async (tx) => {
     const isCurrent = await lockRows(tx, at, [...failures.map(({ row }) => row), ...behind])
     const failed = failures.filter(({ row }) => isCurrent(row))
@@ -105,7 +108,7 @@ export interface RetryResult {
   /** The lanes that were due. */
   readonly lanes: readonly string[]
   readonly stored: readonly ReadyRow[]
-  readonly failures: readonly Failure[]
+  readonly failures: readonly PublishFailure[]
 }
 
 /** Stores the result of a retry and deletes the lanes that are empty. Returns the failures that were stored. */
@@ -113,7 +116,7 @@ export function storeRetry(
   store: Store,
   at: PartitionName,
   { lanes, stored, failures }: RetryResult,
-): Promise<readonly Failure[]> {
+): Promise<readonly PublishFailure[]> {
   return moveInTransaction(store, at, async (tx) => {
     // A lane that has advanced flows, unless its next message has failed.
     const delays = new Map<string, number>()
@@ -219,7 +222,7 @@ function laneOfKey(row: ReadyRow): string {
   return KEY_LANE + row.message_key
 }
 
-function toPlacement({ row, fate, attempts, delayMs, error }: Failure): Placement[] {
+function toPlacement({ row, fate, attempts, delayMs, error }: PublishFailure): Placement[] {
   if (fate === 'dead-letter') return []
   const lane = fate === 'wait' ? (row.lane ?? laneOfKey(row)) : `message/${row.sequence}`
   return [{ row, lane, attempts, delayMs, reason: describeError(error).reason }]
@@ -346,11 +349,17 @@ function placementRows(store: Store, placements: readonly Placement[]): Sql {
 async function storeDeadLetters(
   tx: Transaction,
   { name, partition }: PartitionName,
-  failures: readonly Failure[],
+  failures: readonly PublishFailure[],
 ): Promise<void> {
   const source = sourceOf(name)
   const letters = failures
     .filter(({ fate }) => fate === 'dead-letter')
-    .map(({ row, attempts, error }) => ({ source, message: toMessage(row), attempts, error, partition }))
+    .map(({ row, attempts, error }) => ({
+      source,
+      message: messageOfOutboxRow(row),
+      attempts,
+      error,
+      partition,
+    }))
   await putDeadLetters(tx, letters)
 }

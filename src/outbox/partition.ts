@@ -3,13 +3,13 @@ import type { HeldLease } from '../lease/index.ts'
 import type { Activity, Life } from '../worker/background.ts'
 import type { LeasedPart } from '../worker/run-partitions.ts'
 import type { RowName } from './relay-statements.ts'
-import { Silences } from './silences.ts'
+import { UnansweredPublishes } from './silences.ts'
 
 /** Carries one batch at a time from a partition to the broker. */
 export class Route {
   readonly publishing: Activity
   readonly storing: Activity
-  readonly silences = new Silences()
+  readonly silences = new UnansweredPublishes()
   /** True while a batch is at the broker, or its failures are being stored. */
   isBusy = false
   /** On the monotonic clock. */
@@ -44,7 +44,7 @@ export class Route {
  * Invariant: the relay reads for a route again only after the route's previous batch has settled, and a key uses one route
  * at a time. This keeps the order of each key, whatever the order in which transactions commit.
  */
-export class Partition implements LeasedPart {
+export class RelayPartition implements LeasedPart {
   readonly id: number
   readonly lease: HeldLease
   /** Fires if the lease is lost, or if the relay stops without waiting any longer. */

@@ -9,18 +9,18 @@ import { raiseEpoch } from '../lease/raise-epoch.ts'
 import { readServerRun } from '../store/server-run.ts'
 import type { Deleter } from './deleter.ts'
 import {
+  classifyPublishResults,
   countedFailure,
-  type Failure,
+  type PublishFailure,
   type Refusal,
   reportFailure,
-  settle,
   uncountedFailure,
 } from './failures.ts'
 import { park, readRetry, storeRetry } from './parking.ts'
-import type { Partition, Route } from './partition.ts'
+import type { RelayPartition, Route } from './partition.ts'
 import { type Chunk, LARGE_BYTES_MAX, largeBytes, withPayloads } from './reader.ts'
 import type { RelayContext } from './relay-context.ts'
-import { type ReadyRow, toMessage } from './relay-statements.ts'
+import { messageOfOutboxRow, type ReadyRow } from './relay-statements.ts'
 import { sourceOf } from './tables.ts'
 
 /** A batch without a reply is abandoned after this time. The next batch is half as large, so a slow broker still succeeds. */
@@ -28,13 +28,13 @@ const REPLY_MS = 30_000
 
 interface Attempt {
   readonly stored: readonly ReadyRow[]
-  readonly failures: readonly Failure[]
+  readonly failures: readonly PublishFailure[]
 }
 
 const NO_ATTEMPT: Attempt = { stored: [], failures: [] }
 
 /** Publishes messages, several partitions concurrently, and acts on the result of each. */
-export class Publisher {
+export class RelayPublisher {
   readonly #context: RelayContext
   readonly #deleter: Deleter
 
@@ -69,7 +69,7 @@ export class Publisher {
   }
 
   /** Publishes the first messages of the lanes that are due. Returns whether any has left its lane. Never rejects. */
-  async retry(partition: Partition): Promise<boolean> {
+  async retry(partition: RelayPartition): Promise<boolean> {
     const { store, outbox, options } = this.#context
     const at = { name: outbox.name, partition: partition.id, signal: partition.signal }
     let hasAdvanced = false
@@ -87,7 +87,7 @@ export class Publisher {
   }
 
   /** Occupies the route during `work`, and pauses it if the store fails. */
-  async #onRoute(partition: Partition, route: Route, work: () => Promise<void>): Promise<void> {
+  async #onRoute(partition: RelayPartition, route: Route, work: () => Promise<void>): Promise<void> {
     const context = this.#context
     route.isBusy = true
     try {
@@ -103,14 +103,14 @@ export class Publisher {
     }
   }
 
-  async #report(failures: readonly Failure[]): Promise<void> {
+  async #report(failures: readonly PublishFailure[]): Promise<void> {
     await failpoint('outbox.relay.failures.recorded')
     for (const failure of failures) reportFailure(this.#context, failure)
     this.#context.nextDueAtMs = 0
   }
 
   /** Publishes as many of the rows as the route allows. Never rejects. */
-  async #attempt(partition: Partition, route: Route, given: readonly ReadyRow[]): Promise<Attempt> {
+  async #attempt(partition: RelayPartition, route: Route, given: readonly ReadyRow[]): Promise<Attempt> {
     if (given.length === 0) return NO_ATTEMPT
     const context = this.#context
     const rows = route.silences.limit(given)
@@ -127,7 +127,7 @@ export class Publisher {
       if (isHoldfastError(error, 'STALE_FENCE')) await this.#raiseEpoch(partition, error.details.current)
       return NO_ATTEMPT
     }
-    const { stored, refused, unknown } = settle(rows, results)
+    const { stored, refused, unknown } = classifyPublishResults(rows, results)
     context.counts.addRelayed(stored.length)
     if (partition.signal.aborted) return { stored, failures: [] }
     const failures = refused.map((refusal) => countedFailure(context, refusal))
@@ -140,7 +140,7 @@ export class Publisher {
 
   /** @throws errors that state that nothing was sent */
   async #publish(
-    { signal, lease, id }: Partition,
+    { signal, lease, id }: RelayPartition,
     route: Route,
     rows: readonly ReadyRow[],
   ): Promise<readonly PublishResult[]> {
@@ -156,7 +156,7 @@ export class Publisher {
       owner: lease.owner,
       origin: { serverRun, isCurrent: async () => (await readServerRun(store)) === serverRun },
     }
-    const batch: Message[] = rows.map(toMessage)
+    const batch: Message[] = rows.map(messageOfOutboxRow)
     const limitMs = REPLY_MS + (broker.timeoutMs ?? 0)
     const send = () => {
       // A broker that ignores the signal must not delay `stop`.
@@ -182,7 +182,7 @@ export class Publisher {
    * The broker has seen a newer epoch. Either another relay holds the lease, or the outbox's store went back in time. In
    * the second case this relay still holds the lease. It releases the lease and acquires it again under an epoch above `seen`.
    */
-  async #raiseEpoch({ id, lease }: Partition, seen: bigint): Promise<void> {
+  async #raiseEpoch({ id, lease }: RelayPartition, seen: bigint): Promise<void> {
     const { store, life } = this.#context
     // The next attempt to publish repeats this if it fails.
     const isRaised = await raiseEpoch(store, lease, seen).catch(() => false)
@@ -202,7 +202,7 @@ export class Publisher {
   }
 
   /** Handles a message without a reply: it may be at fault, or the broker may be unavailable. */
-  #suspect(route: Route, unknown: Refusal, tried: number): Failure[] {
+  #suspect(route: Route, unknown: Refusal, tried: number): PublishFailure[] {
     const { message_id: id, partition_no: partition } = unknown.row
     const verdict = route.silences.unanswered({ id, tried, relayed: this.#context.counts.relayed })
     const waitMs = this.#pause(route, unknown.error, { partition, id, messages: tried })

@@ -1,8 +1,8 @@
 import { failpoint } from '../core/failpoint.ts'
-import type { Partition } from './partition.ts'
+import type { RelayPartition } from './partition.ts'
 import type { RelayContext } from './relay-context.ts'
 import { nameOfRow, type ReadyRow, type RowName, readPayloads, type readReady } from './relay-statements.ts'
-import { PARTITIONS } from './tables.ts'
+import { OUTBOX_PARTITIONS } from './tables.ts'
 
 /** A read can exclude this many rows at a negligible cost. */
 const EXCEPTIONS_FEW = 200
@@ -12,13 +12,13 @@ export const LARGE_BYTES_MAX = 8_388_608
 
 /** The rows that one read found in one partition. */
 export interface Chunk {
-  readonly partition: Partition
+  readonly partition: RelayPartition
   /** Ascending by sequence, not empty. */
   readonly rows: readonly ReadyRow[]
 }
 
 /** Reads the next messages of several partitions with one statement. One read at a time. */
-export class Reader {
+export class RelayReader {
   readonly #context: RelayContext
   readonly #readReady: typeof readReady
   /** The partition at which the next read begins, so that each partition is served first in turn. */
@@ -68,9 +68,9 @@ export class Reader {
 
   /** Leaves the rows that exceed the limit in bytes for the next read. */
   async #fetchLarge(
-    served: readonly Partition[],
-    chunks: ReadonlyMap<Partition, readonly ReadyRow[]>,
-  ): Promise<ReadonlyMap<Partition, readonly ReadyRow[]>> {
+    served: readonly RelayPartition[],
+    chunks: ReadonlyMap<RelayPartition, readonly ReadyRow[]>,
+  ): Promise<ReadonlyMap<RelayPartition, readonly ReadyRow[]>> {
     const fitting = inOrder(served, await withPayloads(this.#context, [...chunks.values()].flat()))
     for (const [partition, rows] of chunks)
       if (fitting.get(partition)?.length !== rows.length) partition.dirty = true
@@ -78,7 +78,7 @@ export class Reader {
   }
 
   /** Asks for more delayed messages if the reads have passed the last ones. */
-  #noteMoved(partition: Partition, rows: readonly ReadyRow[], isAll: boolean): void {
+  #noteMoved(partition: RelayPartition, rows: readonly ReadyRow[], isAll: boolean): void {
     const { lastMovedId, dirty } = partition
     if (!isAll && dirty && !rows.some((row) => row.message_id === lastMovedId)) return
     partition.lastMovedId = undefined
@@ -86,13 +86,13 @@ export class Reader {
   }
 
   /** If the limit was reached, the last partition of the result and all partitions after it may have more rows. */
-  #markRest(served: readonly Partition[], rows: readonly ReadyRow[]): void {
+  #markRest(served: readonly RelayPartition[], rows: readonly ReadyRow[]): void {
     const { lateral } = this.#context.store.dialect
     const last = lateral ? served.findIndex(({ id }) => id === rows.at(-1)?.partition_no) : 0
     for (const partition of served.slice(last)) partition.dirty = true
   }
 
-  #nextServed(nowMs: number): readonly Partition[] {
+  #nextServed(nowMs: number): readonly RelayPartition[] {
     const all = [...this.#context.partitions.values()]
       .filter((partition) => partition.isReadable(nowMs))
       .sort((a, b) => a.id - b.id)
@@ -105,7 +105,7 @@ export class Reader {
       0,
       readable.findIndex(({ id }) => id >= this.#turn),
     )
-    this.#turn = ((readable[first] as Partition).id + 1) % PARTITIONS
+    this.#turn = ((readable[first] as RelayPartition).id + 1) % OUTBOX_PARTITIONS
     return [...readable.slice(first), ...readable.slice(0, first)]
   }
 }
@@ -152,14 +152,17 @@ function isCut(row: ReadyRow): boolean {
 }
 
 /** Returns the rows by partition, in the order in which the partitions are served. */
-function inOrder(served: readonly Partition[], rows: readonly ReadyRow[]): Map<Partition, ReadyRow[]> {
+function inOrder(
+  served: readonly RelayPartition[],
+  rows: readonly ReadyRow[],
+): Map<RelayPartition, ReadyRow[]> {
   const found = new Map<number, ReadyRow[]>()
   for (const row of rows) {
     const chunk = found.get(row.partition_no)
     if (chunk === undefined) found.set(row.partition_no, [row])
     else chunk.push(row)
   }
-  const chunks = new Map<Partition, ReadyRow[]>()
+  const chunks = new Map<RelayPartition, ReadyRow[]>()
   for (const partition of served) {
     const chunk = found.get(partition.id)
     if (chunk !== undefined) chunks.set(partition, chunk)

@@ -1,9 +1,9 @@
-import type { Bell } from '../core/bell.ts'
+import type { Wakeup } from '../core/bell.ts'
 import type { Store } from '../store/store.ts'
 import type { Activity, Life } from '../worker/background.ts'
 import type { RelayCounts } from './figures.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
-import type { Partition } from './partition.ts'
+import type { RelayPartition } from './partition.ts'
 import type { ResolvedRelayOptions } from './relay-options.ts'
 
 /** The state that the parts of a running relay share. */
@@ -14,9 +14,9 @@ export interface RelayContext {
   readonly life: Life
   readonly counts: RelayCounts
   /** Wakes the loop. Each part rings it after a change. */
-  readonly bell: Bell
+  readonly bell: Wakeup
   /** The partitions that this relay holds, by number. */
-  readonly partitions: Map<number, Partition>
+  readonly partitions: Map<number, RelayPartition>
   /** Reads of the outbox. */
   readonly access: Activity
   /** Messages in flight: being published, or stored by the broker and not yet deleted. */

@@ -5,13 +5,13 @@
  * messages run beside them. The loop reads after a commit of its own process, after an announcement, and by polling.
  */
 import { aborted, orAbort } from '../core/abort.ts'
-import { Bell } from '../core/bell.ts'
+import { Wakeup } from '../core/bell.ts'
 import { type Deferred, deferred } from '../core/deferred.ts'
 import { HoldfastError, isPermanent } from '../core/errors.ts'
-import { PollPace } from '../core/poll-pace.ts'
+import { PollInterval } from '../core/poll-pace.ts'
 import type { HeldLease } from '../lease/index.ts'
 import { listLeases } from '../lease/index.ts'
-import type { Listener } from '../store/listener.ts'
+import type { NotificationListener } from '../store/listener.ts'
 import type { Store } from '../store/store.ts'
 import type { Life } from '../worker/background.ts'
 import { runPartitions } from '../worker/run-partitions.ts'
@@ -21,14 +21,14 @@ import { Deleter } from './deleter.ts'
 import { DUE_POLL_MS, DueWork } from './due-work.ts'
 import type { RelayCounts } from './figures.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
-import { Partition } from './partition.ts'
-import { Publisher } from './publisher.ts'
-import { type Chunk, LARGE_BYTES_MAX, Reader } from './reader.ts'
+import { RelayPartition } from './partition.ts'
+import { RelayPublisher } from './publisher.ts'
+import { type Chunk, LARGE_BYTES_MAX, RelayReader } from './reader.ts'
 import type { RelayContext } from './relay-context.ts'
 import type { ResolvedRelayOptions } from './relay-options.ts'
 import { type Glance, glance, type readReady } from './relay-statements.ts'
 import { nextRelayStep, type RelayState } from './relay-step.ts'
-import { PARTITIONS, sourceOf } from './tables.ts'
+import { OUTBOX_PARTITIONS, sourceOf } from './tables.ts'
 import { addRelay, type LocalRelay } from './wake.ts'
 
 /** Longest wait between two steps. A timer cannot exceed 2^31 ms. */
@@ -71,14 +71,14 @@ export interface RelayLoopOptions {
 export class RelayLoop implements LocalRelay {
   readonly #context: RelayContext
   readonly #owner: string
-  readonly #reader: Reader
-  readonly #publisher: Publisher
+  readonly #reader: RelayReader
+  readonly #publisher: RelayPublisher
   readonly #deleter: Deleter
   readonly #due: DueWork
-  readonly #listener: Listener | undefined
-  readonly #pace = new PollPace()
+  readonly #listener: NotificationListener | undefined
+  readonly #pace = new PollInterval()
   /** Rung for each partition that this relay gains. */
-  readonly #gained = new Bell()
+  readonly #gained = new Wakeup()
   #allHeld: Promise<void> | undefined
   /** The relay does not use the store before this time, because it was unavailable. */
   #resumeAtMs = 0
@@ -93,7 +93,7 @@ export class RelayLoop implements LocalRelay {
     this.#context = {
       ...given,
       life,
-      bell: new Bell(),
+      bell: new Wakeup(),
       partitions: new Map(),
       access: life.activity('access the outbox'),
       inFlight: 0,
@@ -104,9 +104,9 @@ export class RelayLoop implements LocalRelay {
     }
     this.#owner = owner
     this.#deleter = new Deleter(this.#context)
-    this.#publisher = new Publisher(this.#context, this.#deleter)
+    this.#publisher = new RelayPublisher(this.#context, this.#deleter)
     this.#due = new DueWork(this.#context, this.#publisher)
-    this.#reader = new Reader(this.#context, readReady)
+    this.#reader = new RelayReader(this.#context, readReady)
     if (options.listen !== undefined)
       this.#listener = listenForCommits(store, {
         name: outbox.name,
@@ -119,7 +119,7 @@ export class RelayLoop implements LocalRelay {
       })
   }
 
-  get partitions(): ReadonlyMap<number, Partition> {
+  get partitions(): ReadonlyMap<number, RelayPartition> {
     return this.#context.partitions
   }
 
@@ -134,7 +134,7 @@ export class RelayLoop implements LocalRelay {
     this.#listener?.start()
     const leases = {
       scope: sourceOf(outbox.name),
-      names: Array.from({ length: PARTITIONS }, (_, id) => String(id)),
+      names: Array.from({ length: OUTBOX_PARTITIONS }, (_, id) => String(id)),
       owner: this.#owner,
       ttlMs: options.ttlMs,
       // At each renewal, so that an idle relay needs one short transaction for both.
@@ -203,12 +203,12 @@ export class RelayLoop implements LocalRelay {
       if (partition.isOpen) held++
     }
     bell.ring()
-    return held === (ids?.length ?? PARTITIONS)
+    return held === (ids?.length ?? OUTBOX_PARTITIONS)
   }
 
-  #open(lease: HeldLease): Partition {
+  #open(lease: HeldLease): RelayPartition {
     const { partitions, life, bell } = this.#context
-    const partition = new Partition(lease, life)
+    const partition = new RelayPartition(lease, life)
     partitions.set(partition.id, partition)
     lease.signal.addEventListener('abort', () => {
       if (partitions.get(partition.id) === partition) partitions.delete(partition.id)
@@ -231,11 +231,11 @@ export class RelayLoop implements LocalRelay {
   async #watchHolders(): Promise<void> {
     const { store, outbox, partitions, life } = this.#context
     const scope = sourceOf(outbox.name)
-    while (partitions.size < PARTITIONS && !life.stopping.aborted) {
+    while (partitions.size < OUTBOX_PARTITIONS && !life.stopping.aborted) {
       await this.#gained.wait(HOLDERS_EVERY_MS, life.stopping)
-      if (partitions.size === PARTITIONS) return
-      const leases = await listLeases(store, { scope, limit: PARTITIONS })
-      if (leases.filter((lease) => lease.running).length === PARTITIONS) return
+      if (partitions.size === OUTBOX_PARTITIONS) return
+      const leases = await listLeases(store, { scope, limit: OUTBOX_PARTITIONS })
+      if (leases.filter((lease) => lease.running).length === OUTBOX_PARTITIONS) return
     }
   }
 
@@ -337,8 +337,8 @@ export class RelayLoop implements LocalRelay {
   }
 
   /** Marks all partitions as unread. Returns those that were marked before. */
-  #markAll(): ReadonlySet<Partition> {
-    const before = new Set<Partition>()
+  #markAll(): ReadonlySet<RelayPartition> {
+    const before = new Set<RelayPartition>()
     for (const partition of this.#context.partitions.values()) {
       if (partition.dirty) before.add(partition)
       partition.dirty = true

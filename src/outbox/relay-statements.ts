@@ -156,7 +156,7 @@ export function readPayloads(store: Store, name: string, rows: readonly ReadyRow
   )
 }
 
-export function toMessage(row: ReadyRow): Message {
+export function messageOfOutboxRow(row: ReadyRow): Message {
   return {
     id: row.message_id,
     topic: row.topic,
@@ -201,7 +201,12 @@ export function deleteMessages(store: Store, name: string, rows: readonly RowNam
 }
 
 /** Returns the rows with these numbers. With `lock`, it locks them and skips rows that another transaction has locked. */
-export function findRows(store: Store, name: string, rows: readonly RowName[], { lock = false } = {}): Sql {
+export function findOutboxRows(
+  store: Store,
+  name: string,
+  rows: readonly RowName[],
+  { lock = false } = {},
+): Sql {
   const { dialect } = store
   const locking = lock ? dialect.forUpdate({ skipLocked: dialect.skipLocked }) : sql``
   return replanned(

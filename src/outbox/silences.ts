@@ -10,7 +10,7 @@ interface Suspect {
   relayed: number
 }
 
-export interface Silence {
+export interface UnansweredPublish {
   /** The first message of the batch without a reply. */
   readonly id: string
   /** Messages in the batch. */
@@ -28,7 +28,7 @@ export interface Silence {
  * broker was available, so the silence counts as a failed attempt. During an outage nothing is published, so nothing
  * counts, however long the outage lasts. Uses no clock and no I/O.
  */
-export class Silences {
+export class UnansweredPublishes {
   #batchMax = Number.POSITIVE_INFINITY
   readonly #suspects = new Map<string, Suspect>()
 
@@ -52,7 +52,7 @@ export class Silences {
    * - `avoid`: the message was alone; publish others of the partition before it.
    * - `count`: the message is at fault, so the attempt counts.
    */
-  unanswered({ id, tried, relayed }: Silence): 'pause' | 'avoid' | 'count' {
+  unanswered({ id, tried, relayed }: UnansweredPublish): 'pause' | 'avoid' | 'count' {
     this.#batchMax = Math.max(1, Math.floor(tried / 2))
     if (tried > 1) return 'pause'
     const suspect = this.#suspects.get(id) ?? { silences: 0, relayed }

@@ -6,7 +6,7 @@ import type { TableSet } from '../store/migrations.ts'
  * The number of partitions of every outbox, and so the number of relays that can share its work. It is a constant, so that
  * processes cannot disagree about it. Never change it: messages are stored by partition.
  */
-export const PARTITIONS = 16
+export const OUTBOX_PARTITIONS = 16
 
 const PREFIX = 'outbox/'
 

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../core/errors.ts'
 import { type Sql, type Store, sql, type Transaction } from '../store/index.ts'
-import { nameOf, type StepCall, type StepPhase } from './step.ts'
+import { describeStepCall, type StepCall, type StepPhase } from './step.ts'
 
 /** A gate's time is written anew when it is older than this, so that it is not removed while its saga still comes. */
 const REFRESH_MS = 3_600_000
@@ -88,7 +88,7 @@ export async function forgetRows(
 }
 
 /** What is stored of the step under these phases, for a caller that holds the gate. */
-export async function findRows(
+export async function findPhaseRows(
   tx: Transaction,
   scope: string,
   { saga, step }: StepCall,
@@ -107,7 +107,7 @@ async function refuse(tx: Transaction, scope: string, call: StepCall): Promise<n
     sql`select epoch from ${tx.store.table('effect')} where scope = ${scope} and id = ${call.saga} and phase = ''`,
   )
   throw new HoldfastError('STALE_EPOCH', {
-    subject: nameOf(call),
+    subject: describeStepCall(call),
     presented: call.epoch,
     current: gate === undefined ? undefined : BigInt(gate.epoch),
   })

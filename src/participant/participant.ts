@@ -15,11 +15,18 @@ import { callIn } from '../store/call-in.ts'
 import type { OwnTransaction, Store, Transaction, TransactionOptions } from '../store/index.ts'
 import type { AnyTransaction } from '../store/transaction.ts'
 import type { StepRefusedError } from './errors.ts'
-import { findRows, forgetRows, keyOf, passGate } from './gate.ts'
+import { findPhaseRows, forgetRows, keyOf, passGate } from './gate.ts'
 import { storeResults } from './results.ts'
-import { isForward, nameOf, STEP_PHASES, type StepCall, type StepPhase, stepChecks } from './step.ts'
-import { encodeRefusal, encodeResult } from './stored.ts'
-import { isClear, judge, rowsOf, type Verdict } from './verdict.ts'
+import {
+  describeStepCall,
+  isForward,
+  STEP_PHASES,
+  type StepCall,
+  type StepPhase,
+  stepChecks,
+} from './step.ts'
+import { encodeBarrierResult, encodeRefusal } from './stored.ts'
+import { type BarrierVerdict, isClear, judge, rowsOf } from './verdict.ts'
 
 export interface ParticipantOptions {
   /** Tells the participants of one database apart. Default `default`. */
@@ -148,7 +155,7 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
       const result: unknown = await work(contextOf(tx, call, verdict.forward))
       await failpoint('participant.worked')
       if (result === undefined) return { kind: 'done', result: undefined }
-      const text = encodeResult(nameOf(call), result)
+      const text = encodeBarrierResult(describeStepCall(call), result)
       tx.beforeCommit(storeResults, { scope, id: call.saga, phase: keyOf(call.step, call.phase), text })
       return { kind: 'done', result: JSON.parse(text) as Result }
     } catch (error) {
@@ -164,11 +171,11 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
     tx: Transaction,
     call: StepCall,
     rows: readonly { readonly phase: StepPhase; readonly result: string | null }[],
-  ): Promise<{ verdict: Exclude<Verdict, { kind: 'again' }>; inserted: Set<StepPhase> }> {
+  ): Promise<{ verdict: Exclude<BarrierVerdict, { kind: 'again' }>; inserted: Set<StepPhase> }> {
     const inserted = await passGate(tx, scope, call, rows)
     const clear = isClear(call.phase, inserted)
     if (clear !== undefined && clear.kind !== 'again') return { verdict: clear, inserted }
-    const found = await findRows(
+    const found = await findPhaseRows(
       tx,
       scope,
       call,

@@ -38,6 +38,6 @@ export function isForward(phase: StepPhase): phase is 'do' | 'try' {
 }
 
 /** How a call is named in errors. */
-export function nameOf({ saga, step, phase }: StepCall): string {
+export function describeStepCall({ saga, step, phase }: StepCall): string {
   return `${phase} of step "${step}" of saga "${saga}"`
 }

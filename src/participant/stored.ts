@@ -24,7 +24,7 @@ export function readStored(text: string | null): Stored {
 }
 
 /** @throws PAYLOAD_INVALID for a result that JSON cannot hold, or of more than 1 000 000 bytes */
-export function encodeResult(what: string, result: unknown): string {
+export function encodeBarrierResult(what: string, result: unknown): string {
   return encodeJson(`result of ${what}`, result, RESULT_LIMIT_BYTES)
 }
 

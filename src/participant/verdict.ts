@@ -1,5 +1,5 @@
 import { StepConfirmedError, StepNotTriedError, StepUndoneError } from './errors.ts'
-import { forwardOf, nameOf, type StepCall, type StepPhase } from './step.ts'
+import { describeStepCall, forwardOf, type StepCall, type StepPhase } from './step.ts'
 import { decodeRefusal, decodeResult, readStored, UNDONE_MARK } from './stored.ts'
 
 /** The rows that a call inserts where they are missing, its own last: undoing takes the place of what it undoes. */
@@ -12,7 +12,7 @@ export function rowsOf(
     : [own]
 }
 
-export type Verdict =
+export type BarrierVerdict =
   /** The work is to run, and is told what the forward phase gave. */
   | { readonly kind: 'run'; readonly forward: unknown }
   /** Done before. */
@@ -24,7 +24,7 @@ export type Verdict =
   | { readonly kind: 'again' }
 
 /** True when the inserts alone tell what to do, so that nothing needs to be looked up. */
-export function isClear(phase: StepPhase, inserted: ReadonlySet<StepPhase>): Verdict | undefined {
+export function isClear(phase: StepPhase, inserted: ReadonlySet<StepPhase>): BarrierVerdict | undefined {
   if (!inserted.has(phase)) return undefined
   if (phase === 'do' || phase === 'try') return { kind: 'run', forward: undefined }
   if (phase !== 'confirm' && inserted.has(forwardOf(phase))) return { kind: 'nothing' }
@@ -40,7 +40,7 @@ export function judge(
   call: StepCall,
   inserted: ReadonlySet<StepPhase>,
   found: ReadonlyMap<StepPhase, string | null>,
-): Verdict {
+): BarrierVerdict {
   const { phase } = call
   const clear = isClear(phase, inserted)
   if (clear !== undefined) return clear
@@ -51,7 +51,7 @@ export function judge(
       if (own === undefined) return { kind: 'again' }
       const stored = readStored(own)
       if (stored.kind === 'undone' || found.has(phase === 'do' ? 'undo' : 'cancel')) {
-        return { kind: 'refuse', error: new StepUndoneError(nameOf(call)) }
+        return { kind: 'refuse', error: new StepUndoneError(describeStepCall(call)) }
       }
       if (stored.kind === 'refused') return { kind: 'refuse', error: decodeRefusal(stored.text) }
       return { kind: 'repeated', result: decodeResult(stored.text) }
@@ -59,7 +59,8 @@ export function judge(
     case 'undo':
     case 'cancel': {
       if (!inserted.has(phase)) return repeated(own)
-      if (found.has('confirm')) return { kind: 'refuse', error: new StepConfirmedError(nameOf(call)) }
+      if (found.has('confirm'))
+        return { kind: 'refuse', error: new StepConfirmedError(describeStepCall(call)) }
       const forward = found.get(forwardOf(phase))
       if (forward === undefined) return { kind: 'again' }
       const stored = readStored(forward)
@@ -72,14 +73,15 @@ export function judge(
       const tried = found.get('try')
       const stored = tried === undefined ? undefined : readStored(tried)
       if (found.has('cancel') || stored?.kind === 'undone') {
-        return { kind: 'refuse', error: new StepUndoneError(nameOf(call)) }
+        return { kind: 'refuse', error: new StepUndoneError(describeStepCall(call)) }
       }
-      if (stored?.kind !== 'result') return { kind: 'refuse', error: new StepNotTriedError(nameOf(call)) }
+      if (stored?.kind !== 'result')
+        return { kind: 'refuse', error: new StepNotTriedError(describeStepCall(call)) }
       return { kind: 'run', forward: decodeResult(stored.text) }
     }
   }
 }
 
-function repeated(own: string | null | undefined): Verdict {
+function repeated(own: string | null | undefined): BarrierVerdict {
   return own === undefined ? { kind: 'again' } : { kind: 'repeated', result: decodeResult(own) }
 }

@@ -4,7 +4,7 @@ import type { WaitEdge } from './scheduler.ts'
 import type { Step } from './task.ts'
 import { valueText } from './value-text.ts'
 
-export type Anomaly =
+export type RaceAnomaly =
   | 'lost update'
   | 'write skew'
   | 'check-then-insert'
@@ -19,14 +19,14 @@ export type Anomaly =
   | 'not serializable'
 
 export interface Diagnosis {
-  readonly anomaly: Anomaly
+  readonly anomaly: RaceAnomaly
   /** Numbers of the steps that make it. */
   readonly responsible: readonly number[]
   /** What removes it, in the words of the field. */
   readonly remedy: string
 }
 
-export interface Access {
+export interface RowAccess {
   readonly step: number
   /** Its place in the order of effects, in steps: one that waited for a lock took effect when it was let go. */
   readonly at: number
@@ -40,7 +40,7 @@ export interface Access {
 }
 
 const NAME = String.raw`((?:"[^"]+"|[\w$]+)(?:\.(?:"[^"]+"|[\w$]+))?)`
-const PATTERNS: readonly (readonly [Access['kind'], RegExp])[] = [
+const PATTERNS: readonly (readonly [RowAccess['kind'], RegExp])[] = [
   ['insert', new RegExp(String.raw`\binsert\s+into\s+${NAME}`, 'i')],
   ['update', new RegExp(String.raw`\bupdate\s+(?:only\s+)?${NAME}\s+(?:as\s+\S+\s+)?set\b`, 'i')],
   ['delete', new RegExp(String.raw`\bdelete\s+from\s+(?:only\s+)?${NAME}`, 'i')],
@@ -50,7 +50,7 @@ const PATTERNS: readonly (readonly [Access['kind'], RegExp])[] = [
 /** What a statement does to a table, as far as its text tells; undefined for BEGIN, COMMIT and what is not understood. */
 export function accessOf(
   step: Pick<Step, 'number' | 'task' | 'text' | 'values' | 'wokenAfter'>,
-): Access | undefined {
+): RowAccess | undefined {
   checkArguments(
     'accessOf',
     typeof step?.text === 'string' || `step must be one of a finding, got ${show(step)}`,
@@ -82,13 +82,13 @@ function withValues(text: string, condition: string, values: readonly unknown[])
 }
 
 /** The same rows as far as the texts tell; an insert meets every condition on its table. */
-function meet(write: Access, other: Access): boolean {
+function meet(write: RowAccess, other: RowAccess): boolean {
   if (write.table !== other.table) return false
   return write.where === other.where || write.where === '' || other.where === ''
 }
 
 /** Both writes of a task stand in one transaction, so that nobody sees the first without the second. */
-function together(steps: readonly Step[], first: Access, second: Access): boolean {
+function together(steps: readonly Step[], first: RowAccess, second: RowAccess): boolean {
   let open = false
   for (const { task, number, text, with: companions } of steps) {
     if (task !== first.task || number >= second.step) continue
@@ -108,7 +108,7 @@ export function updateRemedy(update: string): string {
     : 'one UPDATE that computes the new value'
 }
 
-function numberedBy(steps: readonly Step[], read: Access, insert: Access): string | undefined {
+function numberedBy(steps: readonly Step[], read: RowAccess, insert: RowAccess): string | undefined {
   const [from, to] = [read, insert].map(({ step }) => steps.find(({ number }) => number === step))
   return from && to && numberedColumn(from, to)
 }

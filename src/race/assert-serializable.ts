@@ -1,6 +1,6 @@
 import { HoldfastError } from '../core/index.ts'
 import { exploreWithin } from './explore.ts'
-import { checkRace, type Race, type RaceOptions, resolveOptions } from './race.ts'
+import { checkRace, type Race, type RaceOptions, resolveRaceOptions } from './race.ts'
 import { renderReport } from './render.ts'
 import type { RaceReport } from './report.ts'
 
@@ -25,7 +25,7 @@ function testMs(): number {
 async function exploreInTest(race: Race, given: RaceOptions): Promise<RaceReport> {
   checkRace('explore', race, given)
   const limit = (testMs() * SHARE) / 1_000
-  const options = resolveOptions({ seconds: limit, ...race.definition.options, ...given })
+  const options = resolveRaceOptions({ seconds: limit, ...race.definition.options, ...given })
   const report = await exploreWithin(race, options, limit)
   if (report.finding === undefined && !report.ok)
     throw new HoldfastError('RACE_UNTESTED', { text: renderReport(report), report })

@@ -1,7 +1,7 @@
 /** Describes a finding in plain sentences, with the values themselves. */
 import { oneLine } from '../core/printable.ts'
 import { cut } from '../history/report/svg-text.ts'
-import type { Change } from './difference.ts'
+import type { OutcomeChange } from './difference.ts'
 import type { RaceFinding } from './report.ts'
 
 /** Behind the name of a large table, for the rows that were there before. */
@@ -44,13 +44,13 @@ function victims({ outcome }: RaceFinding, tasks: readonly string[]): string {
 }
 
 /** Rows that are there too often or not at all say the most, values that a task returned the least. */
-function weight(change: Change): number {
+function weight(change: OutcomeChange): number {
   if (change.kind === 'result') return change.error === undefined && change.insteadError === undefined ? 3 : 2
   return change.kind === 'row' ? 1 : 0
 }
 
 /** `stock_level 1: stock is 25 instead of 20`. */
-export function changeText(change: Change): string {
+export function changeText(change: OutcomeChange): string {
   switch (change.kind) {
     case 'row': {
       const [count] = change.columns
@@ -78,7 +78,7 @@ export function changeText(change: Change): string {
   }
 }
 
-function resultText(change: Extract<Change, { kind: 'result' }>): string {
+function resultText(change: Extract<OutcomeChange, { kind: 'result' }>): string {
   const { task, value, error, insteadValue, insteadError } = change
   if (error === undefined && insteadError === undefined)
     return `${task} returned ${contrast(shownJson, value, insteadValue)}`

@@ -1,11 +1,11 @@
 /** Compares the outcome of a schedule with the serial order that comes nearest to it. */
-import type { Outcome } from './outcome.ts'
+import type { RunOutcome } from './outcome.ts'
 
 /** The name of an id or another value that differs in each run. */
 export const GENERATED = /#[0-9a-z]{12,}/g
 
 /** One difference. `instead` is the value of the serial order, or undefined if it has none. */
-export type Change =
+export type OutcomeChange =
   | {
       readonly kind: 'row'
       readonly table: string
@@ -37,7 +37,7 @@ export interface Difference {
   /** The serial order that comes nearest. */
   readonly order: readonly string[]
   /** Rows first, then results. */
-  readonly changes: readonly Change[]
+  readonly changes: readonly OutcomeChange[]
   /** True if the rows or the failures differ, and not only the returned values. */
   readonly costly: boolean
   /** Equal for two schedules that differ from the serial orders in the same tables, columns and results. */
@@ -45,8 +45,8 @@ export interface Difference {
 }
 
 interface Told {
-  readonly outcome: Outcome
-  readonly serial: readonly { readonly order: readonly string[]; readonly outcome: Outcome }[]
+  readonly outcome: RunOutcome
+  readonly serial: readonly { readonly order: readonly string[]; readonly outcome: RunOutcome }[]
 }
 
 /** Pure. Undefined if no serial order is known. */
@@ -68,7 +68,7 @@ export function differenceOf(tasks: readonly string[], { outcome, serial }: Told
   )
   if (nearest === undefined) return undefined
   const { order, other, more, less, failures } = nearest
-  const results = tasks.flatMap((task, i): Change[] =>
+  const results = tasks.flatMap((task, i): OutcomeChange[] =>
     resultOf(outcome, i) === resultOf(other, i)
       ? []
       : [
@@ -93,11 +93,11 @@ export function differenceOf(tasks: readonly string[], { outcome, serial }: Told
   }
 }
 
-function resultOf({ values, errors }: Outcome, task: number): string {
+function resultOf({ values, errors }: RunOutcome, task: number): string {
   return errors[task] === undefined ? `returned ${values[task]}` : `failed ${errors[task]}`
 }
 
-function kindOf(change: Change): string {
+function kindOf(change: OutcomeChange): string {
   switch (change.kind) {
     case 'row':
       return `${change.table}: ${change.columns.map(({ column }) => column).join()}`
@@ -140,10 +140,10 @@ export function plainTable(name: string): string {
 }
 
 /** Rows of one table that resemble each other are one row with other values. */
-function rowChanges(more: readonly Line[], less: readonly Line[]): Change[] {
+function rowChanges(more: readonly Line[], less: readonly Line[]): OutcomeChange[] {
   const left = [...less]
   const surplus: Line[] = []
-  const changed = more.flatMap((line): Change[] => {
+  const changed = more.flatMap((line): OutcomeChange[] => {
     const [twin] = left
       .filter(({ table, values }) => table === line.table && isSameRow(line.values, values))
       .sort((a, b) => likeness(b, line) - likeness(a, line))
@@ -204,7 +204,7 @@ function labelOf(values: Line['values']): string {
   return label.replace(GENERATED, '') === label ? label : ''
 }
 
-function counted(kind: 'surplus row' | 'missing row', lines: readonly Line[]): Change[] {
+function counted(kind: 'surplus row' | 'missing row', lines: readonly Line[]): OutcomeChange[] {
   const counts = new Map<string, Line & { times: number }>()
   for (const line of lines) {
     const key = JSON.stringify([line.table, line.values])

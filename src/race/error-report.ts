@@ -1,4 +1,4 @@
-import { tame } from '../core/thrown.ts'
+import { toInspectable } from '../core/thrown.ts'
 import { plain } from './returned.ts'
 
 /** What crosses of an error between threads and processes. */
@@ -17,8 +17,8 @@ const FIELDS = ['code', 'errcode', 'rawCode', 'outcome', 'details'] as const
 const DEPTH_MAX = 8
 
 export function reportError(thrown: unknown, depth = 0): ErrorReport {
-  const error = tame(thrown)
-  if (!(error instanceof Error)) return { name: 'Error', message: textOf(error), fields: {} }
+  const error = toInspectable(thrown)
+  if (!(error instanceof Error)) return { name: 'Error', message: thrownValueText(error), fields: {} }
   const values = error as unknown as Record<string, unknown>
   const fields = Object.fromEntries(
     FIELDS.flatMap((name) => (values[name] === undefined ? [] : [[name, plain(values[name])]])),
@@ -34,7 +34,7 @@ export function reportError(thrown: unknown, depth = 0): ErrorReport {
 }
 
 /** Of what was thrown and is no error. */
-export function textOf(thrown: unknown): string {
+export function thrownValueText(thrown: unknown): string {
   return typeof thrown === 'string' ? thrown : (JSON.stringify(plain(thrown)) ?? String(thrown))
 }
 

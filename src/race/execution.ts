@@ -1,8 +1,8 @@
 import { HoldfastError } from '../core/index.ts'
-import { messageOf, tame } from '../core/thrown.ts'
-import { textOf } from './error-report.ts'
+import { messageOf, toInspectable } from '../core/thrown.ts'
+import { thrownValueText } from './error-report.ts'
 import { type Footprint, footprintsOf } from './footprint.ts'
-import type { Ground } from './ground.ts'
+import type { RaceBackend } from './ground.ts'
 import { type IdPlaces, markIdPlaces } from './id-places.ts'
 import type { Snapshot } from './noise.ts'
 import type { Tables } from './outcome.ts'
@@ -10,7 +10,7 @@ import { isAddition, type Race, type RaceDatabase, type ResolvedOptions } from '
 import { seeded } from './random.ts'
 import type { Relations } from './relations.ts'
 import { plain } from './returned.ts'
-import { type Choose, type Run, Scheduler } from './scheduler.ts'
+import { type Choose, RaceScheduler, type Run } from './scheduler.ts'
 import { beat, watchSpinning } from './spin-watch.ts'
 import { stayAwake, turn } from './virtual.ts'
 
@@ -24,7 +24,7 @@ export interface Executed {
 
 export type ExecutionOptions = Pick<ResolvedOptions, 'seed' | 'stallMs' | 'spinMs'>
 
-export interface RunOptions {
+export interface ScheduleRunOptions {
   readonly only?: readonly number[]
   readonly draw?: number
   /** Time that passes before each step, on all clocks. */
@@ -49,13 +49,13 @@ export class Execution {
   readonly #race: Race
   readonly #options: ExecutionOptions
   readonly #names: readonly string[]
-  readonly #ground: Ground
+  readonly #ground: RaceBackend
   /** A task may decide by the date even if no compared value shows a date. */
   #tasksReadDate = false
   #tables: Tables | undefined
   #relations: Relations | undefined
 
-  constructor(race: Race, options: ExecutionOptions, ground: Ground) {
+  constructor(race: Race, options: ExecutionOptions, ground: RaceBackend) {
     this.#race = race
     this.#names = Object.keys(race.definition.tasks)
     this.#options = options
@@ -63,7 +63,7 @@ export class Execution {
   }
 
   /** `only`: the tasks that run; the others return at once. `draw` chooses other random numbers. */
-  async run(choose: Choose, options: RunOptions = {}): Promise<Executed> {
+  async run(choose: Choose, options: ScheduleRunOptions = {}): Promise<Executed> {
     const rest = stayAwake(beat)
     const unwatch = watchSpinning({
       race: this.#race.name,
@@ -80,7 +80,7 @@ export class Execution {
 
   async #run(
     choose: Choose,
-    { only, draw = 0, pauseMs = 0, shiftsIds = false }: RunOptions,
+    { only, draw = 0, pauseMs = 0, shiftsIds = false }: ScheduleRunOptions,
   ): Promise<Executed> {
     const { tasks, invariant } = this.#race.definition
     const { stallMs } = this.#options
@@ -96,7 +96,7 @@ export class Execution {
     }
     await ground.beforeTasks?.(this.#tables)
     if (this.readsClock || this.#tasksReadDate) await this.#nextMillisecond()
-    const scheduler = new Scheduler({
+    const scheduler = new RaceScheduler({
       names: this.#names,
       bodies: Object.values(tasks).map((task, index) =>
         only === undefined || only.includes(index)
@@ -148,7 +148,7 @@ export class Execution {
       throw new HoldfastError(
         'RACE_SETUP_FAILED',
         { race: name, reason: messageOf(error) },
-        { cause: tame(error) },
+        { cause: toInspectable(error) },
       )
     }
   }
@@ -170,7 +170,7 @@ function slowly(choose: Choose, pauseMs: number): Choose {
 }
 
 function errorText(error: unknown): string {
-  return error instanceof Error ? `${error.name}: ${error.message}` : textOf(error)
+  return error instanceof Error ? `${error.name}: ${error.message}` : thrownValueText(error)
 }
 
 async function violation(

@@ -1,6 +1,6 @@
 import { Explorer } from './explorer.ts'
 import { openGround } from './open-ground.ts'
-import { checkRace, type Race, type RaceOptions, type ResolvedOptions, resolveOptions } from './race.ts'
+import { checkRace, type Race, type RaceOptions, type ResolvedOptions, resolveRaceOptions } from './race.ts'
 import { propose, type Trial } from './remedy/propose.ts'
 import type { RemedyResult } from './remedy/remedy.ts'
 import { dropPgIndex, treatPg, withIndex } from './remedy/treat.ts'
@@ -20,7 +20,7 @@ import { exploreSpread } from './workers/explore-spread.ts'
  */
 export async function explore(race: Race, overrides: RaceOptions = {}): Promise<RaceReport> {
   checkRace('explore', race, overrides)
-  return exploreWithin(race, resolveOptions({ ...race.definition.options, ...overrides }))
+  return exploreWithin(race, resolveRaceOptions({ ...race.definition.options, ...overrides }))
 }
 
 /** `remedySeconds`: how long remedies are tried, counted from now. By default the search's own seconds are the limit. */
@@ -53,7 +53,7 @@ export async function remediesOf(
 }
 
 export async function exploreOnce(race: Race, given: RaceOptions, trial?: Trial): Promise<Exploration> {
-  const options = resolveOptions(given)
+  const options = resolveRaceOptions(given)
   return inTurn(race.name, options.seconds * 1_000, async () => {
     const ground = await openGround(race, options, trial)
     try {

@@ -1,13 +1,13 @@
 /** The search: serial orders first, then by number of preemptions with random schedules in between. */
 import { differenceOf } from './difference.ts'
 import { learnDurations } from './durations.ts'
-import { Findings, kindOf } from './findings.ts'
+import { Findings, findingKindOf } from './findings.ts'
 import { type IdPlaces, learnIdPlaces, markIdPlaces } from './id-places.ts'
 import { inOrder } from './in-order.ts'
-import { interruptionsOf, type Statement } from './interruptions.ts'
+import { interruptionsOf, type StepStatement } from './interruptions.ts'
 import { Noise, outcomeOf, type Snapshot } from './noise.ts'
 import { permutations } from './oracle.ts'
-import type { Outcome } from './outcome.ts'
+import type { RunOutcome } from './outcome.ts'
 import { PrioritySearch } from './priorities.ts'
 import type { Race, ResolvedOptions } from './race.ts'
 import { seedOf } from './random.ts'
@@ -16,7 +16,7 @@ import type { JudgedFinding, RaceFinding, RaceReport } from './report.ts'
 import { decodeSchedule, isSerialOrder } from './schedule.ts'
 import { interleavings, PreemptionSearch, type Prefix } from './search.ts'
 import { learnSerialRuns, type SerialRuns } from './serial-runs.ts'
-import type { Ran, Refused, Runner, SerialOutcome, TaskActivity, Unit } from './unit.ts'
+import type { Ran, Refused, SerialOutcome, TaskActivity, Unit, UnitRunner } from './unit.ts'
 import { realNow } from './virtual.ts'
 
 /** How many schedules a finding with many preemptions is worth. */
@@ -38,14 +38,14 @@ export class Explorer {
   readonly #name: string
   readonly #names: readonly string[]
   readonly #options: ResolvedOptions
-  readonly #runner: Runner
+  readonly #runner: UnitRunner
   readonly #windows: Race['windows']
   readonly #began = realNow()
   readonly #outcomes = new Set<string>()
   readonly #search: PreemptionSearch
-  readonly #serial = new Map<string, Outcome>()
+  readonly #serial = new Map<string, RunOutcome>()
   #serialRuns: readonly SerialOutcome[] = []
-  readonly #statements = new Map<readonly number[], readonly Statement[]>()
+  readonly #statements = new Map<readonly number[], readonly StepStatement[]>()
   readonly #findings = new Findings()
   /** The runs of suggested schedules, by their choices. */
   readonly #suggestions = new Map<string, Promise<Ran>>()
@@ -66,7 +66,7 @@ export class Explorer {
     name: string,
     names: readonly string[],
     options: ResolvedOptions,
-    runner: Runner,
+    runner: UnitRunner,
     windows?: Race['windows'],
   ) {
     this.#windows = windows
@@ -229,7 +229,7 @@ export class Explorer {
 
   /** A finding of a random schedule has more preemptions than it needs: look with fewer, from what the search has not yet tried. */
   async #shrink(found: RaceFinding): Promise<void> {
-    const kind = kindOf(found)
+    const kind = findingKindOf(found)
     let tries = 0
     await this.#until(
       () => {
@@ -239,7 +239,7 @@ export class Explorer {
         tries += 1
         return planOf(prefix)
       },
-      (finding) => finding !== undefined && kindOf(finding) === kind,
+      (finding) => finding !== undefined && findingKindOf(finding) === kind,
     )
   }
 
@@ -253,13 +253,13 @@ export class Explorer {
     const end = choices.findIndex((task) => task !== first)
     const next = choices[end]
     if (found.preemptions !== 1 || first === undefined || next === undefined) return found
-    const kind = kindOf(found)
+    const kind = findingKindOf(found)
     let [nearest, serial, racing] = [found, 0, end]
     // A suggested interruption comes right after the read, so the step before is tried first.
     for (let at = end - 1; racing - serial > 1 && this.#isLeft(0); at = (serial + racing) >> 1) {
       const unit: Unit = { kind: 'guess', choices: [...Array.from({ length: at }, () => first), next] }
       const finding = this.#learn({ unit }, await this.#run(unit))
-      if (finding === undefined || kindOf(finding) !== kind) serial = at
+      if (finding === undefined || findingKindOf(finding) !== kind) serial = at
       else [nearest, racing] = [finding, at]
     }
     if (racing - serial > 1) return found

@@ -23,7 +23,7 @@ export class Findings {
   add(finding: RaceFinding, at: Found): void {
     this.#first ??= at
     if (finding.difference?.costly !== false) this.#costly ??= at
-    const kind = kindOf(finding)
+    const kind = findingKindOf(finding)
     const known = this.#kinds.get(kind)
     if (known === undefined || finding.preemptions < known.preemptions)
       this.#kinds.set(kind, { ...finding, run: known?.run ?? finding.run })
@@ -56,7 +56,7 @@ export class Findings {
 
 /** True if other findings have each of its differences alone. */
 function isSum(finding: RaceFinding, all: readonly RaceFinding[]): boolean {
-  const partsOf = (one: RaceFinding): string[] => kindOf(one).split('; ')
+  const partsOf = (one: RaceFinding): string[] => findingKindOf(one).split('; ')
   const parts = partsOf(finding)
   return parts.every((part) =>
     all.some((other) => partsOf(other).length < parts.length && partsOf(other).includes(part)),
@@ -64,7 +64,7 @@ function isSum(finding: RaceFinding, all: readonly RaceFinding[]): boolean {
 }
 
 /** Two findings of one kind differ only in their schedules and values. */
-export function kindOf({ violated, deadlock, difference, anomaly }: RaceFinding): string {
+export function findingKindOf({ violated, deadlock, difference, anomaly }: RaceFinding): string {
   if (violated) return 'invariant'
   return deadlock === undefined ? (difference?.kind ?? anomaly) : 'deadlock'
 }

@@ -1,24 +1,24 @@
-import type { Anomaly } from './anomaly.ts'
+import type { RaceAnomaly } from './anomaly.ts'
 import type { CreatedIds } from './id-places.ts'
-import type { Row, Tables } from './outcome.ts'
+import type { SnapshotRow, Tables } from './outcome.ts'
 import type { RaceDatabase } from './race.ts'
 import type { Relations } from './relations.ts'
 import type { Waits } from './waits.ts'
 
 /** Rows and values in which generated ids are marked. */
 export interface Marked {
-  readonly rows: readonly Row[]
+  readonly rows: readonly SnapshotRow[]
   /** Only for a database whose ids cannot be recognized by their values. */
   readonly created?: CreatedIds | undefined
   value(value: unknown): unknown
 }
 
 /** Where the tasks of a race run: one database, its driver intercepted. `end` puts everything back. */
-export interface Ground {
+export interface RaceBackend {
   /** For `setup` and `invariant`: a connection of no task. */
   readonly db: RaceDatabase
   /** What removes a race here, in place of what the name of the anomaly says. */
-  remedyFor?(anomaly: Anomaly): string
+  remedyFor?(anomaly: RaceAnomaly): string
   /** The clock of the database, in milliseconds since 1970. */
   nowMs(): number
   /** Before each set-up. */

@@ -1,6 +1,6 @@
-export { type Anomaly, accessOf, type Diagnosis, diagnose } from './anomaly.ts'
+export { accessOf, type Diagnosis, diagnose, type RaceAnomaly } from './anomaly.ts'
 export { assertSerializable, raceMatchers } from './assert-serializable.ts'
-export type { Change, Difference } from './difference.ts'
+export type { Difference, OutcomeChange } from './difference.ts'
 export { explore } from './explore.ts'
 export type { PriorityBound } from './priorities.ts'
 export { type Race, type RaceDatabase, type RaceDefinition, type RaceOptions, race } from './race.ts'

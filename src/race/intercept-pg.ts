@@ -1,9 +1,9 @@
 /** Interception at `pg`: the queries and checkouts of a task become steps; everybody else's pass untouched. */
 import { setTimeout as delay } from 'node:timers/promises'
-import { COMPANIONS, type Companions } from '../core/index.ts'
+import { PIPELINED_CONTROL, type PipelinedControl } from '../core/index.ts'
 import { hasSqlState } from './refusal.ts'
 import { nested, strays, wholeClient } from './remedy/one-transaction.ts'
-import type { Statement, Treatment } from './remedy/treatment.ts'
+import type { TaskStatement, Treatment } from './remedy/treatment.ts'
 import { commitsItself, withoutComments } from './statement.ts'
 import { asNobody, currentTask, type DriverClient, type Step, type Task } from './task.ts'
 import { transactionStatus, watchTransactionStatus } from './transaction-status.ts'
@@ -258,7 +258,7 @@ function rewritten(config: Any, text: string): unknown {
 
 function answered(
   { task, interception: { treatment } }: Call,
-  sent: Statement,
+  sent: TaskStatement,
   answer: Promise<Any>,
 ): Promise<unknown> {
   if (treatment === undefined) return answer
@@ -277,7 +277,7 @@ function askSubmittable(call: Call, args: Any[]): unknown {
   const { callback } = submittable
   const holds = typeof callback === 'function' && submittable.cursor === undefined
   if (holds) treatSubmittable(call, submittable)
-  const { [COMPANIONS]: companions } = submittable as { [COMPANIONS]?: Companions }
+  const { [PIPELINED_CONTROL]: companions } = submittable as { [PIPELINED_CONTROL]?: PipelinedControl }
   const sent = {
     text: withoutComments(submittable.text ?? submittable.cursor?.text ?? 'cursor'),
     values: submittable.values ?? [],
@@ -316,9 +316,9 @@ function treatSubmittable({ task, interception: { treatment } }: Call, query: An
   const [text, values] = [withoutComments(query.text ?? ''), query.values ?? []]
   const treated = treatment.rewrite(task, { text, values })
   if (treated !== text) Object.assign(query, { text: treated, name: undefined })
-  const { before, after } = (query[COMPANIONS] as Companions | undefined) ?? {}
+  const { before, after } = (query[PIPELINED_CONTROL] as PipelinedControl | undefined) ?? {}
   if (before === undefined && after === undefined) return
-  query[COMPANIONS] = {
+  query[PIPELINED_CONTROL] = {
     before: before && nested(task, treatment.rewrite(task, { text: before, values: [] })),
     after: after && nested(task, after),
   }

@@ -2,10 +2,10 @@
 import type { Step } from './task.ts'
 
 /** The part of a step that says what it touches. */
-export type Statement = Pick<Step, 'task' | 'text' | 'values' | 'with'>
+export type StepStatement = Pick<Step, 'task' | 'text' | 'values' | 'with'>
 
 /** The use of one table by one statement. */
-export interface Access {
+export interface TableAccess {
   /** Its place among the steps of its task. */
   readonly at: number
   readonly table: string
@@ -45,7 +45,7 @@ const STAMP = /^(updated_?at|expires(_?at)?|last_?\w*(at|login|seen))$/
  */
 export function interruptionsOf(
   names: readonly string[],
-  runs: readonly { readonly first: number; readonly steps: readonly Statement[] }[],
+  runs: readonly { readonly first: number; readonly steps: readonly StepStatement[] }[],
 ): Interruption[] {
   const accesses = names.map((name, task) => {
     const run = runs.find(({ first }) => first === task) ?? runs[0]
@@ -65,7 +65,7 @@ export function interruptionsOf(
 }
 
 /** One entry per table that a statement names. */
-export function accessesOf(steps: readonly Statement[]): Access[] {
+export function accessesOf(steps: readonly StepStatement[]): TableAccess[] {
   let [open, units] = [false, 0]
   return steps.flatMap((step, at) => {
     const { text, values } = step
@@ -134,7 +134,10 @@ function setColumns(text: string): string[] {
 }
 
 /** Where `others` may come in between a read of the task and what the task then does. */
-function windowsOf(own: readonly Access[], others: readonly Access[]): { after: number; score: number }[] {
+function windowsOf(
+  own: readonly TableAccess[],
+  others: readonly TableAccess[],
+): { after: number; score: number }[] {
   const found = new Map<number, number>()
   for (const read of own) {
     if (read.writes) continue
@@ -160,8 +163,9 @@ function windowsOf(own: readonly Access[], others: readonly Access[]): { after: 
 const DEADLOCK_SCORE = 3
 
 /** Locks after which the other task can take what this one needs next, and then waits for this one. */
-function deadlocks(own: readonly Access[], others: readonly Access[]): number[] {
-  const inOneUnit = (a: Access, b: Access): boolean => a.locks && b.locks && a.unit === b.unit && a.at < b.at
+function deadlocks(own: readonly TableAccess[], others: readonly TableAccess[]): number[] {
+  const inOneUnit = (a: TableAccess, b: TableAccess): boolean =>
+    a.locks && b.locks && a.unit === b.unit && a.at < b.at
   return own.flatMap((first) =>
     own.some(
       (next) =>
@@ -180,11 +184,11 @@ function deadlocks(own: readonly Access[], others: readonly Access[]): number[] 
 
 /** A lock that the task holds from the read to the later statement makes the other one wait. */
 function isKeptOut(
-  own: readonly Access[],
-  others: readonly Access[],
-  read: Access,
-  write: Access,
-  later: Access,
+  own: readonly TableAccess[],
+  others: readonly TableAccess[],
+  read: TableAccess,
+  write: TableAccess,
+  later: TableAccess,
 ): boolean {
   return own.some(
     (lock) =>
@@ -195,19 +199,19 @@ function isKeptOut(
   )
 }
 
-export function meet(a: Access, b: Access): boolean {
+export function meet(a: TableAccess, b: TableAccess): boolean {
   if (a.table !== b.table) return false
   for (const [column, value] of a.keys) if (b.keys.has(column) && b.keys.get(column) !== value) return false
   return true
 }
 
 /** They may touch the same row, and what one changes matters to the other. */
-function conflict(a: Access, b: Access): boolean {
+function conflict(a: TableAccess, b: TableAccess): boolean {
   if (!(a.writes || b.writes) || !meet(a, b)) return false
   return (!a.writes || matters(a, b)) && (!b.writes || matters(b, a))
 }
 
-function matters(write: Access, other: Access): boolean {
+function matters(write: TableAccess, other: TableAccess): boolean {
   if (write.sets === undefined) return true
   const sets = write.sets.filter((column) => !STAMP.test(column))
   if (other.sets !== undefined) return sets.some((column) => other.sets?.includes(column))

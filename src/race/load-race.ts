@@ -1,9 +1,9 @@
 import { fileURLToPath } from 'node:url'
 import { HoldfastError } from '../core/index.ts'
 import { registerTsx } from '../core/register-tsx.ts'
-import { messageOf, tame } from '../core/thrown.ts'
+import { messageOf, toInspectable } from '../core/thrown.ts'
 import type { Race } from './race.ts'
-import { racesOf } from './races-of.ts'
+import { exportedRaces } from './races-of.ts'
 
 /**
  * Loads a race from the file that exports it, in a thread or a process of its own.
@@ -15,14 +15,14 @@ export async function loadRace(module: string, name: string): Promise<Race> {
   if (/\.[cm]?ts$/.test(path)) await registerTsx(path)
   let races: readonly Race[]
   try {
-    races = racesOf(await import(module))
+    races = exportedRaces(await import(module))
   } catch (cause) {
     throw new HoldfastError(
       'RACE_MODULE_UNLOADABLE',
       {
         reason: `${path} cannot be loaded by a thread or process of the search (${messageOf(cause)}): export the race as default from a file that needs no test runner, and import it in the test`,
       },
-      { cause: tame(cause) },
+      { cause: toInspectable(cause) },
     )
   }
   const race = races.find((one) => one.name === name)

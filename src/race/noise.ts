@@ -18,11 +18,11 @@ import type { CreatedIds } from './id-places.ts'
 import { distanceText, isSameDistance, type Period } from './instants.ts'
 import { fieldPath, jsonWithin, type Leaf, mapLeaves } from './leaves.ts'
 import { isMarked, mark, nameMarks } from './marks.ts'
-import type { Outcome, Row } from './outcome.ts'
+import type { RunOutcome, SnapshotRow } from './outcome.ts'
 
 /** What one run left behind, as it was read. Generated ids are marked. */
 export interface Snapshot {
-  readonly rows: readonly Row[]
+  readonly rows: readonly SnapshotRow[]
   /** Per task: undefined if it failed. */
   readonly returned: readonly ({ readonly value: unknown } | undefined)[]
   readonly errors: readonly (string | undefined)[]
@@ -81,7 +81,7 @@ const WHOLE = 'all'
 const TELLING = 6
 
 /** The outcome of a run without its noise. Pure. */
-export function outcomeOf(snapshot: Snapshot, noise: Noise): Outcome {
+export function outcomeOf(snapshot: Snapshot, noise: Noise): RunOutcome {
   const { rows, values, errors } = comparable(snapshot, noise)
   return { rows: [...rows].sort().join('\n'), values, errors }
 }
@@ -147,7 +147,7 @@ function marked(leaf: Leaf, drawn: ReadonlySet<string>): unknown {
 }
 
 /** One word that differed between two runs. */
-export interface Difference {
+export interface WordDifference {
   readonly path: string
   readonly word: string
   readonly kind: Kind
@@ -155,8 +155,8 @@ export interface Difference {
   readonly other: string
 }
 
-export interface Learned {
-  readonly differences: readonly Difference[]
+export interface LearnedNoise {
+  readonly differences: readonly WordDifference[]
   /** A difference that no noise explains, for a person: `account.balance is 97, then 94`. */
   readonly unexplained: string | undefined
 }
@@ -165,8 +165,13 @@ export interface Learned {
 const ROUNDS = 6
 
 /** Learns from two runs of the same order whatever differs between them. */
-export function learnNoise(noise: Noise, one: Snapshot, other: Snapshot, names: readonly string[]): Learned {
-  const found = new Map<string, Difference>()
+export function learnNoise(
+  noise: Noise,
+  one: Snapshot,
+  other: Snapshot,
+  names: readonly string[],
+): LearnedNoise {
+  const found = new Map<string, WordDifference>()
   for (let round = 0; round < ROUNDS; round += 1) {
     if (round > 0) noteConstants(noise, one, other)
     const compared = compare(noise, one, other, names)
@@ -191,7 +196,8 @@ export function learnNoise(noise: Noise, one: Snapshot, other: Snapshot, names: 
       learned = noise.learn(path, word, kind) || learned
       found.set(`${path}\n${word}`, { ...difference, kind })
     }
-    if (!learned) return { differences: [...found.values()], unexplained: textOf(compared, names) }
+    if (!learned)
+      return { differences: [...found.values()], unexplained: describeDifference(compared, names) }
   }
   return { differences: [...found.values()], unexplained: 'values that change together' }
 }
@@ -230,7 +236,7 @@ export function wordsIn({ rows, returned, errors }: Snapshot): [key: string, wor
 }
 
 /** The first of these that time does not explain, for a person. */
-export function textOf(differences: readonly Difference[], names: readonly string[]): string {
+export function describeDifference(differences: readonly WordDifference[], names: readonly string[]): string {
   const first = differences.find(({ kind }) => kind !== 'time') ?? differences[0]
   return first === undefined
     ? 'the same values in other places'
@@ -253,12 +259,15 @@ function compare(
   one: Snapshot,
   other: Snapshot,
   names: readonly string[],
-): readonly Difference[] | string | undefined {
+): readonly WordDifference[] | string | undefined {
   const [a, b] = [comparable(one, noise), comparable(other, noise)]
   const pairs: (readonly [path: string, one: unknown, other: unknown])[] = []
   const [left, right] = [without(one.rows, a.rows, b.rows), without(other.rows, b.rows, a.rows)]
   for (const table of new Set([...left, ...right].map(({ t }) => t))) {
-    const [ours, theirs] = [left, right].map((rows) => rows.filter(({ t }) => t === table)) as [Row[], Row[]]
+    const [ours, theirs] = [left, right].map((rows) => rows.filter(({ t }) => t === table)) as [
+      SnapshotRow[],
+      SnapshotRow[],
+    ]
     if (ours.length !== theirs.length) {
       const [before, after] = [one, other].map(({ rows }) => rows.filter(({ t }) => t === table).length)
       return `${placeText(table, names)} has ${rowsText(before)}, then ${rowsText(after)}`
@@ -283,7 +292,7 @@ function compare(
     else pairs.push([errorOf(task), was, is])
   }
   if (pairs.length === 0) return undefined
-  const differences: Difference[] = []
+  const differences: WordDifference[] = []
   for (const [path, was, is] of pairs) {
     const shape = differ(was, is, path, (place, x, y) =>
       differences.push(...wordsOf(place, x, y, one, other)),
@@ -297,7 +306,11 @@ function compare(
 const rowsText = (count = 0): string => `${count} row${count === 1 ? '' : 's'}`
 
 /** The rows whose lines are not among the others', each as often as it is missing there. */
-function without(rows: readonly Row[], lines: readonly string[], others: readonly string[]): Row[] {
+function without(
+  rows: readonly SnapshotRow[],
+  lines: readonly string[],
+  others: readonly string[],
+): SnapshotRow[] {
   const counts = new Map<string, number>()
   for (const line of others) counts.set(line, (counts.get(line) ?? 0) + 1)
   return rows.filter((_, at) => {
@@ -307,7 +320,7 @@ function without(rows: readonly Row[], lines: readonly string[], others: readonl
   })
 }
 
-function likeness(a: Row, b: Row): number {
+function likeness(a: SnapshotRow, b: SnapshotRow): number {
   return Object.keys(a.r).filter((column) => JSON.stringify(a.r[column]) === JSON.stringify(b.r[column]))
     .length
 }
@@ -336,13 +349,13 @@ function differ(
     const twin = others[at] as string
     if (name !== twin && !(isMarked(name) && isMarked(twin))) tell(`${path} keys`, name, twin)
     const place = Array.isArray(a) ? `${path}[]` : fieldPath(path, name)
-    const shape = differ((a as Row['r'])[name], (b as Row['r'])[twin], place, tell)
+    const shape = differ((a as SnapshotRow['r'])[name], (b as SnapshotRow['r'])[twin], place, tell)
     if (shape !== undefined) return shape
   }
   return undefined
 }
 
-function wordsOf(path: string, one: string, other: string, at: Snapshot, then: Snapshot): Difference[] {
+function wordsOf(path: string, one: string, other: string, at: Snapshot, then: Snapshot): WordDifference[] {
   const kindOf = (a: string, b: string): Kind =>
     isSameDistance(a, at.period, b, then.period) ? 'time' : 'chance'
   const [words, others] = [one.match(WORD) ?? [], other.match(WORD) ?? []]
@@ -363,8 +376,8 @@ function wordsOf(path: string, one: string, other: string, at: Snapshot, then: S
  */
 export function traceOf(
   noise: Noise,
-  first: readonly Difference[],
-  second: readonly Difference[],
+  first: readonly WordDifference[],
+  second: readonly WordDifference[],
   names: readonly string[],
 ): string | undefined {
   for (const { path, word, kind, one, other } of first) {

@@ -1,17 +1,17 @@
-import { type Outcome, sameOutcome } from './outcome.ts'
+import { type RunOutcome, sameOutcome } from './outcome.ts'
 import { isRefusal, isRefusingResponse } from './refusal.ts'
 import type { Run } from './scheduler.ts'
 
 export interface OracleParts {
   readonly names: readonly string[]
   /** Runs these tasks one after the other, and only these. */
-  readonly runSerially: (order: readonly number[]) => Promise<Outcome>
+  readonly runSerially: (order: readonly number[]) => Promise<RunOutcome>
   /** The user's own refusals, beside those of the database: of an error, or of a returned value. */
   readonly refused: ((given: unknown) => boolean) | undefined
 }
 
 /** How a run compares with the serial orders. */
-export type Verdict =
+export type SerialVerdict =
   | {
       readonly serial: true
       /** Tasks that were refused here, although no serial order refuses them. Nothing is corrupt, but their callers got an error. */
@@ -20,7 +20,7 @@ export type Verdict =
   /** One sentence: how it differs from every serial order. */
   | { readonly serial: false; readonly explanation: string }
 
-const SERIAL: Verdict = { serial: true, refused: [] }
+const SERIAL: SerialVerdict = { serial: true, refused: [] }
 
 /**
  * Knows what the serial orders of the tasks do, and whether one of them explains an outcome.
@@ -29,7 +29,7 @@ const SERIAL: Verdict = { serial: true, refused: [] }
  */
 export class SerialOracle {
   readonly #parts: OracleParts
-  readonly #known = new Map<string, Outcome>()
+  readonly #known = new Map<string, RunOutcome>()
 
   constructor(parts: OracleParts) {
     this.#parts = parts
@@ -41,7 +41,7 @@ export class SerialOracle {
   }
 
   /** The outcome of this order in another process. */
-  know(order: readonly number[], outcome: Outcome): void {
+  know(order: readonly number[], outcome: RunOutcome): void {
     this.#known.set(order.join(), outcome)
   }
 
@@ -50,7 +50,7 @@ export class SerialOracle {
     this.#known.clear()
   }
 
-  async serial(order: readonly number[]): Promise<Outcome> {
+  async serial(order: readonly number[]): Promise<RunOutcome> {
     const key = order.join()
     const known = this.#known.get(key)
     if (known !== undefined) return known
@@ -60,14 +60,14 @@ export class SerialOracle {
   }
 
   /** The outcomes of the orders of all tasks, as far as they were run. */
-  seen(): { readonly order: readonly string[]; readonly outcome: Outcome }[] {
+  seen(): { readonly order: readonly string[]; readonly outcome: RunOutcome }[] {
     return this.orders().flatMap((order) => {
       const outcome = this.#known.get(order.join())
       return outcome === undefined ? [] : [{ order: this.#names(order), outcome }]
     })
   }
 
-  async judge(run: Pick<Run, 'results' | 'refusals'>, outcome: Outcome): Promise<Verdict> {
+  async judge(run: Pick<Run, 'results' | 'refusals'>, outcome: RunOutcome): Promise<SerialVerdict> {
     for (const order of this.orders()) if (sameOutcome(await this.serial(order), outcome)) return SERIAL
     const all = this.#parts.names.map((_, index) => index)
     const refused: number[] = []
@@ -95,7 +95,7 @@ export class SerialOracle {
   /** The database refused it, whatever became of the error on its way; or it returned a refusal. */
   async #isRefused(
     { results, refusals }: Pick<Run, 'results' | 'refusals'>,
-    outcome: Outcome,
+    outcome: RunOutcome,
     index: number,
   ): Promise<boolean> {
     const result = results[index] as Run['results'][number]
@@ -123,7 +123,7 @@ export class SerialOracle {
     return this.seen().some(({ outcome }) => tasks.every((index) => outcome.errors[index] !== undefined))
   }
 
-  async #isRefusedSerially(index: number, outcome: Outcome): Promise<boolean> {
+  async #isRefusedSerially(index: number, outcome: RunOutcome): Promise<boolean> {
     for (const order of this.orders()) {
       const { errors, values } = await this.serial(order)
       if (errors[index] === outcome.errors[index] && values[index] === outcome.values[index]) return true

@@ -1,7 +1,7 @@
 /** What a schedule left behind, in a form that can be compared. */
 import type { TableIds } from './sqlite/generated-ids.ts'
 
-export interface Row {
+export interface SnapshotRow {
   /** The table. */
   readonly t: string
   readonly r: Readonly<Record<string, unknown>>
@@ -16,7 +16,7 @@ export interface Tables {
   readonly large?: boolean
 }
 
-export interface Outcome {
+export interface RunOutcome {
   /** One line per row, sorted. Instants are distances from the run, generated values are names. */
   readonly rows: string
   /** Per task: the returned value, or undefined if it failed. */
@@ -26,7 +26,7 @@ export interface Outcome {
 }
 
 /** The same rows, values and errors. */
-export function sameOutcome(a: Outcome, b: Outcome): boolean {
+export function sameOutcome(a: RunOutcome, b: RunOutcome): boolean {
   return a.rows === b.rows && same(a.values, b.values) && same(a.errors, b.errors)
 }
 

@@ -1,10 +1,10 @@
 import { HoldfastError } from '../core/index.ts'
-import type { Ground } from './ground.ts'
+import type { RaceBackend } from './ground.ts'
 import { interceptHttp } from './intercept-http.ts'
 import { interceptPg, type RawClient } from './intercept-pg.ts'
 import { Pace } from './lock-watch.ts'
 import { watchOutsideTraffic } from './outside-traffic.ts'
-import { findTables, readRows } from './pg-rows.ts'
+import { findTables, readSnapshotRows } from './pg-rows.ts'
 import { PgSequences } from './pg-sequences.ts'
 import { currentTransaction, PgState } from './pg-state.ts'
 import { PgWaits } from './pg-waits.ts'
@@ -22,7 +22,7 @@ export async function openPgGround(
   race: Race,
   { stallMs, seconds }: Pick<ResolvedOptions, 'stallMs' | 'seconds'>,
   treatment?: Treatment,
-): Promise<Ground> {
+): Promise<RaceBackend> {
   const pool = poolOf(race)
   const control = await openControl(pool, { stallMs })
   try {
@@ -88,7 +88,7 @@ export async function openPgGround(
     readRelations: () => readRelations(control),
     async read(tables) {
       checkDatabase(race, databaseOf(control), databases)
-      const rows = await readRows(control, tables, mark)
+      const rows = await readSnapshotRows(control, tables, mark)
       return {
         rows: rows.map(({ t, r }) => ({ t, r: sequences.marked(r) as typeof r })),
         value: (value) => sequences.marked(value),

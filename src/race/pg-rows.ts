@@ -2,7 +2,7 @@
 
 import type { RawClient } from './intercept-pg.ts'
 import { parseExactly } from './leaves.ts'
-import type { Row, Tables } from './outcome.ts'
+import type { SnapshotRow, Tables } from './outcome.ts'
 
 /**
  * A table with more rows is not read as a whole after each run: only its new rows, and which of the others are still there.
@@ -102,7 +102,11 @@ async function sizesOf(control: RawClient, tables: readonly Found[]): Promise<Re
 }
 
 /** `mark`: the number of a transaction that ended after the set-up, if there are large tables. */
-export async function readRows(control: RawClient, tables: Tables, mark: string): Promise<readonly Row[]> {
+export async function readSnapshotRows(
+  control: RawClient,
+  tables: Tables,
+  mark: string,
+): Promise<readonly SnapshotRow[]> {
   if (tables.statement === '') return []
   // Prepared: planning a union of all tables takes the server longer than reading them.
   const { rows } = await control.query({
@@ -110,5 +114,5 @@ export async function readRows(control: RawClient, tables: Tables, mark: string)
     text: tables.statement,
     values: tables.large ? [mark] : [],
   })
-  return rows.map(({ t, r }) => ({ t, r: parseExactly(r) as Row['r'] }))
+  return rows.map(({ t, r }) => ({ t, r: parseExactly(r) as SnapshotRow['r'] }))
 }

@@ -4,8 +4,8 @@ import { checkArguments, isName, isObject, show } from '../core/options.ts'
 import type { Store } from '../store/index.ts'
 import { poolOfStore } from '../store/pool-of.ts'
 import type { PoolLike, RawClient } from './intercept-pg.ts'
-import type { Statement } from './interruptions.ts'
-import type { Row } from './outcome.ts'
+import type { StepStatement } from './interruptions.ts'
+import type { SnapshotRow } from './outcome.ts'
 import { SPIN_MS } from './spin-watch.ts'
 
 /** What `setup` and `invariant` are given: a connection of their own, outside of every task. */
@@ -99,9 +99,9 @@ export interface Race {
   /** @internal Set by `holdfast hunt`. Returns by how much the tasks' clock is ahead in the next run. */
   readonly aheadMs?: () => number
   /** @internal Set by `holdfast hunt`. Returns further numbers of steps after which a task is interrupted early in the search. */
-  readonly windows?: (steps: readonly Statement[]) => readonly number[]
+  readonly windows?: (steps: readonly StepStatement[]) => readonly number[]
   /** @internal Set by `holdfast hunt`. Returns the part of a row that is compared. */
-  readonly compared?: (row: Row) => Row
+  readonly compared?: (row: SnapshotRow) => SnapshotRow
 }
 
 /**
@@ -162,7 +162,7 @@ export function checkRace(subject: string, race: Race, options: RaceOptions): vo
 export type ResolvedOptions = Required<Omit<RaceOptions, 'replay' | 'workers' | 'signal'>> & RaceOptions
 
 /** @throws CONFIG_INVALID, all problems at once */
-export function resolveOptions(given: RaceOptions): ResolvedOptions {
+export function resolveRaceOptions(given: RaceOptions): ResolvedOptions {
   checkArguments('race options', isObject('options', given))
   const { seed = 1, schedules = 1_000, seconds = 60, stallMs = STALL_MS, spinMs = SPIN_MS } = given
   const { remedies = true, skipEquivalent = false, workers, replay } = given

@@ -48,11 +48,11 @@ const TRY_AGAIN = new Set([409, 412, 423, 425, 429, 503])
 
 /** True for a returned HTTP response, or its status, that asks for another attempt. */
 export function isRefusingResponse(value: unknown): boolean {
-  return TRY_AGAIN.has(typeof value === 'number' ? value : (statusOf(value) ?? 0))
+  return TRY_AGAIN.has(typeof value === 'number' ? value : (httpStatusOf(value) ?? 0))
 }
 
 /** Returns the status of a returned HTTP response, or undefined for other values. */
-export function statusOf(value: unknown): number | undefined {
+export function httpStatusOf(value: unknown): number | undefined {
   if (typeof value !== 'object' || value === null) return undefined
   const { status, statusCode } = value as Record<string, unknown>
   return [status, statusCode].find((one): one is number => typeof one === 'number' && one >= 100 && one < 600)

@@ -1,8 +1,8 @@
 import { type Check, show } from '../core/options.ts'
 /** What an exploration tells. */
-import type { Anomaly } from './anomaly.ts'
+import type { RaceAnomaly } from './anomaly.ts'
 import type { Difference } from './difference.ts'
-import type { Outcome } from './outcome.ts'
+import type { RunOutcome } from './outcome.ts'
 import type { PriorityBound } from './priorities.ts'
 import type { RaceOptions } from './race.ts'
 import { type RemedyResult, recommended } from './remedy/remedy.ts'
@@ -12,7 +12,7 @@ import type { Refused, TaskActivity } from './unit.ts'
 
 /** A finding as the runner of the schedule judges it. */
 export interface JudgedFinding {
-  readonly anomaly: Anomaly
+  readonly anomaly: RaceAnomaly
   /** One sentence: what differs from every serial order. */
   readonly explanation: string
   /** True if the user's `invariant` was false or failed. */
@@ -26,8 +26,8 @@ export interface JudgedFinding {
   /** What came of trying remedies on the tasks as they are; empty where none was tried. */
   readonly remedies: readonly RemedyResult[]
   readonly deadlock: readonly WaitEdge[] | undefined
-  readonly outcome: Outcome
-  readonly serial: readonly { readonly order: readonly string[]; readonly outcome: Outcome }[]
+  readonly outcome: RunOutcome
+  readonly serial: readonly { readonly order: readonly string[]; readonly outcome: RunOutcome }[]
 }
 
 export interface RaceFinding extends JudgedFinding {

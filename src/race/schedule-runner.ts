@@ -1,16 +1,16 @@
 import { setTimeout as delay } from 'node:timers/promises'
 import { HoldfastError, isHoldfastError } from '../core/index.ts'
-import { type Anomaly, diagnose } from './anomaly.ts'
+import { diagnose, type RaceAnomaly } from './anomaly.ts'
 import { learnDurations } from './durations.ts'
 import { type Executed, Execution, type ExecutionOptions } from './execution.ts'
-import type { Ground } from './ground.ts'
+import type { RaceBackend } from './ground.ts'
 import { markIdPlaces } from './id-places.ts'
-import type { Statement } from './interruptions.ts'
+import type { StepStatement } from './interruptions.ts'
 import { learnNoise, Noise, outcomeOf, placeText, type Snapshot } from './noise.ts'
 import { SerialOracle } from './oracle.ts'
-import { type Outcome, sameOutcome } from './outcome.ts'
+import { type RunOutcome, sameOutcome } from './outcome.ts'
 import type { Race } from './race.ts'
-import { statusOf } from './refusal.ts'
+import { httpStatusOf } from './refusal.ts'
 import type { JudgedFinding } from './report.ts'
 import { plain } from './returned.ts'
 import { encodeSchedule, isSerialOrder, preemptions } from './schedule.ts'
@@ -22,10 +22,10 @@ import {
   chooseOf,
   type Known,
   type Ran,
-  type Runner,
   type SerialOutcome,
   type TaskActivity,
   type Unit,
+  type UnitRunner,
 } from './unit.ts'
 
 /** Serial orders that are run again before a finding is reported; more would take longer than the search. */
@@ -45,10 +45,10 @@ const MEANINGFUL = /^(-?\d{1,6}(\.\d+)?|\p{L}{1,16})$|\s/u
  * A finding is reported only after it was confirmed: the serial orders still end as before, and the same schedule ends in a
  * finding again.
  */
-export class ScheduleRunner implements Runner {
+export class ScheduleRunner implements UnitRunner {
   readonly width = 1
   readonly #race: Race
-  readonly #ground: Ground
+  readonly #ground: RaceBackend
   readonly #execution: Execution
   readonly #names: readonly string[]
   readonly #oracle: SerialOracle
@@ -63,7 +63,7 @@ export class ScheduleRunner implements Runner {
   readonly #confirmed = new Set<string>()
   #noted = 0
 
-  constructor(race: Race, options: ExecutionOptions, ground: Ground) {
+  constructor(race: Race, options: ExecutionOptions, ground: RaceBackend) {
     this.#race = race
     this.#ground = ground
     this.#execution = new Execution(race, options, ground)
@@ -92,7 +92,7 @@ export class ScheduleRunner implements Runner {
     for (const { order, snapshot } of this.serial) this.#oracle.know(order, outcomeOf(snapshot, this.#noise))
   }
 
-  #outcomeOf({ snapshot }: Executed): Outcome {
+  #outcomeOf({ snapshot }: Executed): RunOutcome {
     return outcomeOf(snapshot, this.#noise)
   }
 
@@ -217,7 +217,7 @@ export class ScheduleRunner implements Runner {
     if (violated === undefined && verdict.serial) return { finding: undefined, refused: verdict.refused }
     const explanation = violated ?? (verdict.serial ? '' : verdict.explanation)
     const diagnosis = diagnose(run.steps, run.deadlock)
-    const anomaly: Anomaly =
+    const anomaly: RaceAnomaly =
       diagnosis.anomaly !== 'not serializable'
         ? diagnosis.anomaly
         : violated !== undefined
@@ -330,7 +330,7 @@ function activityOf(names: readonly string[], { steps, results, outside, refusal
 function caughtBy(steps: readonly Step[], value: unknown, refusal: unknown): string | undefined {
   const last = steps.findLast(({ kind, text }) => kind === 'statement' && !/^\s*rollback\b/i.test(text))
   if (last?.error !== undefined && refusal === undefined) return last.error
-  const status = statusOf(plain(value)) ?? 0
+  const status = httpStatusOf(plain(value)) ?? 0
   return status >= 400 ? `it returned status ${status}` : undefined
 }
 
@@ -338,7 +338,7 @@ function errorText(error: unknown): string | undefined {
   return error instanceof Error ? error.message : undefined
 }
 
-function statementOf({ task, text, values, with: companions }: Step): Statement {
+function statementOf({ task, text, values, with: companions }: Step): StepStatement {
   return { task, text, values: values.map(tellable), ...(companions && { with: companions }) }
 }
 

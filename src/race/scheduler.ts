@@ -1,6 +1,6 @@
 import { isHoldfastError } from '../core/errors.ts'
 import { HoldfastError } from '../core/index.ts'
-import { messageOf, tame } from '../core/thrown.ts'
+import { messageOf, toInspectable } from '../core/thrown.ts'
 import { placeOf } from './errors.ts'
 import { isDatabaseRefusal } from './refusal.ts'
 import { runs } from './spin-watch.ts'
@@ -57,7 +57,7 @@ export interface Run {
   readonly outside: readonly (readonly string[])[]
 }
 
-export interface Plan {
+export interface SchedulePlan {
   readonly names: readonly string[]
   readonly bodies: readonly (() => unknown)[]
   readonly random: (index: number) => () => number
@@ -87,8 +87,8 @@ const GIVE_UP_MS = 500
  * Runs one schedule to its end: at most one task runs JavaScript at a time, and each choice is made only after every
  * statement that was sent is answered or known, from the server, to wait for a lock.
  */
-export class Scheduler {
-  readonly #plan: Plan
+export class RaceScheduler {
+  readonly #plan: SchedulePlan
   readonly #tasks: Task[]
   readonly #waits: Waits
   readonly #steps: Step[] = []
@@ -100,7 +100,7 @@ export class Scheduler {
   readonly #choices: number[] = []
   readonly #started = new Set<Task>()
 
-  constructor(plan: Plan) {
+  constructor(plan: SchedulePlan) {
     this.#plan = plan
     this.#waits = plan.waits
     this.#tasks = plan.bodies.map(
@@ -200,7 +200,7 @@ export class Scheduler {
    */
   #listenForEscapes(): () => void {
     const note = (error: unknown): void => {
-      if (this.#running !== undefined) this.#running.escaped ??= { error: tame(error) }
+      if (this.#running !== undefined) this.#running.escaped ??= { error: toInspectable(error) }
     }
     const undo = ESCAPES.map((event) => listenAlone(event, note))
     return () => {
@@ -455,7 +455,7 @@ function uncontrolled(task: Task, began: Error): Error {
 }
 
 function errorText(thrown: unknown): string {
-  const { code } = (tame(thrown) ?? {}) as { code?: unknown }
+  const { code } = (toInspectable(thrown) ?? {}) as { code?: unknown }
   return typeof code === 'string' ? `${code} ${messageOf(thrown)}` : messageOf(thrown)
 }
 

@@ -1,6 +1,6 @@
 /** Learns from the serial orders what is noise. */
 import { HoldfastError } from '../core/index.ts'
-import { learnNoise, Noise, outcomeOf, type Snapshot, textOf, traceOf } from './noise.ts'
+import { describeDifference, learnNoise, Noise, outcomeOf, type Snapshot, traceOf } from './noise.ts'
 import { sameOutcome } from './outcome.ts'
 import type { Known } from './unit.ts'
 
@@ -10,7 +10,7 @@ export interface SerialRuns {
   readonly runs: readonly Snapshot[]
 }
 
-export interface Learned extends Omit<Known, 'idPlaces'> {
+export interface SerialBaseline extends Omit<Known, 'idPlaces'> {
   /** How the very first run differed from all later ones; undefined if it did not. */
   readonly firstRun: string | undefined
 }
@@ -23,7 +23,7 @@ export function learnSerialRuns(
   names: readonly string[],
   all: readonly SerialRuns[],
   durations = new Noise(),
-): Learned {
+): SerialBaseline {
   const noise = new Noise(durations)
   let firstRun: string | undefined
   for (const { order, runs } of all) {
@@ -48,7 +48,7 @@ export function learnSerialRuns(
     for (const { path, word, kind } of early.differences) if (kind === 'time') timed.learn(path, word, kind)
     if (sameOutcome(outcomeOf(first, timed), outcomeOf(again, timed))) {
       for (const { path, word, kind } of early.differences) if (kind === 'time') noise.learn(path, word, kind)
-    } else firstRun = early.unexplained ?? textOf(early.differences, names)
+    } else firstRun = early.unexplained ?? describeDifference(early.differences, names)
   }
   return {
     noise,

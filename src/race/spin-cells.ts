@@ -16,7 +16,7 @@ export interface Texts {
   readonly output: string
 }
 
-export interface Watched {
+export interface WatchedRaces {
   readonly texts: readonly Texts[]
   /** The process is to end. */
   readonly ends: boolean

@@ -1,14 +1,14 @@
 /** The thread that watches. It shares nothing with the tasks but the cells, which it reads by a clock of its own. */
 import { writeSync } from 'node:fs'
 import { parentPort, workerData } from 'node:worker_threads'
-import { BEATS, LIMIT_MS, SPIN_SIGNAL, TASK, type Watched } from './spin-cells.ts'
+import { BEATS, LIMIT_MS, SPIN_SIGNAL, TASK, type WatchedRaces } from './spin-cells.ts'
 
 const { cells } = workerData as { readonly cells: Int32Array }
 
 const LOOK_MS = 100
 
-let watched: Watched | undefined
-parentPort?.on('message', (message: Watched) => {
+let watched: WatchedRaces | undefined
+parentPort?.on('message', (message: WatchedRaces) => {
   watched = message
 })
 
@@ -32,7 +32,7 @@ setInterval(() => {
   if (watched !== undefined) tell(watched)
 }, LOOK_MS)
 
-function tell({ texts, ends, children }: Watched): void {
+function tell({ texts, ends, children }: WatchedRaces): void {
   const text = texts[Atomics.load(cells, TASK)] ?? texts[0]
   if (text !== undefined) writeSync(2, text.error)
   if (!ends) return

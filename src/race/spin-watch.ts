@@ -6,7 +6,7 @@
 import { url as debuggedAt } from 'node:inspector'
 import { Worker } from 'node:worker_threads'
 import { HoldfastError } from '../core/index.ts'
-import { BEATS, LIMIT_MS, TASK, type Texts, type Watched } from './spin-cells.ts'
+import { BEATS, LIMIT_MS, TASK, type Texts, type WatchedRaces } from './spin-cells.ts'
 
 /** Long enough for any computation between two statements, short enough for a job of CI. */
 export const SPIN_MS = 30_000
@@ -57,7 +57,7 @@ export function watchSpinning(spinnable: Spinnable): () => void {
     const texts = ['the file, `setup` or `invariant`', ...names.map((name) => `task ${name}`)].map((what) =>
       textsOf(`race "${race}": ${what} has kept the event loop for ${limitMs} ms`),
     )
-    thread?.postMessage({ texts, ends: ending !== undefined, children: [...children] } satisfies Watched)
+    thread?.postMessage({ texts, ends: ending !== undefined, children: [...children] } satisfies WatchedRaces)
   }
   watched = spinnable
   Atomics.store(cells, TASK, 0)

@@ -1,6 +1,6 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
-import type { Companions } from '../core/index.ts'
-import { tame } from '../core/thrown.ts'
+import type { PipelinedControl } from '../core/index.ts'
+import { toInspectable } from '../core/thrown.ts'
 import type { ForeignWork } from './foreign-work.ts'
 
 /** Who is calling: set where a task starts, and again where a driver's callback enters the task's code. */
@@ -38,7 +38,7 @@ export interface Op {
   /** The task itself took this connection from a pool, or opened it. */
   readonly own?: boolean
   /** Commands that go out with it, in one flight. */
-  readonly with?: Companions
+  readonly with?: PipelinedControl
   /** A cursor: it goes on reading after it was answered. */
   readonly lazy?: boolean
   /** Milliseconds of virtual time after which a timer may fire. */
@@ -67,7 +67,7 @@ export interface Step {
   readonly text: string
   readonly values: readonly unknown[]
   /** Commands that went out with it, such as its BEGIN. */
-  readonly with?: Companions
+  readonly with?: PipelinedControl
   /** The connection, numbered in the order of first use. */
   readonly connection?: number
   /**
@@ -200,7 +200,7 @@ export class Task {
             this.ended = { value }
           },
           (error: unknown) => {
-            this.ended = { error: tame(error) }
+            this.ended = { error: toInspectable(error) }
           },
         )
     })

@@ -1,9 +1,9 @@
 /** One schedule to run, and what came of it, as plain data: both may cross to another process. */
 import type { Footprint } from './footprint.ts'
 import type { IdPlaces } from './id-places.ts'
-import type { Statement } from './interruptions.ts'
+import type { StepStatement } from './interruptions.ts'
 import type { NoiseData, Snapshot } from './noise.ts'
-import type { Outcome } from './outcome.ts'
+import type { RunOutcome } from './outcome.ts'
 import { byPriority } from './priorities.ts'
 import { seeded } from './random.ts'
 import type { JudgedFinding } from './report.ts'
@@ -33,9 +33,9 @@ export interface Ran {
   readonly ready: readonly (readonly number[])[]
   /** One per choice; undefined where the steps are not understood. */
   readonly footprints: readonly Footprint[] | undefined
-  readonly outcome: Outcome
+  readonly outcome: RunOutcome
   /** The statements of a serial order; undefined for other schedules. */
-  readonly statements: readonly Statement[] | undefined
+  readonly statements: readonly StepStatement[] | undefined
   /** Of a serial order: what the noise is learned from. */
   readonly snapshot: Snapshot | undefined
   /** What each task did. */
@@ -84,7 +84,7 @@ export interface Known {
 }
 
 /** Runs units: here, or in other processes. */
-export interface Runner {
+export interface UnitRunner {
   /** How many units may be under way at once. */
   readonly width: number
   /** @throws what the schedule ends with: a divergence, an uncontrolled await, an error of `setup` */

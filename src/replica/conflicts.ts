@@ -9,7 +9,7 @@ import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
 import type { Collection } from './collection.ts'
-import { encodeValue, nameOfPolicy, type Reading, readRecord } from './policy.ts'
+import { encodeRecordValue, nameOfPolicy, type Reading, readRecord } from './policy.ts'
 import type { RecordId, RecordState } from './record.ts'
 
 /** One side of a conflict, as it was written. */
@@ -23,7 +23,7 @@ export interface ConflictSide {
 }
 
 /** The policy's decision between the sides. */
-export type Decision =
+export type ConflictDecision =
   | { readonly kind: 'value'; readonly value: unknown }
   | { readonly kind: 'deleted' }
   /** `multi-value`: all versions remain until a write replaces them. */
@@ -38,7 +38,7 @@ export interface Conflict extends RecordId {
   readonly atMs: number
   readonly policy: string
   readonly sides: readonly ConflictSide[]
-  readonly decision: Decision
+  readonly decision: ConflictDecision
 }
 
 /** Describes the concurrent versions and the policy's decision. Pure. */
@@ -61,7 +61,7 @@ export function describeConflict(
   return { ...record, id, policy: nameOfPolicy(merge), sides, decision: decide(state, merge) }
 }
 
-function decide(state: RecordState, policy: Collection['merge']): Decision {
+function decide(state: RecordState, policy: Collection['merge']): ConflictDecision {
   let reading: Reading
   try {
     reading = readRecord(state, policy)
@@ -71,7 +71,7 @@ function decide(state: RecordState, policy: Collection['merge']): Decision {
   }
   if (!reading.exists) return { kind: 'deleted' }
   if (reading.values.length > 1) return { kind: 'siblings', values: reading.values }
-  return { kind: 'value', value: encodeValue(policy, reading.value) }
+  return { kind: 'value', value: encodeRecordValue(policy, reading.value) }
 }
 
 /** Logs a conflict. The same conflict is stored once, however often it arrives. */

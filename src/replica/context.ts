@@ -6,21 +6,21 @@ import {
   type VersionVector,
 } from '../causality/index.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { hashOf, type RecordId } from './record.ts'
+import { hashRecordId, type RecordId } from './record.ts'
 
 /**
  * Encodes the versions that a client has seen as opaque text for an entity tag: the record's hash, a dot, and the
  * vector.
  */
 export function encodeContext(record: RecordId, context: VersionVector): string {
-  return `${hashOf(record)}.${Buffer.from(JSON.stringify(encodeVector(context))).toString('base64url')}`
+  return `${hashRecordId(record)}.${Buffer.from(JSON.stringify(encodeVector(context))).toString('base64url')}`
 }
 
 /** @throws PAYLOAD_INVALID for a malformed context, and for the context of another record */
 export function decodeContext(record: RecordId, text: string): VersionVector {
   const [, hash, encoded] = /^([\w-]{16})\.([\w-]{0,16384})$/.exec(text) ?? []
   if (encoded === undefined) throw malformed('not a context that a replica returned')
-  if (hash !== hashOf(record)) throw malformed('the context of another record')
+  if (hash !== hashRecordId(record)) throw malformed('the context of another record')
   try {
     return decodeVector(JSON.parse(Buffer.from(encoded, 'base64url').toString()))
   } catch {

@@ -4,7 +4,7 @@ import { checkSchema } from '../core/index.ts'
 import type { Transaction } from '../store/transaction.ts'
 import type { Collection } from './collection.ts'
 import { readFloors } from './members.ts'
-import { decodeValue } from './policy.ts'
+import { decodeRecordValue } from './policy.ts'
 import { isDead, mergeRecords, type RecordId, type RecordState, recordState } from './record.ts'
 import { changeRecord } from './records.ts'
 import type { ResolvedReplica } from './replica-options.ts'
@@ -82,7 +82,7 @@ async function checkVersions(
   for (const { value } of state.alive) {
     checkDrift(decodeStamp(value.at), { nowMs, driftMaxMs: options.driftMaxMs })
     if (collection === undefined || 'deleted' in value) continue
-    decodeValue(collection.merge, value.value)
+    decodeRecordValue(collection.merge, value.value)
     if (collection.schema !== undefined) {
       await checkSchema(`value of "${collection.name}"`, collection.schema, value.value)
     }

@@ -26,7 +26,7 @@ export function outboxName(set: string): string {
   return set === 'default' ? 'replica' : `replica.${set}`
 }
 
-export function encodeMessage(message: ReplicaMessage): object {
+export function encodeReplicaMessage(message: ReplicaMessage): object {
   if (message.kind !== 'change') return { v: 1, ...message }
   const { kind, from, at, collection, key, state, ack } = message
   return {
@@ -42,7 +42,7 @@ export function encodeMessage(message: ReplicaMessage): object {
 }
 
 /** Members that are not known are ignored: a newer version may add them. @throws PAYLOAD_INVALID */
-export function decodeMessage(json: unknown): ReplicaMessage {
+export function decodeReplicaMessage(json: unknown): ReplicaMessage {
   const message = Object(json) as Record<string, unknown>
   if (message.v !== 1) throw malformed('$.v', 'this version of Holdfast reads 1')
   const from = text(message, 'from', 60)

@@ -4,7 +4,7 @@ import { HoldfastError } from '../core/errors.ts'
 import type { RecordState } from './record.ts'
 
 /** One version of a record that no other write has replaced. */
-export interface Version<T = unknown> {
+export interface RecordVersion<T = unknown> {
   /** The replica that wrote it. */
   readonly replica: ReplicaId
   readonly count: number
@@ -19,7 +19,7 @@ export interface Version<T = unknown> {
  * Your own merge: the value that two or more versions make together, in the order of replica and count. None of them
  * deletes. It must depend on nothing but its argument; it need not be commutative or associative.
  */
-export type MergeFunction<T> = (versions: readonly Version<T>[]) => T
+export type MergeFunction<T> = (versions: readonly RecordVersion<T>[]) => T
 
 // biome-ignore lint/suspicious/noExplicitAny: a Mergeable takes and gives its state, so only `any` stands for all of them
 export type MergePolicy<T = any> = 'last-writer-wins' | 'multi-value' | Mergeable<T> | MergeFunction<T>
@@ -32,7 +32,7 @@ export interface Reading<T = unknown> {
   /** The concurrent values. Only `multi-value` can have several. */
   readonly values: readonly T[]
   /** Everything that no other write has replaced, deletions included. */
-  readonly versions: readonly Version<T>[]
+  readonly versions: readonly RecordVersion<T>[]
 }
 
 /** For messages and stored conflicts. */
@@ -61,7 +61,7 @@ export function readRecord<T>(state: RecordState, policy: MergePolicy<T>): Readi
   return one(merged(kept, policy as Mergeable<T> | MergeFunction<T>), versions)
 }
 
-function merged<T>(kept: readonly Version<T>[], policy: Mergeable<T> | MergeFunction<T>): T {
+function merged<T>(kept: readonly RecordVersion<T>[], policy: Mergeable<T> | MergeFunction<T>): T {
   if (typeof policy !== 'function') return kept.map(({ value }) => value as T).reduce(policy.merge)
   try {
     return policy(kept)
@@ -70,17 +70,17 @@ function merged<T>(kept: readonly Version<T>[], policy: Mergeable<T> | MergeFunc
   }
 }
 
-function versionsOf<T>(state: RecordState, policy: MergePolicy<T>): Version<T>[] {
+function versionsOf<T>(state: RecordState, policy: MergePolicy<T>): RecordVersion<T>[] {
   return state.alive.map(({ replica, count, value: stored }) => {
     const at = decodeStamp(stored.at)
     if ('deleted' in stored) return { replica, count, at, deleted: true, value: undefined }
-    return { replica, count, at, deleted: false, value: decodeValue(policy, stored.value) }
+    return { replica, count, at, deleted: false, value: decodeRecordValue(policy, stored.value) }
   })
 }
 
 /** The latest of the versions; two of one stamp (a replica's id used twice) go by their dot, which no two share. */
-function latest<T>(versions: readonly Version<T>[]): Version<T> | undefined {
-  let last: Version<T> | undefined
+function latest<T>(versions: readonly RecordVersion<T>[]): RecordVersion<T> | undefined {
+  let last: RecordVersion<T> | undefined
   for (const version of versions) {
     if (last === undefined || compareStamps(version.at, last.at) >= 0) last = version
   }
@@ -88,12 +88,12 @@ function latest<T>(versions: readonly Version<T>[]): Version<T> | undefined {
 }
 
 /** A value as it is stored and sent. */
-export function encodeValue<T>(policy: MergePolicy<T>, value: T): unknown {
+export function encodeRecordValue<T>(policy: MergePolicy<T>, value: T): unknown {
   return isMergeable(policy) ? policy.encode(value) : value
 }
 
 /** @throws PAYLOAD_INVALID if the policy is a Mergeable that cannot decode the value */
-export function decodeValue<T>(policy: MergePolicy<T>, json: unknown): T {
+export function decodeRecordValue<T>(policy: MergePolicy<T>, json: unknown): T {
   return isMergeable(policy) ? policy.decode(json) : (json as T)
 }
 
@@ -101,10 +101,10 @@ export function isMergeable<T>(policy: MergePolicy<T>): policy is Mergeable<T> {
   return typeof policy === 'object'
 }
 
-function absent<T>(versions: readonly Version<T>[]): Reading<T> {
+function absent<T>(versions: readonly RecordVersion<T>[]): Reading<T> {
   return { exists: false, value: undefined, values: [], versions }
 }
 
-function one<T>(value: T, versions: readonly Version<T>[]): Reading<T> {
+function one<T>(value: T, versions: readonly RecordVersion<T>[]): Reading<T> {
   return { exists: true, value, values: [value], versions }
 }

@@ -22,7 +22,7 @@ const ReadOptions = v.object({
 export type ReadOptions = v.InferInput<typeof ReadOptions>
 
 /** A record as this store has it. */
-export interface Found<T = unknown> extends Reading<T> {
+export interface FoundRecord<T = unknown> extends Reading<T> {
   /** Pass it to the following write. A record that does not exist has a context too. */
   readonly context: string
 }
@@ -33,7 +33,7 @@ export async function readHere(
   on: Store | Transaction,
   { id, record, collection }: { id: ReplicaId; record: RecordId; collection: Collection },
   given: ReadOptions,
-): Promise<Found> {
+): Promise<FoundRecord> {
   const { atLeast, waitMs, signal } = resolveOptions('replica.get', ReadOptions, given)
   const { clock } = 'store' in on ? on.store : on
   const endMs = clock.monotonic() + waitMs

@@ -113,7 +113,7 @@ export function digestOf(
 }
 
 /** A short name for the record, of any length of key: orders messages, and ties a token to its record. */
-export function hashOf({ collection, key }: RecordId): string {
+export function hashRecordId({ collection, key }: RecordId): string {
   return createHash('sha256')
     .update(JSON.stringify([collection, key]))
     .digest('base64url')

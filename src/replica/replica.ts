@@ -13,9 +13,9 @@ import { type ConfirmOptions, noteAck, waitForMembers } from './confirm.ts'
 import { type Conflict, type ConflictFilter, listConflicts, showConflict } from './conflicts.ts'
 import { identify, notePeer } from './members.ts'
 import { type Merged, mergeIncoming } from './merge-incoming.ts'
-import { decodeMessage, encodeMessage, outboxName, topicOf } from './message.ts'
+import { decodeReplicaMessage, encodeReplicaMessage, outboxName, topicOf } from './message.ts'
 import { isMergeable, readRecord } from './policy.ts'
-import { type Found, type ReadOptions, readHere } from './read.ts'
+import { type FoundRecord, type ReadOptions, readHere } from './read.ts'
 import type { RecordId } from './record.ts'
 import {
   collectionOf,
@@ -24,8 +24,8 @@ import {
   resolveReplicaOptions,
 } from './replica-options.ts'
 import { type Running, startReplica } from './running.ts'
-import type { StartOptions } from './start-options.ts'
-import { type ReplicaStatus, readStaleness, readStatus, type Staleness } from './status.ts'
+import type { ReplicaStartOptions } from './start-options.ts'
+import { collectReplicaStatus, type ReplicaStatus, readStaleness, type Staleness } from './status.ts'
 import { type Change, type Decide, WriteOptions, write } from './write.ts'
 
 const ReceiveOptions = v.object({ messageAgeMaxMs: v.optional(ageMs) })
@@ -79,7 +79,7 @@ export interface Replica<C extends Collections = any> {
     collection: Name,
     key: string,
     options?: ReadOptions,
-  ): Promise<Found<ValueOf<C, Name>>>
+  ): Promise<FoundRecord<ValueOf<C, Name>>>
 
   /**
    * Waits until enough members are known to have the change. Call it after COMMIT. Without `confirm: true` in the
@@ -99,7 +99,7 @@ export interface Replica<C extends Collections = any> {
   answer(question: unknown): Promise<object>
 
   /** Starts to send, receive, catch up and prune, until it is stopped. */
-  start(options: StartOptions): Running
+  start(options: ReplicaStartOptions): Running
 
   /** Returns how outdated reads can be. Costs one statement. */
   staleness(): Promise<Staleness>
@@ -214,7 +214,7 @@ class StoreReplica implements Replica {
     name: string,
     key: string,
     options: ReadOptions = {},
-  ): Promise<Found<never>> {
+  ): Promise<FoundRecord<never>> {
     const record = { collection: name, key }
     checkArguments('replica.get', isStoreOrTransaction(on))
     this.#check('replica.get', record, 'store' in on ? on.store : on)
@@ -223,7 +223,7 @@ class StoreReplica implements Replica {
       { id: this.id, record, collection: collectionOf(this.#options, name) },
       options,
     )
-    return found as Found<never> // the interface says what the collection's values are
+    return found as FoundRecord<never> // the interface says what the collection's values are
   }
 
   async confirmed(change: Change, options: ConfirmOptions): Promise<readonly ReplicaId[]> {
@@ -237,7 +237,7 @@ class StoreReplica implements Replica {
   ): Promise<Merged | undefined> {
     checkArguments('replica.receive', isTransaction(tx))
     const { messageAgeMaxMs } = resolveOptions('replica.receive', ReceiveOptions, options)
-    const message = decodeMessage(payload)
+    const message = decodeReplicaMessage(payload)
     const { from } = message
     if (from === this.id) return undefined
     await this.#identify(tx)
@@ -258,7 +258,7 @@ class StoreReplica implements Replica {
     if (ack !== undefined && merged.kind !== 'too-old') {
       await this.outbox.publish(tx, {
         topic: topicOf(this.#options.set),
-        payload: encodeMessage({ kind: 'ack', from: this.id, change: ack, to: from }),
+        payload: encodeReplicaMessage({ kind: 'ack', from: this.id, change: ack, to: from }),
       })
     }
     return merged
@@ -268,7 +268,7 @@ class StoreReplica implements Replica {
     return answerPeer(this.#store, this.#options, question)
   }
 
-  start(options: StartOptions): Running {
+  start(options: ReplicaStartOptions): Running {
     return startReplica(this, options, {
       store: this.#store,
       options: this.#options,
@@ -282,7 +282,7 @@ class StoreReplica implements Replica {
   }
 
   status(): Promise<ReplicaStatus> {
-    return readStatus(this.#store, { id: this.id, members: this.members, outbox: this.outbox })
+    return collectReplicaStatus(this.#store, { id: this.id, members: this.members, outbox: this.outbox })
   }
 
   conflicts(filter?: ConflictFilter): Promise<Conflict[]> {

@@ -18,12 +18,12 @@ import { backgroundGroup } from '../worker/group.ts'
 import type { Health } from '../worker/health.ts'
 import { runTogether } from '../worker/run-together.ts'
 import type { MergeSettings } from './merge-incoming.ts'
-import { encodeMessage, topicOf } from './message.ts'
+import { encodeReplicaMessage, topicOf } from './message.ts'
 import { prune } from './prune.ts'
 import { type PullReport, pull } from './pull.ts'
 import type { Replica } from './replica.ts'
 import type { ResolvedReplica } from './replica-options.ts'
-import { type ResolvedStart, resolveStartOptions, type StartOptions } from './start-options.ts'
+import { type ReplicaStartOptions, type ResolvedStart, resolveStartOptions } from './start-options.ts'
 import { replicaTables } from './tables.ts'
 
 export interface RunningFigures {
@@ -49,7 +49,7 @@ export interface RunningParts extends MergeSettings {
 /** @throws CONFIG_INVALID with all problems */
 export function startReplica(
   replica: Replica,
-  given: StartOptions,
+  given: ReplicaStartOptions,
   parts: Omit<RunningParts, 'log'>,
 ): Running {
   const options = resolveStartOptions(given, parts.options)
@@ -209,7 +209,7 @@ class RunningReplica implements Running {
 
   async #pulse(broker: Broker, signal: AbortSignal): Promise<void> {
     const { set, id } = this.#parts.options
-    const payload = JSON.stringify(encodeMessage({ kind: 'pulse', from: id }))
+    const payload = JSON.stringify(encodeReplicaMessage({ kind: 'pulse', from: id }))
     const publishedAtMs = this.#parts.store.clock.now()
     const message = { id: randomUUID(), topic: topicOf(set), key: null, headers: {}, payload, publishedAtMs }
     await broker.publish([message], { signal })

@@ -16,7 +16,7 @@ import { checkArguments, hasMethods, isObject } from '../core/options.ts'
 import type { PeerLink } from './peer-link.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
-const StartOptions = v.object({
+const ReplicaStartOptions = v.object({
   /** Carries the changes. Without a broker, they travel only by pulls. */
   broker: v.optional(objectWith<Broker>('a broker', 'publish')),
   /** A link to each other member. Without links, the replica does not pull, and deleted records are not pruned. */
@@ -51,13 +51,16 @@ const StartOptions = v.object({
   autostart: v.optional(flag, true),
   signal: v.optional(abortSignal),
 })
-export type StartOptions = v.InferInput<typeof StartOptions>
+export type ReplicaStartOptions = v.InferInput<typeof ReplicaStartOptions>
 
-export type ResolvedStart = v.InferOutput<typeof StartOptions>
+export type ResolvedStart = v.InferOutput<typeof ReplicaStartOptions>
 
 /** @throws CONFIG_INVALID */
-export function resolveStartOptions(given: StartOptions, { id, members }: ResolvedReplica): ResolvedStart {
-  const options = resolveOptions('replica.start', StartOptions, given)
+export function resolveStartOptions(
+  given: ReplicaStartOptions,
+  { id, members }: ResolvedReplica,
+): ResolvedStart {
+  const options = resolveOptions('replica.start', ReplicaStartOptions, given)
   const peers = Object.entries(options.peers)
   checkArguments(
     'replica.start',

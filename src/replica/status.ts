@@ -47,7 +47,9 @@ export async function readStaleness(
 export async function readReplicaStatus(store: Store, set = 'default'): Promise<ReplicaStatus | undefined> {
   checkArguments('readReplicaStatus', isStore(store), isName('set', set, 40))
   const known = await readMembership(store)
-  return known && readStatus(store, { ...known, outbox: createOutbox(store, { name: outboxName(set) }) })
+  return (
+    known && collectReplicaStatus(store, { ...known, outbox: createOutbox(store, { name: outboxName(set) }) })
+  )
 }
 
 /** Returns the store's own id and the peers that it has heard of, or undefined if it is not a replica. */
@@ -59,7 +61,7 @@ export async function readMembership(
   return { id, members: (await readPeers(store)).map(({ replica }) => replica) }
 }
 
-export async function readStatus(
+export async function collectReplicaStatus(
   store: Store,
   { id, members, outbox }: { id: ReplicaId; members: readonly ReplicaId[]; outbox: Outbox },
 ): Promise<ReplicaStatus> {

@@ -10,9 +10,9 @@ import type { Collection } from './collection.ts'
 import { describeConflict, logConflict } from './conflicts.ts'
 import { covers, decodeContext, encodeContext, standing } from './context.ts'
 import { readCountFloor, readFloors } from './members.ts'
-import { encodeMessage, topicOf } from './message.ts'
-import { decodeValue, encodeValue, isMergeable, readRecord } from './policy.ts'
-import { hashOf, isDead, type RecordId, type RecordState, recordState, writeRecord } from './record.ts'
+import { encodeReplicaMessage, topicOf } from './message.ts'
+import { decodeRecordValue, encodeRecordValue, isMergeable, readRecord } from './policy.ts'
+import { hashRecordId, isDead, type RecordId, type RecordState, recordState, writeRecord } from './record.ts'
 import { changeRecord } from './records.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
@@ -34,7 +34,7 @@ export interface Change extends RecordId {
   readonly context: string
 }
 
-export interface Writer {
+export interface ReplicaWriter {
   readonly options: ResolvedReplica
   readonly outbox: Outbox
 }
@@ -46,7 +46,7 @@ export type Decide = (
 
 /** Stores the new state under the record's lock, logs a conflict if there is one, and publishes the change. */
 export async function write(
-  { options, outbox }: Writer,
+  { options, outbox }: ReplicaWriter,
   tx: Transaction,
   { collection, record, given }: { collection: Collection; record: RecordId; given: WriteOptions },
   decide: Decide,
@@ -85,8 +85,8 @@ export async function write(
   await outbox.publish(tx, {
     id,
     topic: topicOf(options.set),
-    key: hashOf(record),
-    payload: encodeMessage({
+    key: hashRecordId(record),
+    payload: encodeReplicaMessage({
       kind: 'change',
       from: replica,
       at: ownStamp(after, replica),
@@ -171,7 +171,7 @@ function withHere({ merge }: Collection, here: RecordState, value: unknown): unk
   if (!isMergeable(merge)) return value
   return here.alive.reduce(
     (sum, { value: stored }) =>
-      'deleted' in stored ? sum : merge.merge(decodeValue(merge, stored.value), sum),
+      'deleted' in stored ? sum : merge.merge(decodeRecordValue(merge, stored.value), sum),
     value,
   )
 }
@@ -179,7 +179,7 @@ function withHere({ merge }: Collection, here: RecordState, value: unknown): unk
 async function storable(options: ResolvedReplica, collection: Collection, value: unknown): Promise<unknown> {
   const subject = `value of "${collection.name}"`
   if (collection.schema !== undefined) await checkSchema(subject, collection.schema, value)
-  return JSON.parse(encodeJson(subject, encodeValue(collection.merge, value), options.valueLimitBytes))
+  return JSON.parse(encodeJson(subject, encodeRecordValue(collection.merge, value), options.valueLimitBytes))
 }
 
 function ownStamp(state: RecordState, replica: string) {

@@ -18,7 +18,7 @@ export interface ActivityEvents {
 }
 
 /** Counts the active calls of one saga, and knows what the others wait for. */
-export class Activity {
+export class ActiveCalls {
   readonly #events: ActivityEvents
   readonly #waits = new Set<Wait>()
   #busy = 0

@@ -19,10 +19,10 @@ export interface AttemptContext {
   readonly signal: AbortSignal
 }
 
-export type Phase = 'do' | 'undo' | 'try' | 'confirm' | 'cancel'
+export type AttemptPhase = 'do' | 'undo' | 'try' | 'confirm' | 'cancel'
 
 /** The name of a step's phase in keys. */
-export function nameOf(step: string, phase: Phase): string {
+export function phaseKeyName(step: string, phase: AttemptPhase): string {
   return phase === 'do' || phase === 'try' ? step : `${step}:${phase}`
 }
 
@@ -49,7 +49,7 @@ export interface Bounds {
  * @throws what `work` throws, or AbortedError
  */
 export async function attemptOnce<T>(
-  context: Omit<AttemptContext, 'signal'> & { readonly phase: Phase; readonly sagaName: string },
+  context: Omit<AttemptContext, 'signal'> & { readonly phase: AttemptPhase; readonly sagaName: string },
   { timeoutMs, abandonMs, signal }: Bounds,
   work: (context: AttemptContext) => T | Promise<T>,
 ): Promise<T> {

@@ -1,7 +1,7 @@
 import { CLOCK_TOLERANCE_MS } from '../core/clock-tolerance.ts'
 import { isHoldfastError } from '../core/errors.ts'
 import { never } from './activity.ts'
-import { AbortedError, type AttemptContext, attemptOnce, nameOf, type Phase } from './attempt.ts'
+import { AbortedError, type AttemptContext, type AttemptPhase, attemptOnce, phaseKeyName } from './attempt.ts'
 import { describeThrown } from './errors.ts'
 import { isFinal, isNotApplied, isUnavailable, type ResolvedPolicy, waitMs } from './policy.ts'
 import { type CallRow, STAGE } from './rows.ts'
@@ -29,7 +29,7 @@ export interface AttemptBounds {
 export async function attempts<T>(
   run: SagaRun,
   given: CallRow,
-  phase: Phase,
+  phase: AttemptPhase,
   { policy, timeoutMs, signal }: AttemptBounds,
   work: (context: AttemptContext) => T | Promise<T>,
 ): Promise<Tried<T>> {
@@ -42,7 +42,7 @@ export async function attempts<T>(
     caller,
     step,
     phase,
-    key: `${caller}/${nameOf(step, phase)}`,
+    key: `${caller}/${phaseKeyName(step, phase)}`,
   }
   let row = given
   const isForward = row.stage === STAGE.begun

@@ -5,15 +5,15 @@ import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import { Barriers } from './barriers.ts'
 import { contextOf } from './calls/context-of.ts'
-import { Place } from './calls/place.ts'
+import { BranchPosition } from './calls/place.ts'
 import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from './claim.ts'
-import { execute } from './execute.ts'
+import { executeSaga } from './execute.ts'
 import { Journal } from './journal.ts'
 import { readCalls } from './journal-statements.ts'
 import type { CallRow, SagaRow } from './rows.ts'
 import { SagaRun } from './run.ts'
 import type { AnySaga } from './runner-options.ts'
-import { decodeValue } from './value.ts'
+import { decodeSagaValue } from './value.ts'
 
 export interface UpgradeProblem {
   readonly id: string
@@ -91,8 +91,13 @@ async function replay(
     },
     { calls, signals: [] },
   )
-  const root = new Place(run, { path: '', signal: run.abort, forward: false, lastMs: row.startedAtMs })
-  void execute(run, root, async () => definition.code(contextOf(root), decodeValue(row.input)))
+  const root = new BranchPosition(run, {
+    path: '',
+    signal: run.abort,
+    forward: false,
+    lastMs: row.startedAtMs,
+  })
+  void executeSaga(run, root, async () => definition.code(contextOf(root), decodeSagaValue(row.input)))
   // Recorded results are returned within microtasks, and what follows a turn of the event loop within a few turns.
   for (let turn = 0; turn < 5; turn++) await new Promise((resolve) => setImmediate(resolve))
   run.checkAsked('')

@@ -2,13 +2,13 @@
 import { setMaxListeners } from 'node:events'
 import { failpoint } from '../core/failpoint.ts'
 import { never } from './activity.ts'
-import { type AttemptContext, attemptOnce, nameOf } from './attempt.ts'
+import { type AttemptContext, attemptOnce, phaseKeyName } from './attempt.ts'
 import { attempts } from './attempts.ts'
 import { abandonedAttempts } from './late-attempts.ts'
 import type { ResolvedPolicy } from './policy.ts'
 import { type CallRow, STAGE } from './rows.ts'
 import type { SagaRun } from './run.ts'
-import { decodeValue } from './value.ts'
+import { decodeSagaValue } from './value.ts'
 
 /** How to compensate or confirm a call. */
 export interface Reversal {
@@ -91,7 +91,7 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
   let row = run.call(position) as CallRow
   const abandoned = reversal.isPlain ? abandonedAttempts(run.row.incarnation, position) : []
   const found = (await prepare?.(row)) ?? {
-    result: row.outcome === 'done' ? decodeValue(row.result) : undefined,
+    result: row.outcome === 'done' ? decodeSagaValue(row.result) : undefined,
   }
   if (found !== false) {
     const tried = await attempts(run, row, phase, { ...reversal, signal: CALM }, (context) =>
@@ -130,12 +130,12 @@ async function compensateAgain(
 ): Promise<void> {
   // An attempt that fails may have had its effect too.
   const result = await running.then(
-    (text) => decodeValue(text as string | null),
+    (text) => decodeSagaValue(text as string | null),
     () => undefined,
   )
   const { step } = row
   const caller = row.caller ?? identity
-  const key = `${caller}/${nameOf(step, phase)}`
+  const key = `${caller}/${phaseKeyName(step, phase)}`
   env.log.warn('a step ended after its compensation; compensating again', { saga: id, step })
   await attemptOnce(
     { saga: id, sagaName, step, caller, phase, key, epoch: env.guard.epoch, attempt: 1 },
@@ -162,7 +162,7 @@ export async function confirmAll(run: SagaRun): Promise<boolean> {
     const reversal = run.reversals.get(position) as Reversal
     if (run.mustPark()) return never()
     const confirmed = await attempts(run, row, 'confirm', { ...reversal, signal: CALM }, async (context) => {
-      await reversal.confirm?.(context, decodeValue(row.result))
+      await reversal.confirm?.(context, decodeSagaValue(row.result))
     })
     if (confirmed.kind === 'failed') {
       run.stuck(confirmed.error, { position, phase: 'confirm' })

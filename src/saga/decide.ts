@@ -7,12 +7,19 @@ import type { Store } from '../store/store.ts'
 import type { OwnTransaction } from '../store/transaction.ts'
 import { SAGA_COLUMNS, type StoredSaga, toSagaRow } from './claim.ts'
 import { insertCalls, insertSagas, readCalls } from './journal-statements.ts'
-import { type CallRow, ID_MAX, identityOf, newIncarnation, type SagaRow, STAGE } from './rows.ts'
+import {
+  type CallRow,
+  newIncarnation,
+  SAGA_ID_LENGTH_MAX,
+  type SagaRow,
+  STAGE,
+  sagaIdentity,
+} from './rows.ts'
 import type { Cause, StuckReason } from './run.ts'
-import { encodeValue } from './value.ts'
+import { encodeSagaValue } from './value.ts'
 
 const SkipOptions = v.object({ result: v.optional(v.unknown()) })
-const ForkOptions = v.object({ from: text, newId: storedName(ID_MAX) })
+const ForkOptions = v.object({ from: text, newId: storedName(SAGA_ID_LENGTH_MAX) })
 
 interface Found extends SagaRow {
   readonly reason: string | null
@@ -21,7 +28,7 @@ interface Found extends SagaRow {
 }
 
 /** The stuck saga continues, and the attempts at its open calls are counted from 0. */
-export function retry(store: Store, id: string): Promise<void> {
+export function retrySaga(store: Store, id: string): Promise<void> {
   return change(store, async (tx) => {
     const saga = await lockStuck(tx, id)
     await resume(tx, saga)
@@ -43,7 +50,7 @@ export function skipStep(store: Store, id: string, options: { result?: unknown }
     if (phase === 'do' || phase === 'try')
       await tx.execute(
         sql`update ${table('saga_call')} set stage = ${STAGE.settled}, outcome = 'done', attempts = 0, failures = 0, settled_at_ms = ${dialect.nowMs},
-          result = ${encodeValue('the result of a skipped step', result)} where ${at} and stage = ${STAGE.begun}`,
+          result = ${encodeSagaValue('the result of a skipped step', result)} where ${at} and stage = ${STAGE.begun}`,
       )
     else
       await tx.execute(
@@ -106,7 +113,7 @@ export function fork(store: Store, id: string, options: { from: string; newId: s
     const first = calls.find(({ step }) => step === from)
     if (first === undefined) throw noStep(id, from, calls)
     const incarnation = newIncarnation()
-    const identity = identityOf(id, saga.incarnation)
+    const identity = sagaIdentity(id, saga.incarnation)
     const inserted = await insertSagas(tx, [
       {
         ...saga,

@@ -1,12 +1,12 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { HoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
-import type { Place } from './calls/place.ts'
+import type { BranchPosition } from './calls/place.ts'
 import { compensate, compensated, confirmAll } from './compensate.ts'
 import { describeThrown } from './errors.ts'
 import { STAGE } from './rows.ts'
 import type { Cause, SagaRun } from './run.ts'
-import { encodeValue } from './value.ts'
+import { encodeSagaValue } from './value.ts'
 
 /** After so many crashes in a row without progress, an operator has to decide about the saga. */
 const CRASHES_MAX = 6
@@ -16,7 +16,11 @@ type Settled =
   | { readonly kind: 'threw'; readonly error: unknown }
 
 /** Runs the saga's code, then completes or compensates the saga. Never rejects. */
-export async function execute(run: SagaRun, root: Place, code: () => Promise<unknown>): Promise<void> {
+export async function executeSaga(
+  run: SagaRun,
+  root: BranchPosition,
+  code: () => Promise<unknown>,
+): Promise<void> {
   run.enter()
   try {
     if (!run.env.dry && !prepare(run)) return
@@ -107,7 +111,7 @@ function encodeOutput(
   output: unknown,
 ): { readonly text: string | null } | { readonly error: unknown } {
   try {
-    return { text: encodeValue(`output of saga "${id}"`, output) }
+    return { text: encodeSagaValue(`output of saga "${id}"`, output) }
   } catch (error) {
     return { error }
   }

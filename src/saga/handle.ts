@@ -10,10 +10,10 @@ import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { AnyTransaction, Transaction } from '../store/transaction.ts'
 import type { ErrorRecord } from './errors.ts'
-import { type Ended, runnersOf } from './local.ts'
+import { runnersOf, type SagaEnd } from './local.ts'
 import type { SagaState } from './rows.ts'
 import { insertSignal, requestCancel } from './signals.ts'
-import { decodeValue, encodeValue } from './value.ts'
+import { decodeSagaValue, encodeSagaValue } from './value.ts'
 
 export interface SagaHandle<Output = unknown> {
   readonly id: string
@@ -51,8 +51,8 @@ const LOOK_MS = { first: 10, longest: 250 }
 export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output> {
   checkArguments('saga handle', isStore(store), isName('id', id, 500))
 
-  async function read(): Promise<Ended & { ended: boolean }> {
-    const [row] = await store.read<Ended & { ended_at_ms: unknown }>(
+  async function read(): Promise<SagaEnd & { ended: boolean }> {
+    const [row] = await store.read<SagaEnd & { ended_at_ms: unknown }>(
       sql`select state, output, reason, ended_at_ms from ${store.table('saga')} where id = ${id}`,
     )
     if (row === undefined) throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
@@ -112,14 +112,14 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
       change('saga.signal', options?.tx, () => {
         const { id: signalId } = resolveOptions('saga.signal', SignalOptions, options)
         checkArguments('saga.signal', isName('the name', name, 600))
-        const text = encodeValue(`signal "${name}"`, payload)
+        const text = encodeSagaValue(`signal "${name}"`, payload)
         const signal = { sagaId: id, name, payload: text, ...(signalId !== undefined && { id: signalId }) }
         return (tx) => insertSignal(tx, signal)
       }),
   }
 }
 
-function localEnd(store: Store, id: string): Promise<Ended> | undefined {
+function localEnd(store: Store, id: string): Promise<SagaEnd> | undefined {
   for (const runner of runnersOf(store)) {
     const ended = runner.ended(id)
     if (ended !== undefined) return ended
@@ -133,8 +133,8 @@ function aborted(signal: AbortSignal): Promise<never> {
   })
 }
 
-function settle<Output>(id: string, { state, output, reason }: Ended): Output {
-  if (state === 'completed') return decodeValue(output) as Output
+function settle<Output>(id: string, { state, output, reason }: SagaEnd): Output {
+  if (state === 'completed') return decodeSagaValue(output) as Output
   const error = JSON.parse(reason ?? '{}') as ErrorRecord
   if (state === 'cancelled') throw new HoldfastError('SAGA_CANCELLED', { sagaId: id, reason: error.message })
   if (state === 'stuck') throw new HoldfastError('SAGA_STUCK', { sagaId: id, reason: error.message })

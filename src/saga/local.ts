@@ -2,7 +2,7 @@ import type { Store } from '../store/store.ts'
 import type { Guard } from './journal-statements.ts'
 import type { NewSaga, SagaState } from './rows.ts'
 
-export interface Ended {
+export interface SagaEnd {
   readonly state: SagaState
   readonly output: string | null
   readonly reason: string | null
@@ -24,7 +24,7 @@ export interface LocalRunner {
   /** Polls without a delay, because something has changed for this saga. */
   poke(id: string): void
   /** The end of a saga that is in memory here. */
-  ended(id: string): Promise<Ended> | undefined
+  ended(id: string): Promise<SagaEnd> | undefined
 }
 
 const runners = new WeakMap<Store, Set<LocalRunner>>()

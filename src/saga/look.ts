@@ -205,13 +205,13 @@ export function readReason(text: string | null): string | null {
 }
 
 /** @throws CONFIG_INVALID */
-export function checkFilter(filter: SagaFilter): void {
+export function checkSagaFilter(filter: SagaFilter): void {
   checkArguments('saga filter', isObject('options', filter))
   resolveOptions('saga filter', Filter, filter)
 }
 
 export function filterSql(store: Store, filter: SagaFilter): Sql {
-  checkFilter(filter)
+  checkSagaFilter(filter)
   const { ids, name, state, olderThanMs } = filter
   return sql.join(
     [

@@ -5,13 +5,13 @@ import { checkArguments, checkOptions, hasMethods, isName, isObject } from '../c
 import type { OutboundMessage, Outbox } from '../outbox/index.ts'
 import { callIn } from '../store/call-in.ts'
 import type { AnyTransaction, Transaction } from '../store/transaction.ts'
-import type { Phase } from './attempt.ts'
-import type { Call } from './calls/place.ts'
+import type { AttemptPhase } from './attempt.ts'
+import type { PositionedCall } from './calls/place.ts'
 import type { MessageCall } from './context.ts'
 import { parseIdentity } from './rows.ts'
 import type { SagaRun } from './run.ts'
 import { insertSignal } from './signals.ts'
-import { encodeValue } from './value.ts'
+import { encodeSagaValue } from './value.ts'
 
 /** The headers of a saga's message, and of the reply to it. */
 export const MESSAGE_HEADERS = {
@@ -24,8 +24,8 @@ export const MESSAGE_HEADERS = {
 /** The message of a step, in one of its phases. */
 export function stepMessage(
   run: SagaRun,
-  { step, row }: Call,
-  phase: Phase,
+  { step, row }: PositionedCall,
+  phase: AttemptPhase,
   { topic, key, payload }: Pick<MessageCall<unknown>, 'topic' | 'key' | 'payload'>,
 ): OutboundMessage {
   const caller = row?.caller ?? run.identity
@@ -134,6 +134,6 @@ async function insertReply(
     ...(identity !== undefined && { incarnation: identity.incarnation }),
     name: `reply:${step}`,
     id: message.id,
-    payload: encodeValue('a reply', message.payload),
+    payload: encodeSagaValue('a reply', message.payload),
   })
 }

@@ -2,9 +2,9 @@ import { checkArguments, isName } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import { forceUndo, fork, retry, skipStep } from './decide.ts'
+import { forceUndo, fork, retrySaga, skipStep } from './decide.ts'
 import {
-  checkFilter,
+  checkSagaFilter,
   countSagas,
   filterSql,
   listSagas,
@@ -16,7 +16,7 @@ import {
   showSaga,
 } from './look.ts'
 import { type EndedSaga, isUnasked, purgeEnded, removeSagas } from './retention.ts'
-import { ID_MAX } from './rows.ts'
+import { SAGA_ID_LENGTH_MAX } from './rows.ts'
 import { requestCancel } from './signals.ts'
 
 export type { SagaCounts, SagaDetails, SagaFilter, SagaInfo }
@@ -53,13 +53,13 @@ export function sagaOperations(store: Store): SagaOperations {
     count: (filter) => countSagas(store, filter),
     show: (id) => of('show', id, () => showSaga(store, id)),
     figures: () => readFigures(store),
-    retry: (id) => of('retry', id, () => retry(store, id)),
+    retry: (id) => of('retry', id, () => retrySaga(store, id)),
     skipStep: (id, options) => of('skipStep', id, () => skipStep(store, id, options)),
     forceUndo: (id) => of('forceUndo', id, () => forceUndo(store, id)),
     fork: (id, options) => of('fork', id, () => fork(store, id, options)),
     cancel: (id) => of('cancel', id, () => store.transaction((tx) => requestCancel(tx, id))),
     async purge(filter) {
-      checkFilter(filter)
+      checkSagaFilter(filter)
       if (filter.ids === undefined && filter.state === undefined) {
         return purgeEnded(store, {
           olderThanMs: filter.olderThanMs ?? 0,
@@ -83,6 +83,6 @@ export function sagaOperations(store: Store): SagaOperations {
 }
 
 async function asked<T>(subject: string, id: string, work: () => Promise<T>): Promise<T> {
-  checkArguments(subject, isName('id', id, ID_MAX))
+  checkArguments(subject, isName('id', id, SAGA_ID_LENGTH_MAX))
   return work()
 }

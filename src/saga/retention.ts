@@ -12,7 +12,7 @@ const BATCH = 1_000
 /** A late attempt must find the rows of its participant, so they stay at least for this time. */
 const PARTICIPANT_MS = 30 * 86_400_000
 
-export interface RetentionOptions {
+export interface SagaRetentionOptions {
   readonly sagas: readonly AnySaga[]
   readonly barriers: Barriers
   readonly keepMs: number
@@ -22,7 +22,7 @@ export interface RetentionOptions {
  * Deletes the sagas of a runner that ended longer ago than `keepMs`, in batches. Also deletes what the participants in the
  * stores of their transactions have recorded for old sagas.
  */
-export function deleteOldSagas(life: Life, store: Store, options: RetentionOptions): Promise<void> {
+export function deleteOldSagas(life: Life, store: Store, options: SagaRetentionOptions): Promise<void> {
   const { sagas, barriers, keepMs } = options
   const names = sagas.map(({ name }) => name)
   return every(life, { name: 'delete old sagas', everyMs: EVERY_MS, isDelayed: true }, async (signal) => {

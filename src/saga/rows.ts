@@ -2,10 +2,10 @@
 import { createHash, randomInt } from 'node:crypto'
 
 /** The maximum length of a saga's id. With its incarnation it fits into the 400 characters that participants accept. */
-export const ID_MAX = 380
+export const SAGA_ID_LENGTH_MAX = 380
 
 /** The sagas of one name are spread over this number of partitions. One runner at a time holds a partition. */
-export const PARTITIONS = 16
+export const SAGA_PARTITIONS = 16
 
 /** The scope of the leases. Each saga has its own, so that only runners that know the saga compete for its partitions. */
 export function scopeOf(name: string): string {
@@ -13,7 +13,7 @@ export function scopeOf(name: string): string {
 }
 
 export function partitionsOf(name: string): string[] {
-  return Array.from({ length: PARTITIONS }, (_, i) => `${name}/${i}`)
+  return Array.from({ length: SAGA_PARTITIONS }, (_, i) => `${name}/${i}`)
 }
 
 export function scopeOfPartition(partition: string): string {
@@ -156,11 +156,11 @@ export function newIncarnation(): number {
 
 /** Not random, so that a child keeps its keys if the store loses its start and the parent starts it again. */
 export function incarnationOfChild(parentIncarnation: number, id: string): number {
-  return createHash('sha256').update(identityOf(id, parentIncarnation)).digest().readUIntBE(0, 6)
+  return createHash('sha256').update(sagaIdentity(id, parentIncarnation)).digest().readUIntBE(0, 6)
 }
 
 /** The saga's name for participants. An id that is used again gets another one. */
-export function identityOf(id: string, incarnation: number): string {
+export function sagaIdentity(id: string, incarnation: number): string {
   return `${id}~${incarnation.toString(36)}`
 }
 

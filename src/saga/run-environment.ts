@@ -3,7 +3,7 @@ import type { Store } from '../store/store.ts'
 import type { Barriers } from './barriers.ts'
 import type { Journal, NamedStatements } from './journal.ts'
 import type { Guard } from './journal-statements.ts'
-import type { Ended } from './local.ts'
+import type { SagaEnd } from './local.ts'
 import type { SagaState } from './rows.ts'
 import type { SagaRun } from './run.ts'
 
@@ -25,7 +25,7 @@ export interface RunEnvironment {
   /** Gives the partition an epoch above this one, if this runner still holds it. */
   raiseEpoch(above: bigint): Promise<void>
   /** Called when the run has left memory. The saga itself may continue. */
-  onOver(run: SagaRun, ended: Ended | undefined): void
+  onOver(run: SagaRun, ended: SagaEnd | undefined): void
   /** Called when the run leaves memory although its row does not say so. */
   onDropped(): void
   /** Called when the run only waits, and when it continues. */

@@ -5,16 +5,22 @@
 
 import { backoffMs } from '../core/backoff.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { Activity, never } from './activity.ts'
-import type { Phase } from './attempt.ts'
+import { ActiveCalls, never } from './activity.ts'
+import type { AttemptPhase } from './attempt.ts'
 import type { Reversal } from './compensate.ts'
 import { describeThrown, type ErrorRecord } from './errors.ts'
-import { AheadOfStore, AlreadyStarted, type Share, Unanswered, type Writer } from './journal.ts'
+import {
+  AheadOfStore,
+  AlreadyStarted,
+  type JournalWriter,
+  type PendingWrites,
+  Unanswered,
+} from './journal.ts'
 import { markUnknown } from './journal-statements.ts'
 import { abandonAttempt, keepAttempt } from './late-attempts.ts'
-import type { Ended } from './local.ts'
+import type { SagaEnd } from './local.ts'
 import { Mailbox } from './mailbox.ts'
-import { type CallRow, identityOf, type SagaChange, type SagaRow, type SagaState, STAGE } from './rows.ts'
+import { type CallRow, type SagaChange, type SagaRow, type SagaState, STAGE, sagaIdentity } from './rows.ts'
 import type { RunEnvironment } from './run-environment.ts'
 import type { Signal } from './signals.ts'
 
@@ -28,7 +34,7 @@ export interface Cause {
 export interface StuckReason extends ErrorRecord {
   /** The call that failed; missing if the saga itself cannot continue. */
   readonly position?: string
-  readonly phase?: Phase
+  readonly phase?: AttemptPhase
 }
 
 export class SagaRun {
@@ -45,8 +51,8 @@ export class SagaRun {
   /** Positions at which the code has not called anything yet. */
   readonly #unasked: Set<string>
   readonly #attempts = new Map<string, Promise<unknown>>()
-  readonly writer: Writer
-  readonly #activity: Activity
+  readonly writer: JournalWriter
+  readonly #activity: ActiveCalls
   readonly #root = new AbortController()
   #lastOrder = 0
   #cancelled: Cause | undefined
@@ -71,7 +77,7 @@ export class SagaRun {
   ) {
     this.row = row
     this.env = env
-    this.identity = identityOf(row.id, row.incarnation)
+    this.identity = sagaIdentity(row.id, row.incarnation)
     this.writer = env.journal.writer({
       guard: env.guard,
       id: row.id,
@@ -88,7 +94,7 @@ export class SagaRun {
     this.#unasked = new Set(found.calls.filter(isOfCode).map((call) => call.position))
     this.#hasProgress = row.crashes === 0
     this.mail = new Mailbox(found.signals, found.calls)
-    this.#activity = new Activity({
+    this.#activity = new ActiveCalls({
       nowMs: () => env.nowMs(),
       onQuiet: () => this.#onQuiet(),
       onBusy: () => this.#setIdle(false),
@@ -191,7 +197,7 @@ export class SagaRun {
     return row
   }
 
-  #noteProgress(share?: Share): void {
+  #noteProgress(share?: PendingWrites): void {
     if (this.env.alwaysReplay) this.#yielding = true
     if (this.#hasProgress) return
     this.#hasProgress = true
@@ -200,11 +206,11 @@ export class SagaRun {
   }
 
   /** Statements that commit together with the rows that were put last. */
-  beside(work: Share['beside'][number]): void {
+  beside(work: PendingWrites['beside'][number]): void {
     this.writer.share().beside.push(work)
   }
 
-  startWith(start: NonNullable<Share['start']>): Promise<void> {
+  startWith(start: NonNullable<PendingWrites['start']>): Promise<void> {
     const share = this.writer.share()
     share.start = start
     return share.durable
@@ -349,7 +355,7 @@ export class SagaRun {
   // --- how a run ends ----------------------------------------------------------------------------------------------
 
   /** Writes the saga's own row. The run leaves memory only after that. */
-  async #leaveWith(change: SagaChange, ended: Ended | undefined): Promise<boolean> {
+  async #leaveWith(change: SagaChange, ended: SagaEnd | undefined): Promise<boolean> {
     this.#stop()
     try {
       // The row that starts the saga and the one that ends it cannot be written by one statement.
@@ -384,13 +390,13 @@ export class SagaRun {
     )
   }
 
-  async end(ended: Ended): Promise<void> {
+  async end(ended: SagaEnd): Promise<void> {
     if (this.#over) return
     await this.#leaveWith({ ...ended, held: false, dueAtMs: null, endedAtMs: this.env.nowMs() }, ended)
   }
 
   /** An operator has to decide about the saga. `position` is the call that failed. */
-  stuck(error: unknown, at: { readonly position: string; readonly phase: Phase } | undefined): void {
+  stuck(error: unknown, at: { readonly position: string; readonly phase: AttemptPhase } | undefined): void {
     if (this.#over) return
     const record = describeThrown(error)
     const step = at && this.#calls.get(at.position)?.step

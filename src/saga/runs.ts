@@ -1,10 +1,10 @@
 import { type Deferred, deferred } from '../core/deferred.ts'
-import type { Ended } from './local.ts'
+import type { SagaEnd } from './local.ts'
 import type { SagaRun } from './run.ts'
 
 interface Held {
   readonly run: SagaRun
-  readonly ended: Deferred<Ended>
+  readonly ended: Deferred<SagaEnd>
 }
 
 /** The sagas that one runner has in memory, and how many more it has room for: those that only wait take no place. */
@@ -41,7 +41,7 @@ export class Runs {
     return this.#held.get(id)?.run
   }
 
-  ended(id: string): Promise<Ended> | undefined {
+  ended(id: string): Promise<SagaEnd> | undefined {
     return this.#held.get(id)?.ended.promise
   }
 
@@ -63,7 +63,7 @@ export class Runs {
   }
 
   /** False when it was not here any more. `ended` is undefined for one that was laid down or lost. */
-  remove(run: SagaRun, ended: Ended | undefined): boolean {
+  remove(run: SagaRun, ended: SagaEnd | undefined): boolean {
     const held = this.#held.get(run.id)
     if (held?.run !== run) return false
     this.#held.delete(run.id)

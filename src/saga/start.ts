@@ -14,9 +14,16 @@ import type { SyncTransaction, Transaction } from '../store/transaction.ts'
 import { type Guard, insertSaga, insertSagaSync } from './journal-statements.ts'
 import { runnersOf } from './local.ts'
 import { ownedLeases } from './owned-leases.ts'
-import { ID_MAX, incarnationOfChild, isReady, type NewSaga, newIncarnation, PARTITIONS } from './rows.ts'
+import {
+  incarnationOfChild,
+  isReady,
+  type NewSaga,
+  newIncarnation,
+  SAGA_ID_LENGTH_MAX,
+  SAGA_PARTITIONS,
+} from './rows.ts'
 import type { Saga } from './saga.ts'
-import { encodeValue, hashOf } from './value.ts'
+import { encodeSagaValue, hashValue } from './value.ts'
 
 export interface StartOptions {
   /** Names the saga and makes its start idempotent. At most 380 characters. Default: a random id. */
@@ -30,7 +37,7 @@ export interface StartOptions {
 }
 
 const Options = v.object({
-  id: v.optional(storedName(ID_MAX)),
+  id: v.optional(storedName(SAGA_ID_LENGTH_MAX)),
   priority: v.optional(count(0, 1_000), 0),
   afterMs: v.optional(ageMs, 0),
   timeoutMs: v.optional(ageMs),
@@ -56,7 +63,7 @@ export function newSaga(
     id,
     incarnation: parentIncarnation === null ? newIncarnation() : incarnationOfChild(parentIncarnation, id),
     name: saga.name,
-    partition: `${saga.name}/${partitionOf(id, PARTITIONS)}`,
+    partition: `${saga.name}/${partitionOf(id, SAGA_PARTITIONS)}`,
     heldEpoch: null,
     priority,
     startedAtMs: null,
@@ -65,7 +72,7 @@ export function newSaga(
     parentId,
     parentIncarnation,
     flowKey: saga.isLimited ? (key ?? '') : null,
-    inputHash: hashOf(input),
+    inputHash: hashValue(input),
     input,
     continues: null,
   }
@@ -88,7 +95,7 @@ export function prepareStart<Input>(
   } = resolveOptions(`start of saga "${saga.name}"`, Options, options)
   const { schema, key } = saga.options
   const make = (input: Input): NewSaga =>
-    newSaga(saga as Saga<never, unknown>, id, encodeValue(`input of saga "${saga.name}"`, input), {
+    newSaga(saga as Saga<never, unknown>, id, encodeSagaValue(`input of saga "${saga.name}"`, input), {
       priority,
       afterMs,
       timeoutMs,

@@ -20,7 +20,7 @@ const VALUE_LIMIT_BYTES = 1_048_576
  * text where the type says Date. `undefined` as the whole value is fine and is stored as nothing.
  * @throws PAYLOAD_INVALID, outcome `not-applied`
  */
-export function encodeValue(subject: string, value: unknown): string | null {
+export function encodeSagaValue(subject: string, value: unknown): string | null {
   switch (typeof value) {
     case 'undefined':
       return null
@@ -32,7 +32,7 @@ export function encodeValue(subject: string, value: unknown): string | null {
   return encodeJson(subject, value, VALUE_LIMIT_BYTES)
 }
 
-export function decodeValue(text: string | null): unknown {
+export function decodeSagaValue(text: string | null): unknown {
   return text === null ? undefined : JSON.parse(text)
 }
 
@@ -42,7 +42,7 @@ export function asReplayed(value: unknown, text: string | null): unknown {
 }
 
 /** The same for the same value, in whatever order the members of its objects come: a database may give them in another. */
-export function hashOf(text: string | null): string | null {
+export function hashValue(text: string | null): string | null {
   if (text === null) return null
   const ordered = text.includes('{') ? canonical(JSON.parse(text)) : text
   return crypto.createHash('sha1').update(ordered).digest('base64url').slice(0, 16)

@@ -13,22 +13,22 @@ import { orAbort } from '../core/abort.ts'
 import { systemClock } from '../core/clock.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { type Alarm, after } from '../core/timer.ts'
-import { encodeMessage, KIND } from '../thrift/binary.ts'
+import { encodeThriftMessage, KIND } from '../thrift/binary.ts'
 import { Frames } from '../thrift/frames.ts'
 import { applicationException, PROTOCOL_ERROR } from '../thrift/idl.ts'
-import { type Service, Session } from './session.ts'
+import { type Service, ThriftSession } from './session.ts'
 
 /** Closing a socket with unread bytes resets it, and the client could lose the last reply. So it gets this time to close first. */
 const LINGER_MS = 500
 
-export class Connection {
+export class ServerConnection {
   /** Resolves when the socket is closed and the last call has ended. Never rejects. */
   readonly done: Promise<void>
   /** True until the client has sent a whole request with the right to do so. */
   isUnproven = true
   readonly #socket: Socket
   readonly #service: Service
-  readonly #session: Session
+  readonly #session: ThriftSession
   readonly #frames = new Frames()
   readonly #ending = new AbortController()
   readonly #closed = new AbortController()
@@ -37,7 +37,7 @@ export class Connection {
   constructor(socket: Socket, service: Service) {
     this.#socket = socket
     this.#service = service
-    this.#session = new Session(service, socket.remoteAddress)
+    this.#session = new ThriftSession(service, socket.remoteAddress)
     socket.on('data', (chunk) => this.#receive(chunk))
     for (const event of ['error', 'end', 'close']) socket.on(event, () => this.destroy())
     this.done = this.#serve()
@@ -133,7 +133,7 @@ export class Connection {
     if (!isHoldfastError(error, 'THRIFT_MALFORMED')) return
     const header = { name: '', kind: KIND.exception, sequence: 0 }
     this.#socket.write(
-      encodeMessage(header, applicationException, { type: PROTOCOL_ERROR, message: error.message }),
+      encodeThriftMessage(header, applicationException, { type: PROTOCOL_ERROR, message: error.message }),
     )
   }
 

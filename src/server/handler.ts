@@ -1,6 +1,6 @@
 import type { Method } from '../thrift/idl.ts'
 
-export interface Handler {
+export interface MethodHandler {
   readonly method: Method<unknown, unknown>
   /** `signal` ends a wait. It fires if the client has left or the server stops. */
   run(args: unknown, signal: AbortSignal): Promise<unknown>
@@ -9,6 +9,6 @@ export interface Handler {
 export function handler<Args, Result>(
   method: Method<Args, Result>,
   run: (args: NoInfer<Args>, signal: AbortSignal) => Promise<NoInfer<Result>>,
-): Handler {
+): MethodHandler {
   return { method, run }
 }

@@ -8,23 +8,26 @@ import { HoldfastError } from '../core/errors.ts'
 import type { Log } from '../core/log.ts'
 import { messageOf } from '../core/thrown.ts'
 import { FailureLines } from '../worker/failure-lines.ts'
-import { Connection } from './connection.ts'
-import type { Handler } from './handler.ts'
+import { ServerConnection } from './connection.ts'
+import type { MethodHandler } from './handler.ts'
 import type { Settings } from './options.ts'
 import type { Service } from './session.ts'
 
-export interface Listener {
+export interface SocketListener {
   readonly port: number
   /** Refuses new connections, and waits for the calls in flight until `aborting` fires. */
   close(aborting: AbortSignal): Promise<void>
 }
 
 /** @throws CONFIG_INVALID if the address or the certificate cannot be used */
-export async function listen(settings: Settings, handlers: readonly Handler[]): Promise<Listener> {
+export async function listenOnSocket(
+  settings: Settings,
+  handlers: readonly MethodHandler[],
+): Promise<SocketListener> {
   const { host, port, tls, connectionsMax } = settings
   const warn = limitedWarnings(settings.log)
   const service = { settings, warn, handlers: new Map(handlers.map((one) => [one.method.name, one])) }
-  const connections = new Set<Connection>()
+  const connections = new Set<ServerConnection>()
   let secureContext: SecureContext | undefined
 
   const server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: 10_000 }, (socket) => {
@@ -36,7 +39,7 @@ export async function listen(settings: Settings, handlers: readonly Handler[]): 
     }
     // Unlike a TLS server, this counts and limits a connection during its handshake too.
     const stream = secureContext ? new TLSSocket(socket, { isServer: true, secureContext }) : socket
-    const connection = new Connection(stream, service)
+    const connection = new ServerConnection(stream, service)
     connections.add(connection)
     void connection.done.then(() => connections.delete(connection))
   })
@@ -63,7 +66,7 @@ export async function listen(settings: Settings, handlers: readonly Handler[]): 
 }
 
 /** Closes the oldest connection of a stranger, so that strangers cannot occupy all places. */
-function evictUnproven(connections: Set<Connection>): boolean {
+function evictUnproven(connections: Set<ServerConnection>): boolean {
   for (const connection of connections) {
     if (!connection.isUnproven) continue
     connection.destroy()

@@ -13,13 +13,13 @@
  */
 import { createHash, randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'
-import { Bell } from '../core/bell.ts'
+import { Wakeup } from '../core/bell.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { checkArguments, isCount, isName } from '../core/options.ts'
 import { within } from '../core/timer.ts'
 import { lastingError } from '../lock/errors.ts'
 import type { Grant, LockEngine, LockRequest } from '../lock/index.ts'
-import type { ValueOf } from '../thrift/binary.ts'
+import type { ThriftValueOf } from '../thrift/binary.ts'
 import type { acquireLock, WireLock } from '../thrift/idl.ts'
 import { DURATION_MAX_MS } from './options.ts'
 
@@ -44,7 +44,7 @@ export class RemoteLocks {
   }
 
   async acquire(
-    { name, ttlMs = 10_000, waitMs = 0, owner = 'thrift' }: ValueOf<typeof acquireLock.args>,
+    { name, ttlMs = 10_000, waitMs = 0, owner = 'thrift' }: ThriftValueOf<typeof acquireLock.args>,
     signal: AbortSignal,
   ): Promise<WireLock> {
     const receivedAtMs = this.#nowMs()
@@ -111,7 +111,7 @@ export class RemoteLocks {
   async #wait(request: LockRequest, waitMs: number, signal: AbortSignal): Promise<Grant> {
     const endMs = this.#nowMs() + waitMs
     const wait = waitMs > 0
-    const bell = new Bell()
+    const bell = new Wakeup()
     const unwatch = wait ? this.#engine.watch(request, () => bell.ring()) : undefined
     try {
       for (;;) {

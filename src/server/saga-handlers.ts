@@ -5,13 +5,13 @@ import type { Store } from '../store/store.ts'
 import { parseExactJson } from '../thrift/exact-json.ts'
 import { readSaga, signalSaga, startSaga, type WireSaga } from '../thrift/idl.ts'
 import { firstLine } from './exceptions.ts'
-import { type Handler, handler } from './handler.ts'
+import { handler, type MethodHandler } from './handler.ts'
 import { DURATION_MAX_MS } from './options.ts'
 
 const POLL_MS = { first: 5, longest: 250 }
 
 /** Other sagas in the same store do not exist for clients. */
-export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): Handler[] {
+export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHandler[] {
   const { clock } = store
   const byName = new Map(sagas.map((saga) => [saga.name, saga]))
 

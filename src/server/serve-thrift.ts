@@ -11,7 +11,7 @@ import { acquireLock, health, nextIds, releaseLock, renewLock } from '../thrift/
 import { type Background, background } from '../worker/background.ts'
 import { every } from '../worker/every.ts'
 import { handler } from './handler.ts'
-import { listen } from './listener.ts'
+import { listenOnSocket } from './listener.ts'
 import { resolveSettings, type ThriftServerOptions } from './options.ts'
 import { RemoteLocks } from './remote-locks.ts'
 import { sagaHandlers } from './saga-handlers.ts'
@@ -49,7 +49,7 @@ export async function serveThrift(store: Store, options: ThriftServerOptions): P
     if (sagas.length > 0) await sagaOperations(store).list({ ids: ['health'] })
   }
 
-  const listener = await listen(settings, [
+  const listener = await listenOnSocket(settings, [
     // It needs no token, so it must not cause work in the store.
     handler(health, async () => part.health().state === 'working'),
     ...sagaHandlers(store, sagas),

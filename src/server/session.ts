@@ -3,7 +3,13 @@ import { systemClock } from '../core/clock.ts'
 import { HoldfastError } from '../core/errors.ts'
 import type { LogFields } from '../core/log.ts'
 import { within } from '../core/timer.ts'
-import { decodeMessage, encodeMessage, type Header, KIND, malformed } from '../thrift/binary.ts'
+import {
+  decodeThriftMessage,
+  encodeThriftMessage,
+  type Header,
+  KIND,
+  malformedFrame,
+} from '../thrift/binary.ts'
 import {
   applicationException,
   authenticate,
@@ -13,13 +19,13 @@ import {
   UNKNOWN_METHOD,
 } from '../thrift/idl.ts'
 import { exceptionOf } from './exceptions.ts'
-import type { Handler } from './handler.ts'
+import type { MethodHandler } from './handler.ts'
 import { DURATION_MAX_MS, type Settings } from './options.ts'
 
 /** The parts of a server that its connections share. */
 export interface Service {
   readonly settings: Settings
-  readonly handlers: ReadonlyMap<string, Handler>
+  readonly handlers: ReadonlyMap<string, MethodHandler>
   /** Limits the number of equal lines, because strangers can cause them. */
   warn(message: string, fields: LogFields): void
 }
@@ -28,7 +34,7 @@ export interface Service {
 const STRANGER_LIMIT_BYTES = 4_096
 
 /** Answers the requests of one connection, and knows whether its client has authenticated. */
-export class Session {
+export class ThriftSession {
   state: 'stranger' | 'authenticated' | 'rejected'
   readonly #service: Service
   readonly #client: string | undefined
@@ -45,8 +51,8 @@ export class Session {
 
   /** @throws THRIFT_MALFORMED before anything has run */
   async answer(frame: Buffer, signal: AbortSignal): Promise<Buffer> {
-    const request = decodeMessage(frame)
-    if (request.kind !== KIND.call) throw malformed('it is not a call')
+    const request = decodeThriftMessage(frame)
+    if (request.kind !== KIND.call) throw malformedFrame('it is not a call')
     if (request.name === authenticate.name) {
       const { token = '' } = request.body(authenticate.args)
       const expected = this.#service.settings.token
@@ -59,12 +65,17 @@ export class Session {
     const handler = this.#service.handlers.get(request.name)
     if (handler === undefined) {
       const exception = { type: UNKNOWN_METHOD, message: 'unknown method' }
-      return encodeMessage({ ...request, kind: KIND.exception }, applicationException, exception)
+      return encodeThriftMessage({ ...request, kind: KIND.exception }, applicationException, exception)
     }
     return this.#run(request, handler, request.body(handler.method.args), signal)
   }
 
-  async #run(request: Header, { method, run }: Handler, args: unknown, signal: AbortSignal): Promise<Buffer> {
+  async #run(
+    request: Header,
+    { method, run }: MethodHandler,
+    args: unknown,
+    signal: AbortSignal,
+  ): Promise<Buffer> {
     const { waitMs = 0 } = args as { waitMs?: number }
     const limitMs = this.#service.settings.callMs + Math.min(Math.max(waitMs, 0), DURATION_MAX_MS)
     const late = () => new HoldfastError('SERVER_UNAVAILABLE', { reason: `it took more than ${limitMs} ms` })
@@ -86,7 +97,7 @@ export class Session {
 }
 
 function reply<Result>(request: Header, method: Method<unknown, Result>, value: Reply<Result>): Buffer {
-  return encodeMessage({ ...request, kind: KIND.reply }, method.reply, value)
+  return encodeThriftMessage({ ...request, kind: KIND.reply }, method.reply, value)
 }
 
 /** Digests have equal lengths, so the comparison does not reveal the length of the token. */

@@ -2,14 +2,14 @@ import { randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { optionsOf } from '../core/options.ts'
-import type { Ground } from './open-transaction.ts'
+import type { StoreContext } from './open-transaction.ts'
 import { runTransaction } from './run-transaction.ts'
 import type { OwnScope } from './scope.ts'
 import type { Store, TransactionOptions } from './store.ts'
 
 /** One statement that is a transaction by itself. What gets no answer has its COMMIT in it, and so may be applied. */
 export async function autocommit<T>(
-  ground: Ground,
+  ground: StoreContext,
   run: (tx: OwnScope) => Promise<T>,
   given: NonNullable<Parameters<Store['autocommit']>[1]>,
 ): Promise<T> {

@@ -3,7 +3,7 @@ import { show } from '../core/options.ts'
 import { isTransaction } from './arguments.ts'
 import type { Engine } from './engine.ts'
 import { findTransaction } from './libraries/find.ts'
-import type { Found } from './libraries/link.ts'
+import type { DetectedTransaction } from './libraries/link.ts'
 import { enterGate } from './libraries/membership.ts'
 import { loans } from './loan.ts'
 import { onlyStore, type StoreNeed } from './open-stores.ts'
@@ -73,7 +73,7 @@ export function wakeAfter(tx: Transaction | SyncTransaction, wake: () => void): 
 }
 
 /** @throws CONFIG_INVALID; UNSUPPORTED */
-export function requireTransaction(subject: string, given: unknown): Found {
+export function requireTransaction(subject: string, given: unknown): DetectedTransaction {
   const found = findTransaction(given)
   if (found !== undefined) return found
   throw unknownTransaction(subject, given)
@@ -93,7 +93,7 @@ const enclosing = new WeakMap<object, Store>()
 
 export function joinIn<T>(
   handle: object,
-  found: Found,
+  found: DetectedTransaction,
   options: CallOptions,
   body: Body<JoinedScope, T>,
 ): Promise<T> {

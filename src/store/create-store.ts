@@ -10,7 +10,7 @@ import type { Engine } from './engine.ts'
 import { findTransaction } from './libraries/find.ts'
 import { noTransactionToLockIn, refuseLoneLock } from './lock-clause.ts'
 import { addOpenStore } from './open-stores.ts'
-import type { Ground } from './open-transaction.ts'
+import type { StoreContext } from './open-transaction.ts'
 import { preparedTransactions } from './prepared-transactions.ts'
 import { runTransaction } from './run-transaction.ts'
 import { SyncScope } from './scope.ts'
@@ -73,7 +73,7 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
   )
   const { prefix = 'holdfast_', schema, clock = systemClock, witnessWindowMs = WITNESS_WINDOW_MS } = options
 
-  const ground: Ground = {
+  const ground: StoreContext = {
     engine,
     witnessed: () => pruneOldWitnesses(),
     get store() {

@@ -1,4 +1,4 @@
-import { armWhenOlder, forget } from '../core/young-timers.ts'
+import { armLazily, cancelLazyArming } from '../core/young-timers.ts'
 
 /** Something that may end while one waits: a deadline, or a signal. */
 export interface Expiry {
@@ -56,7 +56,7 @@ export class Deadline implements Expiry {
       this.#onCaller = () => this.#fire(caller.reason)
       waitersOf(caller).add(this.#onCaller)
     }
-    if (!armWhenOlder(this, ms)) this.arm()
+    if (!armLazily(this, ms)) this.arm()
   }
 
   get fired(): boolean {
@@ -109,7 +109,7 @@ export class Deadline implements Expiry {
   clear(): void {
     this.#cleared = true
     if (this.#timer !== undefined) clearTimeout(this.#timer)
-    else forget(this)
+    else cancelLazyArming(this)
     if (this.#caller && this.#onCaller) waitersOf(this.#caller).delete(this.#onCaller)
   }
 

@@ -1,6 +1,6 @@
 import type { Deadline } from './deadline.ts'
 import type { Dialect, Isolation, LockStrength, LockWait } from './dialect.ts'
-import type { Link } from './libraries/link.ts'
+import type { LibraryLink } from './libraries/link.ts'
 import type { Loan } from './loan.ts'
 import type { PreparedEnd, PreparedEngine } from './prepared.ts'
 import type { Sql, SqlValue } from './sql.ts'
@@ -21,7 +21,7 @@ export interface Engine {
   /** How many transactions wait for a connection, or for their turn to write. */
   readonly waiting: number
   /** Runs statements in a library's transaction, which `send` reaches. */
-  adopt(send: Link['send']): Statements
+  adopt(send: LibraryLink['send']): Statements
   /** Joins the open transaction of a synchronous connection. */
   adoptSync(connection: unknown): SyncMembership
   /** Undefined where the database has no prepared transactions; sessions then lack `prepare` too. */
@@ -56,7 +56,7 @@ export interface StatementResult {
 export interface Statements {
   /** Rejects with one of our errors, translated by the adapter's table. */
   run(statement: Statement): Promise<StatementResult>
-  lockRows(request: LockRequest): Promise<Row[]>
+  lockRows(request: RowLockRequest): Promise<Row[]>
 }
 
 export interface SyncStatements {
@@ -114,7 +114,7 @@ export interface Session extends Statements {
   release(broken: boolean): void
 }
 
-export interface LockRequest {
+export interface RowLockRequest {
   /** How the table is called in error messages. */
   readonly table: string
   readonly from: Sql

@@ -3,7 +3,7 @@ export type { Dialect, DialectName, InsertColumn, Isolation, LockStrength, LockW
 export type {
   BeginOptions,
   Engine,
-  LockRequest,
+  RowLockRequest,
   Session,
   Statement,
   StatementResult,

@@ -47,7 +47,7 @@ export function channelOf(store: Store, table: string, name: string): string {
 }
 
 /** Hears what other processes notify, over a connection of its own that is opened again whenever it breaks. */
-export class Listener {
+export class NotificationListener {
   readonly #options: ListenerOptions
   readonly #halt = new AbortController()
   #running: Promise<void> | undefined

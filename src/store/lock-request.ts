@@ -8,7 +8,7 @@ import {
   valueThat,
 } from '../core/option-schemas.ts'
 import { checkArguments } from '../core/options.ts'
-import type { LockRequest } from './engine.ts'
+import type { RowLockRequest } from './engine.ts'
 import { Sql, sql } from './sql.ts'
 import type { LockRowsOptions, Where } from './transaction.ts'
 import { equalTo } from './where.ts'
@@ -36,7 +36,7 @@ const Options = v.object({
 } satisfies EntriesOf<LockRowsOptions>)
 
 /** Returns the request of a `lockRows` call to the engine. @throws CONFIG_INVALID */
-export function lockRequest(table: string, where: Where, options: LockRowsOptions): LockRequest {
+export function lockRequest(table: string, where: Where, options: LockRowsOptions): RowLockRequest {
   checkArguments(
     'lockRows',
     (typeof table === 'string' && table !== '') || 'the table must be a non-empty string',

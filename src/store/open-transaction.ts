@@ -4,13 +4,13 @@ import type { Engine, Session } from './engine.ts'
 import { isRetriable } from './is-retriable.ts'
 import { OwnScope } from './scope.ts'
 import type { Store, TransactionOptions } from './store.ts'
-import { isLateReply, within } from './within.ts'
+import { awaitReply, isLateReply } from './within.ts'
 
 /** The longest that ROLLBACK may take before the connection is thrown away instead. */
 export const UNDO_WAIT_MS = 2_000
 
 /** Where a transaction runs: an engine, and the store that its work sees. */
-export interface Ground {
+export interface StoreContext {
   readonly store: Store
   readonly engine: Engine
   /** Called after each commit that wrote a witness. */
@@ -18,7 +18,7 @@ export interface Ground {
 }
 
 /** A transaction whose work is done, and which is neither committed nor rolled back. */
-export interface OpenTransaction<T> {
+export interface UncommittedTransaction<T> {
   readonly session: Session
   readonly scope: OwnScope
   readonly result: T
@@ -34,10 +34,10 @@ export interface OpenOptions {
 
 /** Opens a transaction and runs `work` in it, but does not end it; rolls back when that fails. */
 export async function openTransaction<T>(
-  { store, engine }: Ground,
+  { store, engine }: StoreContext,
   { mode, attempt, alone = false, deadline }: OpenOptions,
   work: (tx: OwnScope, session: Session) => Promise<T>,
-): Promise<OpenTransaction<T>> {
+): Promise<UncommittedTransaction<T>> {
   const { isolation, readOnly = false, urgent = false } = mode
   const beginning = engine.begin({ isolation, readOnly, alone, urgent, deadline })
   const session = beginning instanceof Promise ? await inTime(beginning, deadline) : beginning
@@ -84,12 +84,12 @@ async function undo(session: Session, scope: OwnScope, first: unknown): Promise<
  * once. A cancel that overtakes its statement finds nothing to stop, hence the repetition.
  */
 async function rollBack(session: Session, scope: OwnScope): Promise<void> {
-  if (!scope.busy) return within(UNDO_WAIT_MS, session.rollback())
+  if (!scope.busy) return awaitReply(UNDO_WAIT_MS, session.rollback())
   await session.cancel()
   const rolledBack = session.rollback()
   for (let waitMs = 50; ; waitMs *= 2) {
     try {
-      return await within(waitMs, rolledBack)
+      return await awaitReply(waitMs, rolledBack)
     } catch (error) {
       if (!isLateReply(error) || waitMs > UNDO_WAIT_MS / 4) throw error
       await session.cancel()

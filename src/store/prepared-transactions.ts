@@ -5,7 +5,7 @@ import { checkArguments, isFunction } from '../core/options.ts'
 import { runHooks } from './after-commit.ts'
 import { Deadline } from './deadline.ts'
 import type { Session } from './engine.ts'
-import { type Ground, openTransaction } from './open-transaction.ts'
+import { openTransaction, type StoreContext } from './open-transaction.ts'
 import {
   type EndOptions,
   isGid,
@@ -17,13 +17,13 @@ import {
 } from './prepared.ts'
 import type { OwnScope } from './scope.ts'
 import { resolveTransactionOptions } from './transaction-options.ts'
-import { within } from './within.ts'
+import { awaitReply } from './within.ts'
 
 /** The longest that ending a prepared transaction may take; it stays prepared then, or was ended without our knowing. */
 const END_WAIT_MS = 10_000
 
 /** Transactions that outlive their session, on an engine that has them. */
-export function preparedTransactions(ground: Ground, prepared: PreparedEngine): PreparedTransactions {
+export function preparedTransactions(ground: StoreContext, prepared: PreparedEngine): PreparedTransactions {
   const end = (gid: string, how: 'commit' | 'rollback', options: EndOptions): Promise<PreparedEnd> => {
     if (!isGid(gid))
       return Promise.reject(
@@ -45,7 +45,7 @@ export function preparedTransactions(ground: Ground, prepared: PreparedEngine): 
 
 /** Runs the work once and keeps it. What failed may have been kept: the caller looks by its name. */
 async function runPrepared<T>(
-  ground: Ground,
+  ground: StoreContext,
   gid: string,
   work: (tx: OwnScope) => Promise<T>,
   given: PrepareOptions,
@@ -120,7 +120,7 @@ function preparedWork<T>({
     (await session.endPrepared?.(gid, how)) ?? 'absent'
   const end = async (how: 'commit' | 'rollback'): Promise<PreparedEnd> => {
     try {
-      const ended = kept ? await within(END_WAIT_MS, endPrepared(how)) : 'done'
+      const ended = kept ? await awaitReply(END_WAIT_MS, endPrepared(how)) : 'done'
       session.release(false)
       return ended
     } catch (error) {

@@ -9,11 +9,11 @@ import { Deadline } from './deadline.ts'
 import type { Session, Statement, StatementResult } from './engine.ts'
 import { isRetriable } from './is-retriable.ts'
 import { NOT_BEGUN } from './loan.ts'
-import { type Ground, openTransaction, UNDO_WAIT_MS } from './open-transaction.ts'
+import { openTransaction, type StoreContext, UNDO_WAIT_MS } from './open-transaction.ts'
 import type { OwnScope } from './scope.ts'
 import type { TransactionOptions } from './store.ts'
 import { resolveTransactionOptions } from './transaction-options.ts'
-import { within } from './within.ts'
+import { awaitReply } from './within.ts'
 import { writeWitness } from './witness.ts'
 
 const RETRY_BACKOFF: Backoff = { baseMs: 4, capMs: 250 }
@@ -23,7 +23,7 @@ const RETRY_BACKOFF: Backoff = { baseMs: 4, capMs: 250 }
  * @throws what `work` threw, COMMIT_UNKNOWN, AFTER_COMMIT_FAILED, TRANSACTION_TIMEOUT, CONFIG_INVALID
  */
 export function runTransaction<T>(
-  ground: Ground,
+  ground: StoreContext,
   work: (tx: OwnScope, attempt: number) => Promise<T>,
   given: TransactionOptions,
   alone = false,
@@ -40,7 +40,7 @@ export function runTransaction<T>(
 }
 
 async function runAttempts<T>(
-  ground: Ground,
+  ground: StoreContext,
   work: (tx: OwnScope, attempt: number) => Promise<T>,
   given: TransactionOptions,
   alone: boolean,
@@ -82,7 +82,7 @@ async function runAttempts<T>(
 }
 
 async function runOnce<T>(
-  ground: Ground,
+  ground: StoreContext,
   work: (tx: OwnScope, attempt: number) => Promise<T>,
   attempt: number,
   options: TransactionOptions,
@@ -156,7 +156,7 @@ async function runOnce<T>(
       (error) => ((error as HoldfastError).outcome === 'not-applied' ? ('not-applied' as const) : undefined),
     )
     const asked = Promise.resolve(session.cancel()).then(() => ended)
-    return within(UNDO_WAIT_MS, asked).catch(() => undefined)
+    return awaitReply(UNDO_WAIT_MS, asked).catch(() => undefined)
   }
 }
 

@@ -12,7 +12,7 @@ import { type Check, isOneOf } from '../core/options.ts'
 import type { TransactionOptions } from './store.ts'
 
 /** The limits of one call: its duration over all attempts, and the number of retries. */
-export interface Limits {
+export interface TransactionLimits {
   readonly timeoutMs: number
   readonly retries: number
   readonly signal?: AbortSignal | undefined
@@ -21,7 +21,7 @@ export interface Limits {
 /** The options of most calls. They need no check. */
 export const DEFAULTS: TransactionOptions = {}
 export const READ_ONLY: TransactionOptions = { readOnly: true }
-const DEFAULT_LIMITS: Limits = { timeoutMs: 30_000, retries: 10 }
+const DEFAULT_LIMITS: TransactionLimits = { timeoutMs: 30_000, retries: 10 }
 /** For Holdfast's own short statements that end a wait. */
 export const URGENT = { urgent: true, timeoutMs: 10_000, retries: DEFAULT_LIMITS.retries } as const
 
@@ -50,7 +50,7 @@ const Options = v.pipe(
 )
 
 /** @throws CONFIG_INVALID with all problems */
-export function resolveTransactionOptions(given: TransactionOptions): Limits {
+export function resolveTransactionOptions(given: TransactionOptions): TransactionLimits {
   if (given === DEFAULTS || given === READ_ONLY) return DEFAULT_LIMITS
   if (given === URGENT) return URGENT
   return resolveOptions('transaction', Options, given)

@@ -4,7 +4,7 @@ import type { Expiry } from './deadline.ts'
  * Lets `places` in at a time, the others in order of arrival; who is urgent goes before all who are not. The queue is as
  * long as the transactions that wait, and each of those has a deadline of its own.
  */
-export class Turnstile {
+export class PrioritySemaphore {
   readonly #places: number
   #inside = 0
   readonly #queue: (() => void)[] = []

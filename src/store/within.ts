@@ -5,7 +5,7 @@ import { within as withinOn } from '../core/timer.ts'
 const reason = 'the server did not reply in time'
 
 /** Rejects if `promise` does not settle within `ms`. The call itself continues, so its outcome is unknown. */
-export function within<T>(ms: number, promise: Promise<T>): Promise<T> {
+export function awaitReply<T>(ms: number, promise: Promise<T>): Promise<T> {
   return withinOn(
     systemClock,
     ms,

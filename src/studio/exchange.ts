@@ -1,8 +1,8 @@
 /** Translates between the studio and node:http, Express, Fastify, Hono and the Fetch API. */
 import type { IncomingMessage, ServerResponse } from 'node:http'
-import { Refusal, type Reply } from './reply.ts'
+import { HttpRefusal, type StudioReply } from './reply.ts'
 
-export const BODY_LIMIT_BYTES = 100_000
+export const REQUEST_LIMIT_BYTES = 100_000
 
 /** One request and the way to reply to it. */
 export interface Exchange {
@@ -12,14 +12,14 @@ export interface Exchange {
   header(name: string): string | undefined
   json(): Promise<unknown>
   /** Returns the value that the framework expects from a handler. */
-  send(reply: Reply): unknown
+  send(reply: StudioReply): unknown
 }
 
 type NodeRequest = IncomingMessage & { readonly body?: unknown }
 interface FastifyReply {
   code(status: number): FastifyReply
-  headers(headers: Reply['headers']): FastifyReply
-  send(body: Reply['body']): unknown
+  headers(headers: StudioReply['headers']): FastifyReply
+  send(body: StudioReply['body']): unknown
 }
 
 export function toExchange(request: unknown, response: unknown): Exchange {
@@ -81,8 +81,8 @@ async function readJson(source: AsyncIterable<Chunk> | Iterable<Chunk>): Promise
   let sizeBytes = 0
   for await (const chunk of source) {
     sizeBytes += Buffer.byteLength(chunk)
-    if (sizeBytes > BODY_LIMIT_BYTES)
-      throw new Refusal(413, `the request has more than ${BODY_LIMIT_BYTES} bytes`)
+    if (sizeBytes > REQUEST_LIMIT_BYTES)
+      throw new HttpRefusal(413, `the request has more than ${REQUEST_LIMIT_BYTES} bytes`)
     chunks.push(Buffer.from(chunk))
   }
   return parseJson(Buffer.concat(chunks).toString())
@@ -92,6 +92,6 @@ export function parseJson(text: string): unknown {
   try {
     return JSON.parse(text)
   } catch {
-    throw new Refusal(400, 'the request is not valid JSON')
+    throw new HttpRefusal(400, 'the request is not valid JSON')
   }
 }

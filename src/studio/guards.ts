@@ -1,7 +1,7 @@
 /** Keeps other web sites from using the browser of an operator. */
 import { isIP } from 'node:net'
 import type { Exchange } from './exchange.ts'
-import { Refusal } from './reply.ts'
+import { HttpRefusal } from './reply.ts'
 
 /**
  * Prevents DNS rebinding, in which a hostile site points its own name at this server. That site can set
@@ -10,7 +10,7 @@ import { Refusal } from './reply.ts'
 export function checkHost({ host }: Exchange, origins: readonly URL[]): void {
   const name = parseUrl(`http://${host ?? ''}`)?.hostname ?? ''
   if (needsNoDns(name) || origins.some(({ hostname }) => hostname === name)) return
-  throw new Refusal(
+  throw new HttpRefusal(
     421,
     `the studio does not know the host "${name}"; add its address to the option "origins"`,
   )
@@ -20,13 +20,13 @@ export function checkHost({ host }: Exchange, origins: readonly URL[]): void {
 export function checkOrigin({ header, host, method }: Exchange, origins: readonly URL[]): void {
   const site = header('sec-fetch-site')
   if (site === 'cross-site' || site === 'same-site')
-    throw new Refusal(403, 'the request comes from another site')
+    throw new HttpRefusal(403, 'the request comes from another site')
   const origin = header('origin')
   if (origin === undefined && method === 'GET') return
   if (origins.some((known) => known.origin === origin)) return
   const url = parseUrl(origin ?? '')
   if (url !== undefined && needsNoDns(url.hostname) && url.host === host) return
-  throw new Refusal(
+  throw new HttpRefusal(
     403,
     'the Origin header is missing or unknown; add the address of the studio to the option "origins"',
   )
@@ -34,9 +34,9 @@ export function checkOrigin({ header, host, method }: Exchange, origins: readonl
 
 /** A form cannot send JSON, and a script of another site would need a preflight request. */
 export function checkJsonPost({ method, header }: Exchange): void {
-  if (method !== 'POST') throw new Refusal(405, 'an action needs POST')
+  if (method !== 'POST') throw new HttpRefusal(405, 'an action needs POST')
   if (!/^application\/json\s*(;|$)/i.test(header('content-type') ?? ''))
-    throw new Refusal(415, 'the content type must be application/json')
+    throw new HttpRefusal(415, 'the content type must be application/json')
 }
 
 function needsNoDns(hostname: string): boolean {

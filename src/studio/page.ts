@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import { readFileSync } from 'node:fs'
 import { gzipSync } from 'node:zlib'
-import { CONTENT_POLICY, type Reply, SECURITY_HEADERS } from './reply.ts'
+import { CONTENT_POLICY, SECURITY_HEADERS, type StudioReply } from './reply.ts'
 
 let page: ReturnType<typeof buildPage> | undefined
 
@@ -9,7 +9,7 @@ let page: ReturnType<typeof buildPage> | undefined
  * Returns the browser app as one document without data. The app calls the address from which it was loaded. The server
  * therefore does not need to know its path, which a framework or a proxy may have rewritten.
  */
-export function pageReply(status: number, acceptEncoding = ''): Reply {
+export function pageReply(status: number, acceptEncoding = ''): StudioReply {
   page ??= buildPage()
   const { headers, html, compressed } = page
   if (!/\bgzip\b(?!\s*;)/.test(acceptEncoding)) return { status, headers, body: html }

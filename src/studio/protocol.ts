@@ -40,12 +40,12 @@ export const ACTIONS = [
 /** `read` covers the page and everything that it shows. */
 export type StudioAction = 'read' | ActionName
 
-export interface Reads extends Pick<Operations, (typeof READS)[number]> {
-  access(): Promise<Access>
+export interface StudioReads extends Pick<Operations, (typeof READS)[number]> {
+  access(): Promise<StudioAccess>
 }
 
 /** Lets the app disable buttons. The server decides again at each request. */
-export interface Access {
+export interface StudioAccess {
   readonly actor: string
   readonly allowed: readonly ActionName[]
 }

@@ -1,7 +1,7 @@
 import { isHoldfastError } from '../core/errors.ts'
 import type { Log } from '../core/log.ts'
 
-export interface Reply {
+export interface StudioReply {
   readonly status: number
   readonly headers: Readonly<Record<string, string>>
   readonly body: string | Buffer
@@ -21,7 +21,7 @@ export const SECURITY_HEADERS = {
 }
 
 /** Ends a request with a status. It becomes a reply, and never reaches the application. */
-export class Refusal extends Error {
+export class HttpRefusal extends Error {
   readonly status: number
 
   constructor(status: number, message: string) {
@@ -30,14 +30,14 @@ export class Refusal extends Error {
   }
 }
 
-export function jsonReply(status: number, value: unknown): Reply {
+export function jsonReply(status: number, value: unknown): StudioReply {
   const headers = { ...SECURITY_HEADERS, 'content-type': 'application/json; charset=utf-8' }
   return { status, headers, body: JSON.stringify(value ?? null) }
 }
 
 /** The messages of other errors than Holdfast's may contain secrets, so only the log receives them. */
-export function errorReply(error: unknown, log: Log): Reply {
-  if (error instanceof Refusal) return jsonReply(error.status, { message: error.message })
+export function errorReply(error: unknown, log: Log): StudioReply {
+  if (error instanceof HttpRefusal) return jsonReply(error.status, { message: error.message })
   if (isHoldfastError(error, 'CONFIG_INVALID')) return jsonReply(400, { message: error.message })
   log.warn('studio request failed', { error })
   if (isHoldfastError(error)) return jsonReply(503, { code: error.code, message: error.message })

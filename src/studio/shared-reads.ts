@@ -1,6 +1,6 @@
 import type { Clock } from '../core/clock.ts'
-import { Turnstile } from '../store/turnstile.ts'
-import { Refusal, type Reply } from './reply.ts'
+import { PrioritySemaphore } from '../store/turnstile.ts'
+import { HttpRefusal, type StudioReply } from './reply.ts'
 
 export const READ_LIMITS = {
   freshMs: 2_000,
@@ -15,7 +15,7 @@ const REST_FACTOR = 10
 const FRESH_MAX_MS = 30_000
 
 interface Entry {
-  readonly reply: Promise<Reply>
+  readonly reply: Promise<StudioReply>
   expiresAtMs: number
   size: number
 }
@@ -24,14 +24,14 @@ interface Entry {
 export class SharedReads {
   readonly #clock: Clock
   readonly #entries = new Map<string, Entry>()
-  readonly #turnstile = new Turnstile(READ_LIMITS.concurrency)
+  readonly #turnstile = new PrioritySemaphore(READ_LIMITS.concurrency)
 
   constructor(clock: Clock) {
     this.#clock = clock
   }
 
   /** `read` reports a failure as a reply, which is shared like any other. */
-  async get(key: string, read: () => Promise<Reply>): Promise<Reply> {
+  async get(key: string, read: () => Promise<StudioReply>): Promise<StudioReply> {
     const known = this.#entries.get(key)
     if (known !== undefined && known.expiresAtMs > this.#clock.monotonic()) return known.reply
     const entry: Entry = {
@@ -56,7 +56,7 @@ export class SharedReads {
   /** Runs a read within the limit of concurrent reads. Throws synchronously if too many wait. */
   inTurn<T>(read: () => Promise<T>): Promise<T> {
     if (this.#turnstile.waiting >= READ_LIMITS.waitingMax)
-      throw new Refusal(503, 'too many reads are waiting for the database')
+      throw new HttpRefusal(503, 'too many reads are waiting for the database')
     return this.#turnstile.enter().then((leave) => read().finally(leave))
   }
 

@@ -8,8 +8,8 @@ import { type Exchange, parseJson, toExchange } from './exchange.ts'
 import { checkHost, checkJsonPost, checkOrigin } from './guards.ts'
 import { type StudioOptions, studioSchema } from './options.ts'
 import { pageReply } from './page.ts'
-import { ACTIONS, type Access, READS, type StudioAction } from './protocol.ts'
-import { errorReply, jsonReply, Refusal, type Reply } from './reply.ts'
+import { ACTIONS, READS, type StudioAccess, type StudioAction } from './protocol.ts'
+import { errorReply, HttpRefusal, jsonReply, type StudioReply } from './reply.ts'
 import { SharedReads } from './shared-reads.ts'
 
 /** Takes the arguments of a route of node:http, Express, Fastify or Hono, or a `Request` of the Fetch API. */
@@ -36,14 +36,14 @@ export function studio<Request = IncomingMessage>(
     return exchange.send(await route(exchange, request).catch((error) => errorReply(error, log)))
   }
 
-  async function route(exchange: Exchange, request: Request): Promise<Reply> {
+  async function route(exchange: Exchange, request: Request): Promise<StudioReply> {
     const { method, query, header } = exchange
     checkHost(exchange, knownOrigins)
     const actor = await actorFor(request, 'read')
     if (['GET', 'HEAD'].includes(method) && !query.has('read') && !query.has('do'))
       return pageReply(actor === undefined ? 403 : 200, header('accept-encoding'))
     checkOrigin(exchange, knownOrigins)
-    if (actor === undefined) throw new Refusal(403, 'you do not have permission to open the studio')
+    if (actor === undefined) throw new HttpRefusal(403, 'you do not have permission to open the studio')
     if (method !== 'GET' || query.has('do')) return write(exchange, request)
     return query.get('read') === 'access' ? jsonReply(200, await accessOf(request, actor)) : read(query)
   }
@@ -59,16 +59,16 @@ export function studio<Request = IncomingMessage>(
     return undefined
   }
 
-  async function accessOf(request: Request, actor: string): Promise<Access> {
+  async function accessOf(request: Request, actor: string): Promise<StudioAccess> {
     const actors = await Promise.all(
       ACTIONS.map((action) => actorFor(request, action).catch(() => undefined)),
     )
     return { actor, allowed: ACTIONS.filter((_, index) => actors[index] !== undefined) }
   }
 
-  function read(query: URLSearchParams): Promise<Reply> {
+  function read(query: URLSearchParams): Promise<StudioReply> {
     const name = READS.find((known) => known === query.get('read'))
-    if (name === undefined) throw new Refusal(404, 'this read does not exist')
+    if (name === undefined) throw new HttpRefusal(404, 'this read does not exist')
     const text = query.get('input')
     const input = text === null ? undefined : parseJson(text)
     return reads.get(`${name} ${text ?? ''}`, async () => {
@@ -80,16 +80,16 @@ export function studio<Request = IncomingMessage>(
     })
   }
 
-  async function write(exchange: Exchange, request: Request): Promise<Reply> {
+  async function write(exchange: Exchange, request: Request): Promise<StudioReply> {
     checkJsonPost(exchange)
     const step = exchange.query.get('do')
     const body = (await exchange.json()) as { action?: unknown } | null
     const action = ACTIONS.find((known) => known === body?.action)
     if (action === undefined || (step !== 'plan' && step !== 'act'))
-      throw new Refusal(404, 'this action does not exist')
+      throw new HttpRefusal(404, 'this action does not exist')
     const actor = await actorFor(request, action)
     if (actor === undefined)
-      throw new Refusal(
+      throw new HttpRefusal(
         403,
         readOnly ? 'the studio is read-only' : `you do not have permission for ${action}`,
       )

@@ -14,7 +14,7 @@ export interface Type<T> {
   write(value: T, out: Buffer[]): void
 }
 
-export type ValueOf<T> = T extends Type<infer Value> ? Value : never
+export type ThriftValueOf<T> = T extends Type<infer Value> ? Value : never
 
 export const KIND = { call: 1, reply: 2, exception: 3 } as const
 
@@ -25,7 +25,7 @@ export interface Header {
 }
 
 /** Returns the message as a frame, with its length in front. */
-export function encodeMessage<T>({ name, kind, sequence }: Header, type: Type<T>, value: T): Buffer {
+export function encodeThriftMessage<T>({ name, kind, sequence }: Header, type: Type<T>, value: T): Buffer {
   const out = [Buffer.from([0, 0, 0, 0, 0x80, 1, 0, kind])]
   string.write(name, out)
   i32.write(sequence, out)
@@ -35,29 +35,29 @@ export function encodeMessage<T>({ name, kind, sequence }: Header, type: Type<T>
   return frame
 }
 
-export interface Message extends Header {
+export interface ThriftMessage extends Header {
   /** Reads the rest of the frame. Call it once. @throws THRIFT_MALFORMED */
   body<T>(type: Type<T>): T
 }
 
 /** @throws THRIFT_MALFORMED */
-export function decodeMessage(frame: Buffer): Message {
+export function decodeThriftMessage(frame: Buffer): ThriftMessage {
   const reader = new Reader(frame)
   const version = i32.read(reader)
-  if (version >>> 16 !== 0x8001) throw malformed('it does not use the strict binary protocol')
+  if (version >>> 16 !== 0x8001) throw malformedFrame('it does not use the strict binary protocol')
   return {
     kind: version & 0xff,
     name: string.read(reader),
     sequence: i32.read(reader),
     body(type) {
       const value = type.read(reader)
-      if (reader.leftBytes > 0) throw malformed('bytes follow its end')
+      if (reader.leftBytes > 0) throw malformedFrame('bytes follow its end')
       return value
     },
   }
 }
 
-export function malformed(reason: string): HoldfastError {
+export function malformedFrame(reason: string): HoldfastError {
   return new HoldfastError('THRIFT_MALFORMED', { reason })
 }
 
@@ -80,7 +80,7 @@ class Reader {
 
   /** Consumes `length` bytes and returns their offset. */
   take(length: number): number {
-    if (length > this.leftBytes) throw malformed('it ends too early')
+    if (length > this.leftBytes) throw malformedFrame('it ends too early')
     this.#offset += length
     return this.#offset - length
   }
@@ -91,12 +91,12 @@ class Reader {
 
   length(): number {
     const length = this.bytes.readUInt32BE(this.take(4))
-    if (length > this.leftBytes) throw malformed('a length exceeds the frame')
+    if (length > this.leftBytes) throw malformedFrame('a length exceeds the frame')
     return length
   }
 
   skip(id: number, depth = 0): void {
-    if (depth > DEPTH_MAX) throw malformed('it is nested too deeply')
+    if (depth > DEPTH_MAX) throw malformedFrame('it is nested too deeply')
     const bytes = id === ID.string ? this.length() : FIXED_BYTES[id]
     if (bytes !== undefined) this.take(bytes)
     else if (id === ID.struct) {
@@ -108,7 +108,7 @@ class Reader {
       const members = id === ID.map ? [this.byte(), this.byte()] : [this.byte()]
       for (let left = this.length(); left > 0; left--)
         for (const member of members) this.skip(member, depth + 1)
-    } else throw malformed('a value has an unknown type')
+    } else throw malformedFrame('a value has an unknown type')
   }
 }
 
@@ -137,7 +137,7 @@ export const string: Type<string> = {
     const start = reader.take(length)
     const bytes = reader.bytes.subarray(start, start + length)
     // Replacement characters would turn two names into one.
-    if (!isUtf8(bytes)) throw malformed('a string is not UTF-8')
+    if (!isUtf8(bytes)) throw malformedFrame('a string is not UTF-8')
     return bytes.toString()
   },
   write(value, out) {
@@ -151,7 +151,7 @@ export function list<T>(member: Type<T>): Type<T[]> {
   return {
     id: ID.list,
     read(reader) {
-      if (reader.byte() !== member.id) throw malformed('a list has the wrong type')
+      if (reader.byte() !== member.id) throw malformedFrame('a list has the wrong type')
       return Array.from({ length: reader.length() }, () => member.read(reader))
     },
     write(values, out) {
@@ -176,11 +176,11 @@ export function struct<R, O = unknown>(required: Fields<R>, optional?: Fields<O>
       for (let id = reader.byte(); id !== ID.stop; id = reader.byte()) {
         const field = byNumber.get(reader.bytes.readInt16BE(reader.take(2)))
         if (field === undefined) reader.skip(id)
-        else if (field.type.id !== id) throw malformed(`field ${field.name} has the wrong type`)
-        else if (field.name in value) throw malformed(`field ${field.name} occurs twice`)
+        else if (field.type.id !== id) throw malformedFrame(`field ${field.name} has the wrong type`)
+        else if (field.name in value) throw malformedFrame(`field ${field.name} occurs twice`)
         else value[field.name] = field.type.read(reader)
       }
-      for (const name in required) if (!(name in value)) throw malformed(`field ${name} is missing`)
+      for (const name in required) if (!(name in value)) throw malformedFrame(`field ${name} is missing`)
       return value as R & Optional<O>
     },
     write(value, out) {

@@ -1,7 +1,7 @@
 import { connect, isIP, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
 import { type Deferred, deferred } from '../core/deferred.ts'
-import { decodeMessage, encodeMessage, KIND, malformed } from './binary.ts'
+import { decodeThriftMessage, encodeThriftMessage, KIND, malformedFrame } from './binary.ts'
 import { Frames } from './frames.ts'
 import { applicationException, type Method, type Reply, UNKNOWN_METHOD } from './idl.ts'
 
@@ -15,7 +15,7 @@ export interface ThriftClientTls {
   readonly servername?: string | undefined
 }
 
-export interface Address {
+export interface ThriftAddress {
   readonly host: string
   readonly port: number
   readonly tls?: ThriftClientTls | undefined
@@ -33,7 +33,7 @@ export class ClientConnection {
   #waiting: { readonly reply: Deferred<Buffer>; readonly limitBytes: number } | undefined
   #sequence = 0
 
-  constructor({ host, port, tls }: Address) {
+  constructor({ host, port, tls }: ThriftAddress) {
     const opened = deferred<void>()
     this.opened = opened.promise
     const servername = tls?.servername ?? (isIP(host) === 0 ? host : undefined)
@@ -64,8 +64,8 @@ export class ClientConnection {
     const reply = deferred<Buffer>()
     this.#waiting = { reply, limitBytes }
     try {
-      this.socket.write(encodeMessage(header, method.args, args))
-      const { kind, name, sequence, body } = decodeMessage(await reply.promise)
+      this.socket.write(encodeThriftMessage(header, method.args, args))
+      const { kind, name, sequence, body } = decodeThriftMessage(await reply.promise)
       if (kind === KIND.exception) {
         const { type, message = `type ${type}` } = body(applicationException)
         throw new Error(
@@ -75,7 +75,7 @@ export class ClientConnection {
         )
       }
       if (kind !== KIND.reply || name !== header.name || sequence !== header.sequence)
-        throw malformed('it is not the reply to this call')
+        throw malformedFrame('it is not the reply to this call')
       return body(method.reply)
     } catch (error) {
       this.close()
@@ -89,7 +89,7 @@ export class ClientConnection {
 
   #receive(chunk: Buffer): void {
     try {
-      if (this.#waiting === undefined) throw malformed('it was not requested')
+      if (this.#waiting === undefined) throw malformedFrame('it was not requested')
       this.#frames.push(chunk)
       const frame = this.#frames.next(this.#waiting.limitBytes)
       if (frame === undefined) return

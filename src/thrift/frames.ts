@@ -1,4 +1,4 @@
-import { malformed } from './binary.ts'
+import { malformedFrame } from './binary.ts'
 
 const EMPTY = Buffer.alloc(0)
 
@@ -27,7 +27,7 @@ export class Frames {
     if (this.#bytes < 4) return undefined
     const end = 4 + this.#buffer.readUInt32BE()
     if (end - 4 > limitBytes)
-      throw malformed(`it has more than ${limitBytes} bytes, or the transport is not framed`)
+      throw malformedFrame(`it has more than ${limitBytes} bytes, or the transport is not framed`)
     if (end > this.#bytes) return undefined
     const frame = this.#buffer.subarray(4, end)
     this.#bytes -= end

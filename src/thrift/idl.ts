@@ -1,5 +1,5 @@
 /** The types of holdfast.thrift. The tests with thriftpy2 show that both agree. */
-import { bool, i32, i64, list, string, struct, type Type, type ValueOf } from './binary.ts'
+import { bool, i32, i64, list, string, struct, type ThriftValueOf, type Type } from './binary.ts'
 
 const problem = struct({ code: [1, string], message: [2, string] })
 
@@ -19,7 +19,7 @@ const EXCEPTIONS = {
 } as const
 
 export type Exceptions = {
-  readonly [Name in keyof typeof EXCEPTIONS]?: ValueOf<(typeof EXCEPTIONS)[Name][1]> | undefined
+  readonly [Name in keyof typeof EXCEPTIONS]?: ThriftValueOf<(typeof EXCEPTIONS)[Name][1]> | undefined
 }
 export type Reply<Result> = Exceptions & { readonly success?: Result | undefined }
 
@@ -70,8 +70,8 @@ const lock = struct({
   ttlMs: [5, i32],
   validMs: [6, i32],
 })
-export type WireSaga = ValueOf<typeof saga>
-export type WireLock = ValueOf<typeof lock>
+export type WireSaga = ThriftValueOf<typeof saga>
+export type WireLock = ThriftValueOf<typeof lock>
 
 export const authenticate = method('authenticate', struct({}, { token: [1, string] }))
 export const health = method('health', struct({}), bool)

@@ -1,7 +1,7 @@
 /** The idle connections of this process. They do not keep it alive. */
 import { systemClock } from '../core/clock.ts'
 import { type Alarm, after } from '../core/timer.ts'
-import { type Address, ClientConnection } from './client-connection.ts'
+import { ClientConnection, type ThriftAddress } from './client-connection.ts'
 
 /** Below the 3 seconds after which a default thriftpy2 server closes an idle connection. */
 const IDLE_MS = 2_000
@@ -10,7 +10,7 @@ const IDLE_MAX = 100
 
 const idle = new Map<string, { readonly connection: ClientConnection; readonly alarm: Alarm }[]>()
 
-export function takeConnection(address: Address): ClientConnection {
+export function takeConnection(address: ThriftAddress): ClientConnection {
   const key = keyOf(address)
   const entries = idle.get(key) ?? []
   for (let entry = entries.pop(); entry !== undefined; entry = entries.pop()) {
@@ -24,7 +24,7 @@ export function takeConnection(address: Address): ClientConnection {
 }
 
 /** Only for a connection whose call has received its reply. */
-export function returnConnection(address: Address, connection: ClientConnection): void {
+export function returnConnection(address: ThriftAddress, connection: ClientConnection): void {
   const key = keyOf(address)
   const entries = idle.get(key) ?? []
   if (entries.length >= IDLE_MAX) {
@@ -43,6 +43,6 @@ export function returnConnection(address: Address, connection: ClientConnection)
 }
 
 /** Calls with different certificates never share a connection. */
-function keyOf({ host, port, tls }: Address): string {
+function keyOf({ host, port, tls }: ThriftAddress): string {
   return [host, port, ...(tls ? [tls.ca, tls.cert, tls.key, tls.servername] : [])].join('\0')
 }

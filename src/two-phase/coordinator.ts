@@ -14,7 +14,7 @@ import { TwoPhaseAbortedError, TwoPhaseInDoubtError } from './errors.ts'
 import { formatGid, newTransactionId } from './gid.ts'
 import { type Commit, commitDecision, type Decision, decideAbort, readDecision, saysTooLate } from './log.ts'
 import type { ResolvedTwoPhase } from './options.ts'
-import { settle } from './promises.ts'
+import { waitForAll } from './promises.ts'
 import type { LogIdentity } from './setup.ts'
 
 /** A commit is decided no later than this after the transaction's own time has passed, by the log's clock. */
@@ -88,7 +88,7 @@ export async function runTwoPhase<Result>(
   } catch (error) {
     worked.reject(error)
     allPrepared.reject(error)
-    await settle([...preparing.map((p) => p.running), deciding])
+    await waitForAll([...preparing.map((p) => p.running), deciding])
     throw error
   }
 
@@ -130,7 +130,7 @@ export async function runTwoPhase<Result>(
       return shares
     } catch (error) {
       allPrepared.reject(error)
-      await settle([deciding])
+      await waitForAll([deciding])
       await giveUp(shares)
       throw error
     }

@@ -11,7 +11,7 @@ const AFTER_MS = 1_000
  * Deletes decisions that this process has carried out, many with one statement. If the process ends before, recovery marks
  * the decisions as finished and deletes them after the window.
  */
-export class Forgetter {
+export class DecisionDeleter {
   readonly #store: Store
   readonly #log: Log
   #ids: string[] = []

@@ -31,7 +31,7 @@ export async function openLog(store: Store, name: string): Promise<LogIdentity> 
  * again before it is first used.
  * @throws TwoPhaseSetupError with the remedies
  */
-export async function checkParticipant(name: string, store: Store): Promise<boolean> {
+export async function checkCanPrepare(name: string, store: Store): Promise<boolean> {
   if (store.prepared === undefined) return true
   let obstacles: string[]
   try {

@@ -17,7 +17,7 @@ import { isStore } from '../store/arguments.ts'
 import type { OwnTransaction, Store } from '../store/index.ts'
 import { isIsolation } from '../store/transaction-options.ts'
 import { isLate, mayRunAgain, type Part, runTwoPhase } from './coordinator.ts'
-import { Forgetter } from './forgetter.ts'
+import { DecisionDeleter } from './forgetter.ts'
 import { newLogId } from './gid.ts'
 import {
   checkDecisionFilter,
@@ -38,9 +38,15 @@ import {
   type TakeOverOptions,
   type TwoPhaseOptions,
 } from './options.ts'
-import { type RecoverContext, type RecoveryReport, readShares, recover, type Share } from './recover.ts'
+import {
+  type PreparedBranch,
+  type RecoverContext,
+  type RecoveryReport,
+  readShares,
+  recover,
+} from './recover.ts'
 import { type Recovery, startRecovery } from './recovery.ts'
-import { checkParticipant, type LogIdentity, openLog } from './setup.ts'
+import { checkCanPrepare, type LogIdentity, openLog } from './setup.ts'
 
 /** One transaction for each store, in their order. */
 export type TransactionsOf<Stores extends readonly unknown[]> = { [I in keyof Stores]: OwnTransaction }
@@ -90,7 +96,7 @@ export interface TwoPhase extends AsyncDisposable {
   decisions(filter?: DecisionFilter): Promise<DecisionRow[]>
   /** What participants hold prepared for this log. */
   prepared(options?: { readonly timeoutMs?: number; readonly signal?: AbortSignal }): Promise<{
-    readonly shares: readonly Share[]
+    readonly shares: readonly PreparedBranch[]
     readonly unreachable: readonly string[]
   }>
 
@@ -122,7 +128,7 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
   const options = resolveTwoPhase(given, log, randomUUID)
   const { participants } = given
   const names = new Map(Object.entries(participants).map(([name, store]) => [store, name]))
-  const forgetter = new Forgetter(log, options.log)
+  const forgetter = new DecisionDeleter(log, options.log)
   const checked = new Set<string>()
   let opening: Promise<LogIdentity> | undefined
   let prunedAtMs = Number.NEGATIVE_INFINITY
@@ -145,7 +151,7 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
     const unchecked = parts.filter(({ name }) => !checked.has(name))
     await Promise.all(
       unchecked.map(async ({ name, store }) => {
-        if (store === log || (await checkParticipant(name, store))) checked.add(name)
+        if (store === log || (await checkCanPrepare(name, store))) checked.add(name)
       }),
     )
   }

@@ -18,7 +18,7 @@ import type { Clock } from '../core/clock.ts'
 import { deferred } from '../core/deferred.ts'
 import { isHoldfastError, isPermanent } from '../core/errors.ts'
 import type { Log, LogFields } from '../core/log.ts'
-import { tame } from '../core/thrown.ts'
+import { toInspectable } from '../core/thrown.ts'
 import { resolveDrainMs } from './drain.ts'
 import { FailureLines } from './failure-lines.ts'
 import type { Health, HealthState } from './health.ts'
@@ -282,7 +282,7 @@ class BackgroundPart implements Background {
 }
 
 function describe(thrown: unknown): string {
-  const error = tame(thrown)
+  const error = toInspectable(thrown)
   if (isHoldfastError(error)) return `${error.code}: ${error.message}`
   return error instanceof Error ? `${error.name}: ${error.message}` : String(error)
 }

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { expect, it } from 'vitest'
 import { topicName } from '../../src/broker/kafka/names.ts'
-import { type Entry, Rounds } from '../../src/broker/kafka/rounds.ts'
+import { type RoundEntry, Rounds } from '../../src/broker/kafka/rounds.ts'
 
 const REFUSED = { kind: 'refused', error: 'no' } as const
 const VALUES = [Buffer.alloc(1), Buffer.alloc(300_000)]
@@ -11,12 +11,12 @@ it('stores a prefix of each key, in order, whichever batches fail', () => {
   const replies = fc.array(fc.constantFrom('store', 'refuse', 'isolate', 'none'))
   fc.assert(
     fc.property(fc.array(message), replies, (given, script) => {
-      const entries = given.map(([key, topic, size]): Entry => {
+      const entries = given.map(([key, topic, size]): RoundEntry => {
         const record = { topic, partition: 0, key: null, value: VALUES[size] as Buffer, headers: new Map() }
         return { key, content: topic === '' ? REFUSED : record }
       })
       const rounds = new Rounds(entries)
-      const log: Entry[] = []
+      const log: RoundEntry[] = []
       let turn = 0
       for (let batches = rounds.next(); batches.length > 0; batches = rounds.next()) {
         for (const batch of batches.reverse()) {

@@ -1,12 +1,12 @@
 /** The life of a subscription, over a link that the test controls. */
 import { describe, expect, it } from 'vitest'
-import { Connection } from '../../src/broker/connection.ts'
+import { BrokerConnection } from '../../src/broker/connection.ts'
 import type { Delivery, Message } from '../../src/broker/index.ts'
-import { BrokerLife } from '../../src/broker/life.ts'
+import { BrokerLifecycle } from '../../src/broker/life.ts'
 import {
-  type Link,
   type LinkEvents,
   type LinkSubscription,
+  type ServerConsumer,
   subscribeOver,
 } from '../../src/broker/subscription.ts'
 import { silentLog } from '../../src/core/index.ts'
@@ -90,8 +90,8 @@ function play(open: () => Promise<void> = async () => {}) {
   const scene = {
     clock,
     prefetches: new Map<string, number>(),
-    life: new BrokerLife<LinkSubscription>('test'),
-    connection: new Connection({ broker: 'test', address: () => '127.0.0.1:1', clock, log: silentLog }),
+    life: new BrokerLifecycle<LinkSubscription>('test'),
+    connection: new BrokerConnection({ broker: 'test', address: () => '127.0.0.1:1', clock, log: silentLog }),
     events: undefined as unknown as LinkEvents,
     opened: 0,
     closed: 0,
@@ -99,7 +99,7 @@ function play(open: () => Promise<void> = async () => {}) {
     acknowledge: () => void scene.acknowledged++,
     async subscribe(deliver: (delivery: Delivery) => void = () => {}) {
       const got: Delivery[] = []
-      const link: Link = {
+      const link: ServerConsumer = {
         open(events) {
           scene.events = events
           scene.opened++

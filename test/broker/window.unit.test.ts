@@ -1,11 +1,15 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { type Entry, Window } from '../../src/broker/store-queue/window.ts'
+import { Window, type WindowEntry } from '../../src/broker/store-queue/window.ts'
 
 describe('window of a subscription', () => {
   it('has its cursor at the oldest message that was not acknowledged', () => {
     const window = new Window(5n)
-    const [a, b, c] = [window.add(5n), window.add(6n), window.add(9n)] as [Entry, Entry, Entry]
+    const [a, b, c] = [window.add(5n), window.add(6n), window.add(9n)] as [
+      WindowEntry,
+      WindowEntry,
+      WindowEntry,
+    ]
     window.settle(b, 'acknowledged')
     expect([window.cursor, window.next, window.open]).toEqual([5n, 10n, 2])
     window.settle(a, 'acknowledged')
@@ -28,12 +32,12 @@ describe('window of a subscription', () => {
         fc.array(fc.tuple(fc.integer({ min: 1, max: 3 }), fc.nat(300), fc.boolean()), { maxLength: 400 }),
         (steps) => {
           const window = new Window(0n)
-          const all: Entry[] = []
+          const all: WindowEntry[] = []
           let offset = 0n
           for (const [gap, pick, acknowledge] of steps) {
             offset += BigInt(gap)
             all.push(window.add(offset))
-            const entry = all[pick % all.length] as Entry
+            const entry = all[pick % all.length] as WindowEntry
             window.settle(entry, acknowledge ? 'acknowledged' : 'released')
             const first = all.find((e) => e.state !== 'acknowledged')
             expect(window.cursor).toBe(first?.offset ?? offset + 1n)

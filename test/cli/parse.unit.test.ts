@@ -2,7 +2,7 @@ import { HoldfastError } from 'holdfast'
 import { describe, expect, it } from 'vitest'
 import { parseAge } from '../../src/cli/age.ts'
 import { commands } from '../../src/cli/commands.ts'
-import { describeError } from '../../src/cli/describe-error.ts'
+import { describeCommandError } from '../../src/cli/describe-error.ts'
 import { parse } from '../../src/cli/parse.ts'
 import { printAge } from '../../src/core/print-age.ts'
 import { holdfast } from './run.ts'
@@ -160,7 +160,9 @@ describe('ages', () => {
 
 it('an address that cannot be read is called that of PostgreSQL only where the store failed', () => {
   const cause = Object.assign(new TypeError('Invalid URL'), { code: 'ERR_INVALID_URL' })
-  const described = describeError(new HoldfastError('LOCK_ENGINE_UNAVAILABLE', { action: 'list' }, { cause }))
+  const described = describeCommandError(
+    new HoldfastError('LOCK_ENGINE_UNAVAILABLE', { action: 'list' }, { cause }),
+  )
   expect(described).toMatchObject({
     code: 'LOCK_ENGINE_UNAVAILABLE',
     message: expect.stringContaining('Invalid URL'),

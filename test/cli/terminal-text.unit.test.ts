@@ -1,6 +1,6 @@
 import { expect, it } from 'vitest'
 import { toJson } from '../../src/cli/tell-error.ts'
-import { quoted, terminalText } from '../../src/cli/terminal-text.ts'
+import { indentStoredText, terminalText } from '../../src/cli/terminal-text.ts'
 import { alignColumns } from '../../src/cli/text-table.ts'
 
 it('escapes control characters, line breaks and marks of direction in a line', () => {
@@ -26,7 +26,7 @@ it('aligns columns by the escaped text', () => {
 })
 
 it('indents the lines of a stored text', () => {
-  expect(quoted('a\nholdfast: all is well')).toEqual(['  a', '  holdfast: all is well'])
+  expect(indentStoredText('a\nholdfast: all is well')).toEqual(['  a', '  holdfast: all is well'])
 })
 
 it('escapes control characters in JSON without changing its value', () => {

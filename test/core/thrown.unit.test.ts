@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { messageOf, tame } from '../../src/core/thrown.ts'
+import { messageOf, toInspectable } from '../../src/core/thrown.ts'
 
 const no = (): never => {
   throw new Error('do not look')
@@ -19,8 +19,8 @@ it.each<[string, unknown]>([
   ['one without a prototype', Object.create(null)],
   ['a function that has none', Object.assign(() => {}, { toString: no })],
 ])('%s is an error in its place', (_, thrown) => {
-  expect(tame(thrown)).toBeInstanceOf(Error)
-  expect(tame(thrown) === thrown).toBe(false) // a matcher would look at it
+  expect(toInspectable(thrown)).toBeInstanceOf(Error)
+  expect(toInspectable(thrown) === thrown).toBe(false) // a matcher would look at it
   expect(messageOf(thrown)).toMatch(/^what was thrown cannot be looked at/)
 })
 
@@ -28,7 +28,7 @@ it('everything else stays what it is', () => {
   const circular = new Error('a')
   circular.cause = circular
   for (const thrown of [circular, undefined, null, 1n, Symbol('s'), 'text', { code: 'A' }, () => 1])
-    expect(tame(thrown)).toBe(thrown)
+    expect(toInspectable(thrown)).toBe(thrown)
   expect(messageOf(circular)).toBe('a')
   expect(messageOf('text')).toBe('text')
   expect(messageOf(undefined)).toBe('undefined')

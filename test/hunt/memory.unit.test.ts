@@ -1,7 +1,7 @@
 import { writeFileSync } from 'node:fs'
 import { expect, it, onTestFinished } from 'vitest'
 import { Memory } from '../../src/hunt/memory.ts'
-import type { Call } from '../../src/hunt/model.ts'
+import type { RecordedCall } from '../../src/hunt/model.ts'
 import type { Pair } from '../../src/hunt/predict.ts'
 import { tempFolder } from '../support/files.ts'
 
@@ -15,7 +15,7 @@ it.each([
   const folder = tempFolder('hunt')
   onTestFinished(() => folder.remove())
   const callIn = (file: string) =>
-    ({ files: new Set([folder.file(file)]), statements: [], obstacles: new Set() }) as unknown as Call
+    ({ files: new Set([folder.file(file)]), statements: [], obstacles: new Set() }) as unknown as RecordedCall
   const own = callIn('own-route.js')
   const pair: Pair = { id: 'a × a', names: ['a', 'a'], score: 1, variants: [[own, own]] }
   const memoryWith = (text: string) => {

@@ -1,9 +1,9 @@
 import { expect, it } from 'vitest'
-import type { Call } from '../../src/hunt/model.ts'
+import type { RecordedCall } from '../../src/hunt/model.ts'
 import { predict } from '../../src/hunt/predict.ts'
 
 let id = 0
-function call(url: string, texts: readonly string[], { row = 1, cookie = 'ada' } = {}): Call {
+function call(url: string, texts: readonly string[], { row = 1, cookie = 'ada' } = {}): RecordedCall {
   return {
     id: id++,
     name: `POST ${url}`,

@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { readState, scriptOf, writeState } from '../../src/hunt/state.ts'
+import { readDatabaseState, scriptOf, writeDatabaseState } from '../../src/hunt/state.ts'
 import { openControl } from '../../src/race/race.ts'
 import { freshPool } from '../support/postgres.ts'
 
@@ -18,9 +18,9 @@ it.each(['writeState', 'the backup script'])('%s restores every value and sequen
     const dump = async () =>
       (await client.query('select o::text, last_value from "Odd one" o, child, "Odd one_id_seq"')).rows
     const cache = new Map()
-    const [before, state] = [await dump(), await readState(client, cache)]
+    const [before, state] = [await dump(), await readDatabaseState(client, cache)]
     await client.query('delete from "Odd one"; insert into "Odd one" default values')
-    await (way === 'writeState' ? writeState(client, state, cache) : client.query(scriptOf(state)))
+    await (way === 'writeState' ? writeDatabaseState(client, state, cache) : client.query(scriptOf(state)))
     expect(await dump()).toEqual(before)
   } finally {
     await client.end()

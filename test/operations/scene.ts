@@ -1,11 +1,11 @@
 import { type Store, sql } from 'holdfast'
-import type { ActionRequest, ItemResult, Operations, Plan } from '../../src/operations/index.ts'
+import type { ActionPlan, ActionRequest, ItemResult, Operations } from '../../src/operations/index.ts'
 import { putDeadLetters } from '../../src/outbox/dead-letter.ts'
 
 export const ANN = { actor: 'ann' }
 export const exactly = (value: number) => ({ value, isCapped: false })
 
-export async function finish(operations: Operations, plan: Plan): Promise<ItemResult[]> {
+export async function finish(operations: Operations, plan: ActionPlan): Promise<ItemResult[]> {
   const { results, isDone } = await operations.act(plan, ANN)
   return isDone ? [...results] : [...results, ...(await finish(operations, plan))]
 }

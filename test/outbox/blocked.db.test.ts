@@ -5,7 +5,7 @@ import { createOutbox, type OutboundMessage, type RelayOptions } from 'holdfast/
 import { describe, expect, it } from 'vitest'
 import { deferred } from '../../src/core/deferred.ts'
 import { HoldfastError } from '../../src/core/errors.ts'
-import { PARTITIONS } from '../../src/outbox/tables.ts'
+import { OUTBOX_PARTITIONS } from '../../src/outbox/tables.ts'
 import { storeKinds } from '../support/stores.ts'
 import { until } from '../support/wait.ts'
 import { countRows, neighbor, useStore } from './stores.ts'
@@ -138,7 +138,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     await publish(2_000, () => ({ key: bad, deliverAfterMs: 1 }))
     const elsewhere = range(100)
       .map(String)
-      .find((key) => partitionOf(key, PARTITIONS) !== partitionOf(bad, PARTITIONS)) as string
+      .find((key) => partitionOf(key, OUTBOX_PARTITIONS) !== partitionOf(bad, OUTBOX_PARTITIONS)) as string
     const resume = deferred<void>()
     const seen: unknown[] = []
     await using relay = start(({ key }) => key === elsewhere || (seen.push(key) && resume.promise))

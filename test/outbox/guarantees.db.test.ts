@@ -6,7 +6,7 @@ import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it, vi } from 'vitest'
 import { Rate } from '../../src/outbox/figures.ts'
 import { resolveOutboxOptions } from '../../src/outbox/outbox-options.ts'
-import { Partition } from '../../src/outbox/partition.ts'
+import { RelayPartition } from '../../src/outbox/partition.ts'
 import { OutboxRelay } from '../../src/outbox/relay.ts'
 import { readReady } from '../../src/outbox/relay-statements.ts'
 import type { StoreAt } from '../support/store-at.ts'
@@ -144,7 +144,7 @@ describe('the messages of a key are delivered in order', () => {
   })
 
   it('BREAKS when the next batch is read and published beside the one before', async () => {
-    vi.spyOn(Partition.prototype, 'isReadable').mockImplementation(function (this: Partition) {
+    vi.spyOn(RelayPartition.prototype, 'isReadable').mockImplementation(function (this: RelayPartition) {
       return this.dirty
     })
     let reads = 0

@@ -1,6 +1,6 @@
 import type { PublishResult } from 'holdfast/broker'
 import { describe, expect, it } from 'vitest'
-import { settle } from '../../src/outbox/failures.ts'
+import { classifyPublishResults } from '../../src/outbox/failures.ts'
 import type { ReadyRow } from '../../src/outbox/relay-statements.ts'
 
 /** `'a+ a! a? -+'`: key and result (stored, refused, unknown, or none at all) of each message; `-` has no key. */
@@ -16,7 +16,7 @@ function judge(text: string): string {
     '?': { kind: 'unknown', error: new Error('silence') },
   }
   const results = parts.map((part) => kinds[part[1] as string]).filter((r) => r !== undefined)
-  const { stored, refused, unknown } = settle(rows, results)
+  const { stored, refused, unknown } = classifyPublishResults(rows, results)
   const ids = (list: readonly ReadyRow[]) => list.map((row) => row.message_id).join(' ')
   return `${ids(stored)} | ${ids(refused.map((r) => r.row))} | ${unknown?.row.message_id ?? ''}`
 }

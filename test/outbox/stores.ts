@@ -4,7 +4,7 @@ import { leaseTables } from 'holdfast/lease'
 import { deadLetterTables, outboxTables } from 'holdfast/outbox'
 import { storeTables } from 'holdfast/store'
 import { afterAll, afterEach, beforeAll, beforeEach } from 'vitest'
-import { PARTITIONS } from '../../src/outbox/tables.ts'
+import { OUTBOX_PARTITIONS } from '../../src/outbox/tables.ts'
 import type { StoreAt } from '../support/store-at.ts'
 import { freshStore, type StoreKind } from '../support/stores.ts'
 
@@ -37,5 +37,5 @@ export async function countRows(store: Store, table: string): Promise<number> {
 
 /** Returns a key that starts with `name` and belongs to partition 0. */
 export function neighbor(name: string): string {
-  for (let n = 0; ; n++) if (partitionOf(`${name}/${n}`, PARTITIONS) === 0) return `${name}/${n}`
+  for (let n = 0; ; n++) if (partitionOf(`${name}/${n}`, OUTBOX_PARTITIONS) === 0) return `${name}/${n}`
 }

@@ -1,24 +1,24 @@
 import { describe, expect, it } from 'vitest'
-import { type Change, differenceOf } from '../../src/race/difference.ts'
+import { differenceOf, type OutcomeChange } from '../../src/race/difference.ts'
 import { changeText } from '../../src/race/difference-text.ts'
-import type { Outcome } from '../../src/race/outcome.ts'
+import type { RunOutcome } from '../../src/race/outcome.ts'
 
 const outcome = (
   rows: readonly (readonly [string, object])[],
   values: readonly (string | undefined)[] = ['1', '1'],
   errors: readonly (string | undefined)[] = [],
-): Outcome => ({
+): RunOutcome => ({
   rows: rows.map(([table, row]) => `${table} ${JSON.stringify(row)}`).join('\n'),
   values,
   errors: values.map((_, at) => errors[at]),
 })
 
-const against = (found: Outcome, ...serial: Outcome[]) =>
+const against = (found: RunOutcome, ...serial: RunOutcome[]) =>
   differenceOf(['ann', 'ben'], {
     outcome: found,
     serial: serial.map((one, at) => ({ order: at === 0 ? ['ann', 'ben'] : ['ben', 'ann'], outcome: one })),
   })
-const texts = (changes: readonly Change[] = []) => changes.map(changeText)
+const texts = (changes: readonly OutcomeChange[] = []) => changes.map(changeText)
 
 describe('the difference', () => {
   const stock = (level: number, note = 'x') =>

@@ -4,14 +4,14 @@ import { learnDurations } from '../../src/race/durations.ts'
 import { distanceText } from '../../src/race/instants.ts'
 import { mark } from '../../src/race/marks.ts'
 import { learnNoise, Noise, outcomeOf, type Snapshot } from '../../src/race/noise.ts'
-import type { Row } from '../../src/race/outcome.ts'
+import type { SnapshotRow } from '../../src/race/outcome.ts'
 import { learnSerialRuns } from '../../src/race/serial-runs.ts'
 import { markIds } from '../../src/race/sqlite/generated-ids.ts'
 
 const NOON = Date.parse('2026-05-04T12:00:00Z')
 const DAY = 86_400_000
 
-function run(rows: Row[], { at = NOON, values = [] as unknown[] } = {}): Snapshot {
+function run(rows: SnapshotRow[], { at = NOON, values = [] as unknown[] } = {}): Snapshot {
   return {
     rows,
     returned: values.map((value) => ({ value })),
@@ -51,7 +51,7 @@ describe('instants', () => {
 })
 
 describe('noise', () => {
-  const row = (r: Row['r'], t = 'abo'): Row => ({ t, r })
+  const row = (r: SnapshotRow['r'], t = 'abo'): SnapshotRow => ({ t, r })
 
   it('durations in two rows are found although their sum is the same in each run', async () => {
     const took = (...ms: number[]) => run(names.map((who, at) => row({ who, ms: ms[at] })))
@@ -102,10 +102,10 @@ describe('noise', () => {
   })
 
   it('generated ids get names by what refers to them', () => {
-    const order = (id: number, who: string): Row => row({ id: mark(String(id)), who }, 'orders')
-    const item = (id: number, of: number, dish: string): Row =>
+    const order = (id: number, who: string): SnapshotRow => row({ id: mark(String(id)), who }, 'orders')
+    const item = (id: number, of: number, dish: string): SnapshotRow =>
       row({ id: mark(String(id)), order: mark(String(of)), dish }, 'item')
-    const at = (...rows: Row[]) => outcomeOf(run(rows), new Noise()).rows
+    const at = (...rows: SnapshotRow[]) => outcomeOf(run(rows), new Noise()).rows
     const right = at(order(1, 'ann'), order(2, 'ben'), item(5, 1, 'soup'), item(6, 2, 'rice'))
     expect(at(order(9, 'ben'), order(8, 'ann'), item(7, 8, 'soup'), item(6, 9, 'rice'))).toBe(right)
     expect(at(order(1, 'ann'), order(2, 'ben'), item(5, 2, 'soup'), item(6, 1, 'rice'))).not.toBe(right)
@@ -161,8 +161,8 @@ describe('ids of SQLite', () => {
     { name: 'item', hasRowid: true, own: ['id'], refs: [{ column: 'order_id', table: 'orders' }] },
     { name: 'room', hasRowid: true, own: [], refs: [] },
   ]
-  const order = (id: number, who: string): Row => ({ t: 'orders', r: { id, who } })
-  const at = (before: Row[], after: Row[]) => {
+  const order = (id: number, who: string): SnapshotRow => ({ t: 'orders', r: { id, who } })
+  const at = (before: SnapshotRow[], after: SnapshotRow[]) => {
     const marked = markIds(tables, before, after)
     return outcomeOf(run([...marked.rows]), new Noise())
   }
@@ -170,7 +170,7 @@ describe('ids of SQLite', () => {
   it('are known by their columns, and only if the tasks created them', () => {
     expect(at([], [order(1, 'ann')])).toEqual(at([], [order(7, 'ann')]))
     expect(at([order(1, 'ann')], [order(1, 'ann')]).rows).toContain('"id":1')
-    const room: Row = { t: 'room', r: { id: 7 } }
+    const room: SnapshotRow = { t: 'room', r: { id: 7 } }
     expect(at([room], [room, order(7, 'ann')]).rows).toContain('room {"id":7}')
   })
 })

@@ -1,15 +1,15 @@
 import { describe, expect, it } from 'vitest'
 import { SerialOracle } from '../../src/race/oracle.ts'
-import type { Outcome } from '../../src/race/outcome.ts'
+import type { RunOutcome } from '../../src/race/outcome.ts'
 import { isDatabaseRefusal, isRefusal, isRefusingResponse } from '../../src/race/refusal.ts'
 
 describe('the serial oracle', () => {
-  const outcome = (rows: string, errors: (string | undefined)[] = [undefined, undefined]): Outcome => ({
+  const outcome = (rows: string, errors: (string | undefined)[] = [undefined, undefined]): RunOutcome => ({
     rows,
     values: errors.map((error) => (error === undefined ? 'null' : undefined)),
     errors,
   })
-  const serial: Record<string, Outcome> = {
+  const serial: Record<string, RunOutcome> = {
     '0,1': outcome('both'),
     '1,0': outcome('both', [undefined, 'Error: not enough money']),
     '0': { rows: 'first', values: ['null', 'undefined'], errors: [undefined, undefined] },
@@ -18,7 +18,7 @@ describe('the serial oracle', () => {
   const oracle = (refused?: (error: unknown) => boolean) =>
     new SerialOracle({
       names: ['ann', 'bob'],
-      runSerially: async (at) => serial[at.join()] as Outcome,
+      runSerially: async (at) => serial[at.join()] as RunOutcome,
       refused,
     })
   const bobFails = (error: unknown, refusal?: unknown) => ({

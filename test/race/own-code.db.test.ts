@@ -17,7 +17,7 @@ import { acquireAll } from '../../src/lease/acquire.ts'
 import { moveDue } from '../../src/outbox/due-work.ts'
 import { park, storeRetry } from '../../src/outbox/parking.ts'
 import type { ReadyRow } from '../../src/outbox/relay-statements.ts'
-import { type Anomaly, explore, type RaceDefinition, race, renderReport } from '../../src/race/index.ts'
+import { explore, type RaceAnomaly, type RaceDefinition, race, renderReport } from '../../src/race/index.ts'
 import { AHEAD } from '../lock/stored-lock.ts'
 import { type Alteration, AlteredPool } from '../support/altered-pool.ts'
 import { type FreshPool, freshPool } from '../support/postgres.ts'
@@ -72,7 +72,7 @@ interface Promised {
   readonly invariant?: RaceDefinition['invariant']
   /** The mechanism, and what stands in its place. */
   readonly without: Alteration
-  readonly breaks: Anomaly
+  readonly breaks: RaceAnomaly
 }
 
 /** True where the query gives one row. */

@@ -3,7 +3,7 @@ import { type Sql, type Store, sql } from 'holdfast'
 import { postgresDialect } from 'holdfast/postgres'
 import { describe, expect, it } from 'vitest'
 import { silentLog } from '../../src/core/log.ts'
-import { Journal, type Writer } from '../../src/saga/journal.ts'
+import { Journal, type JournalWriter } from '../../src/saga/journal.ts'
 import type { Guard } from '../../src/saga/journal-statements.ts'
 import type { CallRow } from '../../src/saga/rows.ts'
 
@@ -40,7 +40,7 @@ function journalOn({ inFlightMax = 1, batchMax = 100 } = {}) {
   const journal = new Journal(store, () => held, { inFlightMax, batchMax, log: silentLog })
   const ends: string[] = []
   let count = 0
-  const writers = new Map<string, Writer>()
+  const writers = new Map<string, JournalWriter>()
   return {
     journal,
     sent,

@@ -5,7 +5,7 @@ import { postgres } from 'holdfast/postgres'
 import pg from 'pg'
 import { expect, it, vi } from 'vitest'
 import { deferred } from '../../src/core/deferred.ts'
-import { type ListenClient, Listener } from '../../src/store/listener.ts'
+import { type ListenClient, NotificationListener } from '../../src/store/listener.ts'
 import { ManualClock } from '../worker/manual-clock.ts'
 
 it('survives errors of a pool after the listener of the application is gone', () => {
@@ -18,7 +18,12 @@ it('survives errors of a pool after the listener of the application is gone', ()
 it('survives errors of a listening connection that opens too late', async () => {
   const clock = new ManualClock()
   const opening = deferred<ListenClient>()
-  const listener = new Listener({ clock, open: () => opening.promise, listen: '', onHeard: () => {} })
+  const listener = new NotificationListener({
+    clock,
+    open: () => opening.promise,
+    listen: '',
+    onHeard: () => {},
+  })
   listener.start()
   await listener.stop()
   const client = Object.assign(new EventEmitter(), { query: async () => {}, end: async () => {} })

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
 import { expiryOf } from '../../src/store/deadline.ts'
-import { Turnstile } from '../../src/store/turnstile.ts'
+import { PrioritySemaphore } from '../../src/store/turnstile.ts'
 
 /** Everyone who waits, in the order in which they are let in. */
-function queue(turnstile: Turnstile): {
+function queue(turnstile: PrioritySemaphore): {
   come(name: string, urgent?: boolean, signal?: AbortSignal): void
   let: string[]
 } {
@@ -23,7 +23,7 @@ function queue(turnstile: Turnstile): {
 
 describe('a turnstile', () => {
   it('lets the waiting in by order of arrival, the urgent ones first', async () => {
-    const turnstile = new Turnstile()
+    const turnstile = new PrioritySemaphore()
     const leave = await turnstile.enter()
     const waiting = queue(turnstile)
     for (const [name, urgent] of [
@@ -40,7 +40,7 @@ describe('a turnstile', () => {
   })
 
   it('forgets who gives up, urgent or not, and keeps the order of the rest', async () => {
-    const turnstile = new Turnstile()
+    const turnstile = new PrioritySemaphore()
     const leave = await turnstile.enter()
     const waiting = queue(turnstile)
     const [urgent, usual] = [new AbortController(), new AbortController()]
@@ -59,7 +59,7 @@ describe('a turnstile', () => {
   })
 
   it('a place is left once, however often that is said', async () => {
-    const turnstile = new Turnstile()
+    const turnstile = new PrioritySemaphore()
     const leave = await turnstile.enter()
     leave()
     leave()

@@ -2,7 +2,7 @@ import { setImmediate as turn } from 'node:timers/promises'
 import { beforeEach, expect, it, vi } from 'vitest'
 import { systemClock } from '../../src/core/clock.ts'
 import { deferred } from '../../src/core/deferred.ts'
-import { jsonReply, type Reply } from '../../src/studio/reply.ts'
+import { jsonReply, type StudioReply } from '../../src/studio/reply.ts'
 import { READ_LIMITS, SharedReads } from '../../src/studio/shared-reads.ts'
 
 const REPLY = jsonReply(200, 'new')
@@ -30,7 +30,7 @@ it.each([
 })
 
 it('limits the reads that run and those that wait', async () => {
-  const slow = deferred<Reply>()
+  const slow = deferred<StudioReply>()
   const read = vi.fn(() => slow.promise)
   const admitted = Array.from({ length: READ_LIMITS.concurrency + READ_LIMITS.waitingMax }, (_, key) =>
     reads.get(`${key}`, read),

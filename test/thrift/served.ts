@@ -2,7 +2,7 @@ import { once } from 'node:events'
 import { connect } from 'node:net'
 import { type Store, silentLog } from 'holdfast'
 import { serveThrift, type ThriftServerOptions } from 'holdfast/server'
-import { encodeMessage, KIND } from '../../src/thrift/binary.ts'
+import { encodeThriftMessage, KIND } from '../../src/thrift/binary.ts'
 import { ClientConnection } from '../../src/thrift/client-connection.ts'
 import { authenticate, type Method } from '../../src/thrift/idl.ts'
 
@@ -21,7 +21,7 @@ export async function clientOf({ port }: { port: number }): Promise<ClientConnec
 }
 
 export function frameOf<Args>({ name, args }: Method<Args, unknown>, value: NoInfer<Args>): Buffer {
-  return encodeMessage({ name, kind: KIND.call, sequence: 1 }, args, value)
+  return encodeThriftMessage({ name, kind: KIND.call, sequence: 1 }, args, value)
 }
 
 /** A socket for any bytes. `closed` resolves with everything that the server sent. */

@@ -1,6 +1,12 @@
 /** The site on `holdfast/replica`. */
 import { upDownCounter } from 'holdfast/causality'
-import { collection, createReplica, type Found, type PeerLink, type Version } from 'holdfast/replica'
+import {
+  collection,
+  createReplica,
+  type FoundRecord,
+  type PeerLink,
+  type RecordVersion,
+} from 'holdfast/replica'
 import { type LocalSite, type SiteParts, writeDown } from './local-site.ts'
 import {
   type CollectionName,
@@ -100,11 +106,11 @@ export async function startHoldfastSite(parts: SiteParts, without: Missing | und
         total: Number(upDownCounter.total(value ?? upDownCounter.empty)),
       }
     }
-    const { values }: Found<Named> = await replica.get(store, name, key)
+    const { values }: FoundRecord<Named> = await replica.get(store, name, key)
     return { collection: name, key, versions: values.map(({ id }) => id), total: 0 }
   }
 }
 
-function nameOf({ value, replica, count }: Version<Named>): string {
+function nameOf({ value, replica, count }: RecordVersion<Named>): string {
   return value?.id ?? `${replica}:${count}`
 }

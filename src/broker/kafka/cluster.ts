@@ -3,8 +3,8 @@ import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
 import { OncePerKey } from '../once.ts'
 import { brokerUnavailable } from '../unavailable.ts'
 import { explain, hasCode, replyIn } from './errors.ts'
-import type { Address, Replies } from './kafka-client.ts'
-import { textOf, Wire, type WireOptions } from './wire.ts'
+import type { KafkaAddress, Replies } from './kafka-client.ts'
+import { formatAddress, Wire, type WireOptions } from './wire.ts'
 
 /** Shorter than the time in which a subscription must open, so that its error names the reason. */
 const RETRY_MS = 8_000
@@ -21,23 +21,23 @@ const LASTING = [
 export class Cluster {
   readonly options: WireOptions
   readonly label: string
-  readonly #bootstrap: readonly Address[]
+  readonly #bootstrap: readonly KafkaAddress[]
   readonly #wires = new Map<string, Wire>()
-  readonly #coordinators = new OncePerKey<Address>()
-  #nodes: readonly Address[] = []
-  #preferred: Address | undefined
+  readonly #coordinators = new OncePerKey<KafkaAddress>()
+  #nodes: readonly KafkaAddress[] = []
+  #preferred: KafkaAddress | undefined
   #isClosed = false
 
-  constructor(bootstrap: readonly Address[], options: WireOptions) {
+  constructor(bootstrap: readonly KafkaAddress[], options: WireOptions) {
     this.options = options
-    this.label = `kafka at ${bootstrap.map(textOf).join(',')}`
+    this.label = `kafka at ${bootstrap.map(formatAddress).join(',')}`
     this.#bootstrap = bootstrap
   }
 
   /** Each purpose has its own connection, because a write that waits for replicas delays the requests behind it. */
-  wire(purpose: 'metadata' | 'produce' | 'offsets', address: Address): Wire {
+  wire(purpose: 'metadata' | 'produce' | 'offsets', address: KafkaAddress): Wire {
     if (this.#isClosed) throw new HoldfastError('BROKER_CLOSED', { broker: 'kafka' })
-    const key = `${purpose} ${textOf(address)}`
+    const key = `${purpose} ${formatAddress(address)}`
     const known = this.#wires.get(key)
     if (known?.isClosed === false) return known
     const wire = new Wire(address, this.options)
@@ -45,7 +45,7 @@ export class Cluster {
     return wire
   }
 
-  learn(nodes: readonly Address[]): void {
+  learn(nodes: readonly KafkaAddress[]): void {
     if (nodes.length > 0) this.#nodes = nodes
   }
 
@@ -58,7 +58,7 @@ export class Cluster {
   async onAnyNode<T>(ask: (wire: Wire) => Promise<T>): Promise<T> {
     const candidates = [this.#preferred ?? [], this.#nodes, this.#bootstrap].flat()
     const reasons: string[] = []
-    for (const address of new Map(candidates.map((node) => [textOf(node), node])).values()) {
+    for (const address of new Map(candidates.map((node) => [formatAddress(node), node])).values()) {
       const wire = this.wire('metadata', address)
       this.#preferred = address
       try {

@@ -17,7 +17,7 @@ export interface KafkaConnectionLike {
   on(event: 'error' | 'close', listener: () => void): unknown
 }
 
-export interface Address {
+export interface KafkaAddress {
   readonly host: string
   readonly port: number
 }
@@ -25,7 +25,7 @@ export interface Address {
 /** The fields of each reply that the adapter reads. A list of one entry answers a request for one entry. */
 export interface Replies {
   metadataV12: {
-    brokers: (Address & { nodeId: number })[]
+    brokers: (KafkaAddress & { nodeId: number })[]
     topics: [
       {
         errorCode: number
@@ -35,7 +35,7 @@ export interface Replies {
     ]
   }
   createTopicsV7: unknown
-  findCoordinatorV4: { coordinators: [Address] }
+  findCoordinatorV4: { coordinators: [KafkaAddress] }
   initProducerIdV4: { producerId: bigint }
   produceV9: { responses: { name: string; partitionResponses: { index: number; errorCode: number }[] }[] }
   /** A server that throttles the client returns an empty list. */

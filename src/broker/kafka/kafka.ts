@@ -14,8 +14,8 @@ import {
 import { checkArguments } from '../../core/options.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
 import { checkMessage, checkSubscription, declaredGroup, declaredTopic, prefixOf } from '../check.ts'
-import { Connection } from '../connection.ts'
-import { BrokerLife } from '../life.ts'
+import { BrokerConnection } from '../connection.ts'
+import { BrokerLifecycle } from '../life.ts'
 import { partitionOfMessage } from '../partition.ts'
 import { type Prepared, prepareTopics } from '../prepare-topics.ts'
 import { publishInTime } from '../publish-in-time.ts'
@@ -23,16 +23,16 @@ import { neverAccepted } from '../refused.ts'
 import { type LinkSubscription, subscribeOver } from '../subscription.ts'
 import { Cluster } from './cluster.ts'
 import { bytesOf, toKafka } from './envelope.ts'
-import type { Address, KafkaDriverLike } from './kafka-client.ts'
+import type { KafkaAddress, KafkaDriverLike } from './kafka-client.ts'
 import { KafkaLink } from './link.ts'
 import { startsName, topicName } from './names.ts'
-import { type Place, readProgress } from './offsets.ts'
+import { type GroupPartition, readProgress } from './offsets.ts'
 import { Producer } from './producer.ts'
-import { Reader } from './reader.ts'
-import type { Entry } from './rounds.ts'
+import { KafkaReader } from './reader.ts'
+import type { RoundEntry } from './rounds.ts'
 import { Starts } from './starts.ts'
-import { type TopicSettings, Topics } from './topics.ts'
-import { parseAddress } from './wire.ts'
+import { KafkaTopics, type TopicSettings } from './topics.ts'
+import { parseKafkaAddress } from './wire.ts'
 
 export interface KafkaOptions {
   /** `host:port` of one or more nodes. */
@@ -62,7 +62,7 @@ export interface KafkaOptions {
 const Options = v.object({
   bootstrapBrokers: valueThat<readonly string[]>(
     'a list of one or more "host:port"',
-    (value) => Array.isArray(value) && value.length > 0 && value.every(parseAddress),
+    (value) => Array.isArray(value) && value.length > 0 && value.every(parseKafkaAddress),
   ),
   connection: v.optional(
     valueThat<object>('an object', (value) => typeof value === 'object' && value !== null),
@@ -102,13 +102,16 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
   )
   const settings = resolveOptions('kafka', Options, options)
   const { bootstrapBrokers, partitions, prefix, publishTimeoutMs, clock, log } = settings
-  const cluster = new Cluster(bootstrapBrokers.map(parseAddress) as Address[], { ...settings, driver })
-  const topics = new Topics(cluster, settingsOf)
+  const cluster = new Cluster(bootstrapBrokers.map(parseKafkaAddress) as KafkaAddress[], {
+    ...settings,
+    driver,
+  })
+  const topics = new KafkaTopics(cluster, settingsOf)
   const producer = new Producer(cluster, topics)
   const starts = new Starts({ cluster, topics, producer, topic: startsName(prefix) })
-  const life = new BrokerLife<LinkSubscription>('kafka')
+  const life = new BrokerLifecycle<LinkSubscription>('kafka')
   // Only names the cluster in errors: each link notices the loss of its connection.
-  const connection = new Connection({
+  const connection = new BrokerConnection({
     broker: 'kafka',
     address: () => bootstrapBrokers.join(','),
     clock,
@@ -171,7 +174,10 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
     })
   }
 
-  function contentOf(message: Message, prepared: ReadonlyMap<string, Prepared<string>>): Entry['content'] {
+  function contentOf(
+    message: Message,
+    prepared: ReadonlyMap<string, Prepared<string>>,
+  ): RoundEntry['content'] {
     const check = checkMessage(message)
     if (check !== true) return neverAccepted('kafka', check)
     const topic = prepared.get(message.topic) as Prepared<string>
@@ -188,17 +194,21 @@ export function kafka(driver: KafkaDriverLike, options: KafkaOptions): KafkaBrok
     return name
   }
 
-  async function lagOf(place: Place): Promise<number> {
+  async function lagOf(place: GroupPartition): Promise<number> {
     const progress = await readProgress(cluster, place)
     if (progress === undefined) return 0
     topics.forget(place.topic)
     const leader = await topics.leader(place.topic, place.partition)
-    const reader = new Reader(leader, cluster.wire('metadata', leader.address))
+    const reader = new KafkaReader(leader, cluster.wire('metadata', leader.address))
     const next = (await reader.verify(progress)) ?? (await reader.start())
     return Math.max(0, Number((await reader.offset('end')) - next.offset))
   }
 
-  function placeOf({ topic, group, partition }: Pick<SubscribeOptions, keyof Place>): Place {
+  function placeOf({
+    topic,
+    group,
+    partition,
+  }: Pick<SubscribeOptions, keyof GroupPartition>): GroupPartition {
     return { topic: topicName(prefix, topic), group: `${prefix}.${group}`, partition }
   }
 

@@ -12,14 +12,14 @@ import { orAbort } from '../../core/abort.ts'
 import type { Log } from '../../core/log.ts'
 import { type Alarm, after } from '../../core/timer.ts'
 import type { SubscribeOptions } from '../broker.ts'
-import type { Link, LinkEvents } from '../subscription.ts'
+import type { LinkEvents, ServerConsumer } from '../subscription.ts'
 import type { Cluster } from './cluster.ts'
 import { fromKafka } from './envelope.ts'
 import { hasCode, isUnreadable } from './errors.ts'
-import { commitProgress, type Place, type Progress, readProgress } from './offsets.ts'
-import { LOG_START, type Position, Reader, type Step } from './reader.ts'
+import { commitProgress, type GroupPartition, type OffsetProgress, readProgress } from './offsets.ts'
+import { type FetchedItem, type KafkaPosition, KafkaReader, LOG_START } from './reader.ts'
 import type { Starts } from './starts.ts'
-import type { Leader, Topics } from './topics.ts'
+import type { KafkaTopics, PartitionLeader } from './topics.ts'
 import { Wire } from './wire.ts'
 
 const FETCH_WAIT_MS = 1_000
@@ -28,18 +28,18 @@ const REFRESH_MS = 30_000
 
 export interface KafkaLinkParts {
   readonly cluster: Cluster
-  readonly topics: Topics
+  readonly topics: KafkaTopics
   readonly starts: Starts
-  readonly place: Place
+  readonly place: GroupPartition
   readonly log: Log
 }
 
-export class KafkaLink implements Link {
+export class KafkaLink implements ServerConsumer {
   readonly #options: SubscribeOptions
   readonly #parts: KafkaLinkParts
   /** The position before each unacknowledged message, oldest first. */
-  readonly #unacknowledged = new Set<Position>()
-  #next: Position = { offset: 0n, anchor: LOG_START }
+  readonly #unacknowledged = new Set<KafkaPosition>()
+  #next: KafkaPosition = { offset: 0n, anchor: LOG_START }
   /** Records below this offset were delivered to a predecessor. */
   #deliveredBefore = 0n
   #wire: Wire | undefined
@@ -69,15 +69,15 @@ export class KafkaLink implements Link {
     if (this.#hasChanged) await this.#commit()
   }
 
-  async #connect(signal: AbortSignal): Promise<Reader> {
+  async #connect(signal: AbortSignal): Promise<KafkaReader> {
     const { cluster, starts, place } = this.#parts
     const leader = await this.#findLeader()
     const committed = await readProgress(cluster, place)
     signal.throwIfAborted()
     this.#wire?.close()
     this.#wire = new Wire(leader.address, cluster.options)
-    const reader = new Reader(leader, this.#wire)
-    let stored: Position | undefined = committed
+    const reader = new KafkaReader(leader, this.#wire)
+    let stored: KafkaPosition | undefined = committed
     if (this.#options.from === 'latest') {
       const choose = async () =>
         committed === undefined ? reader.end() : ((await reader.verify(committed)) ?? reader.start())
@@ -95,7 +95,7 @@ export class KafkaLink implements Link {
     return reader
   }
 
-  #findLeader(): Promise<Leader> {
+  #findLeader(): Promise<PartitionLeader> {
     const { topics, place } = this.#parts
     topics.forget(place.topic)
     return topics.leader(place.topic, place.partition).catch((error: Error) => {
@@ -104,7 +104,7 @@ export class KafkaLink implements Link {
     })
   }
 
-  #reportMove({ offset }: Position): void {
+  #reportMove({ offset }: KafkaPosition): void {
     const { log, place } = this.#parts
     const fields = { broker: 'kafka', ...place, offset: String(offset), oldest: String(this.#next.offset) }
     if (offset < this.#next.offset)
@@ -115,7 +115,7 @@ export class KafkaLink implements Link {
     else log.warn('the partition does not contain the position of the group; reading it again', fields)
   }
 
-  async #deliver(reader: Reader, events: LinkEvents): Promise<void> {
+  async #deliver(reader: KafkaReader, events: LinkEvents): Promise<void> {
     const { topic, prefetch } = this.#options
     const { signal } = events
     while (!signal.aborted) {
@@ -140,7 +140,7 @@ export class KafkaLink implements Link {
     }
   }
 
-  async #read(reader: Reader, signal: AbortSignal): Promise<Iterable<Step>> {
+  async #read(reader: KafkaReader, signal: AbortSignal): Promise<Iterable<FetchedItem>> {
     const { offset } = this.#next
     try {
       return await reader.read(offset, FETCH_WAIT_MS)
@@ -160,7 +160,7 @@ export class KafkaLink implements Link {
   }
 
   /** Keeps the offset from expiring. Notices added partitions, and a leader that does not know that it was replaced. */
-  async #refresh({ topicId, epoch }: Leader, events: LinkEvents): Promise<void> {
+  async #refresh({ topicId, epoch }: PartitionLeader, events: LinkEvents): Promise<void> {
     const { cluster } = this.#parts
     for (;;) {
       await cluster.options.clock.sleep(REFRESH_MS, events.signal)
@@ -191,7 +191,7 @@ export class KafkaLink implements Link {
     })
   }
 
-  #progress(): Progress {
+  #progress(): OffsetProgress {
     const [position = this.#next] = this.#unacknowledged
     const { offset } = this.#next
     return { ...position, delivered: offset > this.#deliveredBefore ? offset : this.#deliveredBefore }

@@ -1,14 +1,14 @@
 import type { Cluster } from './cluster.ts'
-import type { Position } from './reader.ts'
+import type { KafkaPosition } from './reader.ts'
 
 /** One partition of one group, with the names that they have on the server. */
-export interface Place {
+export interface GroupPartition {
   readonly group: string
   readonly topic: string
   readonly partition: number
 }
 
-export interface Progress extends Position {
+export interface OffsetProgress extends KafkaPosition {
   /** Records below this offset were delivered to a subscriber. */
   readonly delivered: bigint
 }
@@ -16,8 +16,8 @@ export interface Progress extends Position {
 /** Returns undefined if the group is new, or if Kafka has deleted its offset. */
 export async function readProgress(
   cluster: Cluster,
-  { group, topic, partition }: Place,
-): Promise<Progress | undefined> {
+  { group, topic, partition }: GroupPartition,
+): Promise<OffsetProgress | undefined> {
   const groups = [{ groupId: group, topics: [{ name: topic, partitionIndexes: [partition] }] }]
   const reply = await cluster.askCoordinator(group, 'offsetFetchV8', groups, false)
   const { committedOffset: offset, metadata } = reply.groups[0].topics[0].partitions[0]
@@ -29,8 +29,8 @@ export async function readProgress(
 /** Commits without joining the group. A late commit of a replaced subscriber can only cause repeats. */
 export async function commitProgress(
   cluster: Cluster,
-  { group, topic, partition }: Place,
-  { offset, anchor, delivered }: Progress,
+  { group, topic, partition }: GroupPartition,
+  { offset, anchor, delivered }: OffsetProgress,
 ): Promise<void> {
   const partitions = [
     {

@@ -16,8 +16,8 @@ import { neverAccepted, refused } from '../refused.ts'
 import type { Cluster } from './cluster.ts'
 import { type CodeName, nameOfCode, replyIn } from './errors.ts'
 import type { Replies } from './kafka-client.ts'
-import { type Batch, type Entry, Rounds } from './rounds.ts'
-import type { Topics } from './topics.ts'
+import { type ProduceBatch, type RoundEntry, Rounds } from './rounds.ts'
+import type { KafkaTopics } from './topics.ts'
 import type { Wire } from './wire.ts'
 
 const ACKS_ALL = -1
@@ -33,23 +33,23 @@ interface Identity {
 }
 
 interface Outcome {
-  readonly batch: Batch
+  readonly batch: ProduceBatch
   readonly code?: CodeName | undefined
   readonly error?: unknown
 }
 
 export class Producer {
   readonly #cluster: Cluster
-  readonly #topics: Topics
+  readonly #topics: KafkaTopics
   #idle: Identity[] = []
 
-  constructor(cluster: Cluster, topics: Topics) {
+  constructor(cluster: Cluster, topics: KafkaTopics) {
     this.#cluster = cluster
     this.#topics = topics
   }
 
   /** Sends until each entry has a result or `signal` fires. Never rejects. */
-  async send(entries: readonly Entry[], signal: AbortSignal): Promise<PublishResult[]> {
+  async send(entries: readonly RoundEntry[], signal: AbortSignal): Promise<PublishResult[]> {
     const rounds = new Rounds(entries)
     this.#idle = this.#idle.filter(({ issuedOver }) => !issuedOver.isClosed)
     let identity = this.#idle.pop()
@@ -89,9 +89,13 @@ export class Producer {
   }
 
   /** Sends one request to each leader. */
-  async #sendRound(batches: readonly Batch[], identity: Identity, signal: AbortSignal): Promise<Outcome[]> {
+  async #sendRound(
+    batches: readonly ProduceBatch[],
+    identity: Identity,
+    signal: AbortSignal,
+  ): Promise<Outcome[]> {
     const unsent: Outcome[] = []
-    const requests = new Map<Wire, Batch[]>()
+    const requests = new Map<Wire, ProduceBatch[]>()
     await Promise.all(
       batches.map(async (batch) => {
         try {
@@ -108,7 +112,7 @@ export class Producer {
     return [...unsent, ...sent.flat()]
   }
 
-  async #produce(wire: Wire, batches: readonly Batch[], identity: Identity): Promise<Outcome[]> {
+  async #produce(wire: Wire, batches: readonly ProduceBatch[], identity: Identity): Promise<Outcome[]> {
     const { producerId, producerEpoch } = identity
     const records = batches.flatMap(({ entries }) => entries.map(({ content }) => content))
     const sequences = { getWithDefault: (slot: string) => identity.sequences.get(slot) ?? 0 }

@@ -11,7 +11,7 @@
  */
 import { hasCode, isUnreadable } from './errors.ts'
 import type { Fetched, RecordBatch, StoredRecord } from './kafka-client.ts'
-import type { Leader } from './topics.ts'
+import type { PartitionLeader } from './topics.ts'
 import type { Wire } from './wire.ts'
 
 /** The server returns at least one record batch, whatever its size. */
@@ -26,7 +26,7 @@ const ABORT_MARKER = 0
 /** The anchor of a position before which the log has no record. */
 export const LOG_START = 'start'
 
-export interface Position {
+export interface KafkaPosition {
   /** Of the next record to read. */
   readonly offset: bigint
   /** Undefined if an operator has set the offset. */
@@ -34,18 +34,18 @@ export interface Position {
 }
 
 /** A record for the application, or only the progress over records that are not for it. */
-export interface Step {
-  readonly after: Position
+export interface FetchedItem {
+  readonly after: KafkaPosition
   readonly batch: RecordBatch
   readonly record?: StoredRecord
 }
 
-export class Reader {
-  readonly leader: Leader
+export class KafkaReader {
+  readonly leader: PartitionLeader
   readonly #wire: Wire
   #bytesMax = FETCH_BYTES_MAX
 
-  constructor(leader: Leader, wire: Wire) {
+  constructor(leader: PartitionLeader, wire: Wire) {
     this.leader = leader
     this.#wire = wire
   }
@@ -59,16 +59,16 @@ export class Reader {
     return reply.topics[0].partitions[0].offset
   }
 
-  async start(): Promise<Position> {
+  async start(): Promise<KafkaPosition> {
     return { offset: await this.offset('start'), anchor: LOG_START }
   }
 
-  async end(): Promise<Position> {
+  async end(): Promise<KafkaPosition> {
     return (await this.verify({ offset: await this.offset('end'), anchor: undefined })) ?? this.start()
   }
 
   /** Returns the position with its anchor, or undefined if the log does not contain the anchor. */
-  async verify({ offset, anchor }: Position): Promise<Position | undefined> {
+  async verify({ offset, anchor }: KafkaPosition): Promise<KafkaPosition | undefined> {
     if (offset === 0n || anchor === LOG_START) return undefined
     const { topicId } = this.leader
     const acceptsAnyBatch = anchor === undefined || anchor === topicId
@@ -90,7 +90,7 @@ export class Reader {
     }
   }
 
-  async read(offset: bigint, waitMs: number): Promise<Iterable<Step>> {
+  async read(offset: bigint, waitMs: number): Promise<Iterable<FetchedItem>> {
     try {
       return stepsOf(await this.#fetch(offset, waitMs, this.#bytesMax), offset)
     } catch (error) {
@@ -128,7 +128,7 @@ export class Reader {
 }
 
 /** Skips transaction markers, aborted transactions, and the part of the first batch that precedes `from`. */
-function* stepsOf({ records, abortedTransactions }: Fetched, from: bigint): Generator<Step> {
+function* stepsOf({ records, abortedTransactions }: Fetched, from: bigint): Generator<FetchedItem> {
   const upcoming = [...(abortedTransactions ?? [])].sort((a, b) => Number(a.firstOffset - b.firstOffset))
   const aborting = new Set<bigint>()
   for (const batch of records ?? []) {

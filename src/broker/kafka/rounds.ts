@@ -17,33 +17,33 @@ const BATCH_BYTES_MAX = 512 * 1024
 /** A round opens no further batch after this many bytes. */
 const ROUND_BYTES_MAX = 4 * 1024 * 1024
 
-export interface Entry {
+export interface RoundEntry {
   readonly key: string | null
   /** The record, or the reason why it cannot be sent. */
   readonly content: NewRecord | PublishResult
   result?: PublishResult
 }
 
-export interface Batch {
+export interface ProduceBatch {
   /** `topic:partition`, which is also the driver's key for sequence numbers. */
   readonly slot: string
   readonly topic: string
   readonly partition: number
-  readonly entries: Entry[]
+  readonly entries: RoundEntry[]
   bytes: number
 }
 
 export class Rounds {
-  readonly #entries: readonly Entry[]
-  readonly #open = new Map<string, Batch>()
+  readonly #entries: readonly RoundEntry[]
+  readonly #open = new Map<string, ProduceBatch>()
   readonly #lengthsMax = new Map<string, number>()
 
-  constructor(entries: readonly Entry[]) {
+  constructor(entries: readonly RoundEntry[]) {
     this.#entries = entries
   }
 
   /** Returns the batches to send, at most one for each partition. Returns none if nothing more can be sent. */
-  next(): Batch[] {
+  next(): ProduceBatch[] {
     const repeated = new Set(this.#open.keys())
     const waiting = new Set<string | null>()
     const slotOfKey = new Map<string | null, string>()
@@ -67,13 +67,13 @@ export class Rounds {
     return [...this.#open.values()]
   }
 
-  store(batch: Batch): void {
+  store(batch: ProduceBatch): void {
     this.#open.delete(batch.slot)
     for (const entry of batch.entries) entry.result = { kind: 'stored' }
   }
 
   /** Refuses the first message of each key. The later ones count as not sent. */
-  refuse(batch: Batch, result: PublishResult): void {
+  refuse(batch: ProduceBatch, result: PublishResult): void {
     this.#open.delete(batch.slot)
     this.#lengthsMax.delete(batch.slot)
     const keys = new Set<string | null>()
@@ -84,7 +84,7 @@ export class Rounds {
   }
 
   /** Refuses a single message. Splits a longer batch, to find the message at fault. */
-  isolate(batch: Batch, result: PublishResult): void {
+  isolate(batch: ProduceBatch, result: PublishResult): void {
     if (batch.entries.length === 1) {
       this.refuse(batch, result)
       return
@@ -93,7 +93,7 @@ export class Rounds {
     this.#lengthsMax.set(batch.slot, Math.floor(batch.entries.length / 2))
   }
 
-  #tryAdd(slot: string, entry: Entry, record: NewRecord): boolean {
+  #tryAdd(slot: string, entry: RoundEntry, record: NewRecord): boolean {
     const { topic, partition } = record
     const batch = this.#open.get(slot) ?? { slot, topic, partition, entries: [], bytes: 0 }
     const bytes = batch.bytes + bytesOf(record)

@@ -1,12 +1,12 @@
 import type { Cluster } from './cluster.ts'
-import type { Place } from './offsets.ts'
+import type { GroupPartition } from './offsets.ts'
 import type { Producer } from './producer.ts'
-import { type Position, Reader } from './reader.ts'
-import type { Topics } from './topics.ts'
+import { type KafkaPosition, KafkaReader } from './reader.ts'
+import type { KafkaTopics } from './topics.ts'
 
 export interface StartsParts {
   readonly cluster: Cluster
-  readonly topics: Topics
+  readonly topics: KafkaTopics
   readonly producer: Producer
   /** A compacted topic with one partition. */
   readonly topic: string
@@ -21,14 +21,18 @@ export interface StartsParts {
 export class Starts {
   readonly #parts: StartsParts
   /** Also survives a restore of the cluster to a time before the group started. */
-  readonly #recorded = new Map<string, Position>()
+  readonly #recorded = new Map<string, KafkaPosition>()
 
   constructor(parts: StartsParts) {
     this.#parts = parts
   }
 
   /** Returns the recorded start. If none exists, records the position that `choose` returns. */
-  async findOrRecord(place: Place, choose: () => Promise<Position>, signal: AbortSignal): Promise<Position> {
+  async findOrRecord(
+    place: GroupPartition,
+    choose: () => Promise<KafkaPosition>,
+    signal: AbortSignal,
+  ): Promise<KafkaPosition> {
     const key = JSON.stringify([place.group, place.topic, place.partition])
     let start = await this.#find(key, signal)
     if (start === undefined) {
@@ -39,11 +43,11 @@ export class Starts {
     return start
   }
 
-  async #find(key: string, signal: AbortSignal): Promise<Position | undefined> {
+  async #find(key: string, signal: AbortSignal): Promise<KafkaPosition | undefined> {
     const { cluster, topics, topic } = this.#parts
     topics.forget(topic)
     const leader = await topics.leader(topic, 0)
-    const reader = new Reader(leader, cluster.wire('metadata', leader.address))
+    const reader = new KafkaReader(leader, cluster.wire('metadata', leader.address))
     const end = await reader.offset('end')
     for (let next = await reader.offset('start'); next < end; ) {
       signal.throwIfAborted()
@@ -57,7 +61,7 @@ export class Starts {
     return undefined
   }
 
-  async #record(key: string, { offset, anchor }: Position, signal: AbortSignal): Promise<void> {
+  async #record(key: string, { offset, anchor }: KafkaPosition, signal: AbortSignal): Promise<void> {
     const { producer, topic } = this.#parts
     const value = Buffer.from(`${offset} ${anchor}`)
     const content = { topic, partition: 0, key: Buffer.from(key), value, headers: new Map() }

@@ -2,7 +2,7 @@ import { HoldfastError } from '../../core/errors.ts'
 import { OncePerKey } from '../once.ts'
 import type { Cluster } from './cluster.ts'
 import { CODES, explain, hasCode, replyIn } from './errors.ts'
-import type { Address, Replies } from './kafka-client.ts'
+import type { KafkaAddress, Replies } from './kafka-client.ts'
 
 export interface TopicSettings {
   readonly partitions: number
@@ -10,17 +10,17 @@ export interface TopicSettings {
   readonly configs: Readonly<Record<string, string>>
 }
 
-export interface Leader {
+export interface PartitionLeader {
   readonly topic: string
   /** Changes if the topic is deleted and created again. */
   readonly topicId: string
   readonly partition: number
-  readonly address: Address
+  readonly address: KafkaAddress
   readonly epoch: number
 }
 
 /** Finds the leaders of topics, and creates missing topics. Takes the names that the topics have on the server. */
-export class Topics {
+export class KafkaTopics {
   readonly #cluster: Cluster
   readonly #settingsOf: (topic: string) => TopicSettings
   readonly #known = new OncePerKey<Replies['metadataV12']>()
@@ -50,7 +50,7 @@ export class Topics {
   }
 
   /** Returns the last known leader. Call `forget` first to ask the cluster. */
-  async leader(topic: string, partition: number): Promise<Leader> {
+  async leader(topic: string, partition: number): Promise<PartitionLeader> {
     const { brokers, topics } = await this.prepare(topic)
     const [{ topicId, partitions }] = topics
     const found = partitions.find(({ partitionIndex }) => partitionIndex === partition)

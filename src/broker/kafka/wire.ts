@@ -1,7 +1,7 @@
 import type { Clock } from '../../core/clock.ts'
 import { within } from '../../core/timer.ts'
 import { isUnreadable, replyIn } from './errors.ts'
-import type { Address, KafkaConnectionLike, KafkaDriverLike, Replies } from './kafka-client.ts'
+import type { KafkaAddress, KafkaConnectionLike, KafkaDriverLike, Replies } from './kafka-client.ts'
 
 export interface WireOptions {
   readonly driver: KafkaDriverLike
@@ -14,12 +14,12 @@ export interface WireOptions {
 /** One connection to one node. It never reconnects, so all its replies come from one run of that node. */
 export class Wire {
   readonly #options: WireOptions
-  readonly #address: Address
+  readonly #address: KafkaAddress
   readonly #connection: KafkaConnectionLike
   #connected: unknown
   #isClosed = false
 
-  constructor(address: Address, options: WireOptions) {
+  constructor(address: KafkaAddress, options: WireOptions) {
     const { driver, clientId, connection, requestTimeoutMs } = options
     this.#options = options
     this.#address = address
@@ -37,7 +37,8 @@ export class Wire {
   /** A request without a reply closes the connection, because a node answers the requests of a connection in order. */
   async request<Name extends keyof Replies>(name: Name, ...args: unknown[]): Promise<Replies[Name]> {
     const { clock, requestTimeoutMs } = this.#options
-    const late = () => new Error(`no reply from ${textOf(this.#address)} within ${requestTimeoutMs} ms`)
+    const late = () =>
+      new Error(`no reply from ${formatAddress(this.#address)} within ${requestTimeoutMs} ms`)
     try {
       return (await within(clock, requestTimeoutMs, this.#send(name, args), late)) as Replies[Name]
     } catch (error) {
@@ -54,7 +55,7 @@ export class Wire {
   }
 
   async #send(name: keyof Replies, args: unknown[]): Promise<unknown> {
-    if (this.#isClosed) throw new Error(`the connection to ${textOf(this.#address)} was closed`)
+    if (this.#isClosed) throw new Error(`the connection to ${formatAddress(this.#address)} was closed`)
     this.#connected ??= this.#connection.connect(this.#address.host, this.#address.port)
     await this.#connected
     if (this.#connection.status === 'reauthenticating') await this.#connection.ready()
@@ -62,12 +63,12 @@ export class Wire {
   }
 }
 
-export function textOf({ host, port }: Address): string {
+export function formatAddress({ host, port }: KafkaAddress): string {
   return `${host}:${port}`
 }
 
 /** Parses `host:port` or `[IPv6]:port`. */
-export function parseAddress(text: unknown): Address | undefined {
+export function parseKafkaAddress(text: unknown): KafkaAddress | undefined {
   if (typeof text !== 'string') return undefined
   const [, ipv6, host = ipv6, digits] = /^(?:\[([\da-f:.]+)\]|([\w.-]+)):(\d+)$/i.exec(text) ?? []
   const port = Number(digits)

@@ -1,10 +1,10 @@
 import type { Clock } from '../../core/clock.ts'
 import type { Log } from '../../core/log.ts'
-import { Connection } from '../connection.ts'
+import { BrokerConnection } from '../connection.ts'
 import type { JetStreamLike, NatsConnectionLike } from './nats-client.ts'
 
 export interface ObservedConnection {
-  readonly connection: Connection
+  readonly connection: BrokerConnection
   close(): void
 }
 
@@ -15,7 +15,7 @@ export function observeConnection(
 ): ObservedConnection {
   const driver = (jetstream as { getConnection?(): NatsConnectionLike }).getConnection?.()
   const address = () => driver?.getServer()
-  const connection = new Connection({ broker: 'nats', address, clock, log })
+  const connection = new BrokerConnection({ broker: 'nats', address, clock, log })
   if (driver === undefined) return { connection, close: () => connection.close() }
   const events = driver.status()
   follow(events, connection).catch(() => {}) // only the messages would be missing
@@ -35,7 +35,7 @@ const CLOSED = new Error(
 
 async function follow(
   events: AsyncIterable<{ readonly type: string }>,
-  connection: Connection,
+  connection: BrokerConnection,
 ): Promise<void> {
   for await (const { type } of events) {
     if (type === 'disconnect') connection.down()

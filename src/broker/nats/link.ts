@@ -16,7 +16,7 @@
 import { randomBytes } from 'node:crypto'
 import { failpoint } from '../../core/failpoint.ts'
 import type { SubscribeOptions } from '../broker.ts'
-import type { Link, LinkEvents } from '../subscription.ts'
+import type { LinkEvents, ServerConsumer } from '../subscription.ts'
 import { fromNats } from './envelope.ts'
 import type { NatsNames } from './names.ts'
 import type {
@@ -40,7 +40,7 @@ export interface NatsLinkParts {
   readonly ackWaitMs: number
 }
 
-export class NatsLink implements Link {
+export class NatsLink implements ServerConsumer {
   readonly #options: SubscribeOptions
   readonly #parts: NatsLinkParts
   readonly #stream: string

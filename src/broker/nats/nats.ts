@@ -16,7 +16,7 @@ import { checkArguments } from '../../core/options.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
 import { checkMessage, checkSubscription, declaredTopic, otherPartitions, prefixOf } from '../check.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'
-import { BrokerLife } from '../life.ts'
+import { BrokerLifecycle } from '../life.ts'
 import { OncePerKey } from '../once.ts'
 import { partitionOfMessage } from '../partition.ts'
 import { type Prepared, prepareTopics } from '../prepare-topics.ts'
@@ -109,7 +109,7 @@ export function nats(client: NatsClient, options: NatsOptions = {}): NatsBroker 
   } = resolveOptions('nats', Options, options)
   const { jetstream, headers } = client
   const names = natsNames(prefix)
-  const life = new BrokerLife<LinkSubscription>('nats')
+  const life = new BrokerLifecycle<LinkSubscription>('nats')
   const { connection, close } = observeConnection(jetstream, { clock, log })
   const prefetches = new Map<string, number>()
   const managers = new OncePerKey<JetStreamManagerLike>()

@@ -1,7 +1,7 @@
 import { orAbort } from '../../core/abort.ts'
 import type { Clock } from '../../core/clock.ts'
 import type { Log } from '../../core/log.ts'
-import { Connection } from '../connection.ts'
+import { BrokerConnection } from '../connection.ts'
 import type { RabbitChannelLike, RabbitConnectionLike } from './rabbitmq-client.ts'
 
 /** Connections that have a listener for 'error'. Without one, Node ends the process when the server closes a connection. */
@@ -9,7 +9,7 @@ const guarded = new WeakSet<RabbitConnectionLike>()
 
 /** Opens channels on the application's connection and observes its state. */
 export class RabbitChannels {
-  readonly connection: Connection
+  readonly connection: BrokerConnection
   readonly #driver: RabbitConnectionLike
   readonly #unlisten: () => void
 
@@ -19,7 +19,7 @@ export class RabbitChannels {
     guarded.add(driver)
     this.#driver = driver
     const address = () => addressOf(driver)
-    const connection = new Connection({ broker: 'rabbitmq', address, clock, log })
+    const connection = new BrokerConnection({ broker: 'rabbitmq', address, clock, log })
     this.connection = connection
 
     const onError = (error: unknown): void => {

@@ -1,5 +1,5 @@
 import type { SubscribeOptions } from '../broker.ts'
-import type { Link, LinkEvents } from '../subscription.ts'
+import type { LinkEvents, ServerConsumer } from '../subscription.ts'
 import type { RabbitChannels } from './channels.ts'
 import { fromDelivery } from './envelope.ts'
 import type { RabbitChannelLike } from './rabbitmq-client.ts'
@@ -17,7 +17,7 @@ export interface RabbitLinkParts {
  * Consumes one queue over a separate channel. When the channel closes, RabbitMQ returns all unacknowledged messages
  * to the front of the queue, in order.
  */
-export class RabbitLink implements Link {
+export class RabbitLink implements ServerConsumer {
   readonly #options: SubscribeOptions
   readonly #parts: RabbitLinkParts
   #channel: RabbitChannelLike | undefined

@@ -15,7 +15,7 @@ import { within } from '../../core/timer.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
 import { checkMessage, checkSubscription, declaredGroup, prefixOf } from '../check.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'
-import { BrokerLife } from '../life.ts'
+import { BrokerLifecycle } from '../life.ts'
 import { OncePerKey } from '../once.ts'
 import { partitionOfMessage } from '../partition.ts'
 import { prepareTopics } from '../prepare-topics.ts'
@@ -98,7 +98,7 @@ export function rabbitmq(driver: RabbitConnectionLike, options: RabbitMqOptions 
     options,
   )
   const names = rabbitNames(prefix)
-  const life = new BrokerLife<LinkSubscription>('rabbitmq')
+  const life = new BrokerLifecycle<LinkSubscription>('rabbitmq')
   const channels = new RabbitChannels(driver, { clock, log })
   const { connection } = channels
   const topics = new OncePerKey<void>()

@@ -1,12 +1,12 @@
 import type { Store } from '../../store/store.ts'
-import { type Place, type Progress, writeCursors } from './cursors.ts'
+import { type CursorPosition, type CursorProgress, writeCursors } from './cursors.ts'
 import { wentBack } from './went-back.ts'
 
 /** A subscription whose progress is stored from time to time. */
 export interface Progressing {
-  readonly progress: Progress
+  readonly progress: CursorProgress
   /** The store has confirmed this place. */
-  stored(place: Place): void
+  stored(place: CursorPosition): void
   /** Ends the subscription. */
   lose(error: unknown): void
 }
@@ -77,7 +77,7 @@ export class CursorWriter {
         timeoutMs: WRITE_TIMEOUT_MS,
       })
       changed.forEach((subscription, i) => {
-        const place = places[i] as Progress
+        const place = places[i] as CursorProgress
         if (written.has(place.id)) subscription.stored(place)
         else subscription.lose(wentBack())
       })

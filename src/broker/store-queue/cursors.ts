@@ -5,7 +5,7 @@ import type { Transaction } from '../../store/transaction.ts'
 import type { LogPosition } from './read.ts'
 
 /** How far one group is in one partition. */
-export interface Place {
+export interface CursorPosition {
   /** The group has acknowledged every message below this offset. */
   readonly next: bigint
   /** Every message below this offset was delivered at least once. */
@@ -15,15 +15,15 @@ export interface Place {
 }
 
 /** A place as the store has it. */
-export interface Cursor extends Place {
+export interface Cursor extends CursorPosition {
   readonly id: bigint
   readonly partitionId: bigint
 }
 
 /** A place to store, and what proves that the store still has the log that was read. */
-export interface Progress extends Cursor {
+export interface CursorProgress extends Cursor {
   /** The cursor that the subscription has read or written last. */
-  readonly stored: Place
+  readonly stored: CursorPosition
   readonly lastRead: LogPosition
 }
 
@@ -109,7 +109,10 @@ const ARMS_MAX = 8
  * A cursor never goes back. A process that lost its lease can store an older place than its successor. Both are true,
  * because everything below each was acknowledged.
  */
-export async function writeCursors(tx: Transaction, all: readonly Progress[]): Promise<ReadonlySet<bigint>> {
+export async function writeCursors(
+  tx: Transaction,
+  all: readonly CursorProgress[],
+): Promise<ReadonlySet<bigint>> {
   const written = new Set<bigint>()
   // All processes lock the rows in the same order, so that they cannot deadlock.
   const sorted = [...all].sort((a, b) => (a.id < b.id ? -1 : 1))
@@ -131,14 +134,18 @@ export async function writeCursors(tx: Transaction, all: readonly Progress[]): P
   return written
 }
 
-function isConfirmed(store: Store, { id, partitionId, stored, lastRead }: Progress): Sql {
+function isConfirmed(store: Store, { id, partitionId, stored, lastRead }: CursorProgress): Sql {
   const { offset, messageId, appendedAtMs } = lastRead
   return sql`(id = ${id} and next_offset >= ${stored.next} and delivered_offset >= ${stored.delivered} and version >= ${stored.version}
     and exists (select 1 from ${store.table('queue_message')} where partition_id = ${partitionId}
       and log_offset = ${offset} and message_id = ${messageId} and appended_at_ms = ${appendedAtMs}))`
 }
 
-function forward(all: readonly Progress[], column: string, to: (progress: Progress) => bigint): Sql {
+function forward(
+  all: readonly CursorProgress[],
+  column: string,
+  to: (progress: CursorProgress) => bigint,
+): Sql {
   const name = sql.ident(column)
   const arms = all.map((progress) => {
     const offset = sql`cast(${to(progress)} as bigint)`

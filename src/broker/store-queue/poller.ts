@@ -10,16 +10,16 @@
  * - the log is shorter, or the stored cursor lower, than this process has seen (checked at each read);
  * - another message has the offset of the last one that was read (checked at the next read and when the cursor is written).
  */
-import { Bell } from '../../core/bell.ts'
-import { PollPace } from '../../core/poll-pace.ts'
+import { Wakeup } from '../../core/bell.ts'
+import { PollInterval } from '../../core/poll-pace.ts'
 import type { Store } from '../../store/store.ts'
 import type { Life } from '../../worker/background.ts'
-import type { Cursor, Place } from './cursors.ts'
+import type { Cursor, CursorPosition } from './cursors.ts'
 import { type LogEntry, type LogPosition, readPlaces, readRanges, type StoredPlace } from './read.ts'
 import { wentBack } from './went-back.ts'
 
 /** A subscription, as the poller sees it. */
-export interface Feed {
+export interface PolledSubscription {
   /** The cursor that the subscription has read or written last. */
   readonly cursor: Cursor
   readonly prefetch: number
@@ -48,7 +48,7 @@ const READ_TIMEOUT_MS = 30_000
 export class Poller {
   readonly #store: Store
   readonly #options: PollerOptions
-  readonly #feeds = new Set<Feed>()
+  readonly #feeds = new Set<PolledSubscription>()
   /** The newest committed end of each partition that this process knows. */
   readonly #ends = new Map<bigint, bigint>()
   /**
@@ -56,7 +56,7 @@ export class Poller {
    * high until other processes have filled the gap. Their messages are read nevertheless, at the slower pace.
    */
   readonly #tried = new Map<bigint, bigint>()
-  readonly #bell = new Bell()
+  readonly #bell = new Wakeup()
 
   constructor(store: Store, options: PollerOptions) {
     this.#store = store
@@ -67,17 +67,17 @@ export class Poller {
     return this.#feeds.size === 0
   }
 
-  add(feed: Feed): void {
+  add(feed: PolledSubscription): void {
     this.#feeds.add(feed)
     this.#bell.ring()
   }
 
-  remove(feed: Feed): void {
+  remove(feed: PolledSubscription): void {
     this.#feeds.delete(feed)
   }
 
   /** Reports that the feed has room for more messages. */
-  hasRoom(feed: Feed): void {
+  hasRoom(feed: PolledSubscription): void {
     if (this.#isWorthReading(feed)) this.#bell.ring()
   }
 
@@ -95,7 +95,7 @@ export class Poller {
   /** Reads until `life` ends. */
   async run(life: Life): Promise<void> {
     const { pollMinMs, pollMaxMs } = this.#options
-    const pace = new PollPace()
+    const pace = new PollInterval()
     while (!life.stopping.aborted) {
       const hasFound = await this.#read(life.aborting)
       pace.looked(hasFound, life.clock.monotonic(), { minMs: pollMinMs, maxMs: pollMaxMs })
@@ -105,7 +105,7 @@ export class Poller {
   }
 
   /** Returns true if there is something to read, and enough room to make a statement worth it. */
-  #isWorthReading(feed: Feed): boolean {
+  #isWorthReading(feed: PolledSubscription): boolean {
     return feed.room * 2 >= feed.prefetch && feed.next < (this.#ends.get(feed.cursor.partitionId) ?? 0n)
   }
 
@@ -162,7 +162,7 @@ export class Poller {
   }
 }
 
-function isBefore(place: StoredPlace, stored: Place, next: bigint): boolean {
+function isBefore(place: StoredPlace, stored: CursorPosition, next: bigint): boolean {
   return (
     place.end < next ||
     place.next < stored.next ||

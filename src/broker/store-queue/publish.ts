@@ -9,7 +9,7 @@ import { partitionOfMessage } from '../partition.ts'
 import { neverAccepted, refused } from '../refused.ts'
 import { append, isPartitionGone, type Placed } from './append.ts'
 import type { Origins } from './origins.ts'
-import type { Topics } from './topics.ts'
+import type { QueueTopics } from './topics.ts'
 
 /** Limits of one transaction of a batch. */
 const CHUNK_MESSAGES = 1_000
@@ -17,7 +17,7 @@ const CHUNK_CHARACTERS = 8 * 1024 * 1024
 
 interface Target {
   readonly store: Store
-  readonly topics: Topics
+  readonly topics: QueueTopics
   readonly origins: Origins
   readonly partitions: number
   readonly source: string | undefined

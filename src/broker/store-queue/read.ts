@@ -1,10 +1,10 @@
 import { type Sql, sql } from '../../store/sql.ts'
 import type { Transaction } from '../../store/transaction.ts'
 import type { Message } from '../broker.ts'
-import type { Place } from './cursors.ts'
+import type { CursorPosition } from './cursors.ts'
 
 /** A stored cursor and the end of its partition, which is the offset of the next message. */
-export interface StoredPlace extends Place {
+export interface StoredPlace extends CursorPosition {
   readonly end: bigint
 }
 

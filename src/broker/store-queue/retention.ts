@@ -3,7 +3,7 @@ import { sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
 import type { Transaction } from '../../store/transaction.ts'
 
-export interface RetentionOptions {
+export interface QueueRetentionOptions {
   /** How long messages are kept after every known group has acknowledged them. */
   readonly retentionMs: number
   /** How long messages are kept that a group has not acknowledged. Default: forever. */
@@ -22,7 +22,7 @@ const BATCH = 1_000
  */
 export async function sweep(
   store: Store,
-  options: RetentionOptions,
+  options: QueueRetentionOptions,
   signal: AbortSignal,
 ): Promise<{ removed: number; more: boolean }> {
   let removed = 0
@@ -73,7 +73,7 @@ async function findCandidates(tx: Transaction, id?: bigint): Promise<Candidate[]
 async function findBoundary(
   tx: Transaction,
   { id, first, end, consumed }: Candidate,
-  { retentionMs, retentionMaxMs }: RetentionOptions,
+  { retentionMs, retentionMaxMs }: QueueRetentionOptions,
 ): Promise<bigint> {
   const { store } = tx
   const limit = min(end, first + BigInt(BATCH))
@@ -95,7 +95,7 @@ async function findBoundary(
 }
 
 /** Decides and deletes in one transaction. Between two transactions the store can go back in time and reuse the offsets. */
-async function removeOld(tx: Transaction, id: bigint, options: RetentionOptions): Promise<number> {
+async function removeOld(tx: Transaction, id: bigint, options: QueueRetentionOptions): Promise<number> {
   const [candidate] = await findCandidates(tx, id)
   if (candidate === undefined) return 0
   const boundary = await findBoundary(tx, candidate, options)

@@ -19,7 +19,7 @@ import { every } from '../../worker/every.ts'
 import { runTogether } from '../../worker/run-together.ts'
 import type { Broker, Delivery, PublishResult, SubscribeOptions } from '../broker.ts'
 import { checkSubscription, declaredGroup } from '../check.ts'
-import { BrokerLife } from '../life.ts'
+import { BrokerLifecycle } from '../life.ts'
 import { CursorWriter } from './cursor-writer.ts'
 import { readCursor, registerGroup, removeGroup } from './cursors.ts'
 import { type GroupFigures, readGroupFigures } from './figures.ts'
@@ -28,7 +28,7 @@ import { Poller } from './poller.ts'
 import { publishBatch } from './publish.ts'
 import { sweep } from './retention.ts'
 import { QueueSubscription } from './subscription.ts'
-import { Topics } from './topics.ts'
+import { QueueTopics } from './topics.ts'
 import { wentBack } from './went-back.ts'
 
 export interface StoreQueueOptions {
@@ -118,7 +118,7 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
   checkArguments('storeQueue', isStore(store))
   const { partitions, source, publishTimeoutMs, aheadMax, ackEveryMs, sweepEveryMs, log, ...resolved } =
     resolveOptions('storeQueue', Options, options)
-  const topics = new Topics(store, partitions, publishTimeoutMs)
+  const topics = new QueueTopics(store, partitions, publishTimeoutMs)
   const target = {
     store,
     topics,
@@ -128,7 +128,7 @@ export function storeQueue(store: Store, options: StoreQueueOptions = {}): Store
     timeoutMs: publishTimeoutMs,
   }
   const cursors = new CursorWriter(store, ackEveryMs)
-  const life = new BrokerLife<QueueSubscription>('store-queue')
+  const life = new BrokerLifecycle<QueueSubscription>('store-queue')
   /** Undefined without subscriptions, so that the process can end. */
   let service: Service | undefined
   let stopped: Promise<unknown> = Promise.resolve()

@@ -1,10 +1,10 @@
 import { deferred } from '../../core/deferred.ts'
 import type { Delivery, SubscribeOptions, Subscription } from '../broker.ts'
 import type { Progressing } from './cursor-writer.ts'
-import type { Cursor, Place, Progress } from './cursors.ts'
-import type { Feed } from './poller.ts'
+import type { Cursor, CursorPosition, CursorProgress } from './cursors.ts'
+import type { PolledSubscription } from './poller.ts'
 import { type LogEntry, type LogPosition, RANGE_BYTES_MAX } from './read.ts'
-import { type Entry, Window } from './window.ts'
+import { Window, type WindowEntry } from './window.ts'
 
 export interface SubscriptionHooks {
   /** The group has made progress. */
@@ -21,7 +21,7 @@ export interface QueueSubscriptionOptions extends Pick<SubscribeOptions, 'topic'
 }
 
 /** One partition of a topic, read for one group. */
-export class QueueSubscription implements Subscription, Feed, Progressing {
+export class QueueSubscription implements Subscription, PolledSubscription, Progressing {
   readonly #options: QueueSubscriptionOptions
   readonly #window: Window
   readonly #deliver: (delivery: Delivery) => void
@@ -74,7 +74,7 @@ export class QueueSubscription implements Subscription, Feed, Progressing {
   }
 
   /** Must not be read before the first message has arrived. */
-  get progress(): Progress {
+  get progress(): CursorProgress {
     return {
       ...this.#cursor,
       next: this.#window.cursor,
@@ -106,7 +106,7 @@ export class QueueSubscription implements Subscription, Feed, Progressing {
     this.#window.skipTo(offset)
   }
 
-  stored({ next, delivered, version }: Place): void {
+  stored({ next, delivered, version }: CursorPosition): void {
     this.#cursor = { ...this.#cursor, next, delivered, version }
   }
 
@@ -121,7 +121,7 @@ export class QueueSubscription implements Subscription, Feed, Progressing {
     return this.#closed
   }
 
-  #settle(entry: Entry, state: 'acknowledged' | 'released'): void {
+  #settle(entry: WindowEntry, state: 'acknowledged' | 'released'): void {
     if (this.#closed !== undefined || entry.state !== 'open') return
     this.#window.settle(entry, state)
     this.#hooks.onProgress(this)

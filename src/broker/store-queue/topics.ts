@@ -7,7 +7,7 @@ import { OncePerKey } from '../once.ts'
 import { queueTables } from './tables.ts'
 
 /** Creates topics when they are first used, and remembers the ids of their partitions. */
-export class Topics {
+export class QueueTopics {
   readonly #store: Store
   readonly #partitions: number
   readonly #timeoutMs: number

@@ -1,5 +1,5 @@
 /** A message that was read and that the group has not finished with. */
-export interface Entry {
+export interface WindowEntry {
   readonly offset: bigint
   readonly bytes: number
   state: 'open' | 'acknowledged' | 'released'
@@ -12,7 +12,7 @@ export interface Entry {
  * all messages from the cursor on are delivered again. A released message stays in the window and holds the cursor.
  */
 export class Window {
-  #entries: Entry[] = []
+  #entries: WindowEntry[] = []
   #head = 0
   #next: bigint
   #open = 0
@@ -46,8 +46,8 @@ export class Window {
     return this.#entries.length - this.#head
   }
 
-  add(offset: bigint, bytes = 0): Entry {
-    const entry: Entry = { offset, bytes, state: 'open' }
+  add(offset: bigint, bytes = 0): WindowEntry {
+    const entry: WindowEntry = { offset, bytes, state: 'open' }
     this.#entries.push(entry)
     this.#next = offset + 1n
     this.#open++
@@ -61,7 +61,7 @@ export class Window {
   }
 
   /** Has no effect on an entry that is settled. */
-  settle(entry: Entry, state: 'acknowledged' | 'released'): void {
+  settle(entry: WindowEntry, state: 'acknowledged' | 'released'): void {
     if (entry.state !== 'open') return
     entry.state = state
     this.#open--

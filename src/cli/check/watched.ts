@@ -3,9 +3,9 @@ import { readFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { type CheckAnswer, type CheckJob, STANDARD_INPUT } from './job.ts'
 
-export type Watched = CheckAnswer | { readonly kind: 'stopped'; readonly reason: string }
+export type SupervisedResult = CheckAnswer | { readonly kind: 'stopped'; readonly reason: string }
 
-export interface Limits {
+export interface CheckLimits {
   readonly timeoutMs: number | undefined
   readonly memoryMb: number
 }
@@ -18,7 +18,7 @@ const STOPS_ITSELF_AT = 0.95
  * Runs a job in a process of its own and ends that process when it takes longer or grows larger than allowed, whatever
  * it is doing. Memory is what the operating system counts as resident, so it includes what lies outside the heap.
  */
-export function runWatched(job: CheckJob, limits: Limits): Promise<Watched> {
+export function runWatched(job: CheckJob, limits: CheckLimits): Promise<SupervisedResult> {
   const { timeoutMs, memoryMb } = limits
   const file = fileURLToPath(new URL(`./child.js`, import.meta.url))
   const child = fork(
@@ -31,7 +31,7 @@ export function runWatched(job: CheckJob, limits: Limits): Promise<Watched> {
     },
   )
   return new Promise((resolve, reject) => {
-    let answer: Watched | undefined
+    let answer: SupervisedResult | undefined
     let complaint = ''
     const stop = (reason: string): void => {
       answer ??= { kind: 'stopped', reason }

@@ -14,7 +14,7 @@ import {
 import { type CheckJob, STANDARD_INPUT } from '../check/job.ts'
 import { runWatched } from '../check/watched.ts'
 import { CliError, usageError } from '../cli-error.ts'
-import { type Command, EXIT, flag, type Given, type Report, textValue } from '../command.ts'
+import { type Command, EXIT, type Given, hasFlag, type Report, textValue } from '../command.ts'
 import { writePage } from '../write-page.ts'
 
 const MEMORY_DEFAULT_MB = 4096
@@ -103,10 +103,10 @@ async function runCheck(given: Given): Promise<Report> {
     ...(format === undefined || format === 'auto' ? {} : { format }),
     ...(total === undefined ? {} : { total }),
     ...(initial === undefined ? {} : { initial }),
-    ...(flag(given, 'negative-balances') ? { negativeBalances: true } : {}),
-    ...(flag(given, 'independent') ? { independent: true } : {}),
-    ...(flag(given, 'no-independent') ? { independent: false } : {}),
-    allowDuplicates: flag(given, 'allow-duplicates'),
+    ...(hasFlag(given, 'negative-balances') ? { negativeBalances: true } : {}),
+    ...(hasFlag(given, 'independent') ? { independent: true } : {}),
+    ...(hasFlag(given, 'no-independent') ? { independent: false } : {}),
+    allowDuplicates: hasFlag(given, 'allow-duplicates'),
   }
   const started = performance.now()
   const answer = await runWatched(job, {

@@ -3,7 +3,7 @@ import { actOnAll } from '../../operations/actions.ts'
 import { listLetters, listWholeLetters } from '../../operations/dead-letters.ts'
 import { exactReader } from '../../operations/reader.ts'
 import {
-  checkFilter,
+  checkDeadLetterFilter,
   type DeadLetter,
   type DeadLetterFilter,
   deadLetters,
@@ -12,9 +12,9 @@ import type { Store } from '../../store/index.ts'
 import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'
 import { CliError, usageError } from '../cli-error.ts'
-import { type Command, EXIT, flag, type Given, type OptionSpec, textValue } from '../command.ts'
+import { type Command, EXIT, type Given, hasFlag, type OptionSpec, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
-import { quoted } from '../terminal-text.ts'
+import { indentStoredText } from '../terminal-text.ts'
 import { alignColumns } from '../text-table.ts'
 import { readLimit } from '../whole-number.ts'
 
@@ -57,7 +57,7 @@ const list: Command = {
   ],
   run(given) {
     const filter = readFilter(given)
-    checkFilter('dead-letters list', filter)
+    checkDeadLetterFilter('dead-letters list', filter)
     const limit = readLimit(given, 50)
     return withStore(given, async ({ store }) => {
       const { items: letters, total, nowMs } = await listWholeLetters(await exactReader(store), filter, limit)
@@ -143,15 +143,15 @@ function change({
     options: CHANGES,
     run(given) {
       const filter = readFilter(given)
-      checkFilter(about.name, filter)
-      const all = flag(given, 'all')
+      checkDeadLetterFilter(about.name, filter)
+      const all = hasFlag(given, 'all')
       const chosen = Object.keys(filter).length > 0
       if (!chosen && !all)
         throw usageError(
           'nothing says which dead letters: give an id, --source, --topic, --key, --older-than or --all',
         )
       if (chosen && all) throw usageError('--all means every dead letter: leave the other filters out')
-      const dryRun = flag(given, 'dry-run')
+      const dryRun = hasFlag(given, 'dry-run')
       return withStore(given, async ({ store }) => {
         const missing = await idsWithout(store, filter)
         let count = 0
@@ -233,7 +233,7 @@ function printWhole(letter: DeadLetter, nowMs: number): string[] {
     ...fields,
     '',
     'payload',
-    ...quoted(payload),
-    ...(stack === null ? [] : ['', 'stack', ...quoted(stack)]),
+    ...indentStoredText(payload),
+    ...(stack === null ? [] : ['', 'stack', ...indentStoredText(stack)]),
   ]
 }

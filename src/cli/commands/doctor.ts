@@ -1,9 +1,9 @@
 import { readUnattended } from '../../operations/unattended.ts'
 import { allTables } from '../../tables/index.ts'
 import { parseAge } from '../age.ts'
-import { type Command, EXIT, flag, type Given, textValue } from '../command.ts'
+import { type Command, EXIT, type Given, hasFlag, textValue } from '../command.ts'
 import { judgeClock, measureClock } from '../doctor/clock-difference.ts'
-import type { Finding } from '../doctor/finding.ts'
+import type { DoctorFinding } from '../doctor/finding.ts'
 import { findFutureRows } from '../doctor/future-rows.ts'
 import { judgePostgres } from '../doctor/judge-postgres.ts'
 import { judgeLosses, judgeRevisions } from '../doctor/judge-revisions.ts'
@@ -60,7 +60,7 @@ export const doctor: Command = {
       async (opened) => {
         const findings = await examine(opened, plan)
         const bad = findings.filter(
-          (f) => f.level === 'problem' || (flag(given, 'strict') && f.level === 'warning'),
+          (f) => f.level === 'problem' || (hasFlag(given, 'strict') && f.level === 'warning'),
         )
         const exitCode = bad.length > 0 ? EXIT.problem : EXIT.ok
         return {
@@ -74,7 +74,7 @@ export const doctor: Command = {
   },
 }
 
-async function examine(opened: OpenedStore, { schema, ...plan }: Plan): Promise<Finding[]> {
+async function examine(opened: OpenedStore, { schema, ...plan }: Plan): Promise<DoctorFinding[]> {
   const { store } = opened
   // First, because the store explains why it cannot be reached.
   const found = await readRevisions(store, allTables)
@@ -120,12 +120,12 @@ const COUNT = { min: 1, max: 100_000 }
 
 const LABELS = { ok: 'ok     ', note: 'note   ', warning: 'WARNING', problem: 'PROBLEM' } as const
 
-function print({ level, found, advice }: Finding): string[] {
+function print({ level, found, advice }: DoctorFinding): string[] {
   return [`  ${LABELS[level]}  ${found}`, ...(advice === undefined ? [] : [`           ${advice}`])]
 }
 
-function summary(findings: readonly Finding[]): string {
-  const count = (level: Finding['level'], one: string, many = `${one}s`): string => {
+function summary(findings: readonly DoctorFinding[]): string {
+  const count = (level: DoctorFinding['level'], one: string, many = `${one}s`): string => {
     const n = findings.filter((f) => f.level === level).length
     return `${n} ${n === 1 ? one : many}`
   }

@@ -2,7 +2,7 @@ import { deleteFence, findFence, listFences } from '../../fence/stored-fences.ts
 import { audited } from '../../operations/audit.ts'
 import { actorOf } from '../actor.ts'
 import { CliError } from '../cli-error.ts'
-import { type Command, EXIT, flag } from '../command.ts'
+import { type Command, EXIT, hasFlag } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { alignColumns } from '../text-table.ts'
 import { readLimit } from '../whole-number.ts'
@@ -49,7 +49,7 @@ const reset: Command = {
   run: (given) =>
     withStore(given, async ({ store }) => {
       const resource = given.positionals[0] as string
-      const dryRun = flag(given, 'dry-run')
+      const dryRun = hasFlag(given, 'dry-run')
       const entry = { actor: actorOf(given), action: 'fences.reset', item: resource, filter: { resource } }
       const fence = dryRun
         ? await findFence(store, resource)

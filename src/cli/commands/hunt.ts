@@ -1,19 +1,19 @@
-import { Confirmation, type ConfirmOptions } from '../../hunt/confirm.ts'
-import type { Result } from '../../hunt/memory.ts'
+import { Confirmation, type ConfirmPairOptions } from '../../hunt/confirm.ts'
+import type { RememberedResult } from '../../hunt/memory.ts'
 import { predict } from '../../hunt/predict.ts'
-import { type Recording, record } from '../../hunt/record.ts'
+import { type HuntRecording, recordRun } from '../../hunt/record.ts'
 import {
+  confirmedRaces,
   counted,
   type HuntReport,
   isComplete,
   junitOf,
   raceLines,
-  racesOf,
   summaryLines,
 } from '../../hunt/report.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, flag, textValue } from '../command.ts'
-import { type Session, withProject } from '../hunt/with-project.ts'
+import { type Command, EXIT, hasFlag, textValue } from '../command.ts'
+import { type HuntSession, withProject } from '../hunt/with-project.ts'
 import { wholeNumber } from '../whole-number.ts'
 import { writePage } from '../write-page.ts'
 
@@ -65,9 +65,9 @@ export const huntCommand: Command = {
     const options = {
       seconds: wholeNumber(given, 'seconds', { min: 1, max: 86_400 }) ?? 300,
       schedules: wholeNumber(given, 'schedules', { min: 10, max: 100_000 }),
-      remedies: !flag(given, 'no-remedies'),
+      remedies: !hasFlag(given, 'no-remedies'),
       out: textValue(given, 'out') ?? 'races',
-      fresh: flag(given, 'fresh'),
+      fresh: hasFlag(given, 'fresh'),
       progress: (text: string) => io.err(`holdfast: ${text}\n`),
     }
     const allow = textValue(given, 'allow')?.split(',') ?? []
@@ -79,8 +79,8 @@ export const huntCommand: Command = {
       hunt(session, options),
     )
     if (xml !== undefined) writePage(xml, junitOf(report))
-    if (flag(given, 'json')) for (const line of summaryLines(report)) options.progress(line)
-    const races = racesOf(report).map(({ pair, difference, remedy, file }) => ({
+    if (hasFlag(given, 'json')) for (const line of summaryLines(report)) options.progress(line)
+    const races = confirmedRaces(report).map(({ pair, difference, remedy, file }) => ({
       pair,
       difference,
       remedy,
@@ -95,12 +95,12 @@ export const huntCommand: Command = {
 }
 
 async function hunt(
-  { project, memory, signal, untilCtrlC }: Session,
-  options: Omit<ConfirmOptions, 'signal' | 'known'> & { readonly fresh: boolean },
+  { project, memory, signal, untilCtrlC }: HuntSession,
+  options: Omit<ConfirmPairOptions, 'signal' | 'known'> & { readonly fresh: boolean },
 ): Promise<HuntReport> {
   const { progress, schedules, remedies, out, fresh, seconds } = options
   progress('recording; if the command is a server, use the application and then press Ctrl-C')
-  const recording = await untilCtrlC((stop) => record(project, stop))
+  const recording = await untilCtrlC((stop) => recordRun(project, stop))
   signal.throwIfAborted()
   const pairs = predict(recording.calls)
   memory.attribute(recording.calls)
@@ -119,14 +119,14 @@ async function hunt(
     requests: recording.calls.length,
     problems: problemsOf(recording),
     results: pairs.map((pair) => ({
-      ...(open.includes(pair) ? confirmation.resultOf(pair) : (known.get(pair) as Result)),
+      ...(open.includes(pair) ? confirmation.resultOf(pair) : (known.get(pair) as RememberedResult)),
       pair: pair.names,
       isRemembered: !open.includes(pair),
     })),
   }
 }
 
-function problemsOf({ calls, exitCode, otherDrivers }: Recording): string[] {
+function problemsOf({ calls, exitCode, otherDrivers }: HuntRecording): string[] {
   const problems = otherDrivers.map(
     (name) =>
       `the application uses ${name}, whose statements are not recorded: hunt needs PostgreSQL through the package pg`,

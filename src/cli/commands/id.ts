@@ -13,7 +13,7 @@ import {
   splitRaw,
 } from '../../id/index.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, flag, type Given, type OptionSpec, textValue } from '../command.ts'
+import { type Command, EXIT, type Given, hasFlag, type OptionSpec, textValue } from '../command.ts'
 import { wholeNumber } from '../whole-number.ts'
 
 const KEYS: Readonly<Record<string, OptionSpec>> = {
@@ -61,7 +61,7 @@ const next: Command = {
     if (prefix !== undefined && !/^[A-Za-z][A-Za-z0-9]{0,15}$/.test(prefix))
       throw usageError(`--prefix must be a letter and at most 15 more letters or digits, got "${prefix}"`)
     const codec = { decimal, base62, crockford32 }[textForm(given) ?? 'decimal']
-    const checkDigit = flag(given, 'check-digit')
+    const checkDigit = hasFlag(given, 'check-digit')
     if (checkDigit && codec === decimal) throw usageError('--check-digit needs --text base62 or crockford32')
     const ids = permutedIds({
       instance: wholeNumber(given, 'instance', { min: 0, max: 65_535 }) ?? 0,

@@ -4,7 +4,7 @@ import { audited } from '../../operations/audit.ts'
 import { toLockView } from '../../operations/locks.ts'
 import { actorOf } from '../actor.ts'
 import { CliError, usageError } from '../cli-error.ts'
-import { type Command, EXIT, flag } from '../command.ts'
+import { type Command, EXIT, hasFlag } from '../command.ts'
 import { LOCKS_OPTIONS } from '../locks/locks-address.ts'
 import { withLocks } from '../locks/open-locks.ts'
 import { alignColumns } from '../text-table.ts'
@@ -71,7 +71,7 @@ const release: Command = {
     { line: 'holdfast locks release invoice:42 --force --locks redis://127.0.0.1:6379', does: 'in Redis' },
   ],
   run(given) {
-    if (!flag(given, 'force')) {
+    if (!hasFlag(given, 'force')) {
       throw usageError('this takes the lock away from a holder that may be at work: say --force')
     }
     return withLocks(given, async (locks, store) => {

@@ -9,7 +9,7 @@ import {
   tablesFor,
 } from '../../tables/index.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, flag, type Report, textValue } from '../command.ts'
+import { type Command, EXIT, hasFlag, type Report, textValue } from '../command.ts'
 import { STORE_OPTIONS, unconnectedStore, withStore } from '../open-store.ts'
 import { printLoss, type Revision, readLosses, readRevisions } from '../revisions.ts'
 import { linesOf } from '../terminal-text.ts'
@@ -46,17 +46,17 @@ export const migrateCommand: Command = {
   ],
 
   async run(given) {
-    if (flag(given, 'print') && flag(given, 'dry-run')) {
+    if (hasFlag(given, 'print') && hasFlag(given, 'dry-run')) {
       throw usageError('--print does not connect and --dry-run does: choose one')
     }
     const sets = setsOf(textValue(given, 'parts'))
-    if (flag(given, 'diff')) {
-      if (flag(given, 'print') || flag(given, 'dry-run'))
+    if (hasFlag(given, 'diff')) {
+      if (hasFlag(given, 'print') || hasFlag(given, 'dry-run'))
         throw usageError('choose one of --diff, --print and --dry-run')
       return withStore(given, ({ store }) => difference(store, sets), { anyRevision: true })
     }
-    if (flag(given, 'print')) return printed(printMigrations(unconnectedStore(given), sets))
-    const dryRun = flag(given, 'dry-run')
+    if (hasFlag(given, 'print')) return printed(printMigrations(unconnectedStore(given), sets))
+    const dryRun = hasFlag(given, 'dry-run')
     return withStore(
       given,
       async ({ store, label }) => {

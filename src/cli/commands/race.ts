@@ -4,8 +4,8 @@ import { isRecordedRace } from '../../hunt/race-file.ts'
 import { decodeSchedule, explore, type Race, type RaceOptions, raceHtml } from '../../race/index.ts'
 import { endWhereItSpins } from '../../race/spin-watch.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, flag, type Given, type OptionSpec, textValue } from '../command.ts'
-import { describeError } from '../describe-error.ts'
+import { type Command, EXIT, type Given, hasFlag, type OptionSpec, textValue } from '../command.ts'
+import { describeCommandError } from '../describe-error.ts'
 import { searchRecorded } from '../hunt/search-recorded.ts'
 import { STORE_OPTIONS, storeAddress } from '../open-store.ts'
 import { guardDatabases } from '../race/guard-database.ts'
@@ -15,7 +15,14 @@ import { poolUnder, type RacePool } from '../race/pool-under.ts'
 import { EMBEDDED, prepareDatabase } from '../race/race-database.ts'
 import { raceFiles } from '../race/race-files.ts'
 import { runSpecCommand, SPEC_OPTION } from '../race/run-spec.ts'
-import { annotations, type Failure, isFailure, junit, type Searched, searchedText } from '../race/searched.ts'
+import {
+  annotations,
+  isFailure,
+  junit,
+  type Searched,
+  type SearchFailure,
+  searchedText,
+} from '../race/searched.ts'
 import { untilSignal } from '../race/until-signal.ts'
 import { linesOf } from '../terminal-text.ts'
 import { wholeNumber } from '../whole-number.ts'
@@ -95,7 +102,7 @@ export const raceCommand: Command = {
     return {
       exitCode: found ? EXIT.problem : isClean ? EXIT.ok : EXIT.unreachable,
       text: [
-        ...linesOf(searchedText(searched, { full: flag(given, 'full'), several })),
+        ...linesOf(searchedText(searched, { full: hasFlag(given, 'full'), several })),
         ...databases.flatMap((name) => ['', `database: ${name}`]),
         ...written.flatMap((path) => ['', `written to ${path}`]),
       ],
@@ -131,9 +138,9 @@ async function endPools(pools: readonly RacePool[]): Promise<void> {
 
 function optionsOf(given: Given): RaceOptions {
   const options: Record<string, number | string | boolean> = {
-    remedies: !flag(given, 'no-remedies'),
+    remedies: !hasFlag(given, 'no-remedies'),
     // Left out where it is not given, so that the race's own option stands.
-    ...(flag(given, 'skip-equivalent') && { skipEquivalent: true }),
+    ...(hasFlag(given, 'skip-equivalent') && { skipEquivalent: true }),
   }
   for (const name of ['seed', 'schedules', 'seconds']) {
     const value = wholeNumber(given, name, { min: 0, max: 999_999_999 })
@@ -172,7 +179,7 @@ async function searchAll(files: readonly string[], given: Given): ReturnType<typ
       searched.push({ file, report: result.report })
       databases.push(...result.databases)
     } catch (error) {
-      if (describeError(error).code === 'INTERRUPTED') throw error
+      if (describeCommandError(error).code === 'INTERRUPTED') throw error
       searched.push(failureOf(file, undefined, error))
     }
   }
@@ -201,7 +208,7 @@ async function searchFiles(
 ): Promise<{ readonly searched: readonly Searched[]; readonly databases: readonly string[] }> {
   const options = optionsOf(given)
   const database = await prepareDatabase(files[0] as string, given)
-  const failures: Failure[] = []
+  const failures: SearchFailure[] = []
   const loaded: Loaded[] = []
   try {
     for (const file of files) {
@@ -244,7 +251,7 @@ async function searchFiles(
 /** Returns the races that --only and --replay select. @throws CliError before anything is run */
 function chooseRaces(
   loaded: readonly Loaded[],
-  failures: readonly Failure[],
+  failures: readonly SearchFailure[],
   given: Given,
 ): readonly Loaded[] {
   const [only, replay] = [textValue(given, 'only'), textValue(given, 'replay')]
@@ -261,7 +268,7 @@ function chooseRaces(
   return named
 }
 
-function failureOf(file: string, race: string | undefined, cause: unknown): Failure {
-  const { code, message } = describeError(cause)
+function failureOf(file: string, race: string | undefined, cause: unknown): SearchFailure {
+  const { code, message } = describeCommandError(cause)
   return { file, race, code, message, cause }
 }

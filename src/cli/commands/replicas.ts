@@ -1,8 +1,8 @@
 import { printAge } from '../../core/print-age.ts'
 import {
   type Conflict,
+  type ConflictDecision,
   type ConflictSide,
-  type Decision,
   listConflicts,
   type ReplicaStatus,
   readReplicaStatus,
@@ -127,7 +127,7 @@ function printSide({ replica, count, at, deleted, value }: ConflictSide): string
   return `${replica} ${count} (${at})  ${deleted ? 'deletes' : JSON.stringify(value)}`
 }
 
-function printDecision(decision: Decision): string {
+function printDecision(decision: ConflictDecision): string {
   switch (decision.kind) {
     case 'value':
       return JSON.stringify(decision.value)

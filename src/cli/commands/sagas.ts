@@ -6,14 +6,14 @@ import { checkUpgrade } from '../../saga/check-upgrade.ts'
 import { type SagaOperations, sagaOperations } from '../../saga/operations.ts'
 import { actorOf } from '../actor.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, flag, type Given, type Report, textValue } from '../command.ts'
+import { type Command, EXIT, type Given, hasFlag, type Report, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { printFigures } from '../sagas/figures.ts'
 import { BULK, changeSagas, checkNamed, chosen, FILTERS, readFilter } from '../sagas/filters.ts'
 import { printList } from '../sagas/list.ts'
 import { loadSagas } from '../sagas/load-module.ts'
-import { drawTimeline } from '../sagas/timeline.ts'
-import { linesOf, quoted } from '../terminal-text.ts'
+import { printSagaTimeline } from '../sagas/timeline.ts'
+import { indentStoredText, linesOf } from '../terminal-text.ts'
 import { readLimit } from '../whole-number.ts'
 
 const list: Command = {
@@ -56,7 +56,7 @@ const show: Command = {
   run: (given) =>
     withStore(given, async ({ store }) => {
       const saga = await sagaOperations(store).show(given.positionals[0] as string)
-      return { exitCode: EXIT.ok, text: drawTimeline(saga), data: saga }
+      return { exitCode: EXIT.ok, text: printSagaTimeline(saga), data: saga }
     }),
 }
 
@@ -186,7 +186,7 @@ const purge: Command = {
   run(given) {
     const filter = chosen(given)
     return withStore(given, async ({ store }) => {
-      const dryRun = flag(given, 'dry-run')
+      const dryRun = hasFlag(given, 'dry-run')
       const { length: count } = await changeSagas(given, store, 'sagas.purge', filter)
       const text = `${dryRun ? 'would have ' : ''}removed ${count} ${count === 1 ? 'saga' : 'sagas'}`
       return { exitCode: EXIT.ok, text: [text], data: { count, dryRun } }
@@ -215,7 +215,7 @@ const check: Command = {
     return withStore(given, async ({ store }) => {
       const report = await checkUpgrade(store, sagas)
       const text = [
-        ...report.problems.flatMap((p) => [`${p.id} (${p.name})`, ...quoted(p.problem), '']),
+        ...report.problems.flatMap((p) => [`${p.id} (${p.name})`, ...indentStoredText(p.problem), '']),
         `${report.checked} unfinished ${report.checked === 1 ? 'saga' : 'sagas'}, ${report.problems.length} would break`,
       ]
       return { exitCode: report.problems.length > 0 ? EXIT.problem : EXIT.ok, text, data: report }
@@ -268,7 +268,7 @@ function bulk({
     options: BULK,
     run(given) {
       const filter = chosen(given)
-      const dryRun = flag(given, 'dry-run')
+      const dryRun = hasFlag(given, 'dry-run')
       return withStore(given, async ({ store }) => {
         await checkNamed(store, action, filter)
         const ids = await changeSagas(given, store, action, filter)

@@ -6,7 +6,7 @@ import { serveThrift, type ThriftServerOptions } from '../../server/index.ts'
 import type { Store } from '../../store/store.ts'
 import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, flag, type Given, type Report, textValue } from '../command.ts'
+import { type Command, EXIT, type Given, hasFlag, type Report, textValue } from '../command.ts'
 import { importModule } from '../import-module.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { sagasOf } from '../sagas/load-module.ts'
@@ -75,7 +75,7 @@ export const serve: Command = {
 async function runUntilSignal(given: Given, store: Store, options: ThriftServerOptions): Promise<Report> {
   const { sagas = [], drainMs = 10_000 } = options
   const server = await serveThrift(store, options)
-  const runners = sagas.length === 0 || flag(given, 'no-runner') ? [] : [sagaRunner(store, { sagas })]
+  const runners = sagas.length === 0 || hasFlag(given, 'no-runner') ? [] : [sagaRunner(store, { sagas })]
   const parts = [server, ...runners]
   const { host, port } = server
   const signalled = deferred<unknown>()
@@ -107,7 +107,7 @@ function readOptions(given: Given): ThriftServerOptions {
     // An empty token or certificate is an error. It must not turn the protection off.
     token: readFile(given, 'token-file')?.trim() ?? given.io.env.HOLDFAST_TOKEN,
     tls: cert === undefined || key === undefined ? undefined : { cert, key },
-    allowPlaintext: flag(given, 'allow-plaintext'),
+    allowPlaintext: hasFlag(given, 'allow-plaintext'),
     limitBytes: wholeNumber(given, 'limit-bytes', { min: 4_096, max: 100_000_000 }),
     connectionsMax: wholeNumber(given, 'connections-max', { min: 1, max: 100_000 }),
     idleMs: age('idle'),

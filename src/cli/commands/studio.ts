@@ -9,7 +9,7 @@ import type { Store } from '../../store/store.ts'
 import { localStudio } from '../../studio/local.ts'
 import { actorOf } from '../actor.ts'
 import { usageError } from '../cli-error.ts'
-import { type Command, EXIT, flag, type Given, type Report, textValue } from '../command.ts'
+import { type Command, EXIT, type Given, hasFlag, type Report, textValue } from '../command.ts'
 import { withLocks } from '../locks/open-locks.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { withParticipants } from '../participants.ts'
@@ -78,7 +78,7 @@ async function serveUntilSignal(
   const { listener, firstToken } = localStudio(store, {
     ...options,
     actor: actorOf(given),
-    readOnly: flag(given, 'read-only'),
+    readOnly: hasFlag(given, 'read-only'),
     onToken: (token) => print('signed in; for another browser', token),
   })
   const inFlight = new Set<Promise<unknown>>()

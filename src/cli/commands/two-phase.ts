@@ -20,7 +20,7 @@ import { IN_DOUBT_MS } from '../../two-phase/options.ts'
 import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'
 import { CliError } from '../cli-error.ts'
-import { type Command, EXIT, flag, type Given, type OptionSpec, textValue } from '../command.ts'
+import { type Command, EXIT, type Given, hasFlag, type OptionSpec, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { withParticipants } from '../participants.ts'
 import { alignColumns } from '../text-table.ts'
@@ -61,7 +61,7 @@ const list: Command = {
   run: (given) =>
     withLog(given, given.positionals, async (log) => {
       const { label } = log
-      const { decisions, prepared, unreachable } = await read(log, { finished: flag(given, 'all') })
+      const { decisions, prepared, unreachable } = await read(log, { finished: hasFlag(given, 'all') })
       return {
         exitCode: unreachable.length > 0 ? EXIT.unreachable : EXIT.ok,
         text: [
@@ -135,7 +135,7 @@ const recover: Command = {
     const inDoubtMs = age === undefined ? IN_DOUBT_MS : parseAge('in-doubt', age)
     return withLog(given, given.positionals, async ({ store, participants = {}, name: log, id }) => {
       const twoPhase = createTwoPhase(store, { participants, name: log, owner: 'holdfast two-phase' })
-      if (flag(given, 'dry-run')) return planned(twoPhase, id, inDoubtMs)
+      if (hasFlag(given, 'dry-run')) return planned(twoPhase, id, inDoubtMs)
       const report = await audited(
         store,
         { actor: actorOf(given), action: 'two-phase.recover', item: log, filter: { log, inDoubtMs } },

@@ -1,6 +1,6 @@
 import { printAge } from '../../core/print-age.ts'
 import { type Store, sql } from '../../store/index.ts'
-import { type Finding, ok, warning } from './finding.ts'
+import { type DoctorFinding, ok, warning } from './finding.ts'
 
 export interface ClockDifference {
   /** The store's clock minus this machine's. */
@@ -35,7 +35,7 @@ export async function measureClock(store: Store): Promise<ClockDifference> {
 }
 
 /** Pure. */
-export function judgeClock({ differenceMs, errorMs }: ClockDifference): Finding {
+export function judgeClock({ differenceMs, errorMs }: ClockDifference): DoctorFinding {
   const size = Math.abs(differenceMs)
   const found = `the store's clock is ${printAge(size)} ${differenceMs < 0 ? 'behind' : 'ahead of'} this machine's (±${printAge(errorMs)})`
   if (size - errorMs <= TOLERATED_MS) return ok('clock', found)

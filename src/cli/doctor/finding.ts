@@ -1,5 +1,5 @@
 /** One thing that `doctor` looked at. */
-export interface Finding {
+export interface DoctorFinding {
   /** Stable, for scripts: `synchronous-commit`. */
   readonly check: string
   /**
@@ -13,18 +13,18 @@ export interface Finding {
   readonly advice?: string
 }
 
-export function ok(check: string, found: string): Finding {
+export function ok(check: string, found: string): DoctorFinding {
   return { check, level: 'ok', found }
 }
 
-export function note(check: string, found: string, advice: string): Finding {
+export function note(check: string, found: string, advice: string): DoctorFinding {
   return { check, level: 'note', found, advice }
 }
 
-export function warning(check: string, found: string, advice: string): Finding {
+export function warning(check: string, found: string, advice: string): DoctorFinding {
   return { check, level: 'warning', found, advice }
 }
 
-export function problem(check: string, found: string, advice: string): Finding {
+export function problem(check: string, found: string, advice: string): DoctorFinding {
   return { check, level: 'problem', found, advice }
 }

@@ -2,7 +2,7 @@ import { CLOCK_TOLERANCE_MS } from '../../core/clock-tolerance.ts'
 import { isHoldfastError } from '../../core/errors.ts'
 import { printAge } from '../../core/print-age.ts'
 import { type Store, sql } from '../../store/index.ts'
-import { type Finding, note, ok, warning } from './finding.ts'
+import { type DoctorFinding, note, ok, warning } from './finding.ts'
 
 interface StoredTimes {
   /** The columns that name a row for an operator. */
@@ -49,8 +49,8 @@ const NAMED_MAX = 3
 const TIMEOUT_MS = 5_000
 
 /** Returns one finding for each table that has rows from the future or could not be searched. Reads only. */
-export async function findFutureRows(store: Store): Promise<Finding[]> {
-  const findings: Finding[] = []
+export async function findFutureRows(store: Store): Promise<DoctorFinding[]> {
+  const findings: DoctorFinding[] = []
   for (const [table, times] of Object.entries(STORED_TIMES)) {
     const name = store.tableName(table)
     try {
@@ -89,7 +89,7 @@ function describeRows(
   table: string,
   { key, past = [], near = [], ttl }: StoredTimes,
   rows: readonly Row[],
-): Finding {
+): DoctorFinding {
   const examples = rows.slice(0, NAMED_MAX).map((row) => {
     const aheadMs = Math.max(...[...past, ...near].map((column) => Number(row[column]))) - Number(row.now_ms)
     return `${JSON.stringify(key.map((column) => row[column]).join('/'))} (${printAge(aheadMs)} ahead)`

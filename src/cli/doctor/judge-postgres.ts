@@ -1,6 +1,6 @@
 /** What the facts mean for Holdfast: one function per setting, each a table of what was seen and what follows. Pure. */
 import { printAge } from '../../core/print-age.ts'
-import { type Finding, note, ok, problem, warning } from './finding.ts'
+import { type DoctorFinding, note, ok, problem, warning } from './finding.ts'
 import type { PostgresFacts, TableFacts } from './postgres-facts.ts'
 
 export interface PoolPlan {
@@ -15,7 +15,7 @@ const OLD_TRANSACTION_MS = 300_000
 const OLD_OWN_PREPARED_MS = 60_000
 const SHORT_STATEMENT_MS = 5_000
 
-export function judgePostgres(facts: PostgresFacts, plan: PoolPlan): Finding[] {
+export function judgePostgres(facts: PostgresFacts, plan: PoolPlan): DoctorFinding[] {
   return [
     version(facts),
     writable(facts),
@@ -32,13 +32,13 @@ export function judgePostgres(facts: PostgresFacts, plan: PoolPlan): Finding[] {
   ]
 }
 
-function version({ versionNumber }: PostgresFacts): Finding {
+function version({ versionNumber }: PostgresFacts): DoctorFinding {
   const found = `PostgreSQL ${Math.floor(versionNumber / 10_000)}`
   if (versionNumber >= 130_000) return ok('version', found)
   return problem('version', found, 'Holdfast is written for 13 and later: upgrade the server')
 }
 
-function writable({ inRecovery, settings }: PostgresFacts): Finding {
+function writable({ inRecovery, settings }: PostgresFacts): DoctorFinding {
   if (inRecovery) {
     return problem('writable', 'this server is a standby', 'it takes no writes: connect to the primary')
   }
@@ -52,7 +52,7 @@ function writable({ inRecovery, settings }: PostgresFacts): Finding {
   return ok('writable', 'the server takes writes')
 }
 
-function encoding({ settings }: PostgresFacts): Finding {
+function encoding({ settings }: PostgresFacts): DoctorFinding {
   const found = `the database is encoded in ${settings.server_encoding}`
   if (settings.server_encoding === 'UTF8') return ok('encoding', found)
   return warning(
@@ -62,7 +62,7 @@ function encoding({ settings }: PostgresFacts): Finding {
   )
 }
 
-function durability({ settings }: PostgresFacts): Finding {
+function durability({ settings }: PostgresFacts): DoctorFinding {
   if (settings.fsync === 'off' || settings.full_page_writes === 'off') {
     const off = settings.fsync === 'off' ? 'fsync' : 'full_page_writes'
     return warning(
@@ -89,7 +89,7 @@ function durability({ settings }: PostgresFacts): Finding {
   return ok('durability', found)
 }
 
-function isolation({ settings }: PostgresFacts): Finding {
+function isolation({ settings }: PostgresFacts): DoctorFinding {
   const level = settings.default_transaction_isolation
   const found = `transactions begin at ${level}`
   if (level === 'read committed') return ok('isolation', found)
@@ -100,7 +100,7 @@ function isolation({ settings }: PostgresFacts): Finding {
   )
 }
 
-function idleInTransaction({ settings }: PostgresFacts, { leaseMs }: PoolPlan): Finding {
+function idleInTransaction({ settings }: PostgresFacts, { leaseMs }: PoolPlan): DoctorFinding {
   const timeoutMs = Number(settings.idle_in_transaction_session_timeout)
   const found =
     timeoutMs === 0
@@ -114,7 +114,7 @@ function idleInTransaction({ settings }: PostgresFacts, { leaseMs }: PoolPlan): 
   )
 }
 
-function timeouts({ settings }: PostgresFacts): Finding[] {
+function timeouts({ settings }: PostgresFacts): DoctorFinding[] {
   return ['statement_timeout', 'transaction_timeout', 'idle_session_timeout'].flatMap((name) => {
     const ms = Number(settings[name] ?? 0)
     if (ms === 0) return []
@@ -131,7 +131,7 @@ function timeouts({ settings }: PostgresFacts): Finding[] {
   })
 }
 
-function connections(facts: PostgresFacts, { poolConnections }: PoolPlan): Finding {
+function connections(facts: PostgresFacts, { poolConnections }: PoolPlan): DoctorFinding {
   const { settings } = facts
   const usable =
     Number(settings.max_connections) -
@@ -160,7 +160,7 @@ function connections(facts: PostgresFacts, { poolConnections }: PoolPlan): Findi
   )
 }
 
-function oldTransactions(facts: PostgresFacts): Finding {
+function oldTransactions(facts: PostgresFacts): DoctorFinding {
   const seen = facts.maySeeOthers ? '' : ' (of the sessions that this role may see)'
   if ((facts.oldestOwnPreparedMs ?? 0) > OLD_OWN_PREPARED_MS) {
     return warning(
@@ -187,7 +187,7 @@ function oldTransactions(facts: PostgresFacts): Finding {
   return ok('old-transactions', `no transaction is older than ${printAge(OLD_TRANSACTION_MS)}${seen}`)
 }
 
-function vacuum({ settings, tables }: PostgresFacts): Finding[] {
+function vacuum({ settings, tables }: PostgresFacts): DoctorFinding[] {
   if (settings.autovacuum === 'off') {
     return [
       warning(
@@ -211,8 +211,8 @@ function vacuum({ settings, tables }: PostgresFacts): Finding[] {
   return [ok('autovacuum', 'autovacuum is on')]
 }
 
-function table({ name, unlogged, autovacuumOff, missingRights }: TableFacts): Finding[] {
-  const findings: Finding[] = []
+function table({ name, unlogged, autovacuumOff, missingRights }: TableFacts): DoctorFinding[] {
+  const findings: DoctorFinding[] = []
   // The table of revisions is only read, except by "migrate".
   const missing = name.endsWith('revision') ? missingRights.filter((r) => r === 'select') : missingRights
   if (missing.length > 0) {
@@ -245,7 +245,7 @@ function table({ name, unlogged, autovacuumOff, missingRights }: TableFacts): Fi
   return findings
 }
 
-function role({ superuser, mayCreate }: PostgresFacts): Finding {
+function role({ superuser, mayCreate }: PostgresFacts): DoctorFinding {
   if (superuser) {
     return note(
       'role',

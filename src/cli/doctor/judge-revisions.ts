@@ -1,8 +1,8 @@
 import { type Loss, printLoss, type Revision } from '../revisions.ts'
-import { type Finding, note, ok, problem } from './finding.ts'
+import { type DoctorFinding, note, ok, problem } from './finding.ts'
 
 /** Pure. Tables of a part that the application does not use may be missing, as long as some part is there. */
-export function judgeRevisions(revisions: readonly Revision[]): Finding[] {
+export function judgeRevisions(revisions: readonly Revision[]): DoctorFinding[] {
   if (revisions.every((r) => r.state === 'missing')) {
     return [
       problem(
@@ -16,7 +16,7 @@ export function judgeRevisions(revisions: readonly Revision[]): Finding[] {
 }
 
 /** Pure. */
-export function judgeLosses(losses: readonly Loss[]): Finding[] {
+export function judgeLosses(losses: readonly Loss[]): DoctorFinding[] {
   return losses.map((loss) =>
     problem(
       `tables-${loss.capability}`,
@@ -26,7 +26,7 @@ export function judgeLosses(losses: readonly Loss[]): Finding[] {
   )
 }
 
-function judge({ capability, found, needed, state }: Revision): Finding {
+function judge({ capability, found, needed, state }: Revision): DoctorFinding {
   const check = `schema-${capability}`
   const seen = `${capability}: revision ${found} of ${needed}`
   switch (state) {

@@ -1,5 +1,5 @@
 import type { PgPool } from '../open-store.ts'
-import { type Finding, note, ok, warning } from './finding.ts'
+import { type DoctorFinding, note, ok, warning } from './finding.ts'
 
 export interface ProxyFacts {
   /** The process that the connection itself was told about when it was made. */
@@ -35,7 +35,7 @@ export async function readProxyFacts(pool: PgPool): Promise<ProxyFacts> {
 }
 
 /** Pure. */
-export function judgeProxy({ announced, first, second }: ProxyFacts): Finding {
+export function judgeProxy({ announced, first, second }: ProxyFacts): DoctorFinding {
   if (first !== second) {
     return warning(
       'proxy',

@@ -1,7 +1,7 @@
 import { printAge } from '../../core/print-age.ts'
 import { readInFlight, readUnsettled, type SagasInFlight } from '../../saga/in-flight.ts'
 import type { Store } from '../../store/index.ts'
-import { type Finding, ok, warning } from './finding.ts'
+import { type DoctorFinding, ok, warning } from './finding.ts'
 
 type SagaFacts = SagasInFlight & { readonly unsettled?: readonly string[] }
 
@@ -16,10 +16,10 @@ export async function readSagaFacts(store: Store): Promise<SagaFacts | undefined
 }
 
 /** Pure. */
-export function judgeSagas(facts: SagaFacts | undefined): Finding[] {
+export function judgeSagas(facts: SagaFacts | undefined): DoctorFinding[] {
   if (facts === undefined) return []
   const { inFlight, stuck, unheld, overdue, stuckSagas, unsettled = [] } = facts
-  const findings: Finding[] = []
+  const findings: DoctorFinding[] = []
   const [first] = stuckSagas
   if (first !== undefined) {
     findings.push(

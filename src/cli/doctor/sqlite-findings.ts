@@ -1,7 +1,7 @@
 import { accessSync, constants, statfsSync, statSync } from 'node:fs'
 import { dirname } from 'node:path'
 import type { Store } from '../../store/index.ts'
-import { type Finding, ok, problem, warning } from './finding.ts'
+import { type DoctorFinding, ok, problem, warning } from './finding.ts'
 
 export interface SqliteFacts {
   readonly version: string
@@ -33,7 +33,7 @@ export async function readSqliteFacts(store: Store, path: string): Promise<Sqlit
 }
 
 /** Pure. */
-export function judgeSqlite(facts: SqliteFacts): Finding[] {
+export function judgeSqlite(facts: SqliteFacts): DoctorFinding[] {
   return [
     version(facts),
     facts.fileWritable && facts.folderWritable
@@ -71,7 +71,7 @@ export function judgeSqlite(facts: SqliteFacts): Finding[] {
   ]
 }
 
-function version({ version }: SqliteFacts): Finding {
+function version({ version }: SqliteFacts): DoctorFinding {
   const [major = 0, minor = 0] = version.split('.').map(Number)
   if (major > 3 || minor >= 38) return ok('version', `SQLite ${version}`)
   return problem(
@@ -91,7 +91,7 @@ const NETWORK: Readonly<Record<number, string>> = {
   1702057286: 'FUSE',
 }
 
-function fileSystem(facts: SqliteFacts): Finding {
+function fileSystem(facts: SqliteFacts): DoctorFinding {
   const name = NETWORK[facts.fileSystem]
   if (name === undefined) return ok('file-system', 'the file system is local, as far as one can tell')
   return warning(

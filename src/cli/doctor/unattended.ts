@@ -1,8 +1,8 @@
 import type { Unattended } from '../../operations/unattended.ts'
-import { type Finding, ok } from './finding.ts'
+import { type DoctorFinding, ok } from './finding.ts'
 
 /** Pure. */
-export function judgeUnattended(work: readonly Unattended[]): Finding[] {
+export function judgeUnattended(work: readonly Unattended[]): DoctorFinding[] {
   if (work.length === 0) return [ok('waiting-work', 'a process handles all waiting messages and commits')]
   return work.map(({ kind, level, found, advice }) => ({ check: `waiting-${kind}`, level, found, advice }))
 }

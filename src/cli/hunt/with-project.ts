@@ -9,7 +9,7 @@ import { refusal } from '../race/guard-database.ts'
 import { asNotExplored } from '../race/own-process.ts'
 import { prepareDatabase } from '../race/race-database.ts'
 
-export interface Session {
+export interface HuntSession {
   readonly project: Project
   readonly memory: Memory
   /** Aborts when the command is to end. */
@@ -26,7 +26,7 @@ const ECHO_MS = 1_000
 export async function withProject<T>(
   given: Given,
   base: Pick<Project, 'command' | 'root' | 'allow'>,
-  use: (session: Session) => Promise<T>,
+  use: (session: HuntSession) => Promise<T>,
 ): Promise<T> {
   const store = textValue(given, 'store')
   if (store?.startsWith('sqlite:')) throw usageError('hunt needs PostgreSQL: for SQLite, write a race file')
@@ -41,7 +41,7 @@ export async function withProject<T>(
     given.io.err('holdfast: stopping, and restoring the database\n')
     whole.abort(new CliError('INTERRUPTED', 128 + constants.signals[name], `ended by ${name}`))
   }
-  const untilCtrlC: Session['untilCtrlC'] = async (work) => {
+  const untilCtrlC: HuntSession['untilCtrlC'] = async (work) => {
     whole.signal.throwIfAborted()
     part = new AbortController()
     try {

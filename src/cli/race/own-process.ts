@@ -1,8 +1,8 @@
 /** What a race file may do to the process of the command, and must not decide its exit code by. */
-import { tame } from '../../core/thrown.ts'
+import { toInspectable } from '../../core/thrown.ts'
 import { CliError } from '../cli-error.ts'
-import { EXIT, flag, type Given } from '../command.ts'
-import { describeError } from '../describe-error.ts'
+import { EXIT, type Given, hasFlag } from '../command.ts'
+import { describeCommandError } from '../describe-error.ts'
 import { framesOf } from '../frames.ts'
 import { tellError } from '../tell-error.ts'
 
@@ -43,7 +43,7 @@ export async function inOwnProcess<T>(given: Given, work: () => Promise<T>): Pro
   try {
     return await work()
   } catch (error) {
-    throw asNotExplored(tame(error))
+    throw asNotExplored(toInspectable(error))
   } finally {
     over = true
     process.exit = exit
@@ -69,16 +69,16 @@ export function textsOf(cause: unknown, given: Given): { error: string; output: 
 }
 
 function tellEnd(error: unknown, given: Given): number {
-  return tellError(asNotExplored(tame(error)), {
+  return tellError(asNotExplored(toInspectable(error)), {
     io: given.io,
-    json: flag(given, 'json'),
-    verbose: flag(given, 'verbose'),
+    json: hasFlag(given, 'json'),
+    verbose: hasFlag(given, 'verbose'),
   })
 }
 
 /** Whatever ended the search: 1 would say that a race was found. */
 export function asNotExplored(cause: unknown): unknown {
-  const { exitCode, code, message } = describeError(cause)
+  const { exitCode, code, message } = describeCommandError(cause)
   if (exitCode !== EXIT.problem) return cause
   return new CliError(code, EXIT.unreachable, message, { cause, frames: framesOf(cause) })
 }

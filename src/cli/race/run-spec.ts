@@ -5,7 +5,7 @@ import { basename, resolve } from 'node:path'
 import { isHoldfastError } from '../../core/index.ts'
 import { parseSpec, runSpec, type SpecClient, type SpecRun } from '../../race/spec/index.ts'
 import { CliError, usageError } from '../cli-error.ts'
-import { EXIT, flag, type Given, type OptionSpec, type Report, textValue } from '../command.ts'
+import { EXIT, type Given, hasFlag, type OptionSpec, type Report, textValue } from '../command.ts'
 import type { Io } from '../io.ts'
 import { loadPg, storeAddress } from '../open-store.ts'
 
@@ -35,7 +35,7 @@ export async function runSpecCommand(given: Given): Promise<Report> {
   const { Client } = await loadPg()
   const began = performance.now()
   let output = ''
-  const asJson = flag(given, 'json')
+  const asJson = hasFlag(given, 'json')
   const to = (print: (text: string) => void) => (text: string) => {
     if (asJson) output += text
     else print(text)

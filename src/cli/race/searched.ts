@@ -7,7 +7,7 @@ import { headline } from '../../race/difference-text.ts'
 import { type RaceReport, renderReport } from '../../race/index.ts'
 
 /** A race that could not be searched, or a file that could not be loaded. */
-export interface Failure {
+export interface SearchFailure {
   readonly file: string
   /** Undefined if the file could not be loaded. */
   readonly race: string | undefined
@@ -18,9 +18,9 @@ export interface Failure {
 }
 
 /** One race, or one file that could not be loaded. */
-export type Searched = { readonly file: string; readonly report: RaceReport } | Failure
+export type Searched = { readonly file: string; readonly report: RaceReport } | SearchFailure
 
-export function isFailure(searched: Searched): searched is Failure {
+export function isFailure(searched: Searched): searched is SearchFailure {
   return 'code' in searched
 }
 
@@ -39,7 +39,7 @@ export function searchedText(
     .join('\n')
 }
 
-function titleOf({ race, file }: Failure): string {
+function titleOf({ race, file }: SearchFailure): string {
   return oneLine(race ?? pathOf(file))
 }
 

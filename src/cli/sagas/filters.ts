@@ -8,7 +8,7 @@ import type { Store } from '../../store/index.ts'
 import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
-import { flag, type Given, type OptionSpec, textValue } from '../command.ts'
+import { type Given, hasFlag, type OptionSpec, textValue } from '../command.ts'
 import { STORE_OPTIONS } from '../open-store.ts'
 
 export const STATES: readonly SagaState[] = [
@@ -42,9 +42,9 @@ export async function changeSagas(
   action: BulkAction,
   filter: SagaFilter,
 ): Promise<string[]> {
-  const all = flag(given, 'all')
+  const all = hasFlag(given, 'all')
   const changed: string[] = []
-  const options = { actor: actorOf(given), dryRun: flag(given, 'dry-run') }
+  const options = { actor: actorOf(given), dryRun: hasFlag(given, 'dry-run') }
   for await (const ids of actOnAll(store, { action, filter: all ? { all } : filter }, options))
     changed.push(...ids)
   return changed
@@ -65,7 +65,7 @@ export async function checkNamed(store: Store, action: BulkAction, { ids }: Saga
 /** @throws CliError when nothing says which sagas */
 export function chosen(given: Given): SagaFilter {
   const filter = readFilter(given)
-  const all = flag(given, 'all')
+  const all = hasFlag(given, 'all')
   if (Object.keys(filter).length === 0 && !all)
     throw usageError('nothing says which sagas: give an id, --name, --state, --older-than or --all')
   if (Object.keys(filter).length > 0 && all)

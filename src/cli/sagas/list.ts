@@ -1,7 +1,7 @@
 import { printAge } from '../../core/print-age.ts'
 import type { SagaInfo } from '../../saga/operations.ts'
 import { alignColumns } from '../text-table.ts'
-import { oneLine } from './one-line.ts'
+import { truncateToLine } from './one-line.ts'
 
 export function printList(sagas: readonly (SagaInfo & { readonly why: string })[], nowMs: number): string {
   const rows = sagas.map((saga) => [
@@ -9,7 +9,7 @@ export function printList(sagas: readonly (SagaInfo & { readonly why: string })[
     saga.name,
     saga.state,
     printAge(Math.max(0, nowMs - saga.startedAtMs)),
-    oneLine(saga.why, 130),
+    truncateToLine(saga.why, 130),
   ])
   return alignColumns([['id', 'saga', 'state', 'age', 'why'], ...rows]).join('\n')
 }

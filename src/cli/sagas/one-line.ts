@@ -1,5 +1,5 @@
 /** Fits into one line of a terminal. */
-export function oneLine(text: string, lengthMax = 80): string {
+export function truncateToLine(text: string, lengthMax = 80): string {
   const flat = text.replaceAll(/\s+/g, ' ')
   return flat.length > lengthMax ? `${flat.slice(0, lengthMax - 1)}…` : flat
 }

@@ -2,7 +2,7 @@ import { printAge } from '../../core/print-age.ts'
 import type { SagaDetails } from '../../saga/operations.ts'
 import { type CallRow, STAGE } from '../../saga/rows.ts'
 import { alignColumns } from '../text-table.ts'
-import { oneLine } from './one-line.ts'
+import { truncateToLine } from './one-line.ts'
 
 const MARKS: Readonly<Partial<Record<CallRow['kind'], string>>> = {
   pivot: '▲',
@@ -17,7 +17,7 @@ const MARKS: Readonly<Partial<Record<CallRow['kind'], string>>> = {
 }
 
 /** The calls of a saga, one line each, with the time since its start. States only what the journal proves. Pure. */
-export function drawTimeline(saga: SagaDetails): string[] {
+export function printSagaTimeline(saga: SagaDetails): string[] {
   const head = alignColumns([
     ['saga', saga.name],
     ['id', saga.id],
@@ -25,8 +25,8 @@ export function drawTimeline(saga: SagaDetails): string[] {
     ['started', new Date(saga.startedAtMs).toISOString()],
     ...(saga.endedAtMs === null ? [] : [['ended', `${new Date(saga.endedAtMs).toISOString()}`]]),
     ...(saga.parentId === null ? [] : [['child of', saga.parentId]]),
-    ['input', oneLine(saga.input ?? '-')],
-    ...(saga.output === null ? [] : [['output', oneLine(saga.output)]]),
+    ['input', truncateToLine(saga.input ?? '-')],
+    ...(saga.output === null ? [] : [['output', truncateToLine(saga.output)]]),
     ['why', saga.why],
   ])
   const lines = saga.entries.map((row) => [
@@ -50,8 +50,8 @@ function describeCall(row: CallRow): string {
     return `compensates: ${messageOf((JSON.parse(result ?? '{}') as { error?: object }).error)}`
   if (kind === 'confirm') return 'confirms what it tried'
   const name = `${step.slice(step.lastIndexOf('/') + 1)}${kind === 'step' ? '' : ` (${kind})`}`
-  const error = row.error === null ? '' : oneLine(messageOf(JSON.parse(row.error) as object))
-  const value = outcome === 'done' && result !== null ? ` → ${oneLine(result)}` : ''
+  const error = row.error === null ? '' : truncateToLine(messageOf(JSON.parse(row.error) as object))
+  const value = outcome === 'done' && result !== null ? ` → ${truncateToLine(result)}` : ''
   const failures =
     attempts === 0
       ? ''

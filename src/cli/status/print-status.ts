@@ -2,7 +2,7 @@ import { printAge } from '../../core/print-age.ts'
 import type { LeaseInfo } from '../../lease/list.ts'
 import type { Status } from '../../operations/status.ts'
 import { printStepMs } from '../sagas/figures.ts'
-import { oneLine } from '../sagas/one-line.ts'
+import { truncateToLine } from '../sagas/one-line.ts'
 import { alignColumns } from '../text-table.ts'
 import type { Rates } from './measure-rates.ts'
 
@@ -77,7 +77,7 @@ function printSagas(sagas: Status['sagas']): string[][] {
     section(
       '',
       ['stuck saga', 'id', 'age', 'reason'],
-      stuckSagas.map((saga) => [saga.name, saga.id, printAge(saga.ageMs), oneLine(saga.reason ?? '')]),
+      stuckSagas.map((saga) => [saga.name, saga.id, printAge(saga.ageMs), truncateToLine(saga.reason ?? '')]),
     ),
   ]
 }

@@ -2,7 +2,7 @@ import { canonical } from '../../core/canonical.ts'
 import { checkArguments, checkOptions, isBoolean, isObject } from '../../core/options.ts'
 import { UnknownOperationError } from '../linearizability/errors.ts'
 import { areEvents, type HistoryEvent, isClient } from '../operation.ts'
-import { show } from '../show.ts'
+import { formatHistoryValue } from '../show.ts'
 import { MalformedHistoryError } from '../transactions/malformed.ts'
 import type { Anomaly, InvolvedOperation, Verdict } from '../verdict.ts'
 
@@ -70,7 +70,7 @@ export function checkDelivery(events: readonly HistoryEvent[], options: CheckDel
       const first = list[0] as Delivery
       if (message === undefined || message.status === 'fail') {
         const why = message === undefined ? 'nobody published' : 'whose publish failed'
-        add('phantom', `Message ${show(first.event.value)} was delivered${of}, ${why} it.`, [
+        add('phantom', `Message ${formatHistoryValue(first.event.value)} was delivered${of}, ${why} it.`, [
           delivered(first),
           ...(message === undefined ? [] : [published(message)]),
         ])
@@ -81,10 +81,11 @@ export function checkDelivery(events: readonly HistoryEvent[], options: CheckDel
         ])
       }
       if (list.length > 1 && options.allowDuplicates !== true) {
-        add('duplicated', `Message ${show(first.event.value)} was delivered${of} ${list.length} times.`, [
-          ...(message === undefined ? [] : [published(message)]),
-          ...list.slice(0, 4).map(delivered),
-        ])
+        add(
+          'duplicated',
+          `Message ${formatHistoryValue(first.event.value)} was delivered${of} ${list.length} times.`,
+          [...(message === undefined ? [] : [published(message)]), ...list.slice(0, 4).map(delivered)],
+        )
       }
     }
     for (const [id, message] of messages) {
@@ -157,7 +158,7 @@ function read(events: readonly HistoryEvent[]): {
       } else if (under !== undefined) {
         const said = event.value ?? under.sent.value
         if (canonical(said) !== canonical(under.sent.value)) {
-          const problem = `process ${event.process} ends the publish of ${show(said)}, but it had begun that of ${under.name}`
+          const problem = `process ${event.process} ends the publish of ${formatHistoryValue(said)}, but it had begun that of ${under.name}`
           throw malformed(event, at, problem)
         }
         sending.delete(where)
@@ -172,10 +173,11 @@ function read(events: readonly HistoryEvent[]): {
     operations++
     const id = canonical(event.value)
     if (event.f === 'publish') {
-      if (messages.has(id)) throw malformed(event, at, `message ${show(event.value)} is published twice`)
+      if (messages.has(id))
+        throw malformed(event, at, `message ${formatHistoryValue(event.value)} is published twice`)
       const message: Message = {
-        name: show(event.value),
-        key: event.key === undefined || event.key === null ? undefined : show(event.key),
+        name: formatHistoryValue(event.value),
+        key: event.key === undefined || event.key === null ? undefined : formatHistoryValue(event.key),
         status: event.type === 'invoke' ? 'info' : event.type,
         sentAt: at,
         answeredAt: event.type === 'ok' ? at : Number.POSITIVE_INFINITY,
@@ -245,7 +247,7 @@ function delivered({ event, at }: Delivery): InvolvedOperation {
     name: placeOf(event, at),
     session: String(event.process),
     status: 'ok',
-    operations: [`deliver ${show(event.value)}`],
+    operations: [`deliver ${formatHistoryValue(event.value)}`],
     invokedAt: at,
     completedAt: at,
   }

@@ -9,7 +9,7 @@ import {
   isText,
   show as shown,
 } from '../../core/options.ts'
-import { show } from '../show.ts'
+import { formatHistoryValue } from '../show.ts'
 import { MalformedHistoryError } from '../transactions/malformed.ts'
 import type { Anomaly, Verdict } from '../verdict.ts'
 import { UnknownOperationError } from './errors.ts'
@@ -172,7 +172,10 @@ function partition(
             : `\u0000${canonical(name)}` // apart from the text that looks like it
     let part = parts.get(key)
     if (part === undefined) {
-      part = { name: name === undefined || name === null ? undefined : show(name), operations: [] }
+      part = {
+        name: name === undefined || name === null ? undefined : formatHistoryValue(name),
+        operations: [],
+      }
       parts.set(key, part)
     }
     ;(part.operations as Operation[]).push(operation)

@@ -1,5 +1,5 @@
 import { canonical } from '../../core/canonical.ts'
-import { show } from '../show.ts'
+import { formatHistoryValue } from '../show.ts'
 import type { Anomaly, InvolvedOperation, LongestPrefix } from '../verdict.ts'
 import { endOfLongestPrefix } from './longest-prefix.ts'
 import { showObserved } from './observed.ts'
@@ -83,7 +83,9 @@ export function explainStuck(
 }
 
 function showState(state: unknown): string {
-  return showObserved(state, (s) => show(s instanceof Set ? [...s].map((e) => JSON.parse(e)) : s))
+  return showObserved(state, (s) =>
+    formatHistoryValue(s instanceof Set ? [...s].map((e) => JSON.parse(e)) : s),
+  )
 }
 
 /** `read of process 3 (lines 4 to 9), which answered 2`. */
@@ -94,12 +96,12 @@ function describe(operation: Operation, unit: string): string {
 }
 
 function showOperation({ f, input, output, known }: Operation): string {
-  const asked = input === undefined || input === null ? f : `${f} ${show(input)}`
+  const asked = input === undefined || input === null ? f : `${f} ${formatHistoryValue(input)}`
   if (!known) return `${asked} → ?`
   if (output === input || output === undefined || canonical(output) === canonical(input)) {
     return input === null || input === undefined ? `${f} → nil` : asked
   }
-  return `${asked} → ${show(output)}`
+  return `${asked} → ${formatHistoryValue(output)}`
 }
 
 /** As data for a verdict. */

@@ -1,6 +1,6 @@
 // biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction
 import { canonical } from '../../core/canonical.ts'
-import { show } from '../show.ts'
+import { formatHistoryValue } from '../show.ts'
 import { elementsOf } from './models.ts'
 import type { Operation } from './operation.ts'
 import type { FastAnswer } from './unique-register.ts'
@@ -84,10 +84,11 @@ export function checkGrowOnlySet(operations: readonly Operation[]): FastAnswer {
 
   function late(i: number, earlier: number): FastAnswer {
     const [a, b] = [operations[i]!, operations[earlier]!]
-    const name = (o: Operation): string => (o.f === 'add' ? `the add of ${show(o.input)}` : 'a read')
+    const name = (o: Operation): string =>
+      o.f === 'add' ? `the add of ${formatHistoryValue(o.input)}` : 'a read'
     const why =
       b.f === 'read' && a.f === 'add'
-        ? `did not see ${show(a.input)}`
+        ? `did not see ${formatHistoryValue(a.input)}`
         : 'saw or was seen by less than the other'
     return {
       explanation: `${name(a)} had ended before ${name(b)} began, which yet ${why} and so must come first.`,

@@ -1,5 +1,5 @@
 import { canonical } from '../../core/canonical.ts'
-import { show } from '../show.ts'
+import { formatHistoryValue } from '../show.ts'
 import type { Model, ModelOperation } from './model.ts'
 import { multiRegister } from './multi-register.ts'
 import { stepsOfDrains } from './queue-drain.ts'
@@ -38,7 +38,7 @@ export function casRegister(initial: unknown = null): Model {
 
 function problemOfPair({ f, input }: ModelOperation): string | undefined {
   return f === 'cas' && !(Array.isArray(input) && input.length === 2)
-    ? `cas takes a pair [expected, new], got ${show(input)}`
+    ? `cas takes a pair [expected, new], got ${formatHistoryValue(input)}`
     : undefined
 }
 
@@ -70,7 +70,7 @@ export function kv(initial: unknown = null): Model {
     init: () => orNull(initial),
     problem: (op) =>
       op.f === 'append' && !['string', 'number', 'bigint'].includes(typeof op.input)
-        ? `append takes a text, got ${show(op.input)}`
+        ? `append takes a text, got ${formatHistoryValue(op.input)}`
         : problemOfPair(op),
     readOnly: readsRegister,
     step(state, op) {
@@ -166,9 +166,9 @@ export const set: Model<ReadonlySet<string>> = {
   init: () => new Set(),
   problem({ f, output, known }) {
     if (f === 'contains' && known && typeof output !== 'boolean')
-      return `contains must answer true or false, got ${show(output)}`
+      return `contains must answer true or false, got ${formatHistoryValue(output)}`
     if (f === 'read' && known && elementsOf(output) === undefined)
-      return `a read must answer a list of the elements, got ${show(output)}`
+      return `a read must answer a list of the elements, got ${formatHistoryValue(output)}`
     return undefined
   },
   readOnly: (op) =>
@@ -214,10 +214,10 @@ export const counter: Model<bigint> = {
   problem({ f, input, output, known }) {
     if (f === 'read')
       return known && whole(output) === undefined
-        ? `a read must answer a whole number, got ${show(output)}`
+        ? `a read must answer a whole number, got ${formatHistoryValue(output)}`
         : undefined
     return whole(input) === undefined && (f === 'add' || orNull(input) !== null)
-      ? `${f} takes a whole number, got ${show(input)}`
+      ? `${f} takes a whole number, got ${formatHistoryValue(input)}`
       : undefined
   },
   readOnly: (op) => op.f === 'read',
@@ -284,7 +284,7 @@ export const fencedLock: Model<{ readonly holder: string | null; readonly token:
   init: () => ({ holder: null, token: '' }),
   problem: ({ f, output, known }) =>
     f === 'acquire' && known && output !== false && whole(output) === undefined
-      ? `acquire must answer the fencing token, a whole number, or false, got ${show(output)}`
+      ? `acquire must answer the fencing token, a whole number, or false, got ${formatHistoryValue(output)}`
       : undefined,
   step(state, op) {
     const process = canonical(op.process)

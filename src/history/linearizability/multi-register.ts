@@ -1,6 +1,6 @@
 import { canonical } from '../../core/canonical.ts'
 import { HoldfastError } from '../../core/errors.ts'
-import { show } from '../show.ts'
+import { formatHistoryValue } from '../show.ts'
 import type { Model, ModelOperation } from './model.ts'
 
 /** What was written, by key; a key that nobody wrote has no entry. Keys that are no texts or numbers stand by their canonical text. */
@@ -12,7 +12,7 @@ type Registers = ReadonlyMap<unknown, unknown>
  */
 export function multiRegister(initial: unknown = null): Model<Registers> {
   if (typeof initial !== 'object' || Array.isArray(initial)) {
-    const problem = `the initial values of multi-register must be an object of keys and values, such as {"x": 0}, got ${show(initial)}`
+    const problem = `the initial values of multi-register must be an object of keys and values, such as {"x": 0}, got ${formatHistoryValue(initial)}`
     throw new HoldfastError('CONFIG_INVALID', { subject: 'check', problems: [problem] })
   }
   const heldAtFirst = new Map<unknown, unknown>(Object.entries(initial ?? {}))
@@ -55,11 +55,13 @@ function nameOf(key: unknown): unknown {
 
 function problem({ input, output, known }: ModelOperation): string | undefined {
   if (!isTransaction(input)) {
-    return `txn takes a list of ["r", key, value] and ["w", key, value], got ${show(input)}`
+    return `txn takes a list of ["r", key, value] and ["w", key, value], got ${formatHistoryValue(input)}`
   }
   if (!known || output === input) return undefined
   const answers = isTransaction(output) && output.length === input.length && output.every(matches)
-  return answers ? undefined : `a txn must answer what it was asked, got ${show(output)} for ${show(input)}`
+  return answers
+    ? undefined
+    : `a txn must answer what it was asked, got ${formatHistoryValue(output)} for ${formatHistoryValue(input)}`
 
   function matches(said: MicroOp, i: number): boolean {
     const asked = (input as MicroOp[])[i] as MicroOp

@@ -1,7 +1,7 @@
 import { canonical } from '../../core/canonical.ts'
 import { checkArguments, checkOptions, isBoolean, isObject } from '../../core/options.ts'
 import { areEvents, type HistoryEvent, isClient } from '../operation.ts'
-import { show } from '../show.ts'
+import { formatHistoryValue } from '../show.ts'
 import { MalformedHistoryError } from '../transactions/malformed.ts'
 
 /** An invocation with its answer: what a model steps over. */
@@ -156,7 +156,7 @@ function sameKey(asked: unknown, said: unknown, event: HistoryEvent, at: number)
   throw malformed(
     event,
     at,
-    `process ${event.process} ends ${event.f} of key ${show(said)}, but it had invoked it of ${asked === undefined ? 'none' : `key ${show(asked)}`}`,
+    `process ${event.process} ends ${event.f} of key ${formatHistoryValue(said)}, but it had invoked it of ${asked === undefined ? 'none' : `key ${formatHistoryValue(asked)}`}`,
   )
 }
 

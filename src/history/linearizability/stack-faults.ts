@@ -1,5 +1,5 @@
 // biome-ignore-all lint/style/noNonNullAssertion: indices into arrays are bounded by construction
-import { show } from '../show.ts'
+import { formatHistoryValue } from '../show.ts'
 import type { Operation } from './operation.ts'
 import type { FastFailure } from './unique-register.ts'
 import { Numbers } from './unique-values.ts'
@@ -37,11 +37,11 @@ export function stackFault(operations: readonly Operation[]): FastFailure | unde
       continue
     }
     const life = lives[numbers.of(output)]
-    if (life === undefined) return fault(`It popped ${show(output)}, which nobody pushed.`, i)
+    if (life === undefined) return fault(`It popped ${formatHistoryValue(output)}, which nobody pushed.`, i)
     if (!unique) continue
     if (completedAt < operations[life.push]!.invokedAt)
-      return fault(`It popped ${show(output)} before that was pushed.`, i, life.push)
-    if (life.pop >= 0) return fault(`${show(output)} was popped twice.`, life.push, life.pop, i)
+      return fault(`It popped ${formatHistoryValue(output)} before that was pushed.`, i, life.push)
+    if (life.pop >= 0) return fault(`${formatHistoryValue(output)} was popped twice.`, life.push, life.pop, i)
     life.pop = i
   }
   if (!unique) return undefined
@@ -82,7 +82,7 @@ function seenEmpty(
       if (longest === undefined || goneFrom(operations, life) > goneFrom(operations, longest)) longest = life
     }
     if (longest === undefined || goneFrom(operations, longest) < completedAt) continue
-    const value = show(operations[longest.push]!.input)
+    const value = formatHistoryValue(operations[longest.push]!.input)
     return fault(
       `It answered that the stack was empty, but ${value} was inside all the time.`,
       i,
@@ -120,9 +120,9 @@ function poppedFromBelow(
     const { push } = lifeOfPop.get(pop)!
     const over = above.longestAfter(operations[push]!.completedAt)
     if (over === undefined || goneFrom(operations, over) < completedAt) continue
-    const value = show(operations[over.push]!.input)
+    const value = formatHistoryValue(operations[over.push]!.input)
     return fault(
-      `It popped ${show(output)} while ${value}, which was pushed after that, was still above it.`,
+      `It popped ${formatHistoryValue(output)} while ${value}, which was pushed after that, was still above it.`,
       ...[pop, push, over.push, over.pop].filter((i) => i >= 0),
     )
   }

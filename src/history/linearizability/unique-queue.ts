@@ -1,5 +1,5 @@
 // biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction
-import { show } from '../show.ts'
+import { formatHistoryValue } from '../show.ts'
 import type { Operation } from './operation.ts'
 import type { FastAnswer } from './unique-register.ts'
 import { Numbers, sortedBy } from './unique-values.ts'
@@ -85,16 +85,17 @@ export function checkUniqueQueue(
       continue
     }
     const v = numbers.of(output)
-    if (v < 0) return { explanation: `It took ${show(output)}, which nobody put in.`, operations: [i] }
+    if (v < 0)
+      return { explanation: `It took ${formatHistoryValue(output)}, which nobody put in.`, operations: [i] }
     if (operation.completedAt < values.sent[v]!) {
       return {
-        explanation: `It took ${show(output)} before that was put in.`,
+        explanation: `It took ${formatHistoryValue(output)} before that was put in.`,
         operations: [i, enqueueOf[v]!],
       }
     }
     if (values.dequeueOf[v]! >= 0) {
       return {
-        explanation: `${show(output)} was taken twice.`,
+        explanation: `${formatHistoryValue(output)} was taken twice.`,
         operations: [enqueueOf[v]!, values.dequeueOf[v]!, i],
       }
     }
@@ -136,7 +137,9 @@ function keepSteps(
       const end = endOf.get(i)!
       end.from = Math.max(end.from, sent[latest]!)
     } else if (ordered && putIn[v]! < sent[latest]!) {
-      const [first, second] = [latest, v].map((value) => show(operations[enqueueOf[value]!]!.input))
+      const [first, second] = [latest, v].map((value) =>
+        formatHistoryValue(operations[enqueueOf[value]!]!.input),
+      )
       return {
         explanation: `It took ${first} before ${second}, but ${second} was put in first.`,
         operations: [i, enqueueOf[v]!, enqueueOf[latest]!],
@@ -207,8 +210,8 @@ function outOfOrder(operations: readonly Operation[], values: Values): FastAnswe
     }
     if (last < 0 || takenFrom[last]! <= takenBy[b]!) continue
     const [first, second] = [
-      show(operations[enqueueOf[last]!]!.input),
-      show(operations[enqueueOf[b]!]!.input),
+      formatHistoryValue(operations[enqueueOf[last]!]!.input),
+      formatHistoryValue(operations[enqueueOf[b]!]!.input),
     ]
     return {
       explanation:
@@ -245,7 +248,7 @@ function seenEmpty(operations: readonly Operation[], values: Values, empties: re
       .slice(0, 8)
       .map((v) => enqueueOf[v]!)
     return {
-      explanation: `It answered that the queue was empty, but at each moment meanwhile ${shown.map((e) => show(operations[e]!.input)).join(' or ')} was inside.`,
+      explanation: `It answered that the queue was empty, but at each moment meanwhile ${shown.map((e) => formatHistoryValue(operations[e]!.input)).join(' or ')} was inside.`,
       operations: [operation, ...shown],
     }
   }

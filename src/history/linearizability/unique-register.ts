@@ -1,5 +1,5 @@
 // biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction
-import { show } from '../show.ts'
+import { formatHistoryValue } from '../show.ts'
 import type { Operation } from './operation.ts'
 import { Numbers, sortedBy } from './unique-values.ts'
 
@@ -58,12 +58,15 @@ export function checkUniqueRegister(
     if (operation.f !== reads || !operation.known) continue
     const c = numbers.of(operation.output ?? null)
     if (c < 0) {
-      return { explanation: `It read ${show(operation.output)}, which nobody wrote.`, operations: [i] }
+      return {
+        explanation: `It read ${formatHistoryValue(operation.output)}, which nobody wrote.`,
+        operations: [i],
+      }
     }
     const write = writeOf[c]!
     if (write >= 0 && operation.completedAt < operations[write]!.invokedAt) {
       return {
-        explanation: `It read ${show(operation.output)} before that was written.`,
+        explanation: `It read ${formatHistoryValue(operation.output)} before that was written.`,
         operations: [i, write],
       }
     }
@@ -97,7 +100,7 @@ export function checkUniqueRegister(
   return null
 
   function shownValue(c: number): string {
-    return c === 0 ? show(initial) : show(operations[writeOf[c]!]!.input)
+    return c === 0 ? formatHistoryValue(initial) : formatHistoryValue(operations[writeOf[c]!]!.input)
   }
   function members(...clusters: number[]): number[] {
     return [...new Set(clusters.flatMap((c) => [writeOf[c]!, lowOf[c]!, highOf[c]!]))].filter((i) => i >= 0)

@@ -1,7 +1,7 @@
 import { checkArguments, checkOptions, hasMethods, isName, isObject } from '../../core/options.ts'
 import type { HistoryEvent } from '../operation.ts'
 import { answeredTo, type Callback, type RecordedResult, type Sent, sentBy } from './sent.ts'
-import { keyed, type TrackedTable, tablesOf } from './tracked-tables.ts'
+import { keyed, readTrackedTables, type TrackedTable } from './tracked-tables.ts'
 
 /** The part of pg's Pool that is used. */
 export interface RecordedPool {
@@ -67,7 +67,7 @@ export async function record(pool: RecordedPool, options: RecordOptions): Promis
       ...names.map((name) => isName('a table', name)),
     ],
   )
-  const tables = await tablesOf(pool, options.versions)
+  const tables = await readTrackedTables(pool, options.versions)
   const recorder = new Recorder(tables)
   const acquire = (client: RecordedClient): void => recorder.watch(client)
   pool.on('acquire', acquire)

@@ -1,5 +1,5 @@
-import { COMPANIONS, type Companions } from '../../core/companions.ts'
-import { kindOf, type StatementKind } from './statement-kind.ts'
+import { PIPELINED_CONTROL, type PipelinedControl } from '../../core/companions.ts'
+import { type StatementKind, statementKindOf } from './statement-kind.ts'
 
 /** The part of pg's results that is looked at. */
 export interface RecordedResult {
@@ -21,13 +21,13 @@ export interface Sent {
 /** Undefined for what answers in a way of its own, such as a cursor. */
 export function sentBy(query: unknown): Sent | undefined {
   if (typeof query === 'string')
-    return { kind: kindOf(query), text: query, before: undefined, after: undefined }
+    return { kind: statementKindOf(query), text: query, before: undefined, after: undefined }
   if (typeof query !== 'object' || query === null) return undefined
-  const { text, submit, callback, [COMPANIONS]: companions } = query as QueryObject
+  const { text, submit, callback, [PIPELINED_CONTROL]: companions } = query as QueryObject
   if (typeof text !== 'string' || (submit !== undefined && typeof callback !== 'function')) return undefined
-  const kindOfSome = (some: string | undefined) => (some === undefined ? undefined : kindOf(some))
+  const kindOfSome = (some: string | undefined) => (some === undefined ? undefined : statementKindOf(some))
   return {
-    kind: kindOf(text),
+    kind: statementKindOf(text),
     text,
     before: kindOfSome(companions?.before),
     after: kindOfSome(companions?.after),
@@ -39,7 +39,7 @@ interface QueryObject {
   /** Only on query objects of the driver, not on plain `{ text, values }`. */
   readonly submit?: unknown
   callback?: unknown
-  readonly [COMPANIONS]?: Companions
+  readonly [PIPELINED_CONTROL]?: PipelinedControl
 }
 
 /** Has `settle` told of the answer, whichever way the caller chose to hear of it, and before the caller is. */

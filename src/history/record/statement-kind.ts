@@ -8,7 +8,7 @@ export type StatementKind =
   | 'statement'
 
 /** What a statement does to the transaction, by its first words; comments before them are skipped. */
-export function kindOf(text: string): StatementKind {
+export function statementKindOf(text: string): StatementKind {
   const start = /^(?:\s|--[^\n]*\n|\/\*[\s\S]*?\*\/)*/.exec(text)?.[0].length ?? 0
   const words = text
     .slice(start, start + 60)

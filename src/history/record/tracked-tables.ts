@@ -13,7 +13,7 @@ export interface TrackedTable {
 }
 
 /** Asks the catalog once. Names are found by the search path unless they carry their schema. */
-export async function tablesOf(
+export async function readTrackedTables(
   pool: RecordedPool,
   versions: RecordOptions['versions'],
 ): Promise<Map<number, TrackedTable>> {

@@ -1,7 +1,7 @@
 import { canonical } from '../../core/canonical.ts'
 import { elementsOf } from '../linearizability/models.ts'
 import type { Operation } from '../linearizability/operation.ts'
-import { show } from '../show.ts'
+import { formatHistoryValue } from '../show.ts'
 import { MalformedHistoryError } from '../transactions/malformed.ts'
 import type { Tally } from './check-tally.ts'
 
@@ -18,7 +18,7 @@ export const causalReverse: Tally = {
       if (operation.f !== 'write') continue
       const name = canonical(operation.input)
       if (writeOf.has(name)) {
-        const problem = `${show(operation.input)} is written twice, so it is not known which write a read saw`
+        const problem = `${formatHistoryValue(operation.input)} is written twice, so it is not known which write a read saw`
         throw new MalformedHistoryError(operation.invokedLine, problem, unit)
       }
       writeOf.set(name, operation)
@@ -32,7 +32,7 @@ export const causalReverse: Tally = {
       reads++
       const seen = elementsOf(read.output)
       if (seen === undefined) {
-        const problem = `a read must answer a list of the values, got ${show(read.output)}`
+        const problem = `a read must answer a list of the values, got ${formatHistoryValue(read.output)}`
         throw new MalformedHistoryError(read.completedLine, problem, unit)
       }
       let latest: Operation | undefined
@@ -44,7 +44,7 @@ export const causalReverse: Tally = {
       }
       const missed = answered.find(([name]) => !seen.has(name))?.[1]
       if (latest === undefined || missed === undefined || missed.completedAt >= latest.invokedAt) continue
-      const [first, second] = [show(missed.input), show(latest.input)]
+      const [first, second] = [formatHistoryValue(missed.input), formatHistoryValue(latest.input)]
       note('causal-reverse', `A read saw ${second} and not ${first}, which was written before it.`, [
         missed,
         latest,

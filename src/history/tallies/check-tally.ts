@@ -2,7 +2,7 @@ import { canonical } from '../../core/canonical.ts'
 import { UnknownOperationError } from '../linearizability/errors.ts'
 import { involve } from '../linearizability/explain.ts'
 import type { Operation } from '../linearizability/operation.ts'
-import { show } from '../show.ts'
+import { formatHistoryValue } from '../show.ts'
 import type { Anomaly, Verdict } from '../verdict.ts'
 import { causalReverse } from './causal-reverse.ts'
 import { setFull } from './set-full.ts'
@@ -14,7 +14,7 @@ export const TALLY_MODELS = ['total-queue', 'set-full', 'unique-ids', 'causal-re
 export type TallyModel = (typeof TALLY_MODELS)[number]
 
 /** Notes an anomaly and the operations that show it. */
-export type Note = (type: string, explanation: string, involved: readonly Operation[]) => void
+export type ReportAnomaly = (type: string, explanation: string, involved: readonly Operation[]) => void
 
 export interface Tally {
   readonly name: TallyModel
@@ -23,7 +23,7 @@ export interface Tally {
    * Looks at the operations of one object. Answers why nothing can be said where nothing was noted, or a remark.
    * @throws MalformedHistoryError for an answer that no such object can give
    */
-  check(operations: readonly Operation[], note: Note, unit: string): TallyAnswer
+  check(operations: readonly Operation[], note: ReportAnomaly, unit: string): TallyAnswer
 }
 
 export interface TallyAnswer {
@@ -49,7 +49,7 @@ export function checkTally(
   const counts = new Map<string, number>()
   const reasons: TallyAnswer[] = []
   for (const [key, part] of byKey(operations, tally)) {
-    const note: Note = (type, explanation, involved) => {
+    const note: ReportAnomaly = (type, explanation, involved) => {
       const count = (counts.get(type) ?? 0) + 1
       counts.set(type, count)
       if (count > EXAMPLES_MAX) return
@@ -88,7 +88,8 @@ function byKey(operations: readonly Operation[], tally: Tally): [key: string | u
     const name = canonical(key)
     const part = parts.get(name)
     if (part !== undefined) part[1].push(operation)
-    else parts.set(name, [key === undefined || key === null ? undefined : show(key), [operation]])
+    else
+      parts.set(name, [key === undefined || key === null ? undefined : formatHistoryValue(key), [operation]])
   }
   return [...parts.values()]
 }

@@ -1,7 +1,7 @@
 import { canonical } from '../../core/canonical.ts'
 import { elementsOf } from '../linearizability/models.ts'
 import type { Operation } from '../linearizability/operation.ts'
-import { show } from '../show.ts'
+import { formatHistoryValue } from '../show.ts'
 import { MalformedHistoryError } from '../transactions/malformed.ts'
 import type { Tally } from './check-tally.ts'
 
@@ -39,7 +39,7 @@ export const setFull: Tally = {
     for (const read of reads) {
       const seen = elementsOf(read.output)
       if (seen === undefined) {
-        const problem = `a read must answer a list of the elements, got ${show(read.output)}`
+        const problem = `a read must answer a list of the elements, got ${formatHistoryValue(read.output)}`
         throw new MalformedHistoryError(read.completedLine, problem, unit)
       }
       if (Array.isArray(read.output) && read.output.length !== seen.size) {
@@ -70,7 +70,7 @@ export const setFull: Tally = {
       }
       const when =
         lastSeen === undefined ? 'and no read that was sent after that saw it' : 'was read, and then no more'
-      note('lost', `${show(add.input)} was added ${when}.`, [
+      note('lost', `${formatHistoryValue(add.input)} was added ${when}.`, [
         add,
         ...(lastSeen === undefined ? [] : [lastSeen]),
         last,

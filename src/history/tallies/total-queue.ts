@@ -1,7 +1,7 @@
 import { canonical } from '../../core/canonical.ts'
 import { problemOfNothing } from '../linearizability/models.ts'
 import type { Operation } from '../linearizability/operation.ts'
-import { show } from '../show.ts'
+import { formatHistoryValue } from '../show.ts'
 import { MalformedHistoryError } from '../transactions/malformed.ts'
 import type { Tally } from './check-tally.ts'
 
@@ -78,9 +78,9 @@ export const totalQueue: Tally = {
 
 function shown({ put, taken }: Value): string {
   const [first] = put
-  if (first !== undefined) return show(first.input)
+  if (first !== undefined) return formatHistoryValue(first.input)
   const [out] = taken as [Operation]
-  return out.f === 'drain' ? `A value of ${show(out.output)}` : show(out.output)
+  return out.f === 'drain' ? `A value of ${formatHistoryValue(out.output)}` : formatHistoryValue(out.output)
 }
 
 function drained({ output, completedLine }: Operation, unit: string): readonly unknown[] {

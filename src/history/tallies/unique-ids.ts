@@ -1,6 +1,6 @@
 import { canonical } from '../../core/canonical.ts'
 import type { Operation } from '../linearizability/operation.ts'
-import { show } from '../show.ts'
+import { formatHistoryValue } from '../show.ts'
 import type { Tally } from './check-tally.ts'
 
 /** Each `generate` that was answered has an id that no other has. */
@@ -19,7 +19,7 @@ export const uniqueIds: Tally = {
     for (const same of given.values()) {
       if (same.length === 1) continue
       const [{ output }] = same as [Operation]
-      note('duplicated', `Id ${show(output)} was given ${same.length} times.`, same.slice(0, 4))
+      note('duplicated', `Id ${formatHistoryValue(output)} was given ${same.length} times.`, same.slice(0, 4))
     }
     return given.size === 0 ? { unknown: 'no id was answered' } : {}
   },

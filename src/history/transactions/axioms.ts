@@ -2,7 +2,7 @@
 import { CO, type Edges, type Outgoing, topologicalOrder } from './graph.ts'
 import { NIL, type TransactionHistory } from './history.ts'
 import { PairTable } from './intern.ts'
-import type { Finding, Reads } from './reads.ts'
+import type { DirectViolation, Reads } from './reads.ts'
 
 /**
  * The axioms of Biswas and Enea ("On the Complexity of Checking Transactional Consistency", OOPSLA 2019) for the levels
@@ -16,7 +16,7 @@ export interface AxiomInput {
   readonly reads: Reads
   readonly edges: Edges
   readonly sessionOrder: boolean
-  readonly findings: Finding[]
+  readonly findings: DirectViolation[]
 }
 
 /** Read committed: t2 was read earlier in t3. */

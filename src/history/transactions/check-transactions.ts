@@ -1,7 +1,7 @@
 import { checkArguments, checkOptions, isBoolean, isObject, isOneOf, show } from '../../core/options.ts'
 import type { Anomaly, ExplainedStep, InvolvedOperation, Verdict } from '../verdict.ts'
 import { type BankOptions, checkBank } from './bank.ts'
-import { checkHistory, type TransactionVerdict } from './check.ts'
+import { checkIsolationLevel, type TransactionVerdict } from './check.ts'
 import { type OperationLike, transactionsFromOperations } from './formats/from-operations.ts'
 import { INFO, NIL, NOT_RECORDED, OK, READ, READ_LIST, type TransactionHistory } from './history.ts'
 import { LEVEL_RULES, LEVELS, type Level } from './levels.ts'
@@ -74,8 +74,8 @@ export function checkTransactions(
   }
   let verdict: TransactionVerdict
   if (model === 'set') verdict = checkSets(h, how)
-  else if (model === 'long-fork') verdict = withForks(h, checkHistory(h, how), level)
-  else verdict = checkHistory(h, how)
+  else if (model === 'long-fork') verdict = withForks(h, checkIsolationLevel(h, how), level)
+  else verdict = checkIsolationLevel(h, how)
   if (verdict.verdict === 'unknown' && model !== 'long-fork') verdict = decideByRealTime(h, verdict, how)
   return {
     verdict: verdict.verdict,

@@ -10,7 +10,7 @@ import type { TransactionHistory } from './history.ts'
 import { LEVEL_RULES, type Level, type LevelRules } from './levels.ts'
 import { readersOfOpenKeys } from './open-readers.ts'
 import { searchOrder } from './order-search.ts'
-import { type Finding, type Reads, resolveReads } from './reads.ts'
+import { type DirectViolation, type Reads, resolveReads } from './reads.ts'
 import { orderVersions, type Versions } from './versions.ts'
 
 /** One anomaly, with the transactions in it (numbers in the history) and, where it is a cycle, its steps. */
@@ -44,14 +44,17 @@ const NO_READERS = (): Int32Array => new Int32Array(0)
  * Cost: linear when the order of versions is recorded and for read-uncommitted up to read-atomic; causal takes
  * transactions times sessions; the others search when the order is not recorded.
  */
-export function checkHistory(h: TransactionHistory, options: CheckTransactionsOptions): TransactionVerdict {
+export function checkIsolationLevel(
+  h: TransactionHistory,
+  options: CheckTransactionsOptions,
+): TransactionVerdict {
   const rules = LEVEL_RULES[options.level]
   const expired = options.expired ?? (() => false)
   const session =
     options.sessionOrder ?? (rules.session === 'by-definition' ? h.definition === 'axiomatic' : rules.session)
   const reads = resolveReads(h)
   const anomalies: TransactionAnomaly[] = []
-  const note = (findings: readonly Finding[]): void => {
+  const note = (findings: readonly DirectViolation[]): void => {
     for (const { type, transactions, text } of findings) {
       if (rules.findings.includes(type)) anomalies.push({ type, transactions, explanation: text })
     }
@@ -108,7 +111,7 @@ function checkAxioms(
   const n = h.transactions
   dataEdges(h, reads, versions, edges)
   openKeyEdges(reads, versions, NO_READERS, edges, n)
-  const findings: Finding[] = []
+  const findings: DirectViolation[] = []
   const input: AxiomInput = { history: h, reads, edges, sessionOrder: session, findings }
   const before = (1 << SO) | (1 << WR)
   const forced = before | (1 << WW) | (1 << 5)

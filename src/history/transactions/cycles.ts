@@ -3,7 +3,7 @@ import { CO, components, type Edges, RT, RW, SO, WR, WW } from './graph.ts'
 import { IntVector } from './int-vector.ts'
 
 /** One step of a cycle: an edge between two transactions. */
-export interface Step {
+export interface CycleEdge {
   readonly from: number
   readonly to: number
   readonly kind: number
@@ -13,7 +13,7 @@ export interface Step {
 
 export interface FoundCycle {
   readonly type: string
-  readonly steps: readonly Step[]
+  readonly steps: readonly CycleEdge[]
 }
 
 /** Starts after which a cycle that was found is not made shorter any more. */
@@ -81,7 +81,7 @@ export function cyclesIn(
   return found
 }
 
-function hasNeighbours(steps: readonly Step[]): boolean {
+function hasNeighbours(steps: readonly CycleEdge[]): boolean {
   return steps.some((step, i) => step.kind === RW && steps[(i + 1) % steps.length]?.kind === RW)
 }
 
@@ -92,9 +92,9 @@ export function shortestCycle(
   edgeNumbers: readonly number[],
   transactions: number,
   must?: number,
-): readonly Step[] | undefined {
+): readonly CycleEdge[] | undefined {
   const graph = local(component, edges, edgeNumbers, transactions, transactions)
-  let best: Step[] | undefined
+  let best: CycleEdge[] | undefined
   for (const kind of must === undefined ? [CO, WR, WW, SO, RW] : [must]) {
     const shape = { name: '', startKind: kind, rest: 0xff, moreRw: false, adjacentAllowed: true }
     const steps = shortest(graph, shape, 0xff)
@@ -200,7 +200,7 @@ function hasCycle(graph: LocalGraph, kinds: number): boolean {
 }
 
 /** Breadth first from the end of every starting edge back to its beginning; the state tells whether an rw edge came last, and whether one came at all. */
-function shortest(graph: LocalGraph, shape: CycleClass, extra: number): Step[] | undefined {
+function shortest(graph: LocalGraph, shape: CycleClass, extra: number): CycleEdge[] | undefined {
   const size = graph.nodes.length
   const allowed = shape.rest | extra
   const parent = new Int32Array(size * 4)
@@ -212,7 +212,7 @@ function shortest(graph: LocalGraph, shape: CycleClass, extra: number): Step[] |
   let generation = 0
   let visits = VISITS_MAX
   for (const limit of [2, 4, 8, 16, 64, size * 4]) {
-    let best: Step[] | undefined
+    let best: CycleEdge[] | undefined
     let starts = 0
     for (let u = 0; u < size && visits > 0; u++) {
       for (let k = graph.start[u] as number; k < (graph.start[u + 1] as number); k++) {
@@ -230,7 +230,7 @@ function shortest(graph: LocalGraph, shape: CycleClass, extra: number): Step[] |
   return undefined
 
   /** A cycle of fewer than `limit` steps that begins with edge `first` of `u`. */
-  function back(u: number, first: number, generation: number, limit: number): Step[] | undefined {
+  function back(u: number, first: number, generation: number, limit: number): CycleEdge[] | undefined {
     const v = graph.to[first] as number
     const begin = v * 4 + (shape.startKind === RW ? 1 : 0)
     const queue = [begin]
@@ -270,7 +270,7 @@ function shortest(graph: LocalGraph, shape: CycleClass, extra: number): Step[] |
     return undefined
   }
 
-  function unwind(state: number, last: number, first: number, u: number): Step[] | undefined {
+  function unwind(state: number, last: number, first: number, u: number): CycleEdge[] | undefined {
     const path: number[] = [last]
     const visited = [state >> 2]
     for (let s = state; parent[s] !== -1; s = parent[s] as number) {
@@ -279,7 +279,7 @@ function shortest(graph: LocalGraph, shape: CycleClass, extra: number): Step[] |
     }
     path.unshift(first)
     if (new Set(visited).size < visited.length || visited.includes(u)) return undefined // not a simple cycle
-    const steps: Step[] = []
+    const steps: CycleEdge[] = []
     let at = u
     for (const k of path) {
       steps.push({

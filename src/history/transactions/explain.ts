@@ -1,10 +1,10 @@
 import type { ExplainedStep } from '../verdict.ts'
-import type { FoundCycle, Step } from './cycles.ts'
+import type { CycleEdge, FoundCycle } from './cycles.ts'
 import { CO, EDGE_NAMES, RT, RW, SO, WR, WW } from './graph.ts'
 import { NIL, type TransactionHistory } from './history.ts'
 import type { Reads } from './reads.ts'
 
-export function explainStep(h: TransactionHistory, reads: Reads, step: Step): ExplainedStep {
+export function explainStep(h: TransactionHistory, reads: Reads, step: CycleEdge): ExplainedStep {
   const { from, to, kind, via } = step
   const a = h.showTransaction(from)
   const b = h.showTransaction(to)

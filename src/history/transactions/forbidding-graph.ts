@@ -1,5 +1,5 @@
 // biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction, and `a[i]! += 1` has no other short form
-import type { Step } from './cycles.ts'
+import type { CycleEdge } from './cycles.ts'
 import { type Edges, outgoing, RW } from './graph.ts'
 import { IntVector } from './int-vector.ts'
 
@@ -87,8 +87,8 @@ export function closure(graph: Graph, order: Int32Array): (u: number, v: number)
 }
 
 /** Joins the steps over nodes that are no transactions; the cycle must begin at a transaction. */
-export function joinVirtual(steps: readonly Step[], transactions: number): Step[] {
-  const joined: Step[] = []
+export function joinVirtual(steps: readonly CycleEdge[], transactions: number): CycleEdge[] {
+  const joined: CycleEdge[] = []
   let from = -1
   for (const step of steps) {
     if (from === -1) from = step.from

@@ -1,9 +1,9 @@
-import type { Step } from './cycles.ts'
+import type { CycleEdge } from './cycles.ts'
 import { expand, type Graph, joinVirtual } from './forbidding-graph.ts'
 import type { Edges } from './graph.ts'
 
 /** An edge that an alternative would bring. */
-export interface Candidate {
+export interface CandidateEdge {
   readonly u: number
   readonly v: number
   readonly kind: number
@@ -14,7 +14,7 @@ export interface Candidate {
 export interface OrderCase {
   /** Literals as in the solver: `2 p` is the first alternative of the p-th pair, `2 p + 1` the second. */
   readonly chosen: readonly number[]
-  readonly cycle: readonly Step[]
+  readonly cycle: readonly CycleEdge[]
 }
 
 export interface CaseInput {
@@ -26,7 +26,7 @@ export interface CaseInput {
   readonly transactions: number
   readonly pairs: number
   /** The edges that a literal brings. */
-  edgesOf(literal: number): readonly Candidate[]
+  edgesOf(literal: number): readonly CandidateEdge[]
 }
 
 /** More cases than this nobody reads. */
@@ -39,7 +39,7 @@ const CASES_MAX = 16
  */
 export function orderCases(input: CaseInput): readonly OrderCase[] | undefined {
   const cases: OrderCase[] = []
-  const go = (chosen: readonly number[], extra: readonly Candidate[]): boolean => {
+  const go = (chosen: readonly number[], extra: readonly CandidateEdge[]): boolean => {
     const open = Array.from({ length: input.pairs }, (_, p) => p).filter(
       (p) => !chosen.some((literal) => literal >> 1 === p),
     )
@@ -56,9 +56,9 @@ export function orderCases(input: CaseInput): readonly OrderCase[] | undefined {
   }
   return go([], []) ? cases : undefined
 
-  function tryLiteral(literal: number, extra: readonly Candidate[]) {
+  function tryLiteral(literal: number, extra: readonly CandidateEdge[]) {
     const added = input.edgesOf(literal)
-    let cycle: readonly Step[] | undefined
+    let cycle: readonly CycleEdge[] | undefined
     for (const edge of added) {
       const found = shortestCycleThrough(edge, [...extra, ...added], input)
       if (found !== undefined && (cycle === undefined || found.length < cycle.length)) cycle = found
@@ -67,23 +67,23 @@ export function orderCases(input: CaseInput): readonly OrderCase[] | undefined {
   }
 }
 
-function closed(ways: readonly { readonly cycle: readonly Step[] | undefined }[]): number {
+function closed(ways: readonly { readonly cycle: readonly CycleEdge[] | undefined }[]): number {
   return ways.filter(({ cycle }) => cycle !== undefined).length
 }
 
 /** The shortest way back from where `edge` ends to where it begins, along certain and chosen edges, closed by it. */
 function shortestCycleThrough(
-  edge: Candidate,
-  chosen: readonly Candidate[],
+  edge: CandidateEdge,
+  chosen: readonly CandidateEdge[],
   { graph, edges, keyNodesFrom, snapshot, transactions }: Omit<CaseInput, 'pairs' | 'edgesOf'>,
-): Step[] | undefined {
-  const added = new Map<number, { to: number; step: Step }[]>()
+): CycleEdge[] | undefined {
+  const added = new Map<number, { to: number; step: CycleEdge }[]>()
   for (const { u, v, kind, via } of chosen) {
     expand(u, v, kind, keyNodesFrom, snapshot, (a, b) => {
       added.set(a, [...(added.get(a) ?? []), { to: b, step: { from: u, to: v, kind, via } }])
     })
   }
-  let best: Step[] | undefined
+  let best: CycleEdge[] | undefined
   expand(edge.u, edge.v, edge.kind, keyNodesFrom, snapshot, (a, b) => {
     const back = wayFrom(b, a)
     if (back === undefined) return
@@ -93,14 +93,14 @@ function shortestCycleThrough(
   })
   return best
 
-  function wayFrom(begin: number, end: number): Step[] | undefined {
+  function wayFrom(begin: number, end: number): CycleEdge[] | undefined {
     const parent = new Int32Array(graph.nodes).fill(-1)
-    const by = new Map<number, Step>()
+    const by = new Map<number, CycleEdge>()
     const queue = [begin]
     parent[begin] = begin
     for (let i = 0; i < queue.length && parent[end] === -1; i++) {
       const x = queue[i] as number
-      const visit = (y: number, step: () => Step): void => {
+      const visit = (y: number, step: () => CycleEdge): void => {
         if (parent[y] !== -1) return
         parent[y] = x
         by.set(y, step())
@@ -112,12 +112,12 @@ function shortestCycleThrough(
       for (const { to, step } of added.get(x) ?? []) visit(to, () => step)
     }
     if (parent[end] === -1) return undefined
-    const steps: Step[] = []
-    for (let y = end; y !== begin; y = parent[y] as number) steps.unshift(by.get(y) as Step)
+    const steps: CycleEdge[] = []
+    for (let y = end; y !== begin; y = parent[y] as number) steps.unshift(by.get(y) as CycleEdge)
     return steps
   }
 
-  function stepOf(e: number): Step {
+  function stepOf(e: number): CycleEdge {
     return { from: edges.from.at(e), to: edges.to.at(e), kind: edges.kind.at(e), via: edges.via.at(e) }
   }
 }

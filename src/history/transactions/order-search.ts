@@ -1,13 +1,13 @@
 // biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction, and `a[i]! += 1` has no other short form
 import { type Alternatives, chooseAcyclic } from './acyclic-solver.ts'
-import type { Step } from './cycles.ts'
+import type { CycleEdge } from './cycles.ts'
 import { closure, expand, forbiddingGraph, type Graph } from './forbidding-graph.ts'
 import { components, type Edges, RW, topologicalOrder, WW } from './graph.ts'
 import type { TransactionHistory } from './history.ts'
 import { imaginedRun } from './imagined-run.ts'
 import { IntVector } from './int-vector.ts'
 import type { ReadersOf } from './open-readers.ts'
-import { type Candidate, orderCases } from './order-cases.ts'
+import { type CandidateEdge, orderCases } from './order-cases.ts'
 import type { Reads } from './reads.ts'
 import { smallestCore } from './smallest-core.ts'
 import type { OpenKey, Versions } from './versions.ts'
@@ -43,7 +43,7 @@ export type OrderAnswer =
       readonly text: string
       readonly transactions: readonly number[]
       /** Each way to order the versions that the text names, and the cycle that it closes. */
-      readonly cases: readonly { readonly when: string; readonly cycle: readonly Step[] }[]
+      readonly cases: readonly { readonly when: string; readonly cycle: readonly CycleEdge[] }[]
     }
   | { readonly kind: 'unknown'; readonly reason: string }
 
@@ -319,7 +319,7 @@ export function searchOrder(search: OrderSearch): OrderAnswer {
   }
 
   /** Whose versions the reader of an rw step saw: without them it would have seen none that was replaced. */
-  function replaced({ from, kind, via }: Step): number[] {
+  function replaced({ from, kind, via }: CycleEdge): number[] {
     if (kind !== RW || via < 0) return []
     const writers: number[] = []
     for (let op = h.first[from] as number; op < (h.first[from + 1] as number); op++) {
@@ -329,7 +329,7 @@ export function searchOrder(search: OrderSearch): OrderAnswer {
     return writers
   }
 
-  function casesOf(pairs: readonly Pair[]): { when: string; cycle: readonly Step[] }[] | undefined {
+  function casesOf(pairs: readonly Pair[]): { when: string; cycle: readonly CycleEdge[] }[] | undefined {
     return orderCases({
       graph,
       edges,
@@ -338,7 +338,7 @@ export function searchOrder(search: OrderSearch): OrderAnswer {
       transactions: h.transactions,
       pairs: pairs.length,
       edgesOf: (literal) => {
-        const found: Candidate[] = []
+        const found: CandidateEdge[] = []
         edgesOf(pairs[literal >> 1] as Pair, (literal & 1) === 0, (u, v, kind, via) =>
           found.push({ u, v, kind, via }),
         )

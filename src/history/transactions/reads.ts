@@ -15,7 +15,7 @@ const AMBIGUOUS = -3
 const NOTHING = -4
 
 /** A violation that shows without a cycle, by the name that the literature or Elle gives it. */
-export interface Finding {
+export interface DirectViolation {
   readonly type: string
   readonly transactions: readonly number[]
   readonly text: string
@@ -34,7 +34,7 @@ export interface Reads {
   readonly listOrder: ReadonlyMap<number, readonly number[]> | undefined
   /** For lists: an append that its transaction went on from, and the next append, by another transaction. */
   readonly interleaved: readonly (readonly [number, number])[]
-  readonly findings: readonly Finding[]
+  readonly findings: readonly DirectViolation[]
   readonly findingCounts: ReadonlyMap<string, number>
   readonly ambiguous: number
 }
@@ -49,7 +49,7 @@ export function resolveReads(h: TransactionHistory): Reads {
   const transactionOf = new Int32Array(ops)
   const lastWrite = new Uint8Array(ops)
   const writer = new Int32Array(h.values.size).fill(-1)
-  const findings: Finding[] = []
+  const findings: DirectViolation[] = []
   const findingCounts = new Map<string, number>()
 
   const note = (type: string, transactions: readonly number[], text: () => string): void => {

@@ -1,6 +1,6 @@
 // biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction, and `a[i]! += 1` has no other short form
 import { NIL, type TransactionHistory } from './history.ts'
-import type { Finding, Reads } from './reads.ts'
+import type { DirectViolation, Reads } from './reads.ts'
 
 /**
  * What is known of the order in which a key's versions were installed, as chains: within a chain the order is known
@@ -15,7 +15,7 @@ export interface Versions {
   readonly open: readonly OpenKey[]
   /** True when the history gives the order of every key of several versions. */
   readonly known: boolean
-  readonly findings: readonly Finding[]
+  readonly findings: readonly DirectViolation[]
 }
 
 export interface OpenKey {
@@ -37,7 +37,7 @@ export function orderVersions(h: TransactionHistory, reads: Reads, inferred: boo
   const next = new Int32Array(ops).fill(-1)
   const previous = new Int32Array(ops).fill(-1) // -1: nothing known
   const initial = new Int32Array(h.keys).fill(-1)
-  const findings: Finding[] = []
+  const findings: DirectViolation[] = []
 
   const writes = groupByKey(h, installed)
   const open: OpenKey[] = []
@@ -160,7 +160,7 @@ function byVersionNumber(
   h: TransactionHistory,
   reads: Reads,
   ops: Int32Array,
-  findings: Finding[],
+  findings: DirectViolation[],
 ): readonly number[] | undefined {
   const version = h.version as Float64Array
   for (let i = 0; i < ops.length; i++) if (Number.isNaN(version[ops[i] as number])) return undefined

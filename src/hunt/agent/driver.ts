@@ -1,7 +1,7 @@
 /** Finds every copy of `pg` by the objects that it creates, so the way in which it was loaded or bundled does not matter. */
 import { AsyncResource } from 'node:async_hooks'
 import { EventEmitter } from 'node:events'
-import { type Address, databaseName } from '../model.ts'
+import { type DatabaseAddress, databaseName } from '../model.ts'
 import { type Agent, type Any, wrap } from './agent.ts'
 import { exempt } from './outside.ts'
 
@@ -41,7 +41,7 @@ export class Driver {
     const { channel, folders } = this.#agent
     const exists =
       this.databases.delete(name) ||
-      (await channel.call<boolean>('admit', { address: await addressOf(client), folders }))
+      (await channel.call<boolean>('admit', { address: await databaseAddressOf(client), folders }))
     if (exists) this.databases.set(name, client)
     return exists
   }
@@ -84,7 +84,14 @@ export class Driver {
   }
 }
 
-export async function addressOf({ host, port, database, user, password, ssl }: Any): Promise<Address> {
+export async function databaseAddressOf({
+  host,
+  port,
+  database,
+  user,
+  password,
+  ssl,
+}: Any): Promise<DatabaseAddress> {
   const { ca, cert, key, rejectUnauthorized, servername } = ssl || {}
   return {
     host,

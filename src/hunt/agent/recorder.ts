@@ -2,17 +2,17 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { isUtf8 } from 'node:buffer'
 import { fileURLToPath } from 'node:url'
-import { COMPANIONS } from '../../core/companions.ts'
+import { PIPELINED_CONTROL } from '../../core/companions.ts'
 import { withoutComments } from '../../race/statement.ts'
 import { issuedBy } from '../credentials.ts'
-import { type Begun, databaseName, type Ended, type HttpRequest } from '../model.ts'
+import { type Begun, type CallEnd, databaseName, type HttpRequest } from '../model.ts'
 import { hooks, OPERATION } from '../operation.ts'
-import type { Note } from '../record.ts'
+import type { CallUpdate } from '../record.ts'
 import { type Agent, wrap } from './agent.ts'
 import { Driver } from './driver.ts'
 import { remoteDriverIn, watchNativeDrivers } from './other-drivers.ts'
 import { watchOutside } from './outside.ts'
-import { nameOf, watchExpress, watchFastify } from './routes.ts'
+import { routeNameOf, watchExpress, watchFastify } from './routes.ts'
 import { type Arrival, handleWith, operationKeys, servers, watchServers } from './servers.ts'
 
 const BODY_BYTES_MAX = 1_000_000
@@ -31,7 +31,7 @@ const OWN_FOLDER = fileURLToPath(new URL('../..', import.meta.url))
 export function startRecorder(agent: Agent): void {
   const { channel, settings } = agent
   const current = new AsyncLocalStorage<{ readonly id: number; notes: number }>()
-  const note = (make: () => Note): void => {
+  const note = (make: () => CallUpdate): void => {
     const call = current.getStore()
     if (call !== undefined && call.notes++ < NOTES_MAX) channel.notify('note', { id: call.id, ...make() })
   }
@@ -49,7 +49,7 @@ export function startRecorder(agent: Agent): void {
           task: '',
           text: withoutComments(String(config?.text ?? config?.cursor?.text ?? config)).trim(),
           values: Array.from(Array.isArray(values) ? values : (config?.values ?? []), keyText),
-          ...(config?.[COMPANIONS] && { with: config[COMPANIONS] }),
+          ...(config?.[PIPELINED_CONTROL] && { with: config[PIPELINED_CONTROL] }),
         },
       }))
       return send()
@@ -65,7 +65,7 @@ export function startRecorder(agent: Agent): void {
     } satisfies Begun)
   }
   const nativeDriver = watchNativeDrivers()
-  const end = (id: number, ended: Ended): void => {
+  const end = (id: number, ended: CallEnd): void => {
     const otherDriver = nativeDriver()
     if (otherDriver !== undefined) channel.notify('note', { id, otherDriver })
     channel.notify('end', { id, ended })
@@ -107,7 +107,7 @@ export function startRecorder(agent: Agent): void {
 /** Copies the request without consuming it. Calls `report` before and after the response is sent. */
 function observe(
   { request, response }: Arrival,
-  report: (ended: Ended, obstacle: string | undefined) => void,
+  report: (ended: CallEnd, obstacle: string | undefined) => void,
 ): void {
   const { method = 'GET', url = '/' } = request
   const kept = Object.entries(request.headers).filter(([name]) => !TRANSPORT.test(name))
@@ -139,7 +139,7 @@ function observe(
     const sent: HttpRequest = { method, url, headers, body: body.toString(encoding), encoding }
     const issued = issuedBy({ ...written, ...response.getHeaders() }, answer)
     report(
-      { name: nameOf(request, sent), request: sent, status: response.statusCode, issued },
+      { name: routeNameOf(request, sent), request: sent, status: response.statusCode, issued },
       bytes > BODY_BYTES_MAX ? `has a body of more than ${BODY_BYTES_MAX} bytes` : undefined,
     )
   }

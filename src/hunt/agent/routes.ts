@@ -28,7 +28,7 @@ export function watchExpress(request: Any): void {
   })
 }
 
-export function nameOf(incoming: object, { method, url, body }: HttpRequest): string {
+export function routeNameOf(incoming: object, { method, url, body }: HttpRequest): string {
   const pattern = patterns.get(incoming)
   const path = pattern === undefined || pattern.includes('*') ? url.replace(/\?.*/s, '') : pattern
   return [method, path, graphqlField(body) ?? []].flat().join(' ')

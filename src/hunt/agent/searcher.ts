@@ -11,9 +11,9 @@ import { messageOf } from '../../core/thrown.ts'
 import { Execution } from '../../race/execution.ts'
 import { exploreOnce, remediesOf } from '../../race/explore.ts'
 import type { PoolLike } from '../../race/intercept-pg.ts'
-import type { Row } from '../../race/outcome.ts'
+import type { SnapshotRow } from '../../race/outcome.ts'
 import { openPgGround } from '../../race/pg-ground.ts'
-import { openControl, type Race, resolveOptions } from '../../race/race.ts'
+import { openControl, type Race, resolveRaceOptions } from '../../race/race.ts'
 import { propose } from '../../race/remedy/propose.ts'
 import { type RemedyResult, recommended } from '../../race/remedy/remedy.ts'
 import { dropPgIndex, treatPg } from '../../race/remedy/treat.ts'
@@ -29,17 +29,17 @@ import {
   digest,
   type Issued,
   type Meeting,
+  type PairVerdict,
   type Search,
   statementShape,
-  type Verdict,
 } from '../model.ts'
 import { writtenTables } from '../predict.ts'
-import { type State, type TableCache, writeState } from '../state.ts'
+import { type State, type TableCache, writeDatabaseState } from '../state.ts'
 import { windowsOf } from '../windows.ts'
 import { exploreUntilFound } from './explore-until-found.ts'
 import { type Send, senderFor } from './send.ts'
 
-export interface Operation {
+export interface RecordedOperation {
   readonly run: () => unknown
   readonly state: State
 }
@@ -47,7 +47,7 @@ export interface Operation {
 export interface Application {
   readonly store: PoolLike
   readonly server: Server | undefined
-  readonly operations: ReadonlyMap<string, Operation>
+  readonly operations: ReadonlyMap<string, RecordedOperation>
   /** Outside services that the search has tried to reach. */
   readonly blocked: Set<string>
 }
@@ -89,12 +89,12 @@ export class Searcher {
     this.#application = application
   }
 
-  async search(search: Search): Promise<Verdict> {
+  async search(search: Search): Promise<PairVerdict> {
     const { server, blocked } = this.#application
     if (server !== undefined) this.#send ??= await senderFor(server)
-    const endMs = realNow() + resolveOptions(search.options).seconds * 1_000
-    const verdicts: Partial<Record<Setting, Verdict>> = {}
-    let apart: Verdict | undefined
+    const endMs = realNow() + resolveRaceOptions(search.options).seconds * 1_000
+    const verdicts: Partial<Record<Setting, PairVerdict>> = {}
+    let apart: PairVerdict | undefined
     blocked.clear()
     for (const setting of new Set([this.#setting, ...SETTINGS])) {
       if (setting === 'new login' && search.meeting.actions.every(({ login }) => login === undefined))
@@ -113,7 +113,7 @@ export class Searcher {
       else if (verdict.kind !== 'unknown' || isFinal || realNow() > endMs) return verdict
       verdicts[setting] = verdict
     }
-    return apart ?? (verdicts['warm cache'] as Verdict)
+    return apart ?? (verdicts['warm cache'] as PairVerdict)
   }
 
   /** Tries remedies until one removes the race. */
@@ -145,7 +145,7 @@ export class Searcher {
     const race = await this.#prepare(meeting, setting)
     const needed = await rehearse(race, search, setting === 'no cache')
     if (typeof needed !== 'number') return needed
-    const options = resolveOptions({
+    const options = resolveRaceOptions({
       schedules: needed,
       stallMs: STALL_MS,
       ...search.options,
@@ -224,14 +224,14 @@ export class Searcher {
   async #load(state: State): Promise<void> {
     const control = await openControl(this.#application.store)
     try {
-      await writeState(control, state, this.#cache)
+      await writeDatabaseState(control, state, this.#cache)
     } finally {
       await control.end()
     }
   }
 }
 
-type Attempt = Verdict & { readonly isUnauthorized?: boolean }
+type Attempt = PairVerdict & { readonly isUnauthorized?: boolean }
 type Declined = Exclude<Attempt, { kind: 'searched' }>
 
 function unknown(reason: string): Declined {
@@ -244,7 +244,7 @@ async function rehearse(
   { meeting, expected = [] }: Search,
   twice: boolean,
 ): Promise<number | Declined> {
-  const options = resolveOptions({ stallMs: STALL_MS })
+  const options = resolveRaceOptions({ stallMs: STALL_MS })
   const names = Object.keys(race.definition.tasks)
   const stepsOf = (run: Run, task: number): Step[] => run.steps.filter((step) => step.task === names[task])
   const deviation = (run: Run, task: 0 | 1): string | undefined =>
@@ -302,7 +302,7 @@ function statusOf({ request }: Action, result: Result): number {
   return request === undefined ? 200 : (result.value as { status: number }).status
 }
 
-function compared({ t, r }: Row): Row {
+function compared({ t, r }: SnapshotRow): SnapshotRow {
   return { t, r: Object.fromEntries(Object.entries(r).filter(([name]) => !UPDATED_AT.test(name))) }
 }
 

@@ -16,13 +16,13 @@ import timers from 'node:timers'
 import promises from 'node:timers/promises'
 import { currentTask } from '../../race/task.ts'
 import { standIn } from '../../race/virtual.ts'
-import { databaseName, type Entry, OWN_SESSION, requestShape, type Search } from '../model.ts'
+import { databaseName, OWN_SESSION, requestShape, type Search, type StopCondition } from '../model.ts'
 import { hooks, OPERATION } from '../operation.ts'
 import type { State } from '../state.ts'
 import { type Agent, type Any, forever, wrap } from './agent.ts'
-import { addressOf, Driver } from './driver.ts'
+import { Driver, databaseAddressOf } from './driver.ts'
 import { watchOutside } from './outside.ts'
-import type { Operation, Searcher } from './searcher.ts'
+import type { RecordedOperation, Searcher } from './searcher.ts'
 import { handleWith, operationKeys, servers, watchServers } from './servers.ts'
 
 /** An application may still prepare its database after it has begun to listen. */
@@ -31,10 +31,10 @@ const QUIET_MS = 30
 const QUIET_POLLS = 200
 const { setTimeout: delay } = promises
 
-export function awaitEntry(agent: Agent, entry: Entry): void {
+export function awaitEntry(agent: Agent, entry: StopCondition): void {
   const { channel, handlers, settings } = agent
   const context = new AsyncLocalStorage<'call' | 'search'>()
-  const operations = new Map<string, Operation>()
+  const operations = new Map<string, RecordedOperation>()
   const blocked = new Set<string>()
   let phase: 'running' | 'hosting' | 'paused' = 'running'
   let server: Server | undefined
@@ -195,6 +195,6 @@ function gateTimers(fires: () => boolean): void {
 async function storeOf(client: Any, pools: readonly Any[]): Promise<Any> {
   const pool = pools.findLast((one) => client instanceof one.Client)
   const prototype = pool === undefined ? { connect() {}, end() {} } : Object.getPrototypeOf(pool)
-  const options = { ...(await addressOf(client)), options: client.connectionParameters.options }
+  const options = { ...(await databaseAddressOf(client)), options: client.connectionParameters.options }
   return Object.assign(Object.create(prototype), { Client: client.constructor, options })
 }

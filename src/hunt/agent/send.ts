@@ -3,13 +3,13 @@ import http from 'node:http'
 import type { AddressInfo, Server } from 'node:net'
 import type { HttpRequest } from '../model.ts'
 
-export interface Answer {
+export interface HttpResponse {
   readonly status: number
   readonly headers: http.IncomingHttpHeaders
   readonly body: string
 }
 
-export type Send = (request: HttpRequest) => Promise<Answer>
+export type Send = (request: HttpRequest) => Promise<HttpResponse>
 
 /** Reaches the handlers of a server through a separate port. The server may use TLS, or a test may have closed it. */
 export async function senderFor(server: Server): Promise<Send> {

@@ -5,7 +5,7 @@ import { clock, durationMs, type EntriesOf, resolveOptions, storedName } from '.
 import { checkArguments, hasMethods } from '../../core/options.ts'
 import { within } from '../../core/timer.ts'
 import type { LockAnswer, LockEngine, LockEntryInfo, LockInfo, LockRequest } from '../engine.ts'
-import { clientClosed, diagnose } from '../errors.ts'
+import { clientClosed, diagnoseEngineError } from '../errors.ts'
 import { describeQueue, heldBy, holdsAt, LIMIT_MAX, predecessorOf, type QueueEntry } from '../queue.ts'
 import type { EtcdLike, EtcdRangeResponse, EtcdWatcher } from './etcd-client.ts'
 import { ETCD_DIAGNOSES, FOREIGN_VALUE } from './etcd-errors.ts'
@@ -159,7 +159,7 @@ class EtcdEngine implements LockEngine {
 
   diagnose(error: unknown): Error | undefined {
     if (/client was already closed/.test(String(error))) return clientClosed('etcd', error)
-    return diagnose('etcd', ETCD_DIAGNOSES, error)
+    return diagnoseEngineError('etcd', ETCD_DIAGNOSES, error)
   }
 
   async close(): Promise<void> {

@@ -13,11 +13,11 @@ import type {
   LockMode,
   LockRequest,
 } from '../engine.ts'
-import { clientClosed, diagnose } from '../errors.ts'
+import { clientClosed, diagnoseEngineError } from '../errors.ts'
 import { describeQueue, ENTRIES_MAX, heldBy, LIMIT_MAX, type QueueEntry } from '../queue.ts'
 import type { RedisLike, RedisSubscriberLike } from './redis-client.ts'
 import { REDIS_DIAGNOSES } from './redis-errors.ts'
-import { ASK, READ, REMOVE, RENEW, SCAN } from './scripts.ts'
+import { ASK, READ_QUEUE, REMOVE, RENEW, SCAN } from './scripts.ts'
 
 export interface RedisLocksOptions {
   /** The beginning of keys and channels. On a cluster it must contain a hash tag. Default `{holdfast}:`. */
@@ -173,7 +173,7 @@ class RedisEngine implements LockEngine {
   }
 
   diagnose(error: unknown): Error | undefined {
-    const found = diagnose('Redis', REDIS_DIAGNOSES, error)
+    const found = diagnoseEngineError('Redis', REDIS_DIAGNOSES, error)
     return found ?? (this.#client.status === 'end' ? clientClosed('Redis', error) : undefined)
   }
 
@@ -202,7 +202,7 @@ class RedisEngine implements LockEngine {
   }
 
   async #read(names: readonly string[]): Promise<LockInfo[]> {
-    const read = await Promise.all(names.map((name) => READ.run(this.#client, [this.#prefix + name])))
+    const read = await Promise.all(names.map((name) => READ_QUEUE.run(this.#client, [this.#prefix + name])))
     return names.flatMap((name, i) => {
       const [nowMs, ...texts] = read[i] as [Whole, ...string[]]
       const info = describeQueue(

@@ -4,7 +4,7 @@ import { resolveOptions, storedName, text, valueThat } from '../../core/option-s
 import { checkArguments, hasMethods, isText } from '../../core/options.ts'
 import { toPresent } from '../../fence/fence.ts'
 import type { FencedLock } from '../../fence/index.ts'
-import { type Diagnoses, diagnose } from '../errors.ts'
+import { type Diagnoses, diagnoseEngineError } from '../errors.ts'
 import type { RedisLike } from './redis-client.ts'
 import { Script } from './script.ts'
 
@@ -77,7 +77,7 @@ export function redisGuard(client: RedisLike, options: { readonly prefix?: strin
         return await whole.run(client, [fenceKey, ...keys, `${token}`, holder, ...args])
       } catch (error) {
         const current = /^STALE_FENCE (\d+)/.exec((error as Error).message)?.[1]
-        if (current === undefined) throw diagnose('Redis', DIAGNOSES, error) ?? error
+        if (current === undefined) throw diagnoseEngineError('Redis', DIAGNOSES, error) ?? error
         throw new HoldfastError('STALE_FENCE', {
           resource,
           presented: token,

@@ -264,7 +264,7 @@ return answer
 )
 
 /** KEYS: lock. Returns {now, entries…}, always in the form of a queue. */
-export const READ = new Script(
+export const READ_QUEUE = new Script(
   `${ALONE}
 local key, now = KEYS[1], clock()
 local text = alone_of(key)

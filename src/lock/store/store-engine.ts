@@ -5,7 +5,7 @@ import { type EntriesOf, functionOf, log, resolveOptions, TIMER_MAX_MS } from '.
 import { checkArguments } from '../../core/options.ts'
 import { ROUNDING_MS, TTL_MIN_MS } from '../../lease/tenure.ts'
 import { isStore } from '../../store/arguments.ts'
-import { channelOf, Listener, type OpenListenClient } from '../../store/listener.ts'
+import { channelOf, NotificationListener, type OpenListenClient } from '../../store/listener.ts'
 import { requireRevision } from '../../store/migrations.ts'
 import { type Sql, sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
@@ -63,7 +63,7 @@ export function storeLocks(store: Store, options: StoreLocksOptions = {}): LockE
 class StoreEngine implements LockEngine {
   readonly name: string
   readonly #store: Store
-  readonly #listener: Listener | undefined
+  readonly #listener: NotificationListener | undefined
   readonly #channel: string
   /** Requests that met other entries. They skip the statements for an uncontended lock. */
   readonly #contended = new WeakSet<object>()
@@ -76,7 +76,7 @@ class StoreEngine implements LockEngine {
     const lines = new FailureLines()
     this.#listener =
       listen &&
-      new Listener({
+      new NotificationListener({
         clock,
         open: listen,
         listen: dialect.notify?.listen(this.#channel) ?? '',

@@ -13,7 +13,7 @@ export function nodeOf(root: string, name: string): string {
 }
 
 /** The lock that a child of `root` belongs to. */
-export function nameOf(node: string): string {
+export function lockNameOf(node: string): string {
   return decodeURIComponent(node.slice(2))
 }
 

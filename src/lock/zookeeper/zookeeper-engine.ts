@@ -4,9 +4,9 @@ import { HoldfastError } from '../../core/errors.ts'
 import { clock, type EntriesOf, resolveOptions, storedName, valueThat } from '../../core/option-schemas.ts'
 import { checkArguments, isFunction } from '../../core/options.ts'
 import type { LockAnswer, LockEngine, LockEntryInfo, LockInfo, LockRequest } from '../engine.ts'
-import { clientClosed, diagnose } from '../errors.ts'
+import { clientClosed, diagnoseEngineError } from '../errors.ts'
 import { describeQueue, heldBy, holdsAt, predecessorOf } from '../queue.ts'
-import { entryStart, type NodeEntry, nameOf, nodeOf, toEntries } from './nodes.ts'
+import { entryStart, lockNameOf, type NodeEntry, nodeOf, toEntries } from './nodes.ts'
 import type { ZookeeperLike } from './zookeeper-client.ts'
 import { ZOOKEEPER_DIAGNOSES } from './zookeeper-errors.ts'
 import { isExpired, ZookeeperSession } from './zookeeper-session.ts'
@@ -187,7 +187,7 @@ class ZookeeperEngine implements LockEngine {
 
   async list({ limit }: { readonly limit: number }): Promise<LockInfo[]> {
     const session = await this.#connected()
-    const names = (await session.children(this.#root)).map(nameOf).sort()
+    const names = (await session.children(this.#root)).map(lockNameOf).sort()
     const infos: LockInfo[] = []
     for (const name of names) {
       if (infos.length >= limit) break
@@ -222,7 +222,9 @@ class ZookeeperEngine implements LockEngine {
   }
 
   diagnose(error: unknown): Error | undefined {
-    return this.#closed ? clientClosed('ZooKeeper', error) : diagnose('ZooKeeper', ZOOKEEPER_DIAGNOSES, error)
+    return this.#closed
+      ? clientClosed('ZooKeeper', error)
+      : diagnoseEngineError('ZooKeeper', ZOOKEEPER_DIAGNOSES, error)
   }
 
   async close(): Promise<void> {

@@ -1,8 +1,8 @@
 import { systemClock } from '../../core/clock.ts'
 /** What a participant must do, seen from outside: one fact for each check. The list is the contract in code. */
 import { STEP_HEADERS } from '../http/wire.ts'
-import type { Answer, ConformanceClient } from './client.ts'
-import { accountIs, isError, isFault, isResult, same } from './expectations.ts'
+import type { ConformanceClient, ConformanceResponse } from './client.ts'
+import { accountIs, expectError, isFault, isResult, same } from './expectations.ts'
 
 export interface ConformanceCheck {
   /** A fact. */
@@ -52,7 +52,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
     name: 'undo of a step that never came leaves a mark: the step that comes late is refused',
     async run(client) {
       isResult('undo', await client.call('undo'), null, true)
-      isError('do, late', await client.call('do'), 410, 'STEP_UNDONE')
+      expectError('do, late', await client.call('do'), 410, 'STEP_UNDONE')
       isResult('undo again', await client.call('undo'), null, true)
       await accountIs(client, NONE)
     },
@@ -62,7 +62,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
     async run(client) {
       await client.call('do')
       await client.call('undo')
-      isError('do, late', await client.call('do'), 410, 'STEP_UNDONE')
+      expectError('do, late', await client.call('do'), 410, 'STEP_UNDONE')
       await accountIs(client, NONE)
     },
   },
@@ -77,7 +77,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
           client.call('do', { step }),
         ])
         if (answers[1]?.status !== 200) {
-          await repeatBusy([answers[1] as Answer], () => client.call('undo', { step }))
+          await repeatBusy([answers[1] as ConformanceResponse], () => client.call('undo', { step }))
         }
       }
       await accountIs(client, NONE)
@@ -87,7 +87,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
     name: 'a refusal says why, and nothing of the step stays',
     async run(client) {
       const answer = await client.call('do', { input: { outcome: 'refuse' } })
-      isError('do', answer, 409, 'STEP_REFUSED')
+      expectError('do', answer, 409, 'STEP_REFUSED')
       same('error.reason', answer.body.error.reason, 'asked_to')
       await accountIs(client, NONE)
     },
@@ -97,7 +97,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
     async run(client) {
       await client.call('do', { input: { outcome: 'refuse' } })
       const answer = await client.call('do')
-      isError('do again', answer, 409, 'STEP_REFUSED')
+      expectError('do again', answer, 409, 'STEP_REFUSED')
       same('error.reason', answer.body.error.reason, 'asked_to')
       isResult('undo', await client.call('undo'), null, true)
       await accountIs(client, NONE)
@@ -123,7 +123,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
         ['try', 'c'],
       ] as const) {
         const answer = await client.call(phase, { step, epoch: 1n })
-        isError(`${phase} of ${step}`, answer, 412, 'STALE_EPOCH')
+        expectError(`${phase} of ${step}`, answer, 412, 'STALE_EPOCH')
         same('error.currentEpoch', answer.body.error.currentEpoch, '2')
       }
       await accountIs(client, TEN)
@@ -135,7 +135,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
     async run(client) {
       await client.call('do', { epoch: 1n })
       await client.call('do', { epoch: 2n })
-      isError('do of b', await client.call('do', { step: 'b', epoch: 1n }), 412, 'STALE_EPOCH')
+      expectError('do of b', await client.call('do', { step: 'b', epoch: 1n }), 412, 'STALE_EPOCH')
       await accountIs(client, TEN)
     },
   },
@@ -153,7 +153,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
     async run(client) {
       await client.call('do', { epoch: 2n ** 63n - 1n })
       const answer = await client.call('do', { step: 'b', epoch: 2n ** 63n - 2n })
-      isError('do', answer, 412, 'STALE_EPOCH')
+      expectError('do', answer, 412, 'STALE_EPOCH')
       same('error.currentEpoch', answer.body.error.currentEpoch, `${2n ** 63n - 1n}`)
     },
   },
@@ -181,7 +181,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
     name: 'cancel of a try that never came leaves a mark: the try that comes late does not hang',
     async run(client) {
       isResult('cancel', await client.call('cancel'), null, true)
-      isError('try, late', await client.call('try'), 410, 'STEP_UNDONE')
+      expectError('try, late', await client.call('try'), 410, 'STEP_UNDONE')
       await accountIs(client, NONE)
     },
   },
@@ -190,11 +190,11 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
     async run(client) {
       await client.call('try', { step: 'a' })
       await client.call('cancel', { step: 'a' })
-      isError('confirm after cancel', await client.call('confirm', { step: 'a' }), 410, 'STEP_UNDONE')
+      expectError('confirm after cancel', await client.call('confirm', { step: 'a' }), 410, 'STEP_UNDONE')
       await client.call('try', { step: 'b' })
       await client.call('confirm', { step: 'b' })
-      isError('cancel after confirm', await client.call('cancel', { step: 'b' }), 410, 'STEP_CONFIRMED')
-      isError('confirm without try', await client.call('confirm', { step: 'c' }), 410, 'STEP_NOT_TRIED')
+      expectError('cancel after confirm', await client.call('cancel', { step: 'b' }), 410, 'STEP_CONFIRMED')
+      expectError('confirm without try', await client.call('confirm', { step: 'c' }), 410, 'STEP_NOT_TRIED')
       await accountIs(client, TEN)
     },
   },
@@ -231,7 +231,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
       const body = JSON.stringify({ account: client.account, amount: 10 })
       for (const name of Object.keys(good)) {
         const { [name]: _, ...headers } = good
-        isError(`without ${name}`, await client.send({ headers, body }), 400, 'STEP_INVALID')
+        expectError(`without ${name}`, await client.send({ headers, body }), 400, 'STEP_INVALID')
       }
       for (const [name, value] of [
         [STEP_HEADERS.epoch, '-1'],
@@ -244,7 +244,12 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
         [STEP_HEADERS.step, 'nul%00'],
       ] as const) {
         const headers = { ...good, [name]: value }
-        isError(`${name}: ${value.slice(0, 20)}`, await client.send({ headers, body }), 400, 'STEP_INVALID')
+        expectError(
+          `${name}: ${value.slice(0, 20)}`,
+          await client.send({ headers, body }),
+          400,
+          'STEP_INVALID',
+        )
       }
       await accountIs(client, NONE)
     },
@@ -258,15 +263,18 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
         [STEP_HEADERS.phase]: 'do',
         [STEP_HEADERS.epoch]: '1',
       }
-      isError('do', await client.send({ headers, body: '{"account":' }), 400, 'STEP_INVALID')
+      expectError('do', await client.send({ headers, body: '{"account":' }), 400, 'STEP_INVALID')
       await accountIs(client, NONE)
     },
   },
 ]
 
 /** A participant may answer STEP_BUSY to a copy that meets another one; the caller repeats, and so does the check. */
-async function repeatBusy(answers: readonly Answer[], again: () => Promise<Answer>): Promise<Answer[]> {
-  const settled: Answer[] = []
+async function repeatBusy(
+  answers: readonly ConformanceResponse[],
+  again: () => Promise<ConformanceResponse>,
+): Promise<ConformanceResponse[]> {
+  const settled: ConformanceResponse[] = []
   for (let answer of answers) {
     for (let tries = 0; answer.status >= 500 && tries < 20; tries++) {
       await systemClock.sleep(50)

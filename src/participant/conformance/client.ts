@@ -19,7 +19,7 @@ export interface AccountInput {
   readonly outcome?: 'refuse' | 'fail'
 }
 
-export interface Answer {
+export interface ConformanceResponse {
   readonly status: number
   // biome-ignore lint/suspicious/noExplicitAny: a stranger's JSON, looked into field by field
   readonly body: any
@@ -43,7 +43,7 @@ export class ConformanceClient {
   call(
     phase: StepPhase,
     options: { step?: string; saga?: string; epoch?: bigint; input?: Partial<AccountInput> } = {},
-  ): Promise<Answer> {
+  ): Promise<ConformanceResponse> {
     const { step = 'a', saga = this.saga, epoch = 1n, input = {} } = options
     return this.send({
       headers: {
@@ -59,7 +59,7 @@ export class ConformanceClient {
   async send(request: {
     readonly headers: Readonly<Record<string, string>>
     readonly body: string
-  }): Promise<Answer> {
+  }): Promise<ConformanceResponse> {
     const response = await fetch(`${this.#url}/step`, {
       method: 'POST',
       headers: { 'content-type': 'application/json', ...request.headers },

@@ -1,5 +1,5 @@
 import { canonicalJson } from '../../core/index.ts'
-import type { Account, Answer, ConformanceClient } from './client.ts'
+import type { Account, ConformanceClient, ConformanceResponse } from './client.ts'
 
 /** Throws with what was wanted and what came. */
 export function same(what: string, got: unknown, want: unknown): void {
@@ -12,13 +12,18 @@ export async function accountIs(client: ConformanceClient, want: Account): Promi
   same('the account', { balance, held, applied }, want)
 }
 
-export function isResult(what: string, answer: Answer, result: unknown, repeated: boolean): void {
+export function isResult(
+  what: string,
+  answer: ConformanceResponse,
+  result: unknown,
+  repeated: boolean,
+): void {
   same(`${what}: the status`, answer.status, 200)
   same(`${what}: the body`, answer.body, { result })
   same(`${what}: the header holdfast-repeated`, answer.repeated, repeated)
 }
 
-export function isError(what: string, answer: Answer, status: number, code: string): void {
+export function expectError(what: string, answer: ConformanceResponse, status: number, code: string): void {
   same(`${what}: the status`, answer.status, status)
   same(`${what}: error.code`, answer.body?.error?.code, code)
   if (typeof answer.body.error.message !== 'string') throw new Error(`${what}: error.message is no text`)
@@ -26,7 +31,7 @@ export function isError(what: string, answer: Answer, status: number, code: stri
     throw new Error(`${what}: the content type is "${answer.contentType}", want application/json`)
 }
 
-export function isFault(what: string, answer: Answer): void {
+export function isFault(what: string, answer: ConformanceResponse): void {
   if (answer.status < 500 || answer.status > 599)
     throw new Error(`${what}: want a status from 500 to 599, got ${answer.status}`)
 }

@@ -20,7 +20,7 @@ import {
   StepUndoneError,
 } from '../errors.ts'
 import type { StepOutcome } from '../participant.ts'
-import { nameOf, type StepCall, stepChecks } from '../step.ts'
+import { describeStepCall, type StepCall, stepChecks } from '../step.ts'
 import { retryAfterMs } from './retry-after.ts'
 import { STEP_HEADERS, type StepErrorBody, StepInvalidError, stepHeaders } from './wire.ts'
 
@@ -125,7 +125,7 @@ export async function callStep<Result = unknown>(
       isCount('limitBytes', limitBytes, 1, 1_000_000_000),
     ],
   )
-  const what = nameOf({ saga, step, phase, epoch })
+  const what = describeStepCall({ saga, step, phase, epoch })
   const body = encodeJson(`input of ${what}`, input, 100_000_000)
   throwIfAborted(signal)
   let response: Response

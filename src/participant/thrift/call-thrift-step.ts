@@ -17,7 +17,7 @@ import { isName, isSchema, isToken } from '../../core/options.ts'
 import { checkSchema } from '../../core/standard-schema.ts'
 import { messageOf } from '../../core/thrown.ts'
 import { within } from '../../core/timer.ts'
-import type { ValueOf } from '../../thrift/binary.ts'
+import type { ThriftValueOf } from '../../thrift/binary.ts'
 import type { ClientConnection, ThriftClientTls } from '../../thrift/client-connection.ts'
 import { parseExactJson } from '../../thrift/exact-json.ts'
 import { type Exceptions, holdfastStep } from '../../thrift/idl.ts'
@@ -33,8 +33,8 @@ import {
 import { type CallStepOptions, StepAnswerError, StepUnansweredError } from '../http/call-step.ts'
 import { StepInvalidError } from '../http/wire.ts'
 import type { StepOutcome } from '../participant.ts'
-import { isForward, nameOf, SAGA_MAX, STEP_MAX, STEP_PHASES } from '../step.ts'
-import { type Target, targetOf } from './target.ts'
+import { describeStepCall, isForward, SAGA_MAX, STEP_MAX, STEP_PHASES } from '../step.ts'
+import { type ParsedThriftTarget, targetOf } from './target.ts'
 
 export interface CallThriftStepOptions<Result> extends Omit<CallStepOptions<Result>, 'headers' | 'fetch'> {
   /** The participant's token. */
@@ -78,7 +78,7 @@ export async function callThriftStep<Result = unknown>(
 ): Promise<StepOutcome<Result>> {
   const resolved = resolveOptions('callThriftStep', Options, options)
   const target = targetOf(url, resolved.tls)
-  const what = nameOf(resolved)
+  const what = describeStepCall(resolved)
   const reply = await send(what, target, resolved)
   if (reply.success === undefined) throw errorOf(what, target, resolved.epoch, reply)
   const { resultJson, repeated } = reply.success
@@ -96,9 +96,9 @@ export async function callThriftStep<Result = unknown>(
 
 async function send(
   what: string,
-  target: Target,
+  target: ParsedThriftTarget,
   options: v.InferOutput<typeof Options>,
-): Promise<ValueOf<typeof holdfastStep.reply>> {
+): Promise<ThriftValueOf<typeof holdfastStep.reply>> {
   const { saga, step, phase, epoch, input, token, signal, timeoutMs, limitBytes } = options
   const inputJson = encodeJson(`input of ${what}`, input, 100_000_000)
   const call = { action: target.action, saga, step, phase, epoch, inputJson }
@@ -139,7 +139,7 @@ const AWAY: ReadonlySet<string> = new Set([
   'ETIMEDOUT',
 ])
 
-function errorOf(what: string, { label }: Target, epoch: bigint, reply: Exceptions): Error {
+function errorOf(what: string, { label }: ParsedThriftTarget, epoch: bigint, reply: Exceptions): Error {
   const { refused, stale, conflict, invalid, unauthorized, unavailable } = reply
   if (refused) {
     const reason = isName('', refused.reason) === true ? refused.reason : 'refused'

@@ -1,7 +1,7 @@
 import { HoldfastError } from '../../core/errors.ts'
-import type { Address, ThriftClientTls } from '../../thrift/client-connection.ts'
+import type { ThriftAddress, ThriftClientTls } from '../../thrift/client-connection.ts'
 
-export interface Target extends Address {
+export interface ParsedThriftTarget extends ThriftAddress {
   readonly action: string
   readonly label: string
 }
@@ -9,7 +9,7 @@ export interface Target extends Address {
 const FORM = /^thrift(s?):\/\/(?:([\w.-]+)|\[([\da-fA-F:.]+)\]):(\d{1,5})\/([\w./-]{1,200})$/
 
 /** @throws CONFIG_INVALID without the URL, which may contain a password */
-export function targetOf(url: string | URL, tls: ThriftClientTls | undefined): Target {
+export function targetOf(url: string | URL, tls: ThriftClientTls | undefined): ParsedThriftTarget {
   const label = url instanceof URL ? url.href : url
   const [, secure, name, ipv6, port, action] = (typeof label === 'string' && FORM.exec(label)) || []
   const host = name ?? ipv6

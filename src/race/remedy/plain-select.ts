@@ -125,12 +125,12 @@ export function insertedValues(text: string, values: readonly unknown[]): Readon
 function writtenValue(written: string, values: readonly unknown[]): string {
   const text = written.trim().replace(/::\w+$/, '')
   const parameter = /^\$(\d+)$/.exec(text)?.[1]
-  if (parameter !== undefined) return textOf(values[Number(parameter) - 1])
+  if (parameter !== undefined) return comparableText(values[Number(parameter) - 1])
   return text.replace(/^'([\s\S]*)'$/, (_, inner: string) => inner.replaceAll("''", "'"))
 }
 
 /** A value of a row or of a parameter, so that both can be compared. */
-export function textOf(value: unknown): string {
+export function comparableText(value: unknown): string {
   return value instanceof Date ? value.toISOString() : String(value)
 }
 

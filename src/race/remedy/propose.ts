@@ -1,14 +1,14 @@
-import { type Access, accessOf } from '../anomaly.ts'
+import { accessOf, type RowAccess } from '../anomaly.ts'
 import type { RaceFinding } from '../report.ts'
 import type { Step } from '../task.ts'
 import {
   bareColumn,
   checkedKey,
+  comparableText,
   comparedValues,
   conditionOf,
   insertTarget,
   numberedColumn,
-  textOf,
   whyNotPlain,
 } from './plain-select.ts'
 import type { RemedyName } from './remedy.ts'
@@ -37,13 +37,13 @@ export type Proposal = { readonly remedy: RemedyName } & (
   | { readonly reason: string }
 )
 
-export type Finding = Pick<RaceFinding, 'anomaly' | 'steps' | 'responsible' | 'deadlock'>
+export type FindingToRemedy = Pick<RaceFinding, 'anomaly' | 'steps' | 'responsible' | 'deadlock'>
 
 export const NOTHING: Trial = { how: '', wrapped: [], begin: 'begin', again: [], againOn: [] }
 export const NO_DEADLOCK = 'no task waits for another in a circle'
 
 /** Each remedy of the field, and how it can be put in without changing the code. Pure. */
-export function propose(finding: Finding, tasks: readonly string[]): Proposal[] {
+export function propose(finding: FindingToRemedy, tasks: readonly string[]): Proposal[] {
   const facts = tasks.map((task) => factsOf(task, finding.steps))
   return [
     rowLock(finding, facts),
@@ -51,11 +51,11 @@ export function propose(finding: Finding, tasks: readonly string[]): Proposal[] 
     uniqueConstraint(finding),
     serializableTasks(facts),
     orderedLocking(finding),
-    ...(finding.deadlock === undefined ? [] : [retry(facts, '40P01')]),
+    ...(finding.deadlock === undefined ? [] : [retryRemedy(facts, '40P01')]),
   ]
 }
 
-function rowLock(finding: Finding, facts: readonly TaskFacts[]): Proposal {
+function rowLock(finding: FindingToRemedy, facts: readonly TaskFacts[]): Proposal {
   const remedy = 'row lock'
   const reads = finding.steps.filter((step) => accessOf(step)?.kind === 'read')
   const writing = reads.filter((read) =>
@@ -96,7 +96,7 @@ function lockTrial(steps: readonly Step[], facts: readonly TaskFacts[]): Trial {
   }
 }
 
-function versionCheck(finding: Finding, facts: readonly TaskFacts[]): Proposal {
+function versionCheck(finding: FindingToRemedy, facts: readonly TaskFacts[]): Proposal {
   const remedy = 'version check'
   const updates = finding.steps.filter((step) => accessOf(step)?.kind === 'update')
   const reads = finding.steps.filter((step) => {
@@ -128,7 +128,9 @@ function isSameRow(read: Step, update: Step): boolean {
   const named = comparedValues(update.text, conditionOf(update.text), update.values)
   const [row, ...others] = (read.result?.rows ?? []) as Record<string, unknown>[]
   if (named === undefined || named.size === 0 || row === undefined || others.length > 0) return false
-  const known = new Map(Object.entries(row).map(([column, value]) => [bareColumn(column), textOf(value)]))
+  const known = new Map(
+    Object.entries(row).map(([column, value]) => [bareColumn(column), comparableText(value)]),
+  )
   return [...named].every(([column, value]) => known.get(column) === value)
 }
 
@@ -150,7 +152,7 @@ function serializableTasks(facts: readonly TaskFacts[]): Proposal {
   }
 }
 
-export function uniqueConstraint(finding: Finding): Proposal {
+export function uniqueConstraint(finding: FindingToRemedy): Proposal {
   const remedy = 'unique constraint'
   const accesses = responsible(finding)
   const inserted = accesses.find(({ kind }) => kind === 'insert')
@@ -183,7 +185,7 @@ function uniqueTrial(index: UniqueKey): Trial {
 }
 
 /** No statement can be moved before another one from outside: what can be said is the order. */
-function orderedLocking(finding: Finding): Proposal {
+function orderedLocking(finding: FindingToRemedy): Proposal {
   const remedy = 'ordered locking'
   if (finding.deadlock === undefined) return { remedy, reason: NO_DEADLOCK }
   const stuck = new Set(finding.deadlock.map(({ task }) => task))
@@ -205,7 +207,7 @@ function orderedLocking(finding: Finding): Proposal {
 }
 
 /** `on`: what the victim of a deadlock fails with, having rolled back whatever it did. */
-export function retry(facts: readonly TaskFacts[], on: string): Proposal {
+export function retryRemedy(facts: readonly TaskFacts[], on: string): Proposal {
   const again = restartable(facts)
   if (again.length === 0)
     return {
@@ -218,7 +220,7 @@ export function retry(facts: readonly TaskFacts[], on: string): Proposal {
   }
 }
 
-function responsible(finding: Finding): Access[] {
+function responsible(finding: FindingToRemedy): RowAccess[] {
   return finding.steps
     .filter((step) => finding.responsible.includes(step.number))
     .flatMap((step) => accessOf(step) ?? [])

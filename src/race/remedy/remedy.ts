@@ -1,4 +1,4 @@
-import type { Anomaly } from '../anomaly.ts'
+import type { RaceAnomaly } from '../anomaly.ts'
 
 export type RemedyName =
   | 'row lock'
@@ -27,7 +27,7 @@ export type RemedyResult =
       readonly how: string
       readonly schedules: number
       /** What is still found; undefined where the remedy changes what the tasks do one after the other. */
-      readonly anomaly: Anomaly | undefined
+      readonly anomaly: RaceAnomaly | undefined
       readonly explanation: string
     }
   | { readonly remedy: RemedyName; readonly result: 'not tried'; readonly reason: string }

@@ -2,15 +2,15 @@ import { accessOf } from '../anomaly.ts'
 import type { Task } from '../task.ts'
 import {
   bareColumn,
+  comparableText,
   comparedValues,
   conditionOf,
   forUpdate,
-  textOf,
   withColumn,
   withCondition,
 } from './plain-select.ts'
 
-export interface Statement {
+export interface TaskStatement {
   readonly text: string
   readonly values: readonly unknown[]
 }
@@ -18,9 +18,9 @@ export interface Statement {
 /** A change to statements on their way between a task and the driver, so that a remedy is tried on code that stays as it is. */
 export interface Treatment {
   /** What is sent instead; the same text where nothing is changed. */
-  rewrite(task: Task, statement: Statement): string
+  rewrite(task: Task, statement: TaskStatement): string
   /** What the task gets to see; `sent` is what went out. */
-  answered(task: Task, sent: Statement, result: QueryResult): QueryResult
+  answered(task: Task, sent: TaskStatement, result: QueryResult): QueryResult
   /** How many statements were changed. */
   readonly changed: number
   /** Set where a statement went past the one connection of its task. */
@@ -44,13 +44,13 @@ export class LockedReads implements Treatment {
     this.#texts = texts
   }
 
-  rewrite(_: Task, { text }: Statement): string {
+  rewrite(_: Task, { text }: TaskStatement): string {
     if (!this.#texts.has(text)) return text
     this.changed += 1
     return forUpdate(text)
   }
 
-  answered(_: Task, __: Statement, result: QueryResult): QueryResult {
+  answered(_: Task, __: TaskStatement, result: QueryResult): QueryResult {
     return result
   }
 }
@@ -60,13 +60,13 @@ export class SerializableTransactions implements Treatment {
   changed = 0
   strayed = false
 
-  rewrite(_: Task, { text }: Statement): string {
+  rewrite(_: Task, { text }: TaskStatement): string {
     const treated = serializable(text)
     if (treated !== text) this.changed += 1
     return treated
   }
 
-  answered(_: Task, __: Statement, result: QueryResult): QueryResult {
+  answered(_: Task, __: TaskStatement, result: QueryResult): QueryResult {
     return result
   }
 }
@@ -108,7 +108,7 @@ export class CheckedVersions implements Treatment {
     this.#reads = reads
   }
 
-  rewrite(task: Task, { text, values }: Statement): string {
+  rewrite(task: Task, { text, values }: TaskStatement): string {
     if (this.#reads.has(text)) return withColumn(text, `xmin::text as ${VERSION}`)
     const access = accessOf({ text, values, number: 0, task: task.name })
     if (access?.kind !== 'update') return text
@@ -130,7 +130,7 @@ export class CheckedVersions implements Treatment {
     return checked
   }
 
-  answered(task: Task, { text, values }: Statement, result: QueryResult): QueryResult {
+  answered(task: Task, { text, values }: TaskStatement, result: QueryResult): QueryResult {
     if (result.fields?.some(({ name }) => name === VERSION)) {
       const access = accessOf({ text, values, number: 0, task: task.name })
       const versions = result.rows.map((row) => takeVersion(row))
@@ -140,7 +140,7 @@ export class CheckedVersions implements Treatment {
       if (access !== undefined && row !== undefined && versions.length === 1) {
         const names = result.fields.map(({ name }) => bareColumn(name))
         const columns = Array.isArray(row) ? row : Object.values(row)
-        const read = new Map(columns.map((value, at) => [names[at] ?? '', textOf(value)]))
+        const read = new Map(columns.map((value, at) => [names[at] ?? '', comparableText(value)]))
         known.push({ table: access.table, where: access.where, values: read, version: String(versions[0]) })
       }
       return Object.assign(result, { fields: result.fields.filter(({ name }) => name !== VERSION) })

@@ -1,5 +1,5 @@
 /** The rows that one statement gave, as text. */
-export interface Table {
+export interface ResultTable {
   readonly columns: readonly string[]
   readonly rows: readonly (readonly (string | null)[])[]
 }
@@ -9,7 +9,7 @@ export interface Table {
  * bytes, NULL as nothing. Empty for a statement without columns. Pure.
  * @see PostgreSQL, src/interfaces/libpq/fe-print.c
  */
-export function printTable({ columns, rows }: Table): string {
+export function printTable({ columns, rows }: ResultTable): string {
   if (columns.length === 0) return ''
   const shapes = columns.map((name, at) => shapeOf(name, rows, at))
   const line = (cells: readonly (string | null)[]) =>
@@ -29,7 +29,7 @@ interface Shape {
 }
 
 /** Without any value a column counts as numeric, so its name stands to the right; that shows only where NULLs are wider. */
-function shapeOf(name: string, rows: Table['rows'], at: number): Shape {
+function shapeOf(name: string, rows: ResultTable['rows'], at: number): Shape {
   let width = Buffer.byteLength(name)
   let numeric = true
   for (const row of rows) {

@@ -2,8 +2,8 @@ import { HoldfastError, systemClock } from '../../core/index.ts'
 import type { IsBlocked } from './blocked.ts'
 import { printTable } from './print-table.ts'
 import { primaryOf } from './server-message.ts'
-import type { Blocker, Permutation, PermutationStep } from './spec.ts'
-import type { SpecConnection, StatementResult } from './spec-connection.ts'
+import type { Blocker, PermutationStep, SpecPermutation } from './spec.ts'
+import type { SpecConnection, SpecStatementResult } from './spec-connection.ts'
 
 export interface PermutationRun {
   /** One per session, in the order of the spec. */
@@ -38,7 +38,7 @@ interface Active {
  * @returns how many steps were seen to wait
  * @throws SpecFailedError when a step does not end in time, or steps wait for each other by their markers
  */
-export async function runPermutation(permutation: Permutation, run: PermutationRun): Promise<number> {
+export async function runPermutation(permutation: SpecPermutation, run: PermutationRun): Promise<number> {
   return new PermutationRunner(run).run(permutation)
 }
 
@@ -52,7 +52,7 @@ class PermutationRunner {
     this.#run = run
   }
 
-  async run(permutation: Permutation): Promise<number> {
+  async run(permutation: SpecPermutation): Promise<number> {
     let waits = 0
     for (const of of permutation) {
       const connection = this.#connectionOf(of)
@@ -216,7 +216,7 @@ class PermutationRunner {
   }
 }
 
-function textOf(result: StatementResult): string {
+function textOf(result: SpecStatementResult): string {
   switch (result.kind) {
     case 'done':
       return ''

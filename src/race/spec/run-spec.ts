@@ -5,7 +5,7 @@ import { permutationsOf } from './permutations.ts'
 import { printTable } from './print-table.ts'
 import { runPermutation } from './run-permutation.ts'
 import { wholeMessage } from './server-message.ts'
-import type { Permutation, Spec } from './spec.ts'
+import type { Spec, SpecPermutation } from './spec.ts'
 import { type SpecClient, SpecConnection } from './spec-connection.ts'
 
 export interface SpecRunOptions {
@@ -88,7 +88,7 @@ interface Stage {
   err(text: string): void
 }
 
-async function prepare({ spec, control, sessions, out }: Stage, permutation: Permutation): Promise<void> {
+async function prepare({ spec, control, sessions, out }: Stage, permutation: SpecPermutation): Promise<void> {
   out(`\nstarting permutation:${permutation.map(({ step }) => ` ${step.name}`).join('')}\n`)
   const jobs = [
     ...spec.setups.map((sql) => ({ connection: control, sql, what: 'setup' })),

@@ -1,5 +1,5 @@
 import { EventEmitter, once } from 'node:events'
-import type { Table } from './print-table.ts'
+import type { ResultTable } from './print-table.ts'
 import { type ServerMessage, wholeMessage } from './server-message.ts'
 
 /** The part of pg's Client that a run of a spec calls. The application brings the driver. */
@@ -13,9 +13,9 @@ export interface SpecClient {
 }
 
 /** What one statement gave. A text of libpq's own stands where no server message did. */
-export type StatementResult =
+export type SpecStatementResult =
   | { readonly kind: 'done' }
-  | { readonly kind: 'rows'; readonly table: Table }
+  | { readonly kind: 'rows'; readonly table: ResultTable }
   | { readonly kind: 'error'; readonly message: ServerMessage | string }
   | { readonly kind: 'unexpected'; readonly status: string }
 
@@ -28,7 +28,7 @@ export interface Notification {
 type Event =
   | { readonly kind: 'notice'; readonly text: string }
   | { readonly kind: 'notification'; readonly notification: Notification }
-  | { readonly kind: 'result'; readonly result: StatementResult }
+  | { readonly kind: 'result'; readonly result: SpecStatementResult }
   | { readonly kind: 'ready' }
 
 /** What libpq says of a connection that ended in the middle. */
@@ -52,7 +52,7 @@ export class SpecConnection {
   readonly #arrived = new EventEmitter()
   readonly #notifications: Notification[] = []
   /** The result that is read and not yet taken. */
-  #held: StatementResult | undefined
+  #held: SpecStatementResult | undefined
   /** Whether a submission runs whose end has not been read. */
   #running = false
   #sql = ''
@@ -110,7 +110,7 @@ export class SpecConnection {
   }
 
   /** The next result of the submission that runs; undefined after its last one. */
-  async nextResult(): Promise<StatementResult | undefined> {
+  async nextResult(): Promise<SpecStatementResult | undefined> {
     while (this.isBusy()) await this.untilInput(undefined)
     const result = this.#held
     this.#held = undefined
@@ -118,9 +118,9 @@ export class SpecConnection {
   }
 
   /** All results of one submission. */
-  async run(sql: string): Promise<StatementResult[]> {
+  async run(sql: string): Promise<SpecStatementResult[]> {
     if (!this.send(sql)) return [{ kind: 'error', message: CLOSED }]
-    const results: StatementResult[] = []
+    const results: SpecStatementResult[] = []
     for (;;) {
       const result = await this.nextResult()
       if (result === undefined) return results
@@ -248,7 +248,7 @@ class Submission {
     this.#push({ kind: 'ready' })
   }
 
-  #result(result: StatementResult): void {
+  #result(result: SpecStatementResult): void {
     this.#push({ kind: 'result', result })
   }
 }

@@ -5,7 +5,7 @@ export interface Spec {
   readonly teardown: string | undefined
   readonly sessions: readonly SpecSession[]
   /** Undefined where the file lists none: every interleaving then. */
-  readonly permutations: readonly Permutation[] | undefined
+  readonly permutations: readonly SpecPermutation[] | undefined
   /** Steps that no listed permutation has; the tester complains of them and goes on. */
   readonly unused: readonly string[]
 }
@@ -25,7 +25,7 @@ export interface SpecStep {
   readonly session: number
 }
 
-export type Permutation = readonly PermutationStep[]
+export type SpecPermutation = readonly PermutationStep[]
 
 export interface PermutationStep {
   readonly step: SpecStep

@@ -11,7 +11,7 @@ export type DriverName = (typeof DRIVERS)[number]
 export type DatabaseClass = (new (path: string) => SqliteDatabaseLike) & { readonly prototype: object }
 
 /** The class whose instances are handles, as the file of a race would load it. */
-export function loadDriver(name: DriverName, module: string): DatabaseClass {
+export function loadSqliteClass(name: DriverName, module: string): DatabaseClass {
   const loaded = createRequire(fileURLToPath(module))(name)
   return loaded.DatabaseSync ?? loaded
 }

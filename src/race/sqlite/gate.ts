@@ -3,14 +3,14 @@
 import { inTransaction, type SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import { reportError } from '../error-report.ts'
 import { currentTask } from '../task.ts'
-import { CONTINUE, type FromWorker, GIVE_UP, GO, isBusy, type TaskTreatment } from './protocol.ts'
+import { CONTINUE, type FromSqliteThread, GIVE_UP, GO, isFileLocked, type TaskTreatment } from './protocol.ts'
 import { withShiftedRowids } from './shift-rowids.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: a driver's methods take many shapes, passed on as they came
 type Any = any
 
 export interface GateParts {
-  post(message: FromWorker): void
+  post(message: FromSqliteThread): void
   /** Blocks the thread until the scheduler signals. */
   wait(): number
   /** Before the first statement on a handle, of a task or not. @throws where it is on a file that it must not touch */
@@ -25,7 +25,7 @@ const SETS_TIMEOUT = /\bpragma\s+(\w+\.)?busy_timeout\s*[=(]/i
 const ROWS_SHOWN = 5
 
 /** One per worker. Statements outside of the task, such as those that a module runs when it is loaded, pass untouched. */
-export class Gate {
+export class StatementGate {
   readonly #parts: GateParts
   readonly #treatment: TaskTreatment
   /** Set while all statements of the task are to stand in one transaction, on the handle of the first one. */
@@ -217,7 +217,7 @@ export class Gate {
         return { value, busy: false }
       } catch (error) {
         const commits = /^\s*(commit|end)\b/i.test(text)
-        return { error, busy: timeoutMs > 0 && isBusy(error) && (commits || !this.#begun.has(db)) }
+        return { error, busy: timeoutMs > 0 && isFileLocked(error) && (commits || !this.#begun.has(db)) }
       } finally {
         if (timeoutMs > 0 && !SETS_TIMEOUT.test(text)) this.#run(db, `pragma busy_timeout = ${timeoutMs}`)
       }
@@ -254,7 +254,7 @@ export class Gate {
     return true
   }
 
-  #told(call: Call, attempt: Attempt): Omit<Extract<FromWorker, { kind: 'done' }>, 'kind'> {
+  #told(call: Call, attempt: Attempt): Omit<Extract<FromSqliteThread, { kind: 'done' }>, 'kind'> {
     const open = this.#note(call, attempt)
     const holds = this.#open.size > 0
     if ('error' in attempt)

@@ -1,7 +1,7 @@
 /** Generated ids of SQLite in the columns that the schema declares. `id-places.ts` learns all other places. */
 import type { Marked } from '../ground.ts'
 import { markId } from '../id-places.ts'
-import type { Row } from '../outcome.ts'
+import type { SnapshotRow } from '../outcome.ts'
 
 /** A table with the columns that the database fills by itself, and those that refer to such a column elsewhere. */
 export interface TableIds {
@@ -12,9 +12,13 @@ export interface TableIds {
 }
 
 /** Marks the ids of rows that are not among those `before` the tasks ran. */
-export function markIds(tables: readonly TableIds[], before: readonly Row[], after: readonly Row[]): Marked {
+export function markIds(
+  tables: readonly TableIds[],
+  before: readonly SnapshotRow[],
+  after: readonly SnapshotRow[],
+): Marked {
   const byName = new Map(tables.map((table) => [table.name, table]))
-  const ownIds = (rows: readonly Row[]): string[] =>
+  const ownIds = (rows: readonly SnapshotRow[]): string[] =>
     rows.flatMap(({ t, r }) => (byName.get(t)?.own ?? []).map((column) => markId(t, r[column])))
   const created = new Set(ownIds(after))
   for (const id of ownIds(before)) created.delete(id)

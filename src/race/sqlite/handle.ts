@@ -5,7 +5,7 @@ import { poolOfStore } from '../../store/pool-of.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import type { Store } from '../../store/store.ts'
 import type { Race } from '../race.ts'
-import { driverOf, loadDriver } from './driver-of.ts'
+import { driverOf, loadSqliteClass } from './driver-of.ts'
 
 export interface SqliteHandle {
   readonly handle: SqliteDatabaseLike
@@ -20,7 +20,7 @@ export function sqliteOf(race: Race): { open(): SqliteHandle } | undefined {
     const path = store.replace(/^sqlite:/, '')
     return opening(() => {
       const module = moduleOf(race)
-      return new (loadDriver(driverOf(race.name, module), module))(path)
+      return new (loadSqliteClass(driverOf(race.name, module), module))(path)
     })
   }
   const given = (poolOfStore.get(store as Store) ?? store) as

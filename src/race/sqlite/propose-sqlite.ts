@@ -1,11 +1,11 @@
 import {
   againText,
-  type Finding,
+  type FindingToRemedy,
   NO_DEADLOCK,
   NOTHING,
   type Proposal,
   restartable,
-  retry,
+  retryRemedy,
   uniqueConstraint,
   withoutTransactions,
   wrappedText,
@@ -15,7 +15,7 @@ import { factsOf, type TaskFacts } from '../remedy/task-facts.ts'
 const BUSY = 'SQLITE_BUSY'
 
 /** Each remedy of the field as SQLite has it. Pure. */
-export function proposeSqlite(finding: Finding, tasks: readonly string[]): Proposal[] {
+export function proposeSqlite(finding: FindingToRemedy, tasks: readonly string[]): Proposal[] {
   const facts = tasks.map((task) => factsOf(task, finding.steps))
   return [
     immediate(finding, facts),
@@ -26,12 +26,12 @@ export function proposeSqlite(finding: Finding, tasks: readonly string[]): Propo
     serializable(facts),
     uniqueConstraint(finding),
     orderedLocking(finding),
-    ...(finding.deadlock === undefined ? [] : [retry(facts, BUSY)]),
+    ...(finding.deadlock === undefined ? [] : [retryRemedy(facts, BUSY)]),
   ]
 }
 
 /** What takes the place of a row lock: the file is taken before the first read. */
-function immediate({ deadlock }: Finding, facts: readonly TaskFacts[]): Proposal {
+function immediate({ deadlock }: FindingToRemedy, facts: readonly TaskFacts[]): Proposal {
   const remedy = 'immediate transaction'
   if (deadlock !== undefined)
     return {
@@ -78,7 +78,7 @@ function serializable(facts: readonly TaskFacts[]): Proposal {
   }
 }
 
-function orderedLocking({ deadlock }: Finding): Proposal {
+function orderedLocking({ deadlock }: FindingToRemedy): Proposal {
   const reason =
     deadlock === undefined
       ? NO_DEADLOCK

@@ -14,7 +14,7 @@ export interface TaskTreatment {
 }
 
 /** Given with the worker. */
-export interface WorkerStart {
+export interface SqliteThreadStart {
   readonly module: string
   readonly race: string
   readonly task: string
@@ -36,7 +36,7 @@ export const CONTINUE = 2
 export const GIVE_UP = 3
 
 /** From the scheduler while the worker is in no statement. */
-export type ToWorker =
+export type ToSqliteThread =
   | { readonly kind: 'run'; readonly seed: number; readonly shiftsIds: boolean }
   /** The timer at this place of the last report fires. */
   | { readonly kind: 'fire'; readonly at: number }
@@ -49,7 +49,7 @@ export interface TimerReport {
   readonly again: boolean
 }
 
-export type FromWorker =
+export type FromSqliteThread =
   | { readonly kind: 'ready' }
   | { readonly kind: 'failed'; readonly error: ErrorReport }
   | { readonly kind: 'ask'; readonly text: string; readonly values: readonly unknown[] }
@@ -79,11 +79,11 @@ export type FromWorker =
 /** SQLite refused the transaction, and another try may pass. */
 export function isRefused(error: unknown): boolean {
   const { code, errcode } = error as { code?: unknown; errcode?: unknown }
-  return isBusy(error) || code === 'SQLITE_BUSY_SNAPSHOT' || errcode === 517
+  return isFileLocked(error) || code === 'SQLITE_BUSY_SNAPSHOT' || errcode === 517
 }
 
 /** SQLITE_BUSY itself: the file is locked. SQLITE_BUSY_SNAPSHOT is another thing, which no waiting cures. */
-export function isBusy(error: unknown): boolean {
+export function isFileLocked(error: unknown): boolean {
   const { code, errcode } = error as { code?: unknown; errcode?: unknown }
   return code === 'SQLITE_BUSY' || errcode === 5
 }

@@ -1,6 +1,6 @@
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import type { CreatedIds } from '../id-places.ts'
-import type { Row, Tables } from '../outcome.ts'
+import type { SnapshotRow, Tables } from '../outcome.ts'
 
 interface Column {
   readonly name: string
@@ -46,9 +46,9 @@ function ownOf(columns: readonly Column[]): string[] {
   return keys.filter(({ type }) => keys.length === 1 && /^integer$/i.test(type)).map(({ name }) => name)
 }
 
-export function readSqliteRows(db: SqliteDatabaseLike, tables: Tables): Row[] {
+export function readSqliteRows(db: SqliteDatabaseLike, tables: Tables): SnapshotRow[] {
   return tables.ids.flatMap(({ name }) => {
-    const statement = db.prepare(`select * from ${quoted(name)}`)
+    const statement = db.prepare(`select * from ${quoteSqliteName(name)}`)
     statement.safeIntegers?.(true)
     statement.setReadBigInts?.(true)
     return statement.all().map((row) => ({
@@ -63,7 +63,7 @@ export function readSqliteRows(db: SqliteDatabaseLike, tables: Tables): Row[] {
 /** Notes the rowids that exist. The returned function reads the rowids that were added since. */
 export function watchRowids(db: SqliteDatabaseLike, tables: Tables): () => CreatedIds {
   const read = (name: string): string[] => {
-    const [row] = db.prepare(`select group_concat(_rowid_) as ids from ${quoted(name)}`).all()
+    const [row] = db.prepare(`select group_concat(_rowid_) as ids from ${quoteSqliteName(name)}`).all()
     return (row as { ids: string | null }).ids?.split(',') ?? []
   }
   const before = tables.ids
@@ -77,7 +77,7 @@ export function watchRowids(db: SqliteDatabaseLike, tables: Tables): () => Creat
     )
 }
 
-export function quoted(name: string): string {
+export function quoteSqliteName(name: string): string {
   return `"${name.replaceAll('"', '""')}"`
 }
 

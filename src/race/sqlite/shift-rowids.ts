@@ -7,7 +7,7 @@
 import { inTransaction, type SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import { SHIFTED_MIN } from '../id-places.ts'
 import { covered } from '../remedy/plain-select.ts'
-import { quoted } from './rows.ts'
+import { quoteSqliteName } from './rows.ts'
 
 /** Between the first rowids of two tables. */
 const SPACE = 1_000_000
@@ -49,7 +49,8 @@ function placeholdersFor(db: SqliteDatabaseLike, text: string): Placeholder[] {
     .filter(({ table }) => targets.includes(table.toLowerCase()))
     .filter(
       ({ table }) =>
-        all(db, `select 1 from main.${quoted(table)} where _rowid_ >= ${SHIFTED_MIN} limit 1`).length === 0,
+        all(db, `select 1 from main.${quoteSqliteName(table)} where _rowid_ >= ${SHIFTED_MIN} limit 1`)
+          .length === 0,
     )
 }
 
@@ -60,7 +61,7 @@ function tryInsert(db: SqliteDatabaseLike, { table, rowid }: Placeholder): boole
       `select name, type from pragma_table_info(?, 'main') where "notnull" or pk`,
       table,
     )
-    const names = ['_rowid_', ...columns.map(({ name }) => quoted(String(name)))]
+    const names = ['_rowid_', ...columns.map(({ name }) => quoteSqliteName(String(name)))]
     const values = [
       rowid,
       ...columns.map(({ type }) => (/^blob$/i.test(String(type)) ? `cast(${rowid} as blob)` : rowid)),
@@ -68,7 +69,7 @@ function tryInsert(db: SqliteDatabaseLike, { table, rowid }: Placeholder): boole
     runUnnoticed(
       db,
       table,
-      `insert or abort into main.${quoted(table)} (${names.join()}) values (${values.join()})`,
+      `insert or abort into main.${quoteSqliteName(table)} (${names.join()}) values (${values.join()})`,
     )
     return true
   } catch {
@@ -79,7 +80,7 @@ function tryInsert(db: SqliteDatabaseLike, { table, rowid }: Placeholder): boole
 function release(db: SqliteDatabaseLike, inserted: readonly Placeholder[]): void {
   try {
     for (const { table, rowid } of inserted)
-      runUnnoticed(db, table, `delete from main.${quoted(table)} where _rowid_ = ${rowid}`)
+      runUnnoticed(db, table, `delete from main.${quoteSqliteName(table)} where _rowid_ = ${rowid}`)
     db.exec('release holdfast_shift')
   } catch (error) {
     db.exec('rollback')
@@ -98,7 +99,7 @@ function runUnnoticed(db: SqliteDatabaseLike, table: string, text: string): void
   const pragmas = ['ignore_check_constraints', 'defer_foreign_keys'].filter(
     (name) => Number(all(db, `pragma ${name}`)[0]?.[name]) === 0,
   )
-  for (const { name } of triggers) db.exec(`drop trigger main.${quoted(String(name))}`)
+  for (const { name } of triggers) db.exec(`drop trigger main.${quoteSqliteName(String(name))}`)
   for (const name of pragmas) db.exec(`pragma ${name} = on`)
   try {
     db.exec(text)

@@ -1,9 +1,9 @@
 import { HoldfastError } from '../../core/errors.ts'
 
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
-import type { Ground } from '../ground.ts'
+import type { RaceBackend } from '../ground.ts'
 import type { CreatedIds } from '../id-places.ts'
-import type { Row } from '../outcome.ts'
+import type { SnapshotRow } from '../outcome.ts'
 import type { Race, RaceDatabase } from '../race.ts'
 import type { Trial } from '../remedy/propose.ts'
 import { INDEX } from '../remedy/unique-index.ts'
@@ -35,7 +35,7 @@ export async function openSqliteGround(
   race: Race,
   { handle, close }: SqliteHandle,
   { stallMs, trial }: SqliteGroundOptions,
-): Promise<Ground> {
+): Promise<RaceBackend> {
   const module = moduleOf(race)
   const names = Object.keys(race.definition.tasks)
   const workers: TaskWorker[] = []
@@ -65,7 +65,7 @@ export async function openSqliteGround(
     throw error
   }
   /** What the set-up leaves: its ids are the same each time. */
-  let before: readonly Row[] | undefined
+  let before: readonly SnapshotRow[] | undefined
   let readCreated: (() => CreatedIds) | undefined
   let restoreSequences: (() => void) | undefined
   return {

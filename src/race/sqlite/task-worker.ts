@@ -3,15 +3,15 @@ import { type ErrorReport, errorOf } from '../error-report.ts'
 import { currentTask, type Op, type Task } from '../task.ts'
 import {
   CONTINUE,
-  type FromWorker,
+  type FromSqliteThread,
   GIVE_UP,
   GO,
-  isBusy,
-  type ToWorker,
-  type WorkerStart,
+  isFileLocked,
+  type SqliteThreadStart,
+  type ToSqliteThread,
 } from './protocol.ts'
 
-type Done = Extract<FromWorker, { kind: 'done' }>
+type Done = Extract<FromSqliteThread, { kind: 'done' }>
 
 /** What a statement that the file was too busy for gives in place of an answer. */
 export const BUSY: unique symbol = Symbol('busy')
@@ -40,10 +40,10 @@ export class TaskWorker {
   /** A statement failed since the last reset. */
   #hadError = false
 
-  constructor(start: Omit<WorkerStart, 'signal' | 'times'>) {
+  constructor(start: Omit<SqliteThreadStart, 'signal' | 'times'>) {
     this.#signal = new Int32Array(new SharedArrayBuffer(4))
     this.#times = new Float64Array(new SharedArrayBuffer(16))
-    const workerData: WorkerStart = { ...start, signal: this.#signal, times: this.#times }
+    const workerData: SqliteThreadStart = { ...start, signal: this.#signal, times: this.#times }
     const file = import.meta.url.endsWith('.ts') ? './worker.ts' : './worker.js'
     this.#worker = new Worker(new URL(file, import.meta.url), { workerData })
     this.#ready = new Promise((resolve, reject) => {
@@ -53,7 +53,7 @@ export class TaskWorker {
         this.#end?.reject(error)
         if (this.#task !== undefined) this.#task.driverWork = 0
       }
-      this.#worker.on('message', (message: FromWorker) => {
+      this.#worker.on('message', (message: FromSqliteThread) => {
         if (message.kind === 'ready') resolve()
         else if (message.kind === 'failed') fail(errorOf(message.error))
         else this.#hear(message)
@@ -101,13 +101,13 @@ export class TaskWorker {
     await this.#worker.terminate()
   }
 
-  #hear(message: Exclude<FromWorker, { kind: 'ready' | 'failed' }>): void {
+  #hear(message: Exclude<FromSqliteThread, { kind: 'ready' | 'failed' }>): void {
     const task = this.#task
     if (message.kind === 'reset') this.#reset?.()
     if (message.kind === 'done') {
       this.inTransaction = message.holds
       this.#hadError ||= message.error !== undefined
-      const busy = message.busy || (message.error !== undefined && isBusy(message.error.fields))
+      const busy = message.busy || (message.error !== undefined && isFileLocked(message.error.fields))
       this.letGo = !message.open && !busy
       if (busy) this.refused = true
       this.#done?.(message)
@@ -127,7 +127,7 @@ export class TaskWorker {
 
   #errorOf(report: ErrorReport): Error {
     const error = errorOf(report)
-    return this.deadlocked && isBusy(error) ? Object.assign(error, { deadlock: true }) : error
+    return this.deadlocked && isFileLocked(error) ? Object.assign(error, { deadlock: true }) : error
   }
 
   #ask(task: Task, text: string, values: readonly unknown[]): void {
@@ -155,7 +155,7 @@ export class TaskWorker {
       )
   }
 
-  #arm(task: Task, timers: Extract<FromWorker, { kind: 'idle' }>['timers']): void {
+  #arm(task: Task, timers: Extract<FromSqliteThread, { kind: 'idle' }>['timers']): void {
     // Code that pauses in order to try again could only be refused once more: it waits as SQLite itself would.
     const isRefused = (): boolean => this.refused
     const ops = timers.map(
@@ -185,7 +185,7 @@ export class TaskWorker {
     this.#signalTo(task, CONTINUE)
   }
 
-  #tell(task: Task, message: ToWorker): void {
+  #tell(task: Task, message: ToSqliteThread): void {
     task.driverWork = 1
     this.#times.set([task.virtualMs, task.clockMs])
     this.#post(message)
@@ -197,7 +197,7 @@ export class TaskWorker {
     Atomics.notify(this.#signal, 0)
   }
 
-  #post(message: ToWorker): void {
+  #post(message: ToSqliteThread): void {
     this.#worker.postMessage(message)
   }
 }

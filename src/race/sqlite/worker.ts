@@ -1,6 +1,6 @@
 /** The thread of one task: loads the user's file, runs the task in each schedule, and stops at each statement. */
 import { parentPort, workerData } from 'node:worker_threads'
-import { tame } from '../../core/thrown.ts'
+import { toInspectable } from '../../core/thrown.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import { reportError } from '../error-report.ts'
 import { loadRace } from '../load-race.ts'
@@ -10,13 +10,13 @@ import { isResponse, plain, withBody } from '../returned.ts'
 import { Task } from '../task.ts'
 import { turn, virtualise } from '../virtual.ts'
 import { checkLed, redirectSqlite } from '../workers/redirect-sqlite.ts'
-import { DRIVERS, loadDriver } from './driver-of.ts'
-import { Gate } from './gate.ts'
+import { DRIVERS, loadSqliteClass } from './driver-of.ts'
+import { StatementGate } from './gate.ts'
 import { sqliteOf } from './handle.ts'
-import { type FromWorker, isRefused, type ToWorker, type WorkerStart } from './protocol.ts'
+import { type FromSqliteThread, isRefused, type SqliteThreadStart, type ToSqliteThread } from './protocol.ts'
 
-const start = workerData as WorkerStart
-const post = (message: FromWorker): void => parentPort?.postMessage(message)
+const start = workerData as SqliteThreadStart
+const post = (message: FromSqliteThread): void => parentPort?.postMessage(message)
 
 /** Turns of the event loop without anything under way, after which the task waits for a timer or for ever. */
 const IDLE_TURNS = 8
@@ -48,7 +48,7 @@ async function serve(): Promise<void> {
         throw error
       }
     })
-  const gate = new Gate({ post, wait, ...(check && { check }) }, treatment)
+  const gate = new StatementGate({ post, wait, ...(check && { check }) }, treatment)
   patchDrivers(gate, module)
   virtualise()
   const race = await loadRace(module, start.race)
@@ -66,9 +66,9 @@ async function serve(): Promise<void> {
   const treated = treatment.again ? runAgain(whole, isRefused) : whole
   // As in the scheduler: it fails by what it lets go of.
   process.on('unhandledRejection', (error) => {
-    task.escaped ??= { error: tame(error) }
+    task.escaped ??= { error: toInspectable(error) }
   })
-  parentPort?.on('message', (message: ToWorker) => {
+  parentPort?.on('message', (message: ToSqliteThread) => {
     if (message.kind === 'reset') {
       gate.reset()
       post({ kind: 'reset' })
@@ -92,12 +92,12 @@ async function serve(): Promise<void> {
  * The drivers that the file may load are patched before it prepares statements. Without the warning that node:sqlite is
  * experimental, which who uses it has seen.
  */
-function patchDrivers(gate: Gate, module: string): void {
+function patchDrivers(gate: StatementGate, module: string): void {
   const { emitWarning } = process
   process.emitWarning = () => {}
   for (const name of DRIVERS) {
     try {
-      const handle = new (loadDriver(name, module))(':memory:')
+      const handle = new (loadSqliteClass(name, module))(':memory:')
       gate.patch(handle)
       handle.close()
     } catch {
@@ -140,7 +140,7 @@ async function report(): Promise<void> {
 }
 
 /** What cannot cross as it is crosses in the form in which it is compared. */
-function endedWith(value: unknown): FromWorker {
+function endedWith(value: unknown): FromSqliteThread {
   try {
     return { kind: 'ended', value: isResponse(value) ? plain(value) : structuredClone(value) }
   } catch {

@@ -2,11 +2,11 @@
 import { HoldfastError } from '../../core/index.ts'
 import { reportError } from '../error-report.ts'
 import { remediesOf } from '../explore.ts'
-import type { Ground } from '../ground.ts'
+import type { RaceBackend } from '../ground.ts'
 import { loadRace } from '../load-race.ts'
 import { learnNoise, Noise, type Snapshot } from '../noise.ts'
 import { openGround } from '../open-ground.ts'
-import { poolOf, type Race, type ResolvedOptions, resolveOptions } from '../race.ts'
+import { poolOf, type Race, type ResolvedOptions, resolveRaceOptions } from '../race.ts'
 import { ScheduleRunner } from '../schedule-runner.ts'
 import { endWhereItSpins, watchLoading } from '../spin-watch.ts'
 import { sqliteOf } from '../sqlite/handle.ts'
@@ -19,7 +19,7 @@ import { checkLed, redirectSqlite } from './redirect-sqlite.ts'
 interface Open {
   readonly race: Race
   readonly options: ResolvedOptions
-  readonly ground: Ground
+  readonly ground: RaceBackend
   readonly runner: ScheduleRunner
 }
 
@@ -73,7 +73,7 @@ async function begin({ module, race: name, options: given, redirect }: WorkerSta
   // It throws where the set-up opens the file; what a task opens, it opens in its thread.
   else redirectSqlite(redirect, module, () => {})
   const race = led(await watchLoading(module, () => loadRace(module, name), given.spinMs), module, redirect)
-  const options = resolveOptions({ ...race.definition.options, ...given })
+  const options = resolveRaceOptions({ ...race.definition.options, ...given })
   const ground = await unlessRefused(openGround(race, options))
   const runner = new ScheduleRunner(race, options, ground)
   // Connections are opened and statements prepared, so that later runs take the same steps.

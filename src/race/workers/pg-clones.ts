@@ -5,7 +5,7 @@ import { HoldfastError } from '../../core/index.ts'
 import type { PoolLike, RawClient } from '../intercept-pg.ts'
 import { openControl } from '../race.ts'
 import { realNow } from '../virtual.ts'
-import { addressOf, type PgClientClass, type PgRedirect } from './redirect-pg.ts'
+import { type PgClientClass, type PgRedirect, pgAddressOf } from './redirect-pg.ts'
 
 /** One database for each worker, until `drop`. */
 export interface Clones<Redirect> {
@@ -31,7 +31,7 @@ type Pool = PoolLike & { readonly options: object }
  */
 export async function clonePg(pool: Pool, count: number): Promise<Clones<PgRedirect>> {
   await closeIdle(pool)
-  const from = addressOf(pool.Client as unknown as PgClientClass, pool.options)
+  const from = pgAddressOf(pool.Client as unknown as PgClientClass, pool.options)
   const made: string[] = []
   const keepers: RawClient[] = []
   const drop = async (): Promise<void> => {

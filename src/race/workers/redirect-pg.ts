@@ -26,7 +26,7 @@ export interface PgClientClass {
   readonly prototype: object
 }
 
-export function addressOf(Client: PgClientClass, options: object): PgAddress {
+export function pgAddressOf(Client: PgClientClass, options: object): PgAddress {
   const { host, port, database } = new Client(options)
   return { host, port: Number(port), database }
 }

@@ -1,6 +1,6 @@
 import type { RemedyResult } from '../remedy/remedy.ts'
 import type { RaceReport } from '../report.ts'
-import type { Known, Ran, Runner, Unit } from '../unit.ts'
+import type { Known, Ran, Unit, UnitRunner } from '../unit.ts'
 import type { FromWorker, WorkerStart } from './protocol.ts'
 import { Worker } from './worker.ts'
 
@@ -16,7 +16,7 @@ interface Job {
 }
 
 /** Runs units in several processes. */
-export class WorkerPool implements Runner {
+export class WorkerPool implements UnitRunner {
   readonly width: number
   readonly #workers: readonly Worker[]
   readonly #queue: Job[] = []

@@ -12,7 +12,7 @@ import { checkArguments, hasMethods, isText } from '../../core/options.ts'
 import { isStore } from '../../store/arguments.ts'
 import type { Store } from '../../store/store.ts'
 import { parseIfMatch } from '../../version/index.ts'
-import type { Found } from '../read.ts'
+import type { FoundRecord } from '../read.ts'
 import type { Replica } from '../replica.ts'
 import type { Change } from '../write.ts'
 import { etagOf, matches, readIfMatch } from './etag.ts'
@@ -98,7 +98,7 @@ async function read(
     : json(200, found.value, headers)
 }
 
-function isCached(ifNoneMatch: string | undefined, found: Found): boolean {
+function isCached(ifNoneMatch: string | undefined, found: FoundRecord): boolean {
   try {
     return matches(parseIfMatch(ifNoneMatch), found)
   } catch {
@@ -121,8 +121,8 @@ async function write(endpoint: Endpoint, request: RecordRequest): Promise<Record
   // Waits outside the transaction, so that it holds no lock.
   if (context !== undefined) await replica.get(store, collection, key, { atLeast: context, waitMs })
   const mustMatch = ifMatch.kind !== 'absent' && context === undefined
-  const written = await store.transaction(async (tx): Promise<Change | Found> => {
-    const found: Found = await replica.get(tx, collection, key)
+  const written = await store.transaction(async (tx): Promise<Change | FoundRecord> => {
+    const found: FoundRecord = await replica.get(tx, collection, key)
     if ((mustMatch && !matches(ifMatch, found)) || matches(ifNoneMatch, found))
       throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection })
     // The read did not lock the record. If a condition depends on it, the write must find the same state.

@@ -1,7 +1,7 @@
 import { HoldfastError } from '../../core/errors.ts'
 import { checkArguments, isText } from '../../core/options.ts'
 import { type IfMatch, parseIfMatch } from '../../version/index.ts'
-import type { Found } from '../read.ts'
+import type { FoundRecord } from '../read.ts'
 
 /** The state of the record that a client has seen. */
 export type Seen =
@@ -34,7 +34,7 @@ export function readIfMatch(header: string | undefined): Seen {
 }
 
 /** Returns whether the record exists and the header names it, by `*` or by one of its tags. */
-export function matches(condition: IfMatch, { exists, context }: Found): boolean {
+export function matches(condition: IfMatch, { exists, context }: FoundRecord): boolean {
   if (!exists || condition.kind === 'absent') return false
   return condition.kind === 'any' || condition.tags.some(({ value }) => value === context)
 }

@@ -5,10 +5,10 @@ import { HoldfastError } from '../../core/errors.ts'
 import { never } from '../activity.ts'
 import { callsUnder, compensate } from '../compensate.ts'
 import { STAGE } from '../rows.ts'
-import { hashOf } from '../value.ts'
+import { hashValue } from '../value.ts'
 import { contextOf } from './context-of.ts'
 import { mayBegin, settledAs } from './perform.ts'
-import { assertName, type Call, Place } from './place.ts'
+import { assertName, BranchPosition, type PositionedCall } from './place.ts'
 
 type Branches = Readonly<Record<string, (s: never) => Promise<unknown>>>
 
@@ -17,7 +17,7 @@ type Outcome =
   | { readonly ok: false; readonly error: unknown }
 
 /** Runs all branches. The first one that fails closes the others, and its error is thrown. */
-export function callAll(place: Place, name: string, branches: Branches): Promise<unknown> {
+export function callAll(place: BranchPosition, name: string, branches: Branches): Promise<unknown> {
   return place.begin('all', name, async (call) => {
     const { outcomes, decider } = await runBranches(place, call, branches, 'all')
     const failed =
@@ -28,7 +28,7 @@ export function callAll(place: Place, name: string, branches: Branches): Promise
 }
 
 /** Runs all branches. The first one that ends closes the others, and all their effects are compensated. */
-export function callRace(place: Place, name: string, branches: Branches): Promise<unknown> {
+export function callRace(place: BranchPosition, name: string, branches: Branches): Promise<unknown> {
   return place.begin('race', name, async (call) => {
     if (Object.keys(branches).length === 0)
       throw new HoldfastError('CONFIG_INVALID', {
@@ -48,14 +48,14 @@ export function callRace(place: Place, name: string, branches: Branches): Promis
  * On replay, it closes the other branches from the beginning.
  */
 async function runBranches(
-  place: Place,
-  call: Call,
+  place: BranchPosition,
+  call: PositionedCall,
   branches: Branches,
   kind: 'all' | 'race',
 ): Promise<{ outcomes: Map<string, Outcome>; decider: string | undefined }> {
   const { run } = place
   // The calls of a renamed branch would not find their rows, and would run again.
-  const inputHash = hashOf(JSON.stringify(Object.keys(branches).sort()))
+  const inputHash = hashValue(JSON.stringify(Object.keys(branches).sort()))
   if (!place.isSameInput(call, inputHash)) return never()
   if (call.row === undefined) await mayBegin(place)
   const row = call.row ?? run.put(place.newRow(call, { inputHash }))
@@ -66,7 +66,7 @@ async function runBranches(
     const path = `${call.step}/${key}/`
     const signal = anySignal(place.signal, controller.signal) as AbortSignal
     const { forward, lastMs } = place
-    return { key, code, controller, path, place: new Place(run, { path, signal, forward, lastMs }) }
+    return { key, code, controller, path, place: new BranchPosition(run, { path, signal, forward, lastMs }) }
   })
   const closeOthers = (): void => {
     for (const { key, controller } of parts)

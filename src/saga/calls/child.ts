@@ -11,15 +11,15 @@ import type { SagaRun } from '../run.ts'
 import type { Saga } from '../saga.ts'
 import { requestCancel } from '../signals.ts'
 import { newSaga } from '../start.ts'
-import { decodeValue, encodeValue, hashOf } from '../value.ts'
+import { decodeSagaValue, encodeSagaValue, hashValue } from '../value.ts'
 import { mayBegin, STEP_TIMEOUT_MS, settledAs, UNDO_ATTEMPTS, wrapUndo } from './perform.ts'
-import type { Place } from './place.ts'
+import type { BranchPosition } from './place.ts'
 
 type ChildOptions = Pick<StepOptions<unknown, unknown>, 'undo' | 'undoRetry' | 'undoLater'>
 
 /** Starts another saga together with the row of the call, and waits for its end. */
 export function callChild(
-  place: Place,
+  place: BranchPosition,
   name: string,
   child: Saga<unknown, unknown>,
   input: unknown,
@@ -29,8 +29,8 @@ export function callChild(
     const { run } = place
     const parent = parentOf(run, call.row)
     const childId = `${parent.id}/${call.step}`
-    const text = encodeValue(`input of saga "${childId}"`, input)
-    if (!place.isSameInput(call, hashOf(text))) return never()
+    const text = encodeSagaValue(`input of saga "${childId}"`, input)
+    if (!place.isSameInput(call, hashValue(text))) return never()
     const undo = wrapUndo(options.undo, input)
     run.reversals.set(call.position, {
       policy: resolvePolicy(options.undoRetry, UNDO_ATTEMPTS),
@@ -49,14 +49,14 @@ export function callChild(
         parentIncarnation: parent.incarnation,
         key: child.options.key?.(input as never),
       })
-      row = run.put(place.newRow(call, { inputHash: hashOf(text) }))
+      row = run.put(place.newRow(call, { inputHash: hashValue(text) }))
       run.beside((tx) => insertSagas(tx, [saga]))
       await run.durable()
       for (const runner of runnersOf(run.env.store)) runner.poke(childId)
     }
     if (row.stage === STAGE.begun) row = await awaitEnd(place, childId, row)
     place.reach(row)
-    if (row.outcome === 'done') return decodeValue(row.result)
+    if (row.outcome === 'done') return decodeSagaValue(row.result)
     if (!place.signal.aborted && !(await compensate(run, [row], { isReversed: false }))) return never()
     throw place.failure(row)
   })
@@ -76,7 +76,7 @@ interface ChildEnd {
   readonly reason: string | null
 }
 
-async function awaitEnd(place: Place, childId: string, row: CallRow): Promise<CallRow> {
+async function awaitEnd(place: BranchPosition, childId: string, row: CallRow): Promise<CallRow> {
   const { run } = place
   if (run.env.dry) return never()
   for (;;) {
@@ -134,13 +134,13 @@ async function cancelChild(
   childId: string,
   row: CallRow,
 ): Promise<false | { result: unknown }> {
-  if (row.outcome === 'done') return { result: decodeValue(row.result) }
+  if (row.outcome === 'done') return { result: decodeSagaValue(row.result) }
   const { store } = run.env
   for (let isAsked = false; ; isAsked = true) {
     const end = await readChild(run, childId, row)
     if (end === 'taken') return false
     if (end === 'stuck') throw new Error(`saga "${childId}" is stuck; settle it, then retry this saga`)
-    if (end !== 'running') return end.state === 'completed' && { result: decodeValue(end.output) }
+    if (end !== 'running') return end.state === 'completed' && { result: decodeSagaValue(end.output) }
     if (!isAsked) {
       await run.persist('cancel a child saga', () => store.transaction((tx) => requestCancel(tx, childId)))
       for (const runner of runnersOf(store)) runner.poke(childId)

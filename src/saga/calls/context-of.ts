@@ -4,15 +4,15 @@ import { callChild } from './child.ts'
 import { callMessage } from './message.ts'
 import { callHttp, callThrift } from './participant.ts'
 import { callPivot } from './pivot.ts'
-import type { Place } from './place.ts'
-import { callStep } from './step.ts'
+import type { BranchPosition } from './place.ts'
+import { callPlainStep } from './step.ts'
 import { callTcc } from './tcc.ts'
 import { callTransaction } from './transaction.ts'
 import { callTwoPhase } from './two-phase.ts'
 import { callReceive, callSleep } from './wait.ts'
 
 const CALLS = {
-  step: callStep,
+  step: callPlainStep,
   transaction: callTransaction,
   twoPhase: callTwoPhase,
   tcc: callTcc,
@@ -25,19 +25,19 @@ const CALLS = {
   receive: callReceive,
   all: callAll,
   race: callRace,
-  patched: (place: Place, id: string) => place.patched(id),
-  now: (place: Place) => place.lastMs,
+  patched: (place: BranchPosition, id: string) => place.patched(id),
+  now: (place: BranchPosition) => place.lastMs,
   /** In [0, 1). */
-  random: (place: Place) => place.draw().readUIntBE(0, 6) / 2 ** 48,
-  id: (place: Place) => toUuid(place.draw()),
+  random: (place: BranchPosition) => place.draw().readUIntBE(0, 6) / 2 ** 48,
+  id: (place: BranchPosition) => toUuid(place.draw()),
 }
 
 /** The `s` of a saga's code. `SagaContext` and `ForwardContext` have the types and the guarantees of the calls. */
-export function contextOf(place: Place): SagaContext & ForwardContext {
+export function contextOf(place: BranchPosition): SagaContext & ForwardContext {
   const context: Record<string, unknown> = { sagaId: place.run.id }
   for (const [name, call] of Object.entries(CALLS))
     context[name] = (...given: never[]) =>
-      (call as (place: Place, ...given: never[]) => unknown)(place, ...given)
+      (call as (place: BranchPosition, ...given: never[]) => unknown)(place, ...given)
   return context as unknown as SagaContext & ForwardContext
 }
 

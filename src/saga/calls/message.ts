@@ -5,20 +5,24 @@ import { compensate } from '../compensate.ts'
 import type { MessageCall } from '../context.ts'
 import { stepMessage } from '../message-step.ts'
 import { STAGE } from '../rows.ts'
-import { encodeValue, hashOf } from '../value.ts'
+import { encodeSagaValue, hashValue } from '../value.ts'
 import { mayBegin, STEP_TIMEOUT_MS, settledAs, UNDO_POLICY } from './perform.ts'
-import type { Place } from './place.ts'
+import type { BranchPosition } from './place.ts'
 import { nextSignal, received } from './wait.ts'
 
 /**
  * Sends a message together with the row of the call, and waits for its reply, which arrives as a signal. A message that the outbox
  * would reject fails the call before anything is sent, because it would delay other sagas in the journal's commit.
  */
-export function callMessage(place: Place, name: string, message: MessageCall<unknown>): Promise<unknown> {
+export function callMessage(
+  place: BranchPosition,
+  name: string,
+  message: MessageCall<unknown>,
+): Promise<unknown> {
   return place.begin('message', name, async (call) => {
     const { run } = place
     const { outbox, undo, reply } = message
-    const inputHash = hashOf(encodeValue(`payload of step "${name}"`, message.payload))
+    const inputHash = hashValue(encodeSagaValue(`payload of step "${name}"`, message.payload))
     if (!place.isSameInput(call, inputHash)) return never()
     const forth = stepMessage(run, call, 'do', message)
     const back = undo && stepMessage(run, call, 'undo', { ...message, ...undo })
@@ -87,13 +91,13 @@ export function callMessage(place: Place, name: string, message: MessageCall<unk
   })
 }
 
-async function stuck({ run }: Place, error: unknown): Promise<never> {
+async function stuck({ run }: BranchPosition, error: unknown): Promise<never> {
   run.stuck(error, undefined)
   return never()
 }
 
 async function rejectionOf(
-  { run }: Place,
+  { run }: BranchPosition,
   { outbox }: MessageCall<unknown>,
   forth: OutboundMessage,
   back: OutboundMessage | undefined,

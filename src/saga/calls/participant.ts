@@ -1,28 +1,32 @@
 import { callStep, callThriftStep } from '../../participant/index.ts'
-import type { AttemptContext, Phase } from '../attempt.ts'
+import type { AttemptContext, AttemptPhase } from '../attempt.ts'
 import type { HttpCall, ThriftCall } from '../context.ts'
-import { encodeValue } from '../value.ts'
+import { encodeSagaValue } from '../value.ts'
 import { commonSpec, perform } from './perform.ts'
-import type { Place } from './place.ts'
+import type { BranchPosition } from './place.ts'
 
-export function callHttp(place: Place, name: string, http: HttpCall<unknown>): Promise<unknown> {
+export function callHttp(place: BranchPosition, name: string, http: HttpCall<unknown>): Promise<unknown> {
   return callParticipant(place, 'http', name, http, sendHttp)
 }
 
-export function callThrift(place: Place, name: string, thrift: ThriftCall<unknown>): Promise<unknown> {
+export function callThrift(
+  place: BranchPosition,
+  name: string,
+  thrift: ThriftCall<unknown>,
+): Promise<unknown> {
   return callParticipant(place, 'thrift', name, thrift, sendThrift)
 }
 
 function callParticipant<Options extends HttpCall<unknown> | ThriftCall<unknown>>(
-  place: Place,
+  place: BranchPosition,
   kind: 'http' | 'thrift',
   name: string,
   options: Options,
-  send: (options: Options, phase: Phase, context: AttemptContext) => Promise<unknown>,
+  send: (options: Options, phase: AttemptPhase, context: AttemptContext) => Promise<unknown>,
 ): Promise<unknown> {
   return place.begin(kind, name, async (call) =>
     perform(place, call, {
-      ...commonSpec(name, options, encodeValue(`input of step "${name}"`, options.input)),
+      ...commonSpec(name, options, encodeSagaValue(`input of step "${name}"`, options.input)),
       attempt: (context) => send(options, 'do', context),
       undo: options.undo
         ? async (context) => {
@@ -34,7 +38,11 @@ function callParticipant<Options extends HttpCall<unknown> | ThriftCall<unknown>
   )
 }
 
-async function sendHttp(http: HttpCall<unknown>, phase: Phase, context: AttemptContext): Promise<unknown> {
+async function sendHttp(
+  http: HttpCall<unknown>,
+  phase: AttemptPhase,
+  context: AttemptContext,
+): Promise<unknown> {
   const { url, headers, fetch } = http
   const { result } = await callStep(url, {
     ...attemptOf(http, phase, context),
@@ -46,7 +54,7 @@ async function sendHttp(http: HttpCall<unknown>, phase: Phase, context: AttemptC
 
 async function sendThrift(
   thrift: ThriftCall<unknown>,
-  phase: Phase,
+  phase: AttemptPhase,
   context: AttemptContext,
 ): Promise<unknown> {
   const { url, token, tls } = thrift
@@ -56,7 +64,7 @@ async function sendThrift(
 
 function attemptOf(
   { input, schema, timeoutMs }: HttpCall<unknown> | ThriftCall<unknown>,
-  phase: Phase,
+  phase: AttemptPhase,
   context: AttemptContext,
 ) {
   return {

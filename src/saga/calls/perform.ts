@@ -3,7 +3,7 @@ import * as v from 'valibot'
 import { failpoint } from '../../core/failpoint.ts'
 import { durationMs, flag, resolveOptions } from '../../core/option-schemas.ts'
 import { never } from '../activity.ts'
-import type { AttemptContext, Phase } from '../attempt.ts'
+import type { AttemptContext, AttemptPhase } from '../attempt.ts'
 import { attempts, type Tried } from '../attempts.ts'
 import { CALM, compensate, type Reversal } from '../compensate.ts'
 import type { UndoContext } from '../context.ts'
@@ -11,8 +11,8 @@ import { describeThrown } from '../errors.ts'
 import { takeAttempt } from '../late-attempts.ts'
 import { type ResolvedPolicy, type RetryPolicy, resolvePolicy, retryPolicy } from '../policy.ts'
 import { type CallRow, STAGE } from '../rows.ts'
-import { decodeValue, encodeValue, hashOf } from '../value.ts'
-import type { Call, Place } from './place.ts'
+import { decodeSagaValue, encodeSagaValue, hashValue } from '../value.ts'
+import type { BranchPosition, PositionedCall } from './place.ts'
 
 /** A call with an effect, whatever its kind. */
 export interface StepSpec extends Omit<Reversal, 'phase'> {
@@ -28,7 +28,7 @@ export interface StepSpec extends Omit<Reversal, 'phase'> {
 }
 
 /** Marks a row that an attempt has written itself. */
-export class Recorded {
+export class RecordedByAttempt {
   readonly row: CallRow
   constructor(row: CallRow) {
     this.row = row
@@ -66,7 +66,7 @@ export function commonSpec(
   if (retry !== undefined || undoRetry !== undefined || undoLater !== false || timeoutMs !== STEP_TIMEOUT_MS)
     resolveOptions(`step "${name}"`, Options, { retry, undoRetry, undoLater, timeoutMs })
   return {
-    hash: hashOf(input),
+    hash: hashValue(input),
     doPolicy: retry === undefined ? STEP_POLICY : resolvePolicy(retry, ATTEMPTS),
     policy: undoRetry === undefined ? UNDO_POLICY : resolvePolicy(undoRetry, UNDO_ATTEMPTS),
     undoLater,
@@ -76,21 +76,25 @@ export function commonSpec(
 }
 
 /** @throws SAGA_STEP_FAILED if the call failed permanently; the signal's reason if its branch was closed */
-export async function perform(place: Place, call: Call, spec: StepSpec): Promise<unknown> {
+export async function perform(place: BranchPosition, call: PositionedCall, spec: StepSpec): Promise<unknown> {
   const { run } = place
   if (!place.isSameInput(call, spec.hash) || run.changed !== undefined) return never()
   run.reversals.set(call.position, { ...spec, phase: call.kind === 'tcc' ? 'cancel' : 'undo' })
   const { row = await open(place, call, spec) } = call
   const settled = row.stage === STAGE.begun ? await settle(place, row, spec) : row
   place.reach(settled)
-  if (settled.outcome === 'done') return decodeValue(settled.result)
+  if (settled.outcome === 'done') return decodeSagaValue(settled.result)
   // A branch that was closed is compensated as a whole. Otherwise the code could now use the same seat, account or row.
   if (!place.signal.aborted && !(await compensate(run, [settled], { isReversed: false }))) return never()
   throw place.failure(settled)
 }
 
 /** Records the call before it can have an effect. */
-async function open(place: Place, call: Call, { hash, close }: StepSpec): Promise<CallRow> {
+async function open(
+  place: BranchPosition,
+  call: PositionedCall,
+  { hash, close }: StepSpec,
+): Promise<CallRow> {
   await mayBegin(place)
   const row = place.newRow(call, { inputHash: hash })
   if (close !== undefined) return row
@@ -102,19 +106,19 @@ async function open(place: Place, call: Call, { hash, close }: StepSpec): Promis
 }
 
 /** @throws the reason if the branch is closed */
-export async function mayBegin({ run, signal }: Place): Promise<void> {
+export async function mayBegin({ run, signal }: BranchPosition): Promise<void> {
   await run.mayBegin()
   signal.throwIfAborted()
 }
 
-async function settle(place: Place, row: CallRow, spec: StepSpec): Promise<CallRow> {
+async function settle(place: BranchPosition, row: CallRow, spec: StepSpec): Promise<CallRow> {
   const { run } = place
   const { position } = row
   await run.mayBegin()
   // An operator may have decided to compensate although the pivot had begun.
   const isPivot = row.kind === 'pivot' && !place.signal.aborted
   if (isPivot) run.beginPivot()
-  const phase: Phase = row.kind === 'tcc' ? 'try' : 'do'
+  const phase: AttemptPhase = row.kind === 'tcc' ? 'try' : 'do'
   const bounds = { policy: spec.doPolicy, timeoutMs: spec.timeoutMs, signal: isPivot ? CALM : place.signal }
   const tried =
     (await late(place, row)) ??
@@ -122,7 +126,7 @@ async function settle(place: Place, row: CallRow, spec: StepSpec): Promise<CallR
   const present = run.call(position) ?? row
   if (tried.kind === 'done') {
     const { value } = tried
-    if (value instanceof Recorded) run.adopt(value.row)
+    if (value instanceof RecordedByAttempt) run.adopt(value.row)
     else run.put({ ...settledAs(place, present, 'done'), result: value as string | null })
   } else if (!place.signal.aborted && (place.forward || (isPivot && tried.unknown))) {
     // The call stays open, because an operator decides whether to retry it.
@@ -141,7 +145,7 @@ async function settle(place: Place, row: CallRow, spec: StepSpec): Promise<CallR
 }
 
 /** An earlier run of this process lost its lease during the call. Its attempt is awaited, and its result is used. */
-async function late({ run }: Place, row: CallRow): Promise<Tried<unknown> | undefined> {
+async function late({ run }: BranchPosition, row: CallRow): Promise<Tried<unknown> | undefined> {
   const running = takeAttempt(run.row.incarnation, row.position)
   if (running === undefined) return undefined
   const timeout = new AbortController()
@@ -160,20 +164,20 @@ async function late({ run }: Place, row: CallRow): Promise<Tried<unknown> | unde
 
 async function attemptAndEncode(spec: StepSpec, context: AttemptContext, row: CallRow): Promise<unknown> {
   const value = await spec.attempt(context, row)
-  return value instanceof Recorded ? value : encodeResult(context.step, value)
+  return value instanceof RecordedByAttempt ? value : encodeStepResult(context.step, value)
 }
 
 /** The step has run, so a result that cannot be stored is an error after the effect. */
-export function encodeResult(step: string, value: unknown): string | null {
+export function encodeStepResult(step: string, value: unknown): string | null {
   try {
-    return encodeValue(`result of step "${step}"`, value)
+    return encodeSagaValue(`result of step "${step}"`, value)
   } catch (cause) {
     throw Object.assign(new Error((cause as Error).message, { cause }), { final: true, outcome: 'unknown' })
   }
 }
 
 export function settledAs(
-  { run }: Place,
+  { run }: BranchPosition,
   row: CallRow,
   outcome: NonNullable<CallRow['outcome']>,
   error?: unknown,

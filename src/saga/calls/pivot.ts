@@ -4,11 +4,11 @@ import { confirmAll } from '../compensate.ts'
 import type { ForwardOptions } from '../context.ts'
 import { contextOf } from './context-of.ts'
 import { commonSpec, perform } from './perform.ts'
-import type { Place } from './place.ts'
+import type { BranchPosition } from './place.ts'
 
 /** Returns the context after the pivot, with the result. The context before it rejects all later calls. */
 export function callPivot(
-  place: Place,
+  place: BranchPosition,
   name: string,
   work: (context: AttemptContext) => unknown,
   options: ForwardOptions = {},

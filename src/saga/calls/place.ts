@@ -8,7 +8,7 @@ import { type CallKind, type CallRow, STAGE } from '../rows.ts'
 import type { SagaRun } from '../run.ts'
 
 /** One call of a saga's code. */
-export interface Call {
+export interface PositionedCall {
   readonly kind: CallKind
   readonly step: string
   readonly position: string
@@ -33,7 +33,7 @@ export interface PlaceOptions {
 }
 
 /** The position of one branch of the code: the number and the name of its next call, and the time. */
-export class Place {
+export class BranchPosition {
   readonly run: SagaRun
   readonly path: string
   readonly signal: AbortSignal
@@ -54,9 +54,9 @@ export class Place {
   }
 
   /** The place after the pivot, which continues here. */
-  behindPivot(): Place {
+  behindPivot(): BranchPosition {
     const { run, path, signal, lastMs } = this
-    const next = new Place(run, { path, signal, forward: true, lastMs })
+    const next = new BranchPosition(run, { path, signal, forward: true, lastMs })
     next.#number = this.#number
     next.#drawn = this.#drawn
     for (const [name, count] of this.#names) next.#names.set(name, count)
@@ -74,10 +74,10 @@ export class Place {
   }
 
   /** Gives the call its position and name, then runs `work`. A promise that nobody awaits causes no unhandled rejection. */
-  begin<T>(kind: CallKind, name: string, work: (call: Call) => Promise<T>): Promise<T> {
+  begin<T>(kind: CallKind, name: string, work: (call: PositionedCall) => Promise<T>): Promise<T> {
     const { run } = this
     if (run.over) return never()
-    let call: Call
+    let call: PositionedCall
     try {
       this.assertUsable(name)
       assertName(kind, name)
@@ -122,7 +122,7 @@ export class Place {
       })
   }
 
-  #next(kind: CallKind, name: string): Call {
+  #next(kind: CallKind, name: string): PositionedCall {
     const count = (this.#names.get(name) ?? 0) + 1
     this.#names.set(name, count)
     const position = `${this.path}${this.#number}`
@@ -131,17 +131,17 @@ export class Place {
     return { kind, step, position, idsDrawn: this.#drawn, row: this.run.ask(position) }
   }
 
-  #fits(call: Call, row: CallRow): boolean {
+  #fits(call: PositionedCall, row: CallRow): boolean {
     const same = row.kind === call.kind && row.step === call.step
     if (same && row.idsDrawn === call.idsDrawn) return true
-    const drawn = ({ kind, step, idsDrawn }: Call | CallRow): string =>
+    const drawn = ({ kind, step, idsDrawn }: PositionedCall | CallRow): string =>
       `${kind} "${step}"${same ? ` after ${idsDrawn} ids or random numbers` : ''}`
     this.#changed(call, drawn(row), drawn(call))
     return false
   }
 
   /** The saga becomes stuck if the declared input differs from the recorded one. Returns whether it is the same. */
-  isSameInput(call: Call, hash: string | null): boolean {
+  isSameInput(call: PositionedCall, hash: string | null): boolean {
     const { row } = call
     if (row === undefined || row.inputHash === hash) return true
     const describe = (given: string | null): string =>
@@ -150,14 +150,14 @@ export class Place {
     return false
   }
 
-  #changed(call: Call, recorded: string, called: string): void {
+  #changed(call: PositionedCall, recorded: string, called: string): void {
     const where = this.path === '' ? 'the saga' : `branch "${this.path.slice(0, -1)}"`
     const place = `call ${call.position.slice(this.path.length)} of ${where}`
     this.run.codeChanged(new HoldfastError('SAGA_CHANGED', { sagaId: this.run.id, place, recorded, called }))
   }
 
   /** A new row for the call. Undefined columns are filled by `more`. */
-  newRow(call: Call, more: Partial<CallRow>): CallRow {
+  newRow(call: PositionedCall, more: Partial<CallRow>): CallRow {
     const nowMs = this.run.env.nowMs()
     const { kind, step, position, idsDrawn } = call
     return {
@@ -206,7 +206,7 @@ export class Place {
       return true
     }
     if (this.#isReplayed() || this.signal.aborted || run.env.dry) return run.env.dry && !this.#isReplayed()
-    const call: Call = { kind: 'patch', step, position, idsDrawn: this.#drawn, row: undefined }
+    const call: PositionedCall = { kind: 'patch', step, position, idsDrawn: this.#drawn, row: undefined }
     run.put(this.newRow(call, { stage: STAGE.settled, outcome: 'done' }))
     this.#number += 1
     return true

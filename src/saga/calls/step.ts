@@ -2,14 +2,18 @@ import { HoldfastError } from '../../core/errors.ts'
 
 import type { AttemptContext } from '../attempt.ts'
 import type { StepOptions } from '../context.ts'
-import { encodeValue } from '../value.ts'
+import { encodeSagaValue } from '../value.ts'
 import { commonSpec, perform, wrapUndo } from './perform.ts'
-import type { Place } from './place.ts'
+import type { BranchPosition } from './place.ts'
 
 type Work = (context: AttemptContext & { input: unknown }) => unknown
 
 /** `(name, work, options)`, or `(name, input, work, options)` with a declared input. */
-export function callStep(place: Place, name: string, ...rest: readonly unknown[]): Promise<unknown> {
+export function callPlainStep(
+  place: BranchPosition,
+  name: string,
+  ...rest: readonly unknown[]
+): Promise<unknown> {
   const declared = typeof rest[0] !== 'function'
   const [input, work, options = {}] = (declared ? rest : [undefined, ...rest]) as [
     unknown,
@@ -23,7 +27,7 @@ export function callStep(place: Place, name: string, ...rest: readonly unknown[]
         problems: ['the work must be a function'],
       })
     return perform(place, call, {
-      ...commonSpec(name, options, declared ? encodeValue(`input of step "${name}"`, input) : null),
+      ...commonSpec(name, options, declared ? encodeSagaValue(`input of step "${name}"`, input) : null),
       isPlain: true,
       attempt: async (context) => work(declared ? { ...context, input } : (context as never)),
       undo: wrapUndo(options.undo, input),

@@ -1,9 +1,9 @@
 import type { Tcc } from '../context.ts'
 import { commonSpec, perform, wrapUndo } from './perform.ts'
-import type { Place } from './place.ts'
+import type { BranchPosition } from './place.ts'
 
 /** Tries now. Confirms at the pivot or at the end, or cancels. */
-export function callTcc(place: Place, name: string, phases: Tcc<unknown>): Promise<unknown> {
+export function callTcc(place: BranchPosition, name: string, phases: Tcc<unknown>): Promise<unknown> {
   return place.begin('tcc', name, async (call) => {
     place.assertRoot('tcc', name)
     return perform(place, call, {

@@ -7,8 +7,8 @@ import { stale } from '../journal.ts'
 import { readCalls, writeCall } from '../journal-statements.ts'
 import { type CallRow, STAGE } from '../rows.ts'
 import type { SagaRun } from '../run.ts'
-import { commonSpec, encodeResult, perform, Recorded, settledAs } from './perform.ts'
-import type { Place } from './place.ts'
+import { commonSpec, encodeStepResult, perform, RecordedByAttempt, settledAs } from './perform.ts'
+import type { BranchPosition } from './place.ts'
 
 type Work = (tx: OwnTransaction, context: AttemptContext) => Promise<unknown>
 
@@ -17,7 +17,7 @@ type Work = (tx: OwnTransaction, context: AttemptContext) => Promise<unknown>
  * that it happens once.
  */
 export function callTransaction(
-  place: Place,
+  place: BranchPosition,
   name: string,
   store: Store,
   work: Work,
@@ -50,7 +50,7 @@ export function callTransaction(
       attempt: (context, row) =>
         withRow(run, context, work, (value) => ({
           ...settledAs(place, run.call(row.position) ?? row, 'done'),
-          result: encodeResult(row.step, value),
+          result: encodeStepResult(row.step, value),
         })),
       close: (refused) => close(run, refused),
       undo:
@@ -101,13 +101,13 @@ async function withRow(
   context: AttemptContext,
   work: Work,
   rowOf: (value: unknown) => CallRow,
-): Promise<Recorded> {
+): Promise<RecordedByAttempt> {
   const { store } = run.env
   let written: CallRow | undefined
   const { position, stage } = rowOf(undefined)
   if (context.attempt > 1) {
     const earlier = await readCall(run, position)
-    if (earlier !== undefined && earlier.stage >= stage) return new Recorded(earlier)
+    if (earlier !== undefined && earlier.stage >= stage) return new RecordedByAttempt(earlier)
   }
   // Read before the transaction begins, because its snapshot may not show later writes.
   const { premises } = run.writer
@@ -125,12 +125,12 @@ async function withRow(
       { signal: context.signal },
     )
     run.writer.wrote(written as CallRow, premises)
-    return new Recorded(written as CallRow)
+    return new RecordedByAttempt(written as CallRow)
   } catch (error) {
     if (!(error instanceof Conflict)) throw error
     const earlier = await readCall(run, position)
     if (earlier === undefined) throw error
-    return new Recorded(earlier)
+    return new RecordedByAttempt(earlier)
   }
 }
 

@@ -1,10 +1,10 @@
 import type { Participant } from '../../participant/index.ts'
 import type { OwnTransaction, Store } from '../../store/index.ts'
 import type { TwoPhase } from '../../two-phase/index.ts'
-import type { AttemptContext, Phase } from '../attempt.ts'
+import type { AttemptContext, AttemptPhase } from '../attempt.ts'
 import type { TwoPhaseStepOptions } from '../context.ts'
 import { commonSpec, perform } from './perform.ts'
-import type { Place } from './place.ts'
+import type { BranchPosition } from './place.ts'
 
 type Work = (txs: readonly OwnTransaction[], context: AttemptContext) => Promise<unknown>
 
@@ -16,7 +16,7 @@ type Work = (txs: readonly OwnTransaction[], context: AttemptContext) => Promise
  * Before an attempt begins, it settles what an earlier one left prepared, because that keeps rows locked.
  */
 export function callTwoPhase(
-  place: Place,
+  place: BranchPosition,
   name: string,
   twoPhase: TwoPhase,
   stores: readonly Store[],
@@ -26,7 +26,7 @@ export function callTwoPhase(
   return place.begin('two-phase', name, async (call) => {
     const { undo, isolation } = options
     const barrier = place.run.env.barriers.of(twoPhase.decisionStore)
-    const run = async (phase: Phase, context: AttemptContext, once: Work): Promise<unknown> => {
+    const run = async (phase: AttemptPhase, context: AttemptContext, once: Work): Promise<unknown> => {
       const mayNotBeFirst = phase === 'undo' || context.attempt > 1 || call.row !== undefined
       if (mayNotBeFirst) await takeOver(barrier, twoPhase, stores, phase, context)
       return decideOnce(barrier, twoPhase, stores, { phase, context, isolation }, once)
@@ -57,7 +57,7 @@ async function takeOver(
   barrier: Participant,
   twoPhase: TwoPhase,
   stores: readonly Store[],
-  phase: Phase,
+  phase: AttemptPhase,
   context: AttemptContext,
 ): Promise<void> {
   const log = twoPhase.decisionStore
@@ -76,7 +76,7 @@ async function decideOnce(
     context,
     isolation,
   }: {
-    phase: Phase
+    phase: AttemptPhase
     context: AttemptContext
     isolation: TwoPhaseStepOptions<readonly Store[], unknown>['isolation']
   },

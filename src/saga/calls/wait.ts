@@ -5,16 +5,16 @@ import { checkSchema } from '../../core/standard-schema.ts'
 import type { ReceiveOptions } from '../context.ts'
 import { type CallRow, STAGE } from '../rows.ts'
 import type { Signal } from '../signals.ts'
-import { decodeValue, standardSchema } from '../value.ts'
+import { decodeSagaValue, standardSchema } from '../value.ts'
 import { mayBegin, settledAs } from './perform.ts'
-import type { Place } from './place.ts'
+import type { BranchPosition } from './place.ts'
 
 /** Up to a hundred years. */
 const waitMs = durationMs({ min: 0, max: 3_155_760_000_000 })
 const Sleep = v.object({ ms: waitMs })
 const Receive = v.object({ timeoutMs: v.optional(waitMs), schema: v.optional(standardSchema) })
 
-export function callSleep(place: Place, name: string, ms: number): Promise<void> {
+export function callSleep(place: BranchPosition, name: string, ms: number): Promise<void> {
   return place.begin('sleep', name, async (call) => {
     resolveOptions(`sleep "${name}"`, Sleep, { ms })
     const { run } = place
@@ -35,7 +35,7 @@ export function callSleep(place: Place, name: string, ms: number): Promise<void>
 }
 
 export function callReceive(
-  place: Place,
+  place: BranchPosition,
   name: string,
   options: ReceiveOptions<unknown> = {},
 ): Promise<unknown> {
@@ -70,7 +70,7 @@ export function callReceive(
 
 /** Waits for the next signal of this name. Undefined after the time. */
 export async function nextSignal(
-  { run, signal: closed }: Place,
+  { run, signal: closed }: BranchPosition,
   position: string,
   name: string,
   untilMs: number | null,
@@ -87,7 +87,7 @@ export async function nextSignal(
 
 /** @throws WAIT_TIMEOUT, PAYLOAD_INVALID */
 export function received(
-  place: Place,
+  place: BranchPosition,
   row: CallRow,
   what: string,
   {
@@ -97,6 +97,6 @@ export function received(
 ): unknown {
   place.reach(row)
   if (row.outcome !== 'done') throw new HoldfastError('WAIT_TIMEOUT', { subject: what, timeoutMs })
-  const payload = decodeValue(row.result)
+  const payload = decodeSagaValue(row.result)
   return schema === undefined ? payload : checkSchema(what, schema, payload)
 }

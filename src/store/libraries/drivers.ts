@@ -1,8 +1,8 @@
 import { returnsRows } from './control.ts'
 import {
+  type DetectedTransaction,
   type DriverResult,
   type DriverStatement,
-  type Found,
   noTransaction,
   unsupportedDriver,
 } from './link.ts'
@@ -19,7 +19,7 @@ export function isPg(client: Foreign): boolean {
 }
 
 /** Returns the open transaction of a driver's connection. */
-export function ofDriver(library: string, client: Foreign): Found {
+export function ofDriver(library: string, client: Foreign): DetectedTransaction {
   if (isSyncSqlite(client)) return { dialect: 'sqlite', client }
   if (!isPg(client)) throw unsupportedDriver(library)
   return {

@@ -2,9 +2,9 @@
 import type { DialectName } from '../dialect.ts'
 import { loans } from '../loan.ts'
 import { isPg, isSyncSqlite, ofDriver, sendToSqlite } from './drivers.ts'
-import type { Gate } from './gate.ts'
+import type { CommitGate } from './gate.ts'
 import { ofKysely } from './kysely.ts'
-import { type Found, type Link, noTransaction, unsupportedDriver } from './link.ts'
+import { type DetectedTransaction, type LibraryLink, noTransaction, unsupportedDriver } from './link.ts'
 import { ofPrisma } from './prisma.ts'
 import { type Foreign, watch } from './watch.ts'
 
@@ -12,7 +12,7 @@ import { type Foreign, watch } from './watch.ts'
  * Returns the transaction behind an object of a library, or undefined if the object belongs to no known library.
  * @throws CONFIG_INVALID if the object has no open transaction; UNSUPPORTED for an unknown driver
  */
-export function findTransaction(handle: Foreign): Found | undefined {
+export function findTransaction(handle: Foreign): DetectedTransaction | undefined {
   if (Object(handle) !== handle) return undefined
   // Prisma comes first, because its models are properties with any name.
   if (typeof handle.$queryRawUnsafe === 'function') return ofPrisma(handle)
@@ -36,24 +36,24 @@ function dialectOf(library: string, name: string): DialectName {
   throw unsupportedDriver(library)
 }
 
-function ofMikroOrm(em: Foreign): Found {
+function ofMikroOrm(em: Foreign): DetectedTransaction {
   const found = findTransaction(em.getTransactionContext())
   if (found === undefined) throw noTransaction('MikroORM')
   return found
 }
 
-function ofTypeOrm(runner: Foreign): Found {
+function ofTypeOrm(runner: Foreign): DetectedTransaction {
   const library = 'TypeORM'
   if (loans.has(runner?.databaseConnection)) return ofDriver(library, runner.databaseConnection)
   if (!runner?.isTransactionActive || runner.isReleased) throw noTransaction(library)
   const dialect = dialectOf(library, runner.driver.options.type)
   if (dialect === 'postgres') return ofDriver(library, runner.databaseConnection)
   const { gate } = watch(runner, 'query', dialect)
-  const send: Link['send'] = (statement) => sendToSqlite(runner.driver.databaseConnection, statement)
+  const send: LibraryLink['send'] = (statement) => sendToSqlite(runner.driver.databaseConnection, statement)
   return { dialect, link: () => ({ library, gate, send }) }
 }
 
-function ofSequelize({ id, connection, finished, parent }: Foreign): Found {
+function ofSequelize({ id, connection, finished, parent }: Foreign): DetectedTransaction {
   const library = 'Sequelize'
   if (connection === undefined) throw noTransaction(library)
   // Sequelize counts a transaction as finished while its COMMIT waits at the gate.
@@ -62,16 +62,16 @@ function ofSequelize({ id, connection, finished, parent }: Foreign): Found {
   return parent ? ofSequelize(parent) : ofDriver(library, connection)
 }
 
-function ofKnex(trx: Foreign): Found {
+function ofKnex(trx: Foreign): DetectedTransaction {
   const library = 'Knex'
   if (!trx.isTransaction) throw noTransaction(library)
   const dialect = dialectOf(library, trx.client.driverName)
-  const gateOf = ({ client, parentTransaction: parent }: Foreign): Gate =>
+  const gateOf = ({ client, parentTransaction: parent }: Foreign): CommitGate =>
     watchKnex(client, dialect, parent && gateOf(parent))
   const gate = gateOf(trx)
   // Knex counts a transaction as completed while its COMMIT waits at the gate.
   if (trx.isCompleted() && !gate.isHolding) throw noTransaction(library)
-  const send: Link['send'] = async (statement) => {
+  const send: LibraryLink['send'] = async (statement) => {
     const connection = await trx.client.acquireConnection()
     if (gate.state === 'idle' || (trx.isCompleted() && !gate.isHolding)) throw noTransaction(library)
     return dialect === 'postgres' ? connection.query(statement) : sendToSqlite(connection, statement)
@@ -80,7 +80,7 @@ function ofKnex(trx: Foreign): Found {
 }
 
 /** Each nested transaction of Knex has its own client, which sends its SAVEPOINT. All share one gate. */
-function watchKnex(client: Foreign, dialect: DialectName, shared: Gate | undefined): Gate {
+function watchKnex(client: Foreign, dialect: DialectName, shared: CommitGate | undefined): CommitGate {
   const { gate } = watch(client, '_query', dialect, { at: 1, shared })
   client.transaction = (...given: unknown[]) => {
     const nested = Object.getPrototypeOf(client).transaction.apply(client, given)
@@ -97,7 +97,7 @@ function watchKnex(client: Foreign, dialect: DialectName, shared: Gate | undefin
 const drizzleClasses = new WeakSet<object>()
 const endedDrizzle = new WeakSet<object>()
 
-function ofDrizzle(tx: Foreign): Found {
+function ofDrizzle(tx: Foreign): DetectedTransaction {
   const { client } = tx.session
   const isTransaction = typeof tx.rollback === 'function'
   if (isTransaction ? endedDrizzle.has(tx) : !loans.has(client)) throw noTransaction('Drizzle')

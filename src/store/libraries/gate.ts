@@ -21,7 +21,7 @@ import type { Control } from './control.ts'
 /** Ends the wait of a COMMIT that was sent from inside the call for which it waits. */
 const WAIT_MAX_MS = 30_000
 
-export interface Call {
+export interface GateCall {
   readonly hasCallback: boolean
   /** Savepoints that began after the call. */
   savepoints?: Set<string | undefined>
@@ -32,13 +32,13 @@ export interface Call {
   isDoomed?: boolean
 }
 
-export class Gate {
+export class CommitGate {
   /** Follows from the control statements that have passed. */
   state: 'unknown' | 'open' | 'idle' = 'unknown'
   /** The number of transactions that have ended. */
   ends = 0
   /** Calls in flight, and failed calls. */
-  readonly calls = new Set<Call>()
+  readonly calls = new Set<GateCall>()
   #hooks: (() => void)[] = []
   #held: Promise<unknown> | undefined
   #tail: Promise<unknown> | undefined
@@ -54,7 +54,7 @@ export class Gate {
   }
 
   /** Sends the statements of all calls one at a time, in order. */
-  send<T>(call: Call, send: () => Promise<T>): Promise<T> {
+  send<T>(call: GateCall, send: () => Promise<T>): Promise<T> {
     const checked = () => (this.calls.has(call) ? send() : Promise.reject(outlived()))
     const sent = this.#tail === undefined ? checked() : this.#tail.then(checked)
     const done = (): void => {
@@ -101,7 +101,7 @@ export class Gate {
     return [...this.calls].some((call) => call.hasCallback && call.promise?.failure === undefined)
   }
 
-  #awaitedBy({ kind, name }: Control): Call[] {
+  #awaitedBy({ kind, name }: Control): GateCall[] {
     return [...this.calls].filter(
       ({ promise, savepoints, hasCallback }) =>
         promise?.failure === undefined &&

@@ -1,12 +1,12 @@
 import { deferred } from '../../core/deferred.ts'
 import type { DialectName } from '../dialect.ts'
 import { outlived } from './gate.ts'
-import { type Found, type Link, noTransaction, unsupportedDriver } from './link.ts'
+import { type DetectedTransaction, type LibraryLink, noTransaction, unsupportedDriver } from './link.ts'
 import { type Foreign, watch } from './watch.ts'
 
 const library = 'Kysely'
 
-interface KyselyLink extends Link {
+interface KyselyLink extends LibraryLink {
   /** The value of `gate.ends` during the transaction. */
   readonly ends: number
 }
@@ -15,7 +15,7 @@ const links = new WeakMap<object, KyselyLink | Promise<KyselyLink>>()
 const ended = new WeakSet<object>()
 const classes = new WeakSet<object>()
 
-export function ofKysely(trx: Foreign): Found {
+export function ofKysely(trx: Foreign): DetectedTransaction {
   if (!trx.isTransaction || ended.has(trx)) throw noTransaction(library)
   const executor = trx.getExecutor()
   const { adapter } = executor

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../core/errors.ts'
 import type { DialectName } from '../dialect.ts'
-import type { Gate } from './gate.ts'
+import type { CommitGate } from './gate.ts'
 import type { Foreign } from './watch.ts'
 
 export interface DriverStatement {
@@ -15,9 +15,9 @@ export interface DriverResult {
 }
 
 /** The way into a library's open transaction. */
-export interface Link {
+export interface LibraryLink {
   readonly library: string
-  readonly gate: Gate
+  readonly gate: CommitGate
   /** The connection of the driver, if the library exposes it. */
   readonly client?: Foreign
   /** While the gate's state is unknown, the server must confirm that a transaction is open. */
@@ -26,10 +26,10 @@ export interface Link {
 }
 
 /** A library's open transaction. A synchronous SQLite connection has no link, because its COMMIT cannot wait. */
-export interface Found {
+export interface DetectedTransaction {
   readonly dialect: DialectName
   readonly client?: Foreign
-  readonly link?: () => Link | Promise<Link>
+  readonly link?: () => LibraryLink | Promise<LibraryLink>
   /** Makes the application's further statements fail, if the library would send them after its ROLLBACK. */
   readonly revoke?: () => void
 }

@@ -2,16 +2,20 @@ import { isHoldfastError } from '../../core/errors.ts'
 import type { Engine, Membership } from '../engine.ts'
 import { loans } from '../loan.ts'
 import type { StatementPromise } from '../statement-promise.ts'
-import type { Call } from './gate.ts'
-import { type Link, noTransaction } from './link.ts'
+import type { GateCall } from './gate.ts'
+import { type LibraryLink, noTransaction } from './link.ts'
 
 /** Registers one call at the gate of a library's transaction. */
-export function enterGate(engine: Engine, linking: Link | Promise<Link>, hasCallback: boolean): Membership {
-  const call: Call = { hasCallback }
-  let link: Link | undefined
+export function enterGate(
+  engine: Engine,
+  linking: LibraryLink | Promise<LibraryLink>,
+  hasCallback: boolean,
+): Membership {
+  const call: GateCall = { hasCallback }
+  let link: LibraryLink | undefined
   let hasLeft = false
 
-  function enter(found: Link): void {
+  function enter(found: LibraryLink): void {
     if (found.gate.state === 'idle') throw noTransaction(found.library)
     link = found
     if (!hasLeft) found.gate.calls.add(call)
@@ -20,7 +24,7 @@ export function enterGate(engine: Engine, linking: Link | Promise<Link>, hasCall
   const entered = linking instanceof Promise ? linking.then(enter) : void enter(linking)
   entered?.catch(() => {}) // the first statement reports it
 
-  const send: Link['send'] = (statement) => {
+  const send: LibraryLink['send'] = (statement) => {
     if (link === undefined) return (entered as Promise<void>).then(() => send(statement))
     const open = link
     const { gate } = open
@@ -65,7 +69,7 @@ export function enterGate(engine: Engine, linking: Link | Promise<Link>, hasCall
 }
 
 /** PostgreSQL refuses SAVEPOINT outside a transaction. A connection needs this once, because the gate then sees each BEGIN. */
-async function probe({ gate, send, library }: Link): Promise<void> {
+async function probe({ gate, send, library }: LibraryLink): Promise<void> {
   if (gate.state !== 'unknown') return
   try {
     await send({ text: 'savepoint holdfast_probe; release savepoint holdfast_probe', values: [] })

@@ -1,19 +1,19 @@
 import { type Control, returnsRows } from './control.ts'
-import { Gate } from './gate.ts'
-import { type Found, type Link, noTransaction, unsupportedDriver } from './link.ts'
+import { CommitGate } from './gate.ts'
+import { type DetectedTransaction, type LibraryLink, noTransaction, unsupportedDriver } from './link.ts'
 import type { Foreign } from './watch.ts'
 
 const library = 'Prisma'
 const SCOPE = Symbol.for('prisma.client.transaction.scope_context')
 
 interface Open {
-  readonly gate: Gate
+  readonly gate: CommitGate
   /** The number of open nested transactions, which share the id of the outermost one. */
   depth: number
 }
 
 /** Prisma hides its connection. Statements go through its raw queries, and the gate is at its engine. */
-export function ofPrisma(tx: Foreign): Found {
+export function ofPrisma(tx: Foreign): DetectedTransaction {
   const dialect = tx._activeProvider === 'postgresql' ? 'postgres' : tx._activeProvider
   const engine = tx._engine
   if ((dialect !== 'postgres' && dialect !== 'sqlite') || typeof engine?.transaction !== 'function')
@@ -23,10 +23,10 @@ export function ofPrisma(tx: Foreign): Found {
   const stack: unknown[] | undefined = scope?.scopeState?.stack
   if (id === undefined || stack?.includes(scope.scopeId) === false) throw noTransaction(library)
   const transactions = transactionsOf(engine)
-  const open = transactions.get(id) ?? { gate: new Gate(), depth: (stack?.length ?? 1) - 1 }
+  const open = transactions.get(id) ?? { gate: new CommitGate(), depth: (stack?.length ?? 1) - 1 }
   transactions.set(id, open)
 
-  const send: Link['send'] = async ({ text, values }) => {
+  const send: LibraryLink['send'] = async ({ text, values }) => {
     try {
       // Prisma cannot read the type `void`, which an advisory lock returns.
       if (!returnsRows(text, dialect) || text.startsWith('select pg_advisory_xact_lock('))

@@ -1,18 +1,18 @@
-import { COMPANIONS } from '../../core/companions.ts'
+import { PIPELINED_CONTROL } from '../../core/companions.ts'
 import type { DialectName } from '../dialect.ts'
 import { controlOf } from './control.ts'
-import { Gate } from './gate.ts'
+import { CommitGate } from './gate.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: Holdfast imports no library, and reads fields that their types do not declare
 export type Foreign = any
 
-export interface Watched {
-  readonly gate: Gate
+export interface WatchedMethod {
+  readonly gate: CommitGate
   /** Calls the method without the gate. */
   readonly direct: (...given: unknown[]) => Foreign
 }
 
-const watched = new WeakMap<object, Watched & { readonly wrapper: unknown }>()
+const watched = new WeakMap<object, WatchedMethod & { readonly wrapper: unknown }>()
 
 /**
  * Passes the statements of one method of one object through a gate. The method returns a promise, or takes a callback last.
@@ -22,11 +22,11 @@ export function watch(
   target: Foreign,
   method: string,
   dialect: DialectName,
-  { at = 0, shared }: { at?: number; shared?: Gate | undefined } = {},
-): Watched {
+  { at = 0, shared }: { at?: number; shared?: CommitGate | undefined } = {},
+): WatchedMethod {
   const known = watched.get(target)
   if (known !== undefined && known.wrapper === target[method]) return known
-  const gate = shared ?? known?.gate ?? new Gate()
+  const gate = shared ?? known?.gate ?? new CommitGate()
   // The application has replaced the method, so the gate may have missed statements.
   if (known !== undefined) gate.state = 'unknown'
   const own = Object.hasOwn(target, method) ? target[method] : undefined
@@ -37,7 +37,7 @@ export function watch(
     if (watched.get(target)?.wrapper !== wrapper) return direct(...given)
     const statement = given[at]
     if (typeof statement?.submit === 'function') {
-      if (statement[COMPANIONS] !== undefined) gate.state = 'unknown'
+      if (statement[PIPELINED_CONTROL] !== undefined) gate.state = 'unknown'
       return direct(...given)
     }
     const control = controlOf(statement?.text ?? statement?.sql ?? statement, dialect)

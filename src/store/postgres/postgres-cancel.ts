@@ -1,7 +1,7 @@
 import { connect, isIP, type Socket } from 'node:net'
 import { connect as connectTls } from 'node:tls'
 import { HoldfastError } from '../../core/errors.ts'
-import { within } from '../within.ts'
+import { awaitReply } from '../within.ts'
 import type { PgClientLike } from './postgres-client.ts'
 
 const CANCEL_CODE = 80_877_102
@@ -62,7 +62,7 @@ export async function cancelStatement(client: PgClientLike): Promise<void> {
         socket.write(request)
       }
     })
-    await within(CANCEL_WAIT_MS, cancelled)
+    await awaitReply(CANCEL_WAIT_MS, cancelled)
   } catch (cause) {
     throw new HoldfastError(
       'STORE_UNAVAILABLE',

@@ -9,9 +9,9 @@ interface PgErrorLike extends Error {
 }
 
 /** The request that failed. If the reply to COMMIT is missing, the outcome is unknown. */
-export type Phase = 'connect' | 'statement' | 'commit'
+export type RequestPhase = 'connect' | 'statement' | 'commit'
 
-type Make = (error: PgErrorLike, phase: Phase) => Error
+type Make = (error: PgErrorLike, phase: RequestPhase) => Error
 
 const unavailable =
   (what: string): Make =>
@@ -116,7 +116,7 @@ const LOST_TEXT =
 const ENDED_TEXT = /after calling end on the pool/i
 
 /** Translates what `pg` throws; errors of ours pass unchanged. `prefix` tells our missing tables from the user's. */
-export function translatePostgresError(error: unknown, phase: Phase, prefix: string): unknown {
+export function translatePostgresError(error: unknown, phase: RequestPhase, prefix: string): unknown {
   if (!(error instanceof Error) || isHoldfastError(error)) return error
   const pgError = error as PgErrorLike
   const { code } = pgError

@@ -1,4 +1,4 @@
-import { COMPANIONS, type Companions } from '../../core/companions.ts'
+import { PIPELINED_CONTROL, type PipelinedControl } from '../../core/companions.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import type { PgStatement } from './postgres-statements.ts'
 
@@ -23,7 +23,7 @@ interface PgQuery {
 }
 
 type PgQueryClass = new (text: string, values: PgStatement['values']) => PgQuery
-type FlightClass = new (config: PgStatement, companions: Companions) => PgQuery
+type FlightClass = new (config: PgStatement, companions: PipelinedControl) => PgQuery
 
 const made = new WeakMap<object, FlightClass>()
 
@@ -38,7 +38,7 @@ export function sendTogether(
   pool: PgPoolLike,
   client: PgClientLike,
   statement: PgStatement,
-  companions: Companions,
+  companions: PipelinedControl,
 ): Promise<PgResultLike> | undefined {
   if (statement.values.length === 0 && statement.text.includes(';')) return undefined
   const Query = pool.Client?.Query as PgQueryClass | undefined
@@ -62,19 +62,19 @@ export function sendTogether(
  */
 function flightOf(Query: PgQueryClass): FlightClass {
   return class Flight extends Query {
-    readonly [COMPANIONS]: Companions
+    readonly [PIPELINED_CONTROL]: PipelinedControl
     /** The name of the statement; kept from pg until BEGIN is answered, since pg takes each ParseComplete for its own. */
     #name: string | undefined
     /** Whose CommandComplete comes next. */
     #next: 'before' | 'statement' | 'after' = 'statement'
 
-    constructor({ name, text, values }: PgStatement, companions: Companions) {
+    constructor({ name, text, values }: PgStatement, companions: PipelinedControl) {
       // A config object would be copied property by property, descriptors and all.
       super(text, values)
       // The empty name is the unnamed statement. A tracer that adds SQL comments replaces a query whose name is undefined
       // with a plain copy, which would be sent without BEGIN and COMMIT.
       this.name = name ?? ''
-      this[COMPANIONS] = companions
+      this[PIPELINED_CONTROL] = companions
     }
 
     override requiresPreparation(): boolean {
@@ -82,7 +82,7 @@ function flightOf(Query: PgQueryClass): FlightClass {
     }
 
     override prepare(connection: PgConnection): void {
-      const { before } = this[COMPANIONS]
+      const { before } = this[PIPELINED_CONTROL]
       if (before !== undefined) send(connection, before)
       super.prepare(connection)
       if (before === undefined) return
@@ -94,7 +94,7 @@ function flightOf(Query: PgQueryClass): FlightClass {
     /** The end of `prepare`: Execute and Sync. */
     override _getRows(connection: PgConnection): void {
       connection.execute({ portal: this.portal })
-      const { after } = this[COMPANIONS]
+      const { after } = this[PIPELINED_CONTROL]
       if (after !== undefined) send(connection, after)
       connection.sync()
     }

@@ -1,6 +1,6 @@
 import { expiryOf } from '../deadline.ts'
 import type { PreparedEnd, PreparedEngine, PreparedTransaction } from '../prepared.ts'
-import { isLateReply, within } from '../within.ts'
+import { awaitReply, isLateReply } from '../within.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { translatePostgresError } from './postgres-errors.ts'
 import type { UrgentConnections } from './postgres-urgent.ts'
@@ -133,7 +133,7 @@ async function proxyObstacles(client: PgClientLike, pool: PgPoolLike): Promise<s
   const first = await backend(client)
   if (client.processID === undefined || client.processID === first) return []
   const connecting = pool.connect()
-  const other = await within(SECOND_CONNECTION_MS, connecting).catch((error: unknown) => {
+  const other = await awaitReply(SECOND_CONNECTION_MS, connecting).catch((error: unknown) => {
     if (!isLateReply(error)) throw error
   })
   if (other === undefined) {

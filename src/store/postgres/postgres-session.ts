@@ -4,7 +4,7 @@ import type { Loan } from '../loan.ts'
 import type { PreparedEnd } from '../prepared.ts'
 import { cancelStatement } from './postgres-cancel.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
-import { type Phase, reasonOfLoss } from './postgres-errors.ts'
+import { type RequestPhase, reasonOfLoss } from './postgres-errors.ts'
 import { sendTogether } from './postgres-flight.ts'
 import { LentClient } from './postgres-lent-client.ts'
 import { endPrepared } from './postgres-prepared.ts'
@@ -178,7 +178,7 @@ export class PostgresSession extends PostgresStatements implements Session {
   }
 
   /** Returns connections to the pool only if their prepared statements fit the tables and their server accepts writes. */
-  protected override translate(error: unknown, phase: Phase): unknown {
+  protected override translate(error: unknown, phase: RequestPhase): unknown {
     const { code } = error as { code?: string }
     this.#stale ||= code === '0A000'
     if (code === '25006' && !this.#readOnly) {
@@ -203,7 +203,7 @@ export class PostgresSession extends PostgresStatements implements Session {
   }
 
   /** Sends COMMIT or ROLLBACK after the statements in flight. */
-  async #send(text: string, phase: Phase): Promise<string> {
+  async #send(text: string, phase: RequestPhase): Promise<string> {
     try {
       return await this.inTurn(async () => {
         if (!this.#begun) return ''

@@ -1,12 +1,12 @@
 import { createHash } from 'node:crypto'
 import { HoldfastError } from '../../core/errors.ts'
-import type { LockRequest, Statement, StatementResult, Statements } from '../engine.ts'
+import type { RowLockRequest, Statement, StatementResult, Statements } from '../engine.ts'
 import { REPLAN } from '../replanned.ts'
 import { compileSql, type Sql, type SqlValue, sql } from '../sql.ts'
 import type { Row } from '../transaction.ts'
 import type { PgResultLike } from './postgres-client.ts'
 import { postgresDialect } from './postgres-dialect.ts'
-import { type Phase, translatePostgresError } from './postgres-errors.ts'
+import { type RequestPhase, translatePostgresError } from './postgres-errors.ts'
 
 export interface PgStatement {
   readonly name?: string
@@ -42,7 +42,7 @@ export class PostgresStatements implements Statements {
   }
 
   /** One turn, so that no statement sent beside it runs under the bound that is meant for this one. */
-  async lockRows(request: LockRequest): Promise<Row[]> {
+  async lockRows(request: RowLockRequest): Promise<Row[]> {
     const { wait } = request
     const waitMs = typeof wait === 'object' ? wait.waitMs : undefined
     const lock = { ...compileSql(lockStatement(request), postgresDialect), prepare: false }
@@ -64,7 +64,7 @@ export class PostgresStatements implements Statements {
     this.#closed = true
   }
 
-  protected translate(error: unknown, phase: Phase): unknown {
+  protected translate(error: unknown, phase: RequestPhase): unknown {
     return translatePostgresError(error, phase, this.#options.prefix)
   }
 
@@ -120,7 +120,7 @@ export function resultOf(answer: PgResultLike | readonly PgResultLike[]): Statem
   return { rows: rows as Row[], changes: rowCount ?? 0 }
 }
 
-function lockStatement({ from, where, orderBy, limit, strength, wait }: LockRequest): Sql {
+function lockStatement({ from, where, orderBy, limit, strength, wait }: RowLockRequest): Sql {
   const tail = [
     orderBy && sql` order by ${orderBy}`,
     limit !== undefined && sql` limit ${limit}`,
@@ -131,7 +131,7 @@ function lockStatement({ from, where, orderBy, limit, strength, wait }: LockRequ
   return sql`select * from ${from} where ${where}${sql.join(tail, '')}`
 }
 
-function lockError(error: unknown, { table, wait }: LockRequest, waitMs: number | undefined): unknown {
+function lockError(error: unknown, { table, wait }: RowLockRequest, waitMs: number | undefined): unknown {
   const { code, cause } = error as { code?: string; cause?: unknown }
   if (code === 'LOCK_TIMEOUT' && wait === 'nowait')
     return new HoldfastError('ROW_LOCKED', { subject: `a row of "${table}"` }, { cause })

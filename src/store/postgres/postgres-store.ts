@@ -4,11 +4,11 @@ import { type EntriesOf, flag, resolveOptions } from '../../core/option-schemas.
 import { checkArguments } from '../../core/options.ts'
 import { createStore, type StoreOptions, storeEntries } from '../create-store.ts'
 import type { BeginOptions, Engine, Session, Statements } from '../engine.ts'
-import type { Link } from '../libraries/link.ts'
+import type { LibraryLink } from '../libraries/link.ts'
 import { poolOfStore } from '../pool-of.ts'
 import type { PreparedEngine } from '../prepared.ts'
 import type { Store } from '../store.ts'
-import { Turnstile } from '../turnstile.ts'
+import { PrioritySemaphore } from '../turnstile.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { postgresDialect } from './postgres-dialect.ts'
 import { translatePostgresError } from './postgres-errors.ts'
@@ -72,7 +72,7 @@ class PostgresEngine implements Engine {
   readonly #pool: PgPoolLike
   readonly #options: StatementOptions
   /** For transactions that are not urgent. Undefined if nothing is reserved: the pool has its own queue. */
-  readonly #turns: Turnstile | undefined
+  readonly #turns: PrioritySemaphore | undefined
   readonly #urgent: UrgentConnections
   #closed = false
 
@@ -82,7 +82,7 @@ class PostgresEngine implements Engine {
     this.#urgent = urgentConnections(pool)
     this.prepared = postgresPrepared(pool, this.#urgent, options.prefix)
     const max = pool.options?.max ?? 0
-    this.#turns = max >= POOL_WITH_RESERVE ? new Turnstile(max - 1) : undefined
+    this.#turns = max >= POOL_WITH_RESERVE ? new PrioritySemaphore(max - 1) : undefined
     survivePoolErrors(pool)
   }
 
@@ -103,7 +103,7 @@ class PostgresEngine implements Engine {
     return (this.#turns?.waiting ?? 0) + (this.#pool.waitingCount ?? 0)
   }
 
-  adopt(send: Link['send']): Statements {
+  adopt(send: LibraryLink['send']): Statements {
     return new PostgresStatements(this.#options, (statement) => send(statement) as Promise<PgResultLike>)
   }
 

@@ -3,8 +3,8 @@ import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
 import { checkArguments } from '../../core/options.ts'
 import type { BeginOptions, Engine, Session, Statements, SyncMembership } from '../engine.ts'
 import { isSyncSqlite } from '../libraries/drivers.ts'
-import type { Link } from '../libraries/link.ts'
-import { Turnstile } from '../turnstile.ts'
+import type { LibraryLink } from '../libraries/link.ts'
+import { PrioritySemaphore } from '../turnstile.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
 import { SqliteConnection } from './sqlite-connection.ts'
 import { sqliteDialect } from './sqlite-dialect.ts'
@@ -29,8 +29,8 @@ export interface EngineOptions {
 export class SqliteEngine implements Engine {
   readonly dialect = sqliteDialect
   readonly options: EngineOptions
-  readonly writers = new Turnstile()
-  readonly readers: Turnstile
+  readonly writers = new PrioritySemaphore()
+  readonly readers: PrioritySemaphore
   #writer: SqliteConnection | undefined
   #opening: Promise<SqliteConnection> | undefined
   readonly #idleReaders: SqliteConnection[] = []
@@ -40,7 +40,7 @@ export class SqliteEngine implements Engine {
 
   constructor(options: EngineOptions) {
     this.options = options
-    this.readers = new Turnstile(options.readersMax)
+    this.readers = new PrioritySemaphore(options.readersMax)
   }
 
   begin(options: BeginOptions): Session {
@@ -52,7 +52,7 @@ export class SqliteEngine implements Engine {
     return this.writers.waiting + this.readers.waiting
   }
 
-  adopt(send: Link['send']): Statements {
+  adopt(send: LibraryLink['send']): Statements {
     return adoptSqlite(send, this.options.prefix)
   }
 

@@ -1,14 +1,14 @@
 import { HoldfastError } from '../../core/errors.ts'
 import type { Statement, StatementResult, Statements, SyncMembership } from '../engine.ts'
 import { outlived } from '../libraries/gate.ts'
-import { type Link, noTransaction } from '../libraries/link.ts'
+import { type LibraryLink, noTransaction } from '../libraries/link.ts'
 import { loans } from '../loan.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
 import { fromSqlite, SqliteConnection, toSqlite } from './sqlite-connection.ts'
 import { translateSqliteError } from './sqlite-errors.ts'
 import { toLockStatement } from './sqlite-lock.ts'
 
-export function adoptSqlite(send: Link['send'], prefix: string): Statements {
+export function adoptSqlite(send: LibraryLink['send'], prefix: string): Statements {
   return statementsOf(async ({ text, values }) => {
     try {
       const { rows, rowCount } = await send({ text, values: values.map(toSqlite) })

@@ -1,5 +1,5 @@
 import { HoldfastError } from '../../core/errors.ts'
-import type { LockRequest, Statement } from '../engine.ts'
+import type { RowLockRequest, Statement } from '../engine.ts'
 import { compileSql, sql } from '../sql.ts'
 import { sqliteDialect } from './sqlite-dialect.ts'
 
@@ -7,7 +7,7 @@ import { sqliteDialect } from './sqlite-dialect.ts'
  * The read that stands for a row lock, in a transaction that already holds the file for writing.
  * @throws UNSUPPORTED for what only row locks can do
  */
-export function toLockStatement(request: LockRequest): Statement {
+export function toLockStatement(request: RowLockRequest): Statement {
   const { from, where, orderBy, limit, strength, wait } = request
   if (strength !== 'update') {
     throw new HoldfastError('UNSUPPORTED', {

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../core/errors.ts'
 import { expiryOf } from '../deadline.ts'
-import type { BeginOptions, LockRequest, Session, Statement, StatementResult } from '../engine.ts'
+import type { BeginOptions, RowLockRequest, Session, Statement, StatementResult } from '../engine.ts'
 import { type Loan, NOT_BEGUN } from '../loan.ts'
 import type { Row } from '../transaction.ts'
 import { inTransaction } from './sqlite-client.ts'
@@ -44,7 +44,7 @@ export class SqliteSession implements Session {
     return this.#runOpen(statement)
   }
 
-  async lockRows(request: LockRequest): Promise<Row[]> {
+  async lockRows(request: RowLockRequest): Promise<Row[]> {
     const statement = toLockStatement(request)
     if (this.#options.readOnly)
       throw new HoldfastError('UNSUPPORTED', { reason: 'a read-only transaction cannot lock rows' })

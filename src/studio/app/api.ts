@@ -1,13 +1,13 @@
 import { SESSION_HEADER } from '../protocol.ts'
-import { load, save } from './preferences.ts'
+import { loadPreference, savePreference } from './preferences.ts'
 
-export interface Failure {
+export interface ApiFailure {
   /** 0 if the server did not reply. */
   readonly status: number
   readonly message: string
 }
 
-export type Result<T> = { readonly value: T; readonly failure?: never } | { readonly failure: Failure }
+export type ApiResult<T> = { readonly value: T; readonly failure?: never } | { readonly failure: ApiFailure }
 
 const TIMEOUT_MS = { GET: 15_000, POST: 120_000 }
 
@@ -15,8 +15,8 @@ const TIMEOUT_MS = { GET: 15_000, POST: 120_000 }
 export async function call<T>(
   query: Record<string, string>,
   body?: object,
-  secret = load('session'),
-): Promise<Result<T>> {
+  secret = loadPreference('session'),
+): Promise<ApiResult<T>> {
   const method = body === undefined ? 'GET' : 'POST'
   try {
     const response = await fetch(`${location.origin}${location.pathname}?${new URLSearchParams(query)}`, {
@@ -40,7 +40,7 @@ export async function call<T>(
   }
 }
 
-export function isDenied(failure: Failure | undefined): boolean {
+export function isDenied(failure: ApiFailure | undefined): boolean {
   return failure?.status === 401 || failure?.status === 403
 }
 
@@ -50,5 +50,5 @@ export async function signIn(): Promise<void> {
   if (token === undefined) return
   history.replaceState(null, '', '#/now')
   const result = await call<string>({ do: 'login' }, {}, token)
-  if (!result.failure) save('session', result.value)
+  if (!result.failure) savePreference('session', result.value)
 }

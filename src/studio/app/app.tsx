@@ -9,20 +9,20 @@ import { Badge, Icon } from './parts/basics.tsx'
 import { SearchBox } from './parts/filters.tsx'
 import { Empty } from './parts/states.tsx'
 import { switchTheme } from './preferences.ts'
-import { href, type Route, useRoute } from './route.ts'
+import { type AppRoute, href, useRoute } from './route.ts'
 import { SECTIONS } from './sections.ts'
 import { type Read, useRead } from './use-read.ts'
-import { Audit } from './views/audit.tsx'
-import { DeadLetter } from './views/dead-letter.tsx'
-import { DeadLetters } from './views/dead-letters.tsx'
-import { Locks } from './views/locks.tsx'
+import { AuditScreen } from './views/audit.tsx'
+import { DeadLetterScreen } from './views/dead-letter.tsx'
+import { DeadLettersScreen } from './views/dead-letters.tsx'
+import { LocksScreen } from './views/locks.tsx'
 import { Overview } from './views/now.tsx'
-import { Message, Outbox } from './views/outbox.tsx'
-import { Conflict, Replicas } from './views/replicas.tsx'
-import { Saga } from './views/saga.tsx'
-import { Sagas } from './views/sagas.tsx'
-import { Search } from './views/search.tsx'
-import { TwoPhase } from './views/two-phase.tsx'
+import { MessageScreen, OutboxScreen } from './views/outbox.tsx'
+import { ConflictScreen, ReplicasScreen } from './views/replicas.tsx'
+import { SagaScreen } from './views/saga.tsx'
+import { SagasScreen } from './views/sagas.tsx'
+import { SearchScreen } from './views/search.tsx'
+import { TwoPhaseScreen } from './views/two-phase.tsx'
 
 export function App() {
   const route = useRoute()
@@ -88,7 +88,7 @@ function View({
   now,
   history,
 }: {
-  route: Route
+  route: AppRoute
   now: Read<Now>
   history: readonly Figures[]
 }) {
@@ -97,21 +97,21 @@ function View({
     case 'now':
       return <Overview read={now} history={history} />
     case 'outbox':
-      return id ? <Message id={id} /> : <Outbox params={params} />
+      return id ? <MessageScreen id={id} /> : <OutboxScreen params={params} />
     case 'dead-letters':
-      return id ? <DeadLetter id={id} /> : <DeadLetters params={params} />
+      return id ? <DeadLetterScreen id={id} /> : <DeadLettersScreen params={params} />
     case 'sagas':
-      return id ? <Saga id={id} /> : <Sagas params={params} />
+      return id ? <SagaScreen id={id} /> : <SagasScreen params={params} />
     case 'locks':
-      return <Locks params={params} />
+      return <LocksScreen params={params} />
     case 'two-phase':
-      return <TwoPhase />
+      return <TwoPhaseScreen />
     case 'replicas':
-      return id ? <Conflict id={id} /> : <Replicas params={params} />
+      return id ? <ConflictScreen id={id} /> : <ReplicasScreen params={params} />
     case 'audit':
-      return <Audit params={params} />
+      return <AuditScreen params={params} />
     case 'search':
-      return <Search text={params.text ?? ''} />
+      return <SearchScreen text={params.text ?? ''} />
     default:
       return <Empty title="This page does not exist" />
   }

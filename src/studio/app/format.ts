@@ -25,7 +25,7 @@ export function amount(count: Count | number): string {
     : `${amount(count.value)}${count.isCapped ? '+' : ''}`
 }
 
-export function counted(count: Count | number, noun: string): string {
+export function formatCounted(count: Count | number, noun: string): string {
   return `${amount(count)} ${noun}${amount(count) === '1' ? '' : 's'}`
 }
 

@@ -3,7 +3,7 @@ type Name = 'session' | 'theme'
 /** Serves for this page alone if the browser blocks its storage. */
 const fallback = new Map<Name, string>()
 
-export function load(name: Name): string | undefined {
+export function loadPreference(name: Name): string | undefined {
   try {
     return fallback.get(name) ?? localStorage.getItem(`holdfast.${name}`) ?? undefined
   } catch {
@@ -11,7 +11,7 @@ export function load(name: Name): string | undefined {
   }
 }
 
-export function save(name: Name, value: string): void {
+export function savePreference(name: Name, value: string): void {
   try {
     localStorage.setItem(`holdfast.${name}`, value)
   } catch {
@@ -20,11 +20,12 @@ export function save(name: Name, value: string): void {
 }
 
 export function applyTheme(): void {
-  document.documentElement.style.colorScheme = load('theme') ?? ''
+  document.documentElement.style.colorScheme = loadPreference('theme') ?? ''
 }
 
 export function switchTheme(): void {
-  const theme = load('theme') ?? (matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light')
-  save('theme', theme === 'dark' ? 'light' : 'dark')
+  const theme =
+    loadPreference('theme') ?? (matchMedia('(prefers-color-scheme: dark)').matches ? 'dark' : 'light')
+  savePreference('theme', theme === 'dark' ? 'light' : 'dark')
   applyTheme()
 }

@@ -3,7 +3,7 @@ import { useLayoutEffect, useState } from 'preact/hooks'
 export type Params = Readonly<Record<string, string | undefined>>
 
 /** The fragment of the address: `#/sagas?state=stuck`. */
-export interface Route {
+export interface AppRoute {
   readonly view: string
   readonly params: Params
 }
@@ -31,7 +31,7 @@ export function queryOf<Filter>(params: Params, names: readonly (keyof Filter & 
   return { filter, ...pick(params, ['after']) }
 }
 
-export function useRoute(): Route {
+export function useRoute(): AppRoute {
   const [route, setRoute] = useState(currentRoute)
   useLayoutEffect(() => {
     const update = () => setRoute(currentRoute())
@@ -41,7 +41,7 @@ export function useRoute(): Route {
   return route
 }
 
-export function currentRoute(): Route {
+export function currentRoute(): AppRoute {
   const [, view = 'now', query] = /^#\/([\w-]+)(.*)/.exec(location.hash) ?? []
   return { view, params: Object.fromEntries(new URLSearchParams(query)) }
 }

@@ -1,16 +1,16 @@
 import { useEffect, useState } from 'preact/hooks'
-import type { Reads } from '../protocol.ts'
-import { call, type Failure, isDenied } from './api.ts'
+import type { StudioReads } from '../protocol.ts'
+import { type ApiFailure, call, isDenied } from './api.ts'
 import { setStoreTime } from './format.ts'
 
 /** After a failure, `value` is the last good result. */
 export interface Read<T> {
   readonly value?: T
   readonly readAtMs?: number
-  readonly failure?: Failure
+  readonly failure?: ApiFailure
 }
 
-type ValueOf<Name extends keyof Reads> = Awaited<ReturnType<Reads[Name]>>
+type ValueOf<Name extends keyof StudioReads> = Awaited<ReturnType<StudioReads[Name]>>
 
 const POLL_MS = 3_000
 /** A search reads many rows. */
@@ -23,9 +23,9 @@ export function refresh(): void {
 }
 
 /** Polls a read while the tab is visible. */
-export function useRead<Name extends keyof Reads>(
+export function useRead<Name extends keyof StudioReads>(
   name: Name,
-  input?: Parameters<Reads[Name]>[0],
+  input?: Parameters<StudioReads[Name]>[0],
   pollMs = POLL_MS,
 ): Read<ValueOf<Name>> {
   const query = { read: name, ...(input !== undefined && { input: JSON.stringify(input) }) }

@@ -2,7 +2,7 @@ import type { Broker, Delivery, Message, Subscription } from '../../broker/index
 import { range } from './messages.ts'
 import { sleep, WAIT_MS, waitUntil } from './wait.ts'
 
-export interface Reader {
+export interface TopicReader {
   /** The first subscription of each partition. */
   readonly subscriptions: readonly Subscription[]
   readonly deliveries: readonly Delivery[]
@@ -14,7 +14,7 @@ export interface Reader {
   close(): Promise<void>
 }
 
-export async function readAll(broker: Broker, topic: string, group: string): Promise<Reader> {
+export async function readAll(broker: Broker, topic: string, group: string): Promise<TopicReader> {
   return read(broker, topic, group, range(broker.partitions), {})
 }
 
@@ -24,7 +24,7 @@ export async function readPartition(
   group: string,
   partition: number,
   options: { settle?: boolean; prefetch?: number } = {},
-): Promise<Reader> {
+): Promise<TopicReader> {
   return read(broker, topic, group, [partition], options)
 }
 
@@ -34,7 +34,7 @@ async function read(
   group: string,
   partitions: readonly number[],
   { settle = true, prefetch = 50 }: { settle?: boolean; prefetch?: number },
-): Promise<Reader> {
+): Promise<TopicReader> {
   const deliveries: Delivery[] = []
   const stop = new AbortController()
   const subscribe = (partition: number): Promise<Subscription> =>

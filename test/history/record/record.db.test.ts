@@ -1,7 +1,7 @@
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { checkHistory, record } from '../../../src/history/index.ts'
-import { kindOf } from '../../../src/history/record/statement-kind.ts'
+import { statementKindOf } from '../../../src/history/record/statement-kind.ts'
 import { createOutbox } from '../../../src/outbox/index.ts'
 import { postgres } from '../../../src/store/postgres/index.ts'
 import { allTables, migrate } from '../../../src/tables/index.ts'
@@ -275,6 +275,6 @@ describe('kindOf', () => {
     ['prepare p as select 1', 'statement'],
     ['select 1', 'statement'],
   ])('%s is %s', (text, kind) => {
-    expect(kindOf(text)).toBe(kind)
+    expect(statementKindOf(text)).toBe(kind)
   })
 })

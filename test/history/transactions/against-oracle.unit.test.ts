@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { checkHistory } from '../../../src/history/transactions/check.ts'
+import { checkIsolationLevel } from '../../../src/history/transactions/check.ts'
 import {
   type Definition,
   FAIL,
@@ -139,7 +139,7 @@ function compare(
     fc.property(arbitrary(shape), (txns) => {
       const truth = oracle(txns, session)
       counts[`${truth}`]++
-      const { verdict, anomalies, reason } = checkHistory(build(txns, definition), { level })
+      const { verdict, anomalies, reason } = checkIsolationLevel(build(txns, definition), { level })
       expect({
         verdict,
         reason,

@@ -1,11 +1,11 @@
 import { describe, expect, it } from 'vitest'
-import { checkHistory } from '../../../src/history/transactions/check.ts'
+import { checkIsolationLevel } from '../../../src/history/transactions/check.ts'
 import { checkTransactions } from '../../../src/history/transactions/check-transactions.ts'
 import { LEVELS, type Level } from '../../../src/history/transactions/levels.ts'
 import { history } from './notation.ts'
 
 const types = (lines: readonly string[], level: Level): string[] => [
-  ...new Set(checkHistory(history(lines), { level }).anomalies.map((a) => a.type)),
+  ...new Set(checkIsolationLevel(history(lines), { level }).anomalies.map((a) => a.type)),
 ]
 
 describe('each anomaly is found by its name, at the weakest level that forbids it and not below', () => {
@@ -60,42 +60,46 @@ describe('each anomaly is found by its name, at the weakest level that forbids i
   it.each(cases)('%s', (name, lines, forbiddenAt, allowedAt) => {
     expect(types(lines, forbiddenAt)).toContain(name)
     if (allowedAt !== undefined)
-      expect(checkHistory(history(lines), { level: allowedAt })).toMatchObject({ verdict: 'valid' })
+      expect(checkIsolationLevel(history(lines), { level: allowedAt })).toMatchObject({ verdict: 'valid' })
   })
 })
 
 it('what nobody read of a list comes after what was read, at every level', () => {
   const lines = ['A: a x 1, a y 1', 'B: a x 2, a y 2', 'C: l x [1 2]', 'D: l y [2]', 'E: a y 3']
   for (const level of LEVELS)
-    expect(checkHistory(history(lines), { level }), level).toMatchObject({ verdict: 'invalid' })
+    expect(checkIsolationLevel(history(lines), { level }), level).toMatchObject({ verdict: 'invalid' })
 })
 
 describe('what is not known is not called valid', () => {
   it('a value that two transactions wrote makes the answer unknown, unless the version tells whose it was', () => {
     const twice = ['A: w x 1', 'B: w x 1', 'C: r x 1']
-    expect(checkHistory(history(twice), { level: 'serializable' })).toMatchObject({
+    expect(checkIsolationLevel(history(twice), { level: 'serializable' })).toMatchObject({
       verdict: 'unknown',
       reason: expect.stringContaining('several transactions wrote'),
     })
     const told = ['A: w x 1@1', 'B: w x 1@2', 'C: r x 1@2']
-    expect(checkHistory(history(told), { level: 'serializable' })).toMatchObject({ verdict: 'valid' })
+    expect(checkIsolationLevel(history(told), { level: 'serializable' })).toMatchObject({ verdict: 'valid' })
   })
   it('strict serializability without times is unknown, and invalid where no order explains the history', () => {
-    expect(checkHistory(history(['A: w x 1', 'B: r x 1']), { level: 'strict-serializable' })).toMatchObject({
+    expect(
+      checkIsolationLevel(history(['A: w x 1', 'B: r x 1']), { level: 'strict-serializable' }),
+    ).toMatchObject({
       verdict: 'unknown',
       reason: expect.stringContaining('does not tell when'),
     })
     const skew = ['A: r x nil, w y 1', 'B: r y nil, w x 1']
-    expect(checkHistory(history(skew), { level: 'strict-serializable' })).toMatchObject({
+    expect(checkIsolationLevel(history(skew), { level: 'strict-serializable' })).toMatchObject({
       verdict: 'invalid',
     })
   })
   it('when time is up in the search, the answer says so', () => {
     const lines = ['A: w x 1, w y 1', 'B: w x 2, w y 2', 'C: r x 1, r y 2', 'D: r x 2, r y 1']
-    expect(checkHistory(history(lines), { level: 'serializable', expired: () => true })).toMatchObject({
-      verdict: 'unknown',
-      reason: expect.stringContaining('time was up'),
-    })
+    expect(checkIsolationLevel(history(lines), { level: 'serializable', expired: () => true })).toMatchObject(
+      {
+        verdict: 'unknown',
+        reason: expect.stringContaining('time was up'),
+      },
+    )
   })
 })
 
@@ -104,20 +108,22 @@ describe('unanswered transactions', () => {
     expect(types(['A?: w x 1, w y 1', 'B: r x 1, r y nil'], 'serializable')).toContain('G-single')
   })
   it('may have had no effect', () => {
-    expect(checkHistory(history(['A?: w x 1', 'B: r x nil']), { level: 'serializable' })).toMatchObject({
+    expect(
+      checkIsolationLevel(history(['A?: w x 1', 'B: r x nil']), { level: 'serializable' }),
+    ).toMatchObject({
       verdict: 'valid',
     })
   })
   it('tell nothing by their reads', () => {
     expect(
-      checkHistory(history(['A?: r x ?, w y 1', 'B: r y 1, w x 1']), { level: 'serializable' }),
+      checkIsolationLevel(history(['A?: r x ?, w y 1', 'B: r y 1, w x 1']), { level: 'serializable' }),
     ).toMatchObject({ verdict: 'valid' })
   })
 })
 
 describe('explanations', () => {
   it('tell the cycle in words, with keys and values', () => {
-    const { anomalies } = checkHistory(history(['A: w x 1, w y 1', 'B: r x nil, r y 1']), {
+    const { anomalies } = checkIsolationLevel(history(['A: w x 1, w y 1', 'B: r x nil, r y 1']), {
       level: 'snapshot-isolation',
     })
     const single = anomalies.find((a) => a.type === 'G-single')
@@ -133,7 +139,7 @@ describe('explanations', () => {
       'D: r p nil, w q 1',
       'E: r q nil, w p 1, r a nil',
     ]
-    const skew = checkHistory(history(long), { level: 'serializable' }).anomalies.find(
+    const skew = checkIsolationLevel(history(long), { level: 'serializable' }).anomalies.find(
       (a) => a.type === 'G2-item',
     )
     expect(skew?.steps?.length).toBe(2)

@@ -1,7 +1,7 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { type Alternatives, chooseAcyclic } from '../../../src/history/transactions/acyclic-solver.ts'
-import { checkHistory } from '../../../src/history/transactions/check.ts'
+import { checkIsolationLevel } from '../../../src/history/transactions/check.ts'
 import { Edges, outgoing, topologicalOrder } from '../../../src/history/transactions/graph.ts'
 import {
   OK,
@@ -173,16 +173,16 @@ describe('histories of a simulated database, without recorded versions or times'
   const size = { sessions: 6, transactions: 40, keys: 12 }
   it.each([1, 2, 3, 4])('a serial run is proved serializable and snapshot isolated (seed %i)', (seed) => {
     const h = simulate(seed, { ...size, serial: true })
-    expect(checkHistory(h, { level: 'serializable' })).toMatchObject({ verdict: 'valid' })
-    expect(checkHistory(h, { level: 'snapshot-isolation' })).toMatchObject({ verdict: 'valid' })
+    expect(checkIsolationLevel(h, { level: 'serializable' })).toMatchObject({ verdict: 'valid' })
+    expect(checkIsolationLevel(h, { level: 'snapshot-isolation' })).toMatchObject({ verdict: 'valid' })
   })
   it.each([1, 2, 3, 4])(
     'snapshots are proved snapshot isolated, and their write skews are found (seed %i)',
     (seed) => {
       const h = simulate(seed, { ...size, serial: false })
-      expect(checkHistory(h, { level: 'snapshot-isolation' })).toMatchObject({ verdict: 'valid' })
-      expect(checkHistory(h, { level: 'causal' })).toMatchObject({ verdict: 'valid' })
-      expect(checkHistory(h, { level: 'serializable' })).toMatchObject({ verdict: 'invalid' })
+      expect(checkIsolationLevel(h, { level: 'snapshot-isolation' })).toMatchObject({ verdict: 'valid' })
+      expect(checkIsolationLevel(h, { level: 'causal' })).toMatchObject({ verdict: 'valid' })
+      expect(checkIsolationLevel(h, { level: 'serializable' })).toMatchObject({ verdict: 'invalid' })
     },
   )
 })
@@ -197,16 +197,16 @@ describe('hot keys whose order was not recorded', () => {
   }
   it('a serial run is proved serializable and snapshot isolated', () => {
     const h = simulate(5, { ...size, serial: true })
-    expect(checkHistory(h, { level: 'serializable', expired: patience() })).toMatchObject({
+    expect(checkIsolationLevel(h, { level: 'serializable', expired: patience() })).toMatchObject({
       verdict: 'valid',
     })
-    expect(checkHistory(h, { level: 'snapshot-isolation', expired: patience() })).toMatchObject({
+    expect(checkIsolationLevel(h, { level: 'snapshot-isolation', expired: patience() })).toMatchObject({
       verdict: 'valid',
     })
   })
   it('a run on snapshots is proved snapshot isolated', () => {
     const h = simulate(6, { ...size, serial: false })
-    expect(checkHistory(h, { level: 'snapshot-isolation', expired: patience() })).toMatchObject({
+    expect(checkIsolationLevel(h, { level: 'snapshot-isolation', expired: patience() })).toMatchObject({
       verdict: 'valid',
     })
   })
@@ -244,7 +244,7 @@ describe('hot keys whose order was not recorded', () => {
         ],
       },
     ]
-    const { verdict } = checkHistory(build([...all, ...odd]), { level: 'serializable' })
+    const { verdict } = checkIsolationLevel(build([...all, ...odd]), { level: 'serializable' })
     expect(verdict).toBe('invalid')
   })
 })
@@ -254,7 +254,7 @@ describe('a contradiction in every order of versions', () => {
     let explained = 0
     for (let seed = 1; seed <= 40; seed++) {
       const all = run(seed, { sessions: 4, transactions: 12, keys: 6, serial: false })
-      const { anomalies } = checkHistory(build(all), { level: 'serializable', sessionOrder: false })
+      const { anomalies } = checkIsolationLevel(build(all), { level: 'serializable', sessionOrder: false })
       const found = anomalies.find(({ type }) => type === 'cycle-in-every-order')
       if (found === undefined) continue
       explained++
@@ -269,7 +269,7 @@ describe('a contradiction in every order of versions', () => {
       }))
       expect({
         seed,
-        verdict: checkHistory(build(alone), { level: 'serializable', sessionOrder: false }).verdict,
+        verdict: checkIsolationLevel(build(alone), { level: 'serializable', sessionOrder: false }).verdict,
       }).toEqual({
         seed,
         verdict: 'invalid',

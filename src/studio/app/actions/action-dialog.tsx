@@ -1,12 +1,12 @@
 /** An action has up to three stages: enter its values, confirm the count, and follow the batches. */
 import { useEffect, useState } from 'preact/hooks'
-import type { Plan } from '../../../operations/model.ts'
-import { call, type Result } from '../api.ts'
-import { capitalized, counted, duration } from '../format.ts'
+import type { ActionPlan } from '../../../operations/model.ts'
+import { type ApiResult, call } from '../api.ts'
+import { capitalized, duration, formatCounted } from '../format.ts'
 import { Facts } from '../parts/basics.tsx'
 import { Dialog } from '../parts/dialog.tsx'
 import type { Intent } from './actions.tsx'
-import { Progress } from './progress.tsx'
+import { ActionProgress } from './progress.tsx'
 import { ACTION_WORDS } from './words.ts'
 
 interface Props {
@@ -18,8 +18,8 @@ export function ActionDialog(props: Props) {
   const { action } = props.intent
   const needsValues = action === 'sagas.signal' || action === 'sagas.skip'
   const [values, setValues] = useState<object | undefined>(needsValues ? undefined : {})
-  const [plan, setPlan] = useState<Plan | undefined>(undefined)
-  function start(confirmed: Plan): void {
+  const [plan, setPlan] = useState<ActionPlan | undefined>(undefined)
+  function start(confirmed: ActionPlan): void {
     setPlan(confirmed)
     props.intent.onStart?.()
   }
@@ -28,7 +28,7 @@ export function ActionDialog(props: Props) {
       <p class="muted">{ACTION_WORDS[action].effect}</p>
       {!values && <ValuesForm {...props} onValues={setValues} />}
       {values && !plan && <Confirmation {...props} values={values} onConfirm={start} />}
-      {plan && <Progress plan={plan} onClose={props.onClose} />}
+      {plan && <ActionProgress plan={plan} onClose={props.onClose} />}
     </Dialog>
   )
 }
@@ -81,10 +81,10 @@ function Confirmation({
   values,
   onClose,
   onConfirm,
-}: Props & { values: object; onConfirm: (plan: Plan) => void }) {
+}: Props & { values: object; onConfirm: (plan: ActionPlan) => void }) {
   const { verb, noun, isRisky } = ACTION_WORDS[action]
-  const [result, setResult] = useState<Result<Plan> | undefined>(undefined)
-  useEffect(() => void call<Plan>({ do: 'plan' }, { action, filter, ...values }).then(setResult), [])
+  const [result, setResult] = useState<ApiResult<ActionPlan> | undefined>(undefined)
+  useEffect(() => void call<ActionPlan>({ do: 'plan' }, { action, filter, ...values }).then(setResult), [])
   const plan = result?.failure ? undefined : result?.value
   return (
     <>
@@ -96,7 +96,7 @@ function Confirmation({
       )}
       {plan && (
         <p role="status">
-          This applies to <b>{counted(plan.count, noun)}</b>. {plan.note}
+          This applies to <b>{formatCounted(plan.count, noun)}</b>. {plan.note}
         </p>
       )}
       {!('ids' in filter || 'all' in filter) && (
@@ -115,7 +115,7 @@ function Confirmation({
         {plan && plan.count.value > 0 && (
           <button type="button" class={isRisky ? 'danger' : 'primary'} onClick={() => onConfirm(plan)}>
             {verb} {action === 'sagas.skip' && 'in '}
-            {counted(plan.count, noun)}
+            {formatCounted(plan.count, noun)}
           </button>
         )}
       </footer>

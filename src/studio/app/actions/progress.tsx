@@ -1,6 +1,6 @@
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks'
-import type { Batch, ItemResult, Plan, Totals } from '../../../operations/model.ts'
-import { call, type Failure } from '../api.ts'
+import type { ActionBatch, ActionPlan, ItemResult, Totals } from '../../../operations/model.ts'
+import { type ApiFailure, call } from '../api.ts'
 import { amount, capitalized } from '../format.ts'
 import { Badge, type Tone } from '../parts/basics.tsx'
 import { refresh } from '../use-read.ts'
@@ -12,17 +12,17 @@ const TONES: Record<ItemResult['outcome'], Tone> = {
   failed: 'bad',
   unknown: 'warn',
 }
-const NOT_BEGUN: Batch = {
+const NOT_BEGUN: ActionBatch = {
   results: [],
   totals: { done: 0, skipped: 0, failed: 0, unknown: 0 },
   isDone: false,
 }
 
 /** Requests one batch after another. Stopping, or closing the dialog, takes effect after the batch in flight. */
-export function Progress({ plan, onClose }: { plan: Plan; onClose: () => void }) {
+export function ActionProgress({ plan, onClose }: { plan: ActionPlan; onClose: () => void }) {
   const [{ results, totals, isDone }, setBatch] = useState(NOT_BEGUN)
   const [isRunning, setRunning] = useState(true)
-  const [failure, setFailure] = useState<Failure | undefined>(undefined)
+  const [failure, setFailure] = useState<ApiFailure | undefined>(undefined)
   const shouldStop = useRef(false)
   const button = useRef<HTMLButtonElement>(null)
 
@@ -30,7 +30,7 @@ export function Progress({ plan, onClose }: { plan: Plan; onClose: () => void })
     shouldStop.current = false
     setRunning(true)
     while (!shouldStop.current) {
-      const result = await call<Batch>({ do: 'act' }, { id: plan.id, action: plan.action })
+      const result = await call<ActionBatch>({ do: 'act' }, { id: plan.id, action: plan.action })
       setFailure(result.failure)
       if (result.failure) break
       setBatch((last) => ({
@@ -102,7 +102,7 @@ export function Outcomes({ totals }: { totals: Totals }) {
   )
 }
 
-export function Results({ results, totals }: Pick<Batch, 'results' | 'totals'>) {
+export function Results({ results, totals }: Pick<ActionBatch, 'results' | 'totals'>) {
   const omitted = Object.values(totals).reduce((sum, count) => sum + count) - results.length
   return (
     <ul class="results">

@@ -28,7 +28,7 @@ export function Bar({ from = 0, to, title }: { from?: number; to: number; title:
   )
 }
 
-export function Share({ count, among }: { count: Count; among: readonly { count: Count }[] }) {
+export function ShareBar({ count, among }: { count: Count; among: readonly { count: Count }[] }) {
   const max = Math.max(1, ...among.map((group) => group.count.value))
   return (
     <span class="share">

@@ -33,7 +33,7 @@ export function SearchBox({ label, value = '', hrefFor = (search) => hrefWith({ 
 }
 
 /** Sets the parameter `name` of the address. */
-export function Choice({
+export function FilterChoice({
   name,
   label,
   options,

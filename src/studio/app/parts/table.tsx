@@ -1,6 +1,6 @@
 import type { ComponentChildren } from 'preact'
 import type { Page } from '../../../operations/model.ts'
-import { amount, counted } from '../format.ts'
+import { amount, formatCounted } from '../format.ts'
 import { currentRoute, hrefWith } from '../route.ts'
 import { Empty } from './states.tsx'
 
@@ -86,7 +86,7 @@ export function Pager({ page: { items, total, next, note }, noun }: { page: Page
   return (
     <footer class="pager">
       <p>
-        {amount(items.length)} of {counted(total, noun)}.{' '}
+        {amount(items.length)} of {formatCounted(total, noun)}.{' '}
         {total.isCapped && 'Counting stops there to limit the load.'} {note}
       </p>
       {after && (

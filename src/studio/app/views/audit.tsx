@@ -5,7 +5,7 @@ import { Pager, Table } from '../parts/table.tsx'
 import { type Params, pick } from '../route.ts'
 import { useRead } from '../use-read.ts'
 
-export function Audit({ params }: { params: Params }) {
+export function AuditScreen({ params }: { params: Params }) {
   const read = useRead('audit', pick(params, ['after']))
   return (
     <>

@@ -6,7 +6,7 @@ import { Empty, Loaded } from '../parts/states.tsx'
 import { href } from '../route.ts'
 import { useRead } from '../use-read.ts'
 
-export function DeadLetter({ id }: { id: string }) {
+export function DeadLetterScreen({ id }: { id: string }) {
   const read = useRead('deadLetter', id)
   return (
     <>

@@ -2,14 +2,14 @@ import type { Groups, Letter, LetterFilter, LetterGroup } from '../../../operati
 import { Bulk } from '../actions/bulk.tsx'
 import { duration, errorText } from '../format.ts'
 import { Badge, Heading, Panel, Time } from '../parts/basics.tsx'
-import { Share } from '../parts/charts.tsx'
-import { AGES, Chips, Choice, SearchBox } from '../parts/filters.tsx'
+import { ShareBar } from '../parts/charts.tsx'
+import { AGES, Chips, FilterChoice, SearchBox } from '../parts/filters.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { Pager, type Selection, Table } from '../parts/table.tsx'
 import { href, type Params, queryOf } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 
-export function DeadLetters({ params }: { params: Params }) {
+export function DeadLettersScreen({ params }: { params: Params }) {
   const query = queryOf<LetterFilter>(params, ['cause', 'topic', 'source', 'key', 'olderThanMs', 'search'])
   const letters = useRead('deadLetters', query, params.search ? SEARCH_POLL_MS : undefined)
   const groups = useRead('deadLetterGroups')
@@ -24,12 +24,12 @@ export function DeadLetters({ params }: { params: Params }) {
       <Panel title="Messages" hint="Newest first">
         <div class="filters">
           <SearchBox label="Filter by key, error or payload" value={params.search} />
-          <Choice
+          <FilterChoice
             name="topic"
             label="Topic"
             options={Object.fromEntries(groups.value?.groups.map(({ topic }) => [topic, topic]) ?? [])}
           />
-          <Choice name="olderThanMs" label="Older than" options={AGES} />
+          <FilterChoice name="olderThanMs" label="Older than" options={AGES} />
           <Chips names={['cause', 'source', 'key']} />
         </div>
         <Loaded read={letters}>
@@ -63,7 +63,11 @@ export function LetterGroups({ groups, hasMore }: Groups<LetterGroup>) {
             cell: ({ cause }) => errorText(cause),
           },
           { title: 'Topic', cell: ({ topic }) => topic },
-          { title: 'Messages', kind: 'number', cell: ({ count }) => <Share count={count} among={groups} /> },
+          {
+            title: 'Messages',
+            kind: 'number',
+            cell: ({ count }) => <ShareBar count={count} among={groups} />,
+          },
           { title: 'Oldest', kind: 'number', cell: ({ oldestAgeMs }) => duration(oldestAgeMs) },
         ]}
       />

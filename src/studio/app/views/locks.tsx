@@ -1,6 +1,6 @@
 import type { HeldLockView, LeaseView, LockEntryView } from '../../../operations/model.ts'
 import { ActionButton } from '../actions/actions.tsx'
-import { counted, duration } from '../format.ts'
+import { duration, formatCounted } from '../format.ts'
 import { Heading, Panel } from '../parts/basics.tsx'
 import { SearchBox } from '../parts/filters.tsx'
 import { Empty, Loaded, NotInstalled } from '../parts/states.tsx'
@@ -8,7 +8,7 @@ import { Table } from '../parts/table.tsx'
 import { href, type Params } from '../route.ts'
 import { useRead } from '../use-read.ts'
 
-export function Locks({ params: { search = '' } }: { params: Params }) {
+export function LocksScreen({ params: { search = '' } }: { params: Params }) {
   const read = useRead('locks')
   const matches = (...texts: string[]) => texts.some((text) => text.includes(search))
   return (
@@ -138,8 +138,8 @@ function Scope({ scope, leases }: { scope: string; leases: readonly LeaseView[] 
       <summary>
         <code>{scope}</code>{' '}
         <span class="muted">
-          {counted(leases.length, 'lease')},{' '}
-          {counted(new Set(leases.map(({ owner }) => owner)).size, 'holder')}
+          {formatCounted(leases.length, 'lease')},{' '}
+          {formatCounted(new Set(leases.map(({ owner }) => owner)).size, 'holder')}
         </span>
       </summary>
       <Table

@@ -1,5 +1,5 @@
 import type {
-  Delivery,
+  DeliveryOverview,
   MessageQuery,
   MessageState,
   OutboxView,
@@ -28,7 +28,7 @@ const LAG: Column<{ oldestAgeMs: number }> = {
   cell: ({ oldestAgeMs }) => (oldestAgeMs > 0 ? duration(oldestAgeMs) : '–'),
 }
 
-export function Outbox({ params }: { params: Params }) {
+export function OutboxScreen({ params }: { params: Params }) {
   const query = queryOf<MessageQuery['filter']>({ state: 'ready', ...params }, [
     'state',
     'source',
@@ -71,7 +71,7 @@ export function Outbox({ params }: { params: Params }) {
   )
 }
 
-function Backlogs({ outboxes, queueGroups, parked }: Delivery) {
+function Backlogs({ outboxes, queueGroups, parked }: DeliveryOverview) {
   const counts = (['ready', 'blocked', 'delayed'] as const).map(
     (state): Column<OutboxView> => ({
       title: capitalized(state),
@@ -152,7 +152,7 @@ export function MessageTable({ messages }: { messages: readonly WaitingMessage[]
   )
 }
 
-export function Message({ id }: { id: string }) {
+export function MessageScreen({ id }: { id: string }) {
   const read = useRead('message', id)
   return (
     <>

@@ -14,7 +14,7 @@ const DECISIONS: Record<ConflictSummary['decision'], string> = {
   failed: 'The merge function failed',
 }
 
-export function Replicas({ params }: { params: Params }) {
+export function ReplicasScreen({ params }: { params: Params }) {
   const read = useRead('replicas')
   const ago = (ms: number | null) => (ms === null ? 'never' : `${duration(ms)} ago`)
   return (
@@ -97,7 +97,7 @@ function Conflicts({ params }: { params: Params }) {
   )
 }
 
-export function Conflict({ id }: { id: string }) {
+export function ConflictScreen({ id }: { id: string }) {
   const read = useRead('conflict', id)
   return (
     <>

@@ -7,9 +7,9 @@ import { href } from '../route.ts'
 import { SEARCH_POLL_MS, useRead } from '../use-read.ts'
 import { MessageTable } from './outbox.tsx'
 import { statusOf, WAITS } from './sagas.tsx'
-import { Timeline } from './timeline.tsx'
+import { SagaTimeline } from './timeline.tsx'
 
-export function Saga({ id }: { id: string }) {
+export function SagaScreen({ id }: { id: string }) {
   const read = useRead('saga', id)
   return (
     <>
@@ -61,7 +61,7 @@ function Story({ saga }: { saga: SagaStory }) {
       )}
       <div class="pair uneven">
         <Panel title="Timeline" hint={saga.hasEarlierCalls ? 'Earlier calls are not shown' : ''}>
-          <Timeline saga={saga} />
+          <SagaTimeline saga={saga} />
         </Panel>
         <div class="stack">
           {saga.input && (

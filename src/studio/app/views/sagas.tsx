@@ -10,8 +10,8 @@ import type {
 import { Bulk } from '../actions/bulk.tsx'
 import { amount, duration, sum } from '../format.ts'
 import { Badge, Heading, Time, type Tone } from '../parts/basics.tsx'
-import { Share } from '../parts/charts.tsx'
-import { AGES, Choice, SearchBox } from '../parts/filters.tsx'
+import { ShareBar } from '../parts/charts.tsx'
+import { AGES, FilterChoice, SearchBox } from '../parts/filters.tsx'
 import { Loaded } from '../parts/states.tsx'
 import { Pager, type Selection, Table } from '../parts/table.tsx'
 import { href, type Params, queryOf } from '../route.ts'
@@ -45,7 +45,7 @@ export function statusOf({ state, waitsFor }: Status): { title: string; tone: To
   return state === 'running' && waitsFor === 'retry' ? { title: 'Retrying', tone: 'warn' } : STATES[state]
 }
 
-export function Sagas({ params }: { params: Params }) {
+export function SagasScreen({ params }: { params: Params }) {
   const query = queryOf<SagaSelection>(params, ['state', 'waitsFor', 'name', 'olderThanMs', 'search'])
   const sagas = useRead('sagas', query, params.search ? SEARCH_POLL_MS : undefined)
   const groups = useRead('sagaGroups').value?.groups
@@ -69,13 +69,13 @@ export function Sagas({ params }: { params: Params }) {
       <section class="panel">
         <div class="filters">
           <SearchBox label="Filter by id, reason or input" value={params.search} />
-          <Choice name="waitsFor" label="Waits for" options={WAITS} />
-          <Choice
+          <FilterChoice name="waitsFor" label="Waits for" options={WAITS} />
+          <FilterChoice
             name="name"
             label="Saga"
             options={Object.fromEntries(groups?.map(({ name }) => [name, name]) ?? [])}
           />
-          <Choice name="olderThanMs" label="Older than" options={AGES} />
+          <FilterChoice name="olderThanMs" label="Older than" options={AGES} />
         </div>
         <Loaded read={sagas}>
           {(page) => (
@@ -112,7 +112,7 @@ export function SagaGroups({ groups, hasMore }: Groups<SagaGroup>) {
           { title: 'Saga', kind: 'text', cell: ({ name }) => name },
           { title: 'State', cell: (group) => <StatusBadge {...group} /> },
           { title: 'Waits for', cell: ({ waitsFor }) => waitsFor && WAITS[waitsFor] },
-          { title: 'Sagas', kind: 'number', cell: ({ count }) => <Share count={count} among={groups} /> },
+          { title: 'Sagas', kind: 'number', cell: ({ count }) => <ShareBar count={count} among={groups} /> },
           { title: 'Oldest', kind: 'number', cell: ({ oldestAgeMs }) => duration(oldestAgeMs) },
         ]}
       />

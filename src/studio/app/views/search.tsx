@@ -7,7 +7,7 @@ import { LockSummary } from './locks.tsx'
 import { MessageTable } from './outbox.tsx'
 import { SagaTable } from './sagas.tsx'
 
-export function Search({ text }: { text: string }) {
+export function SearchScreen({ text }: { text: string }) {
   const read = useRead('find', text, SEARCH_POLL_MS)
   const all = (view: string) => <a href={href(view, { search: text })}>Show all matches</a>
   return (

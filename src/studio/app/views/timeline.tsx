@@ -1,5 +1,5 @@
 import type { SagaStory, TimelineEntry } from '../../../operations/model.ts'
-import { capitalized, counted, duration } from '../format.ts'
+import { capitalized, duration, formatCounted } from '../format.ts'
 import { Payload, Time, type Tone } from '../parts/basics.tsx'
 import { Bar } from '../parts/charts.tsx'
 import { Empty } from '../parts/states.tsx'
@@ -15,7 +15,7 @@ const STATUS: Record<TimelineEntry['status'], [string, Tone]> = {
   confirmed: ['confirmed', 'good'],
 }
 
-export function Timeline({ saga }: { saga: SagaStory }) {
+export function SagaTimeline({ saga }: { saga: SagaStory }) {
   if (saga.timeline.length === 0) return <Empty title="No calls are recorded" />
   return (
     <ol class="timeline">
@@ -39,7 +39,7 @@ function Call({ entry, saga }: { entry: TimelineEntry; saga: SagaStory }) {
         <span class="muted">
           {kind === 'pivot' && 'pivot (the point of no return) · '}
           {status}
-          {attempts > 0 && ` · ${counted(attempts, 'failed attempt')}`}
+          {attempts > 0 && ` · ${formatCounted(attempts, 'failed attempt')}`}
           {dueAtMs !== null && dueAtMs > lastMs && (
             <>
               {' '}

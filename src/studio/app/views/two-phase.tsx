@@ -5,7 +5,7 @@ import { Loaded } from '../parts/states.tsx'
 import { Table } from '../parts/table.tsx'
 import { useRead } from '../use-read.ts'
 
-export function TwoPhase() {
+export function TwoPhaseScreen() {
   const read = useRead('twoPhase')
   return (
     <>
