@@ -92,7 +92,7 @@ const TIMING_FILES = {
   'src/version/merge.ts': 'retries one update',
   'src/lock/take.ts': 'retries one acquire',
   'src/lock/withdraw.ts': 'retries one withdrawal',
-  'src/lock/kept-lock.ts': 'renews one lock, which often lives for milliseconds',
+  'src/lock/renewal.ts': 'renews one lock, which often lives for milliseconds',
   'src/saga/activity.ts': 'ends one sleep of a saga',
   'src/saga/attempt.ts': 'limits one attempt',
   'src/saga/calls/transaction.ts': 'retries one call',

@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { type Check, isName } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import {
   count,
@@ -8,7 +9,6 @@ import {
   storedName,
   valueThat,
 } from '../core/option-schemas.ts'
-import { type Check, isName } from '../core/options.ts'
 import type { Message, SubscribeOptions } from './broker.ts'
 
 const Topic = v.object({ topic: storedName() })

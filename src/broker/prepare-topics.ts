@@ -1,6 +1,6 @@
 import { orAbort } from '../core/abort.ts'
+import { isName } from '../core/arguments.ts'
 import { isPermanent } from '../core/errors.ts'
-import { isName } from '../core/options.ts'
 import type { Message, PublishResult } from './broker.ts'
 import { refused } from './refused.ts'
 

@@ -22,7 +22,7 @@ import { within } from '../core/timer.ts'
 import type { Delivery, Message, SubscribeOptions, Subscription } from './broker.ts'
 import { ByteLimit } from './byte-limit.ts'
 import type { BrokerConnection } from './connection.ts'
-import type { BrokerLifecycle } from './life.ts'
+import type { BrokerLifecycle } from './lifecycle.ts'
 import { brokerUnavailable } from './unavailable.ts'
 
 /** Limits for calls that a server in trouble may leave unanswered. */

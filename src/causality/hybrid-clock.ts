@@ -1,8 +1,8 @@
 import * as v from 'valibot'
+import { checkArguments, isObject, show } from '../core/arguments.ts'
 import { systemClock } from '../core/clock.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { clock, durationMs, resolveOptions, storedName, valueThat } from '../core/option-schemas.ts'
-import { checkArguments, isObject, show } from '../core/options.ts'
 import { assertStamp, LOGICAL_MAX, type Stamp, WALL_MS_MAX } from './stamp.ts'
 
 const HybridClockOptions = v.object({

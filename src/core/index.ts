@@ -1,12 +1,4 @@
 export { anySignal, orAbort, throwIfAborted } from './abort.ts'
-export { type Backoff, backoffMs } from './backoff.ts'
-export { Wakeup } from './bell.ts'
-export { type Clock, systemClock } from './clock.ts'
-export { PIPELINED_CONTROL, type PipelinedControl } from './companions.ts'
-export { HoldfastError, isHoldfastError, isPermanent, OlderError, type Outcome } from './errors.ts'
-export { type FailpointHook, failpoint, failpointSync, setFailpointHook } from './failpoint.ts'
-export { canonicalJson, encodeJson } from './json.ts'
-export { type Log, silentLog } from './log.ts'
 export {
   type Check,
   checkArguments,
@@ -22,7 +14,14 @@ export {
   isText,
   optionsOf,
   show,
-} from './options.ts'
+} from './arguments.ts'
+export { type Backoff, backoffMs } from './backoff.ts'
+export { type Clock, systemClock } from './clock.ts'
+export { HoldfastError, isHoldfastError, isPermanent, OlderError, type Outcome } from './errors.ts'
+export { type FailpointHook, failpoint, failpointSync, setFailpointHook } from './failpoint.ts'
+export { canonicalJson, encodeJson } from './json.ts'
+export { type Log, silentLog } from './log.ts'
+export { PIPELINED_CONTROL, type PipelinedControl } from './pipelined-control.ts'
 export {
   checkSchema,
   type SchemaInput,
@@ -31,3 +30,4 @@ export {
   type StandardResult,
   type StandardSchemaV1,
 } from './standard-schema.ts'
+export { Wakeup } from './wakeup.ts'

@@ -10,10 +10,10 @@
  * ```
  */
 import * as v from 'valibot'
+import { show } from './arguments.ts'
 import type { Clock } from './clock.ts'
 import { HoldfastError } from './errors.ts'
 import { consoleLog, type Logger, toLog } from './log.ts'
-import { show } from './options.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the entries have different types
 type AnySchema = v.GenericSchema<any, any>

@@ -1,5 +1,5 @@
 import { type Clock, systemClock } from './clock.ts'
-import { armLazily, cancelLazyArming } from './young-timers.ts'
+import { armLazily, cancelLazyArming } from './lazy-timers.ts'
 
 /** Something that happens once, unless it is cancelled first. */
 export interface Alarm {

@@ -1,6 +1,6 @@
 import * as v from 'valibot'
+import { isObject, isSchema } from './arguments.ts'
 import { count, type EntriesOf, oneOf, resolveOptions, storedName, valueThat } from './option-schemas.ts'
-import { isObject, isSchema } from './options.ts'
 import type { StandardSchemaV1 } from './standard-schema.ts'
 
 export interface TopicOptions {

@@ -1,5 +1,6 @@
 import * as v from 'valibot'
 import { throwIfAborted } from '../core/abort.ts'
+import { checkArguments } from '../core/arguments.ts'
 import {
   abortSignal,
   ageMs,
@@ -8,7 +9,6 @@ import {
   resolveOptions,
   storedName,
 } from '../core/option-schemas.ts'
-import { checkArguments } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'

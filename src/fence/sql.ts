@@ -1,4 +1,4 @@
-import { checkArguments } from '../core/options.ts'
+import { checkArguments } from '../core/arguments.ts'
 import { isStore } from '../store/arguments.ts'
 import { compileSql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'

@@ -1,4 +1,3 @@
-import { HoldfastError } from '../core/errors.ts'
 import {
   type Check,
   checkArguments,
@@ -8,7 +7,8 @@ import {
   isObject,
   isOneOf,
   show,
-} from '../core/options.ts'
+} from '../core/arguments.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { checkDelivery } from './delivery/check-delivery.ts'
 import { detectFormat, FORMATS, type Format } from './formats/detect.ts'
 import { parseEdnHistory } from './formats/edn-history.ts'

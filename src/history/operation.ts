@@ -1,4 +1,4 @@
-import { type Check, show } from '../core/options.ts'
+import { type Check, show } from '../core/arguments.ts'
 /**
  * Whether a process is a client: the nemesis and the log of Jepsen's tests write into the same history, and what they
  * write is no operation. A client may have any other name.

@@ -1,7 +1,7 @@
 import * as v from 'valibot'
+import { checkArguments, hasMethods } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { resolveOptions, storedName } from '../core/option-schemas.ts'
-import { checkArguments, hasMethods } from '../core/options.ts'
 import { sequenceNumber } from './layout.ts'
 import { answered, checkFits, type SequenceSource } from './source.ts'
 

@@ -1,6 +1,6 @@
 import * as v from 'valibot'
+import { checkArguments } from '../core/arguments.ts'
 import { flag, oneOf, resolveOptions } from '../core/option-schemas.ts'
-import { checkArguments } from '../core/options.ts'
 import type { StandardSchemaV1 } from '../core/standard-schema.ts'
 import { base62, crockford32, notAnId } from './text.ts'
 

@@ -1,6 +1,6 @@
 import * as v from 'valibot'
+import { checkArguments } from '../core/arguments.ts'
 import { resolveOptions, storedName } from '../core/option-schemas.ts'
-import { checkArguments } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'

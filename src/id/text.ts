@@ -1,5 +1,5 @@
+import { checkArguments, isOneOf } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { checkArguments, isOneOf } from '../core/options.ts'
 import { checkId, ID_MAX } from './layout.ts'
 
 /** A way to write an id as text, of fixed length unless it is decimal. */

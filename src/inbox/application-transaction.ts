@@ -3,7 +3,7 @@ import { HoldfastError } from '../core/errors.ts'
 import { joinIn, requireTransaction } from '../store/call-in.ts'
 import { Deadline } from '../store/deadline.ts'
 import type { Store, Transaction } from '../store/index.ts'
-import { PrioritySemaphore } from '../store/turnstile.ts'
+import { PrioritySemaphore } from '../store/priority-semaphore.ts'
 import type { OpenTransaction } from './consumer-options.ts'
 import { waitForTurn } from './handler-turns.ts'
 

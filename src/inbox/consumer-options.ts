@@ -20,8 +20,8 @@ import { EFFECT_KEY_MAX } from '../effects/effect-key.ts'
 import { OWNER_LABEL_MAX, uniqueOwner } from '../lease/owner.ts'
 import type { Isolation, OwnTransaction } from '../store/index.ts'
 import { isolation } from '../store/transaction-options.ts'
-import type { ConsumerRetry } from './next-step.ts'
 import type { ReceivedMessage } from './received-message.ts'
+import type { ConsumerRetry } from './retry-policy.ts'
 
 export interface HandlerContext {
   /**

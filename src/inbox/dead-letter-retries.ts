@@ -11,7 +11,7 @@ import {
   removeLetter,
   restoreRequest,
   takeRequest,
-} from './dead-letter.ts'
+} from './dead-letter-statements.ts'
 import type { MessageScheduler } from './scheduler.ts'
 import type { MessageSource } from './work.ts'
 

@@ -1,5 +1,6 @@
 import * as v from 'valibot'
 import type { Message } from '../broker/index.ts'
+import { checkArguments, isFunction, isObject } from '../core/arguments.ts'
 import {
   count,
   durationMs,
@@ -8,7 +9,6 @@ import {
   storedName,
   valueThat,
 } from '../core/option-schemas.ts'
-import { checkArguments, isFunction, isObject } from '../core/options.ts'
 import { type Topics as InboxTopics, topicsOption } from '../core/topics.ts'
 import type { LeaseRef } from '../lease/index.ts'
 import { isStore } from '../store/arguments.ts'

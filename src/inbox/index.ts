@@ -14,6 +14,6 @@ export {
   type Inbox,
   type InboxOptions,
 } from './inbox.ts'
-export type { ConsumerRetry } from './next-step.ts'
 export type { ReceivedMessage, ReceivedPayloadOf } from './received-message.ts'
+export type { ConsumerRetry } from './retry-policy.ts'
 export { inboxTables } from './tables.ts'

@@ -23,7 +23,7 @@ import { deferred } from '../core/deferred.ts'
 import { type Alarm, after } from '../core/timer.ts'
 import type { LeaseEpoch } from '../effects/index.ts'
 import type { Store, Transaction } from '../store/index.ts'
-import type { PrioritySemaphore } from '../store/turnstile.ts'
+import type { PrioritySemaphore } from '../store/priority-semaphore.ts'
 import { holdLease } from './hold-lease.ts'
 import { PAGE_MAX } from './page.ts'
 import {

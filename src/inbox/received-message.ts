@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import type { Message } from '../broker/index.ts'
+import { isName } from '../core/arguments.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { isName } from '../core/options.ts'
 import { checkSchema, type SchemaOutput } from '../core/standard-schema.ts'
 import type { TopicOptions, Topics } from '../core/topics.ts'
 import { type Steps, wait } from '../store/steps.ts'

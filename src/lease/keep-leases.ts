@@ -12,6 +12,7 @@
 
 import * as v from 'valibot'
 import { aborted } from '../core/abort.ts'
+import { checkArguments } from '../core/arguments.ts'
 import { asApplicationWork } from '../core/channels.ts'
 import { isPermanent } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
@@ -27,7 +28,6 @@ import {
   storedName,
   valueThat,
 } from '../core/option-schemas.ts'
-import { checkArguments } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'

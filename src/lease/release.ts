@@ -1,6 +1,6 @@
 import * as v from 'valibot'
+import { type Check, checkArguments, show } from '../core/arguments.ts'
 import { abortSignal, durationMs, resolveOptions } from '../core/option-schemas.ts'
-import { type Check, checkArguments, show } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'

@@ -8,6 +8,7 @@
  */
 import * as v from 'valibot'
 import { aborted } from '../core/abort.ts'
+import { checkArguments, hasMethods, isFunction } from '../core/arguments.ts'
 import { asApplicationWork, asOwnWork } from '../core/channels.ts'
 import { isHoldfastError, isPermanent } from '../core/errors.ts'
 import type { Log, Logger } from '../core/log.ts'
@@ -20,7 +21,6 @@ import {
   resolveOptions,
   storedName,
 } from '../core/option-schemas.ts'
-import { checkArguments, hasMethods, isFunction } from '../core/options.ts'
 import type { FencedLock } from '../fence/fence.ts'
 import { type Background, background, type Life } from '../worker/background.ts'
 import type { Health } from '../worker/health.ts'

@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { type Check, checkArguments, hasMethods, isCount, isName, show } from '../core/arguments.ts'
 import { asOwnWork, channels } from '../core/channels.ts'
 import { type ErrorDetails, HoldfastError, isHoldfastError } from '../core/errors.ts'
 import type { Log, Logger } from '../core/log.ts'
@@ -11,7 +12,6 @@ import {
   resolveOptions,
   storedName,
 } from '../core/option-schemas.ts'
-import { type Check, checkArguments, hasMethods, isCount, isName, show } from '../core/options.ts'
 import { within } from '../core/timer.ts'
 import { uniqueOwner } from '../lease/owner.ts'
 import { Tenures } from '../lease/tenure.ts'
@@ -21,8 +21,8 @@ import { CONTACT, type Contact } from './contact.ts'
 import type { LockEngine, LockInfo, LockRequest } from './engine.ts'
 import { lastingError } from './errors.ts'
 import type { ExclusiveLock, HeldLock, LockSet, SemaphorePermit, SharedLock } from './held-lock.ts'
-import type { LockKeeper } from './kept-lock.ts'
 import { toLockSet } from './lock-set.ts'
+import type { LockKeeper } from './renewal.ts'
 import { storeLocks } from './store/store-engine.ts'
 import { take } from './take.ts'
 

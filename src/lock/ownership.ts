@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { checkArguments } from '../core/arguments.ts'
 import type { Logger } from '../core/log.ts'
 import {
   abortSignal,
@@ -11,7 +12,6 @@ import {
   resolveOptions,
   storedName,
 } from '../core/option-schemas.ts'
-import { checkArguments } from '../core/options.ts'
 import type { FencedLock } from '../fence/fence.ts'
 import { leaseTtlMs } from '../lease/acquire.ts'
 import { type HeldLease, keepLeases, type LeaseKeeper } from '../lease/index.ts'

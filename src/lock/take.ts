@@ -1,14 +1,14 @@
 import { orAbort, throwIfAborted } from '../core/abort.ts'
 import { backoffMs } from '../core/backoff.ts'
-import { Wakeup } from '../core/bell.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import { within } from '../core/timer.ts'
+import { Wakeup } from '../core/wakeup.ts'
 import type { Contact } from './contact.ts'
 import type { Grant, LockAnswer, LockRequest } from './engine.ts'
 import { lastingError } from './errors.ts'
 import type { HeldLock } from './held-lock.ts'
-import { KeptLock, type LockKeeper } from './kept-lock.ts'
+import { KeptLock, type LockKeeper } from './renewal.ts'
 import { ANSWER_MS, withdraw } from './withdraw.ts'
 
 /** A request has this long for its reply, even if `waitMs` ends sooner. */

@@ -10,6 +10,7 @@ import * as v from 'valibot'
 import type { Broker } from '../broker/index.ts'
 import { storeQueue } from '../broker/store-queue/index.ts'
 import { aborted } from '../core/abort.ts'
+import { type Check, checkArguments, isName, isObject } from '../core/arguments.ts'
 import { deferred } from '../core/deferred.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { type Log, type Logger, withInfoAsDebug } from '../core/log.ts'
@@ -21,7 +22,6 @@ import {
   storedName,
   valueThat,
 } from '../core/option-schemas.ts'
-import { type Check, checkArguments, isName, isObject } from '../core/options.ts'
 import type { TopicName, Topics } from '../core/topics.ts'
 import type { WithTransaction } from '../inbox/consumer-options.ts'
 import { type ConsumerWork, inboxEntries } from '../inbox/inbox.ts'

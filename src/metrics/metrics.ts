@@ -1,6 +1,6 @@
+import { checkArguments } from '../core/arguments.ts'
 import { type Observers, observe } from '../core/observe.ts'
 import { resolveOptions } from '../core/option-schemas.ts'
-import { checkArguments } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'
 import { DURATION_BUCKETS, latenciesOf, lockOutcomeOf, WAIT_BUCKETS } from './measures.ts'

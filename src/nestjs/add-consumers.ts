@@ -1,5 +1,5 @@
 import type { ModulesContainer } from '@nestjs/core'
-import { checkArguments } from '../core/options.ts'
+import { checkArguments } from '../core/arguments.ts'
 import type { ManagedOutbox } from '../managed/managed-outbox.ts'
 import { type ConsumerTuning, declarationsOf } from './consume.ts'
 

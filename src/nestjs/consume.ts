@@ -1,4 +1,4 @@
-import { checkArguments, isName, isObject } from '../core/options.ts'
+import { checkArguments, isName, isObject } from '../core/arguments.ts'
 import type { TopicName, Topics } from '../core/topics.ts'
 import type { HandlerContext, ReceivedMessage, ReceivedPayloadOf } from '../inbox/index.ts'
 import type { ManagedConsumerOptions } from '../managed/managed-outbox.ts'

@@ -1,5 +1,6 @@
 import type { FactoryProvider, ModuleMetadata } from '@nestjs/common'
 import * as v from 'valibot'
+import { isObject } from '../core/arguments.ts'
 import {
   durationMs,
   type EntriesOf,
@@ -8,7 +9,6 @@ import {
   objectWith,
   valueThat,
 } from '../core/option-schemas.ts'
-import { isObject } from '../core/options.ts'
 import { type ManagedOutboxOptions, managedEntries } from '../managed/managed-outbox.ts'
 import type { Store } from '../store/index.ts'
 import type { ConsumerTuning } from './consume.ts'

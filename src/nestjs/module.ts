@@ -11,8 +11,8 @@
  */
 import { type DynamicModule, Logger } from '@nestjs/common'
 import { ModulesContainer } from '@nestjs/core'
+import { checkArguments } from '../core/arguments.ts'
 import { resolveOptions } from '../core/option-schemas.ts'
-import { checkArguments } from '../core/options.ts'
 import { managedOutbox } from '../managed/managed-outbox.ts'
 import { addConsumers } from './add-consumers.ts'
 import { HoldfastHealthIndicator } from './health-indicator.ts'

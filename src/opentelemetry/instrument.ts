@@ -1,6 +1,6 @@
 import * as v from 'valibot'
+import { checkArguments, hasMethods } from '../core/arguments.ts'
 import { objectWith, resolveOptions } from '../core/option-schemas.ts'
-import { checkArguments, hasMethods } from '../core/options.ts'
 import { type MetricsOptions, MetricsSchema, StoreGauges } from '../metrics/store-gauges.ts'
 import type { Store } from '../store/store.ts'
 import type { Api } from './conventions.ts'

@@ -1,6 +1,7 @@
 /** Validates requests, which may come from a browser. Every function throws CONFIG_INVALID. */
 
 import * as v from 'valibot'
+import { checkArguments } from '../core/arguments.ts'
 import {
   count,
   durationMs,
@@ -10,7 +11,6 @@ import {
   storedName,
   valueThat,
 } from '../core/option-schemas.ts'
-import { checkArguments } from '../core/options.ts'
 import { encodeSagaValue } from '../saga/value.ts'
 import type {
   ActionName,

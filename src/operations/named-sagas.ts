@@ -1,7 +1,7 @@
+import { checkArguments } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { checkArguments } from '../core/options.ts'
 import { type SagaHandle, sagaHandle } from '../saga/handle.ts'
-import { listSagas, type SagaInfo } from '../saga/look.ts'
+import { listSagas, type SagaInfo } from '../saga/queries.ts'
 import type { Store } from '../store/index.ts'
 
 /**

@@ -1,4 +1,4 @@
-import { readReason } from '../saga/look.ts'
+import { readReason } from '../saga/queries.ts'
 import { type CallRow, parseIdentity, STAGE } from '../saga/rows.ts'
 import type { Cause, StuckReason } from '../saga/run.ts'
 import { readReceived } from '../saga/signals.ts'

@@ -9,7 +9,7 @@ import {
   type WhyRow,
   whyColumns,
   whyOf,
-} from '../saga/look.ts'
+} from '../saga/queries.ts'
 import { scopeOf } from '../saga/rows.ts'
 import { type Sql, sql } from '../store/index.ts'
 import { countGroups, findKeys, type Group, type Grouping, mergeGroups, totalOf } from './groups.ts'

@@ -1,12 +1,12 @@
 /** For each action: how to select its items, and how to change them. */
 
 import { createHash } from 'node:crypto'
+import { checkArguments } from '../core/arguments.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { checkArguments } from '../core/options.ts'
 import { storeLocks } from '../lock/index.ts'
 import { changeLetters, matching } from '../outbox/dead-letters.ts'
-import { forceUndo, retrySaga, skipStep } from '../saga/decide.ts'
 import { sagaHandle } from '../saga/handle.ts'
+import { forceUndo, retrySaga, skipStep } from '../saga/operator-actions.ts'
 import { isUnasked, removeSagas } from '../saga/retention.ts'
 import { type OwnTransaction, type Sql, sql } from '../store/index.ts'
 import { scanLetters } from './dead-letters.ts'

@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { checkArguments, isName, isObject } from '../core/arguments.ts'
 import {
   ageMs,
   count,
@@ -8,7 +9,6 @@ import {
   storedName,
   valueThat,
 } from '../core/option-schemas.ts'
-import { checkArguments, isName, isObject } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import type { InsertColumn } from '../store/dialect.ts'
 import { type Sql, type SqlValue, sql } from '../store/sql.ts'

@@ -1,6 +1,6 @@
-import { Wakeup } from '../core/bell.ts'
 import { isPermanent } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
+import { Wakeup } from '../core/wakeup.ts'
 import type { Activity } from '../worker/background.ts'
 import type { RelayPartition } from './partition.ts'
 import type { RelayContext } from './relay-context.ts'

@@ -1,6 +1,5 @@
 export type { TopicName, TopicOptions, Topics } from '../core/topics.ts'
 export type { ListenClient, OpenListenClient } from '../store/listener.ts'
-export { describeError, type NewDeadLetter, putDeadLetter } from './dead-letter.ts'
 export {
   type DeadLetter,
   type DeadLetterChange,
@@ -9,6 +8,7 @@ export {
   deadLetters,
 } from './dead-letters.ts'
 export type { RelayFigures } from './figures.ts'
+export { describeError, type NewDeadLetter, putDeadLetter } from './insert-dead-letter.ts'
 export type { OutboundMessage, PayloadOf } from './message.ts'
 export { createOutbox, type Outbox, type OutboxFigures, type Published } from './outbox.ts'
 export type { OutboxOptions } from './outbox-options.ts'

@@ -1,6 +1,6 @@
+import { checkArguments, isObject } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
-import { checkArguments, isObject } from '../core/options.ts'
 import type { TopicName, Topics } from '../core/topics.ts'
 import { isStore } from '../store/arguments.ts'
 import { stepsIn, wakeAfter } from '../store/call-in.ts'
@@ -14,8 +14,6 @@ import { createRow } from './create-row.ts'
 import { Rate } from './figures.ts'
 import { type OutboundMessage, type OutboxRow, type PayloadOf, prepareMessage } from './message.ts'
 import { type OutboxOptions, type ResolvedOutboxOptions, resolveOutboxOptions } from './outbox-options.ts'
-import { OutboxRelay, type Relay } from './relay.ts'
-import type { RelayOptions } from './relay-options.ts'
 import {
   countDeadLetters,
   countLater,
@@ -23,7 +21,9 @@ import {
   insertMessages,
   insertOne,
   readBacklog,
-} from './statements.ts'
+} from './publish-statements.ts'
+import { OutboxRelay, type Relay } from './relay.ts'
+import type { RelayOptions } from './relay-options.ts'
 import { sourceOf } from './tables.ts'
 import { expectAtRelays, wakeRelays } from './wake.ts'
 

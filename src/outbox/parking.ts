@@ -21,8 +21,8 @@ import { replanned } from '../store/replanned.ts'
 import { type Sql, type SqlValue, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
-import { describeError, putDeadLetters } from './dead-letter.ts'
 import type { PublishFailure } from './failures.ts'
+import { describeError, putDeadLetters } from './insert-dead-letter.ts'
 import {
   deleteMessages,
   isAmong,

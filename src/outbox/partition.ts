@@ -3,7 +3,7 @@ import type { HeldLease } from '../lease/index.ts'
 import type { Activity, Life } from '../worker/background.ts'
 import type { LeasedPart } from '../worker/run-partitions.ts'
 import type { RowName } from './relay-statements.ts'
-import { UnansweredPublishes } from './silences.ts'
+import { UnansweredPublishes } from './unanswered-publishes.ts'
 
 /** Carries one batch at a time from a partition to the broker. */
 export class Route {

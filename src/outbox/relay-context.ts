@@ -1,4 +1,4 @@
-import type { Wakeup } from '../core/bell.ts'
+import type { Wakeup } from '../core/wakeup.ts'
 import type { Store } from '../store/store.ts'
 import type { Activity, Life } from '../worker/background.ts'
 import type { RelayCounts } from './figures.ts'

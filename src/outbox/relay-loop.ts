@@ -5,10 +5,10 @@
  * messages run beside them. The loop reads after a commit of its own process, after an announcement, and by polling.
  */
 import { aborted, orAbort } from '../core/abort.ts'
-import { Wakeup } from '../core/bell.ts'
 import { type Deferred, deferred } from '../core/deferred.ts'
 import { HoldfastError, isPermanent } from '../core/errors.ts'
-import { PollInterval } from '../core/poll-pace.ts'
+import { PollInterval } from '../core/poll-interval.ts'
+import { Wakeup } from '../core/wakeup.ts'
 import type { HeldLease } from '../lease/index.ts'
 import { listLeases } from '../lease/index.ts'
 import type { NotificationListener } from '../store/listener.ts'

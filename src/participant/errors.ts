@@ -1,5 +1,5 @@
+import { checkArguments, checkOptions, isBoolean, isName, isObject, isText } from '../core/arguments.ts'
 import { OlderError } from '../core/errors.ts'
-import { checkArguments, checkOptions, isBoolean, isName, isObject, isText } from '../core/options.ts'
 
 /** What a refusal says beside its reason: small, and JSON. */
 export type RefusalDetails = Readonly<Record<string, unknown>>

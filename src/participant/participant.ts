@@ -1,5 +1,3 @@
-import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { failpoint } from '../core/failpoint.ts'
 import {
   checkArguments,
   checkOptions,
@@ -8,7 +6,9 @@ import {
   isObject,
   optionsOf,
   show,
-} from '../core/options.ts'
+} from '../core/arguments.ts'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
+import { failpoint } from '../core/failpoint.ts'
 import { pruneEffects } from '../effects/index.ts'
 import { isStore } from '../store/arguments.ts'
 import { callIn } from '../store/call-in.ts'

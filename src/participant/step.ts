@@ -1,4 +1,4 @@
-import { type Check, isName, isToken, show } from '../core/options.ts'
+import { type Check, isName, isToken, show } from '../core/arguments.ts'
 
 /** `do` and `undo` of an ordinary step; `try`, then `confirm` or `cancel`, of one that reserves first. */
 export type StepPhase = 'do' | 'undo' | 'try' | 'confirm' | 'cancel'

@@ -1,4 +1,4 @@
-import { checkArguments, isList, show } from '../core/options.ts'
+import { checkArguments, isList, show } from '../core/arguments.ts'
 import { conditionOf, numberedColumn } from './remedy/plain-select.ts'
 import type { WaitEdge } from './scheduler.ts'
 import type { Step } from './task.ts'

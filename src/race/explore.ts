@@ -1,5 +1,5 @@
 import { Explorer } from './explorer.ts'
-import { openGround } from './open-ground.ts'
+import { openGround } from './open-backend.ts'
 import { checkRace, type Race, type RaceOptions, type ResolvedOptions, resolveRaceOptions } from './race.ts'
 import { propose, type Trial } from './remedy/propose.ts'
 import type { RemedyResult } from './remedy/remedy.ts'

@@ -1,6 +1,6 @@
+import { checkArguments, isName, isObject, show } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { checkOptions, isCount, isDuration } from '../core/index.ts'
-import { checkArguments, isName, isObject, show } from '../core/options.ts'
 import type { Store } from '../store/index.ts'
 import { poolOfStore } from '../store/pool-of.ts'
 import type { PoolLike, RawClient } from './intercept-pg.ts'

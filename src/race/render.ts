@@ -1,4 +1,4 @@
-import { checkArguments, checkOptions, isCount, isObject, isText } from '../core/options.ts'
+import { checkArguments, checkOptions, isCount, isObject, isText } from '../core/arguments.ts'
 import { oneLine } from '../core/printable.ts'
 import { cut } from '../history/report/svg-text.ts'
 import { changeText, headline, neededRefusal } from './difference-text.ts'

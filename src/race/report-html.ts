@@ -1,4 +1,4 @@
-import { checkArguments, checkOptions, isList, isObject, isText } from '../core/options.ts'
+import { checkArguments, checkOptions, isList, isObject, isText } from '../core/arguments.ts'
 import { oneLine } from '../core/printable.ts'
 import { factsList, htmlPage } from '../history/report/html-page.ts'
 import { escapeText } from '../history/report/svg-text.ts'

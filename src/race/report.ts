@@ -1,4 +1,4 @@
-import { type Check, show } from '../core/options.ts'
+import { type Check, show } from '../core/arguments.ts'
 /** What an exploration tells. */
 import type { RaceAnomaly } from './anomaly.ts'
 import type { Difference } from './difference.ts'

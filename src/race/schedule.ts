@@ -1,6 +1,5 @@
+import { checkArguments, isCount, isList, isText } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
-
-import { checkArguments, isCount, isList, isText } from '../core/options.ts'
 
 /**
  * A schedule as one word: which task took each step, run-length encoded, tasks lettered in the order of `tasks`.

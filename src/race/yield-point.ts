@@ -1,4 +1,4 @@
-import { checkArguments, isText } from '../core/options.ts'
+import { checkArguments, isText } from '../core/arguments.ts'
 import { currentTask } from './task.ts'
 
 /**

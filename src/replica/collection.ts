@@ -1,7 +1,7 @@
 import * as v from 'valibot'
+import { isSchema } from '../core/arguments.ts'
 import type { StandardSchemaV1 } from '../core/index.ts'
 import { count, type EntriesOf, flag, oneOf, valueThat } from '../core/option-schemas.ts'
-import { isSchema } from '../core/options.ts'
 import { isMergeable, type MergePolicy } from './policy.ts'
 
 /** How the records of one collection behave. The same at every member; values that differ show as different readings. */

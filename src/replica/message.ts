@@ -1,6 +1,6 @@
 import { decodeStamp, encodeStamp, type ReplicaId, type Stamp } from '../causality/index.ts'
+import { isName } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { isName } from '../core/options.ts'
 import { type RecordId, type RecordState, recordState } from './record.ts'
 
 /** What members send one another on the topic of their set. */

@@ -1,9 +1,9 @@
 import * as v from 'valibot'
 import type { ReplicaId } from '../causality/index.ts'
+import { isObject, show } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import type { Log, Logger } from '../core/log.ts'
 import { count, durationMs, type EntriesOf, log, resolveOptions, storedName } from '../core/option-schemas.ts'
-import { isObject, show } from '../core/options.ts'
 import { type Collection, CollectionOptions, type Collections, resolveCollection } from './collection.ts'
 
 export interface ReplicaOptions<C extends Collections> {

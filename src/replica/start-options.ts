@@ -1,6 +1,7 @@
 import * as v from 'valibot'
 import type { Broker } from '../broker/index.ts'
 import type { ReplicaId } from '../causality/index.ts'
+import { checkArguments, hasMethods, isObject } from '../core/arguments.ts'
 import {
   abortSignal,
   ageMs,
@@ -12,7 +13,6 @@ import {
   resolveOptions,
   valueThat,
 } from '../core/option-schemas.ts'
-import { checkArguments, hasMethods, isObject } from '../core/options.ts'
 import type { PeerLink } from './peer-link.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 

@@ -1,5 +1,5 @@
 import type { ReplicaId } from '../causality/index.ts'
-import { checkArguments, isName } from '../core/options.ts'
+import { checkArguments, isName } from '../core/arguments.ts'
 import { createOutbox, type Outbox } from '../outbox/index.ts'
 import { isStore } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'

@@ -1,5 +1,5 @@
+import { checkArguments } from '../core/arguments.ts'
 import { silentLog } from '../core/log.ts'
-import { checkArguments } from '../core/options.ts'
 import { isStore } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'

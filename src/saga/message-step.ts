@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import type { Message } from '../broker/index.ts'
+import { checkArguments, checkOptions, hasMethods, isName, isObject } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { checkArguments, checkOptions, hasMethods, isName, isObject } from '../core/options.ts'
 import type { OutboundMessage, Outbox } from '../outbox/index.ts'
 import { callIn } from '../store/call-in.ts'
 import type { AnyTransaction, Transaction } from '../store/transaction.ts'

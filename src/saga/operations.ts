@@ -1,8 +1,8 @@
-import { checkArguments, isName } from '../core/options.ts'
+import { checkArguments, isName } from '../core/arguments.ts'
 import { isStore } from '../store/arguments.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import { forceUndo, fork, retrySaga, skipStep } from './decide.ts'
+import { forceUndo, fork, retrySaga, skipStep } from './operator-actions.ts'
 import {
   checkSagaFilter,
   countSagas,
@@ -14,7 +14,7 @@ import {
   type SagaFilter,
   type SagaInfo,
   showSaga,
-} from './look.ts'
+} from './queries.ts'
 import { type EndedSaga, isUnasked, purgeEnded, removeSagas } from './retention.ts'
 import { SAGA_ID_LENGTH_MAX } from './rows.ts'
 import { requestCancel } from './signals.ts'

@@ -1,7 +1,7 @@
 import { Cron } from 'croner'
+import { type Check, isName, isObject, show } from '../core/arguments.ts'
 import { CLOCK_TOLERANCE_MS } from '../core/clock-tolerance.ts'
 import { isPermanent } from '../core/errors.ts'
-import { type Check, isName, isObject, show } from '../core/options.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Life } from '../worker/background.ts'

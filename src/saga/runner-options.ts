@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { checkArguments } from '../core/arguments.ts'
 import type { Logger } from '../core/log.ts'
 import {
   abortSignal,
@@ -11,7 +12,6 @@ import {
   storedName,
   valueThat,
 } from '../core/option-schemas.ts'
-import { checkArguments } from '../core/options.ts'
 import { OWNER_LABEL_MAX } from '../lease/owner.ts'
 import { type Recurring, recurringChecks } from './recurring.ts'
 import type { Saga } from './saga.ts'

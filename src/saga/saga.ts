@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { checkArguments, hasMethods, isFunction, isName, isObject } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import {
   ageMs,
@@ -8,7 +9,6 @@ import {
   resolveOptions,
   valueThat,
 } from '../core/option-schemas.ts'
-import { checkArguments, hasMethods, isFunction, isName, isObject } from '../core/options.ts'
 import type { StandardSchemaV1 } from '../core/standard-schema.ts'
 import { isStore } from '../store/arguments.ts'
 import { stepsIn } from '../store/call-in.ts'

@@ -1,9 +1,9 @@
 import * as crypto from 'node:crypto'
+import { isSchema } from '../core/arguments.ts'
 import { canonical } from '../core/canonical.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { encodeJson } from '../core/json.ts'
 import { valueThat } from '../core/option-schemas.ts'
-import { isSchema } from '../core/options.ts'
 import type { StandardSchemaV1 } from '../core/standard-schema.ts'
 
 /** The option that checks an input or a signal. */

@@ -1,5 +1,6 @@
 import { isIPv4 } from 'node:net'
 import * as v from 'valibot'
+import { checkArguments } from '../core/arguments.ts'
 import {
   count,
   durationMs,
@@ -10,7 +11,6 @@ import {
   storedName,
   valueThat,
 } from '../core/option-schemas.ts'
-import { checkArguments } from '../core/options.ts'
 import type { PermutedIds } from '../id/index.ts'
 import type { LockEngine } from '../lock/index.ts'
 import type { AnySaga } from '../saga/index.ts'

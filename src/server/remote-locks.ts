@@ -13,10 +13,10 @@
  */
 import { createHash, randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'
-import { Wakeup } from '../core/bell.ts'
+import { checkArguments, isCount, isName } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { checkArguments, isCount, isName } from '../core/options.ts'
 import { within } from '../core/timer.ts'
+import { Wakeup } from '../core/wakeup.ts'
 import { lastingError } from '../lock/errors.ts'
 import type { Grant, LockEngine, LockRequest } from '../lock/index.ts'
 import type { ThriftValueOf } from '../thrift/binary.ts'

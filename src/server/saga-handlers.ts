@@ -1,4 +1,4 @@
-import { checkArguments, isCount, isName, show } from '../core/options.ts'
+import { checkArguments, isCount, isName, show } from '../core/arguments.ts'
 import { findSagas, sendSignal } from '../operations/named-sagas.ts'
 import { type AnySaga, type SagaInfo, sagaHandle } from '../saga/index.ts'
 import type { Store } from '../store/store.ts'

@@ -1,6 +1,6 @@
 import { orAbort } from '../core/abort.ts'
+import { checkArguments, isCount } from '../core/arguments.ts'
 import { systemClock } from '../core/clock.ts'
-import { checkArguments, isCount } from '../core/options.ts'
 import { within } from '../core/timer.ts'
 import { type PermutedIds, permutedIds, storeCounter } from '../id/index.ts'
 import { storeLocks } from '../lock/index.ts'

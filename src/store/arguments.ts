@@ -1,4 +1,4 @@
-import { type Check, hasMethods, show } from '../core/options.ts'
+import { type Check, hasMethods, show } from '../core/arguments.ts'
 
 /** The store that a call is given. */
 export function isStore(store: unknown): Check {

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'
+import { optionsOf } from '../core/arguments.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { optionsOf } from '../core/options.ts'
 import type { StoreContext } from './open-transaction.ts'
 import { runTransaction } from './run-transaction.ts'
 import type { OwnScope } from './scope.ts'

@@ -1,5 +1,5 @@
+import { show } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { show } from '../core/options.ts'
 import { isTransaction } from './arguments.ts'
 import type { Engine } from './engine.ts'
 import { findTransaction } from './libraries/find.ts'

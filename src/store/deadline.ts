@@ -1,4 +1,4 @@
-import { armLazily, cancelLazyArming } from '../core/young-timers.ts'
+import { armLazily, cancelLazyArming } from '../core/lazy-timers.ts'
 
 /** Something that may end while one waits: a deadline, or a signal. */
 export interface Expiry {

@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { checkArguments } from '../core/arguments.ts'
 import {
   count,
   durationMs,
@@ -7,7 +8,6 @@ import {
   resolveOptions,
   valueThat,
 } from '../core/option-schemas.ts'
-import { checkArguments } from '../core/options.ts'
 import type { RowLockRequest } from './engine.ts'
 import { Sql, sql } from './sql.ts'
 import type { LockRowsOptions, Where } from './transaction.ts'

@@ -1,7 +1,7 @@
 import * as v from 'valibot'
+import { type Check, checkArguments, hasMethods, isCount, isList, isName, show } from '../core/arguments.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { abortSignal, resolveOptions } from '../core/option-schemas.ts'
-import { type Check, checkArguments, hasMethods, isCount, isList, isName, show } from '../core/options.ts'
 import { isStore, isTransaction } from './arguments.ts'
 import type { DialectName } from './dialect.ts'
 import { type Sql, sql } from './sql.ts'

@@ -1,10 +1,10 @@
 import { isHoldfastError } from '../core/errors.ts'
+import { awaitReply, isLateReply } from './await-reply.ts'
 import type { Deadline } from './deadline.ts'
 import type { Engine, Session } from './engine.ts'
 import { isRetriable } from './is-retriable.ts'
 import { OwnScope } from './scope.ts'
 import type { Store, TransactionOptions } from './store.ts'
-import { awaitReply, isLateReply } from './within.ts'
 
 /** The longest that ROLLBACK may take before the connection is thrown away instead. */
 export const UNDO_WAIT_MS = 2_000

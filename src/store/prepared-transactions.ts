@@ -1,8 +1,9 @@
 import { throwIfAborted } from '../core/abort.ts'
+import { checkArguments, isFunction } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
-import { checkArguments, isFunction } from '../core/options.ts'
 import { runHooks } from './after-commit.ts'
+import { awaitReply } from './await-reply.ts'
 import { Deadline } from './deadline.ts'
 import type { Session } from './engine.ts'
 import { openTransaction, type StoreContext } from './open-transaction.ts'
@@ -17,7 +18,6 @@ import {
 } from './prepared.ts'
 import type { OwnScope } from './scope.ts'
 import { resolveTransactionOptions } from './transaction-options.ts'
-import { awaitReply } from './within.ts'
 
 /** The longest that ending a prepared transaction may take; it stays prepared then, or was ended without our knowing. */
 const END_WAIT_MS = 10_000

@@ -5,6 +5,7 @@ import { channels } from '../core/channels.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import { runHooks } from './after-commit.ts'
+import { awaitReply } from './await-reply.ts'
 import { Deadline } from './deadline.ts'
 import type { Session, Statement, StatementResult } from './engine.ts'
 import { isRetriable } from './is-retriable.ts'
@@ -13,7 +14,6 @@ import { openTransaction, type StoreContext, UNDO_WAIT_MS } from './open-transac
 import type { OwnScope } from './scope.ts'
 import type { TransactionOptions } from './store.ts'
 import { resolveTransactionOptions } from './transaction-options.ts'
-import { awaitReply } from './within.ts'
 import { writeWitness } from './witness.ts'
 
 const RETRY_BACKOFF: Backoff = { baseMs: 4, capMs: 250 }

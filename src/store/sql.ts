@@ -1,5 +1,5 @@
+import { type Check, checkArguments, hasMethods, isList, isText, show } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { type Check, checkArguments, hasMethods, isList, isText, show } from '../core/options.ts'
 /**
  * A statement under construction: text with values and names kept apart, so that values always travel as parameters
  * and each dialect writes its own placeholders and quotes.

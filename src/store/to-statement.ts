@@ -1,5 +1,5 @@
+import { checkArguments, isList } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { checkArguments, isList } from '../core/options.ts'
 import type { DialectName } from './dialect.ts'
 import type { Statement } from './engine.ts'
 import { compileSql, type Sql, type SqlValue } from './sql.ts'

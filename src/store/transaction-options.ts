@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { type Check, isOneOf } from '../core/arguments.ts'
 import {
   abortSignal,
   count,
@@ -8,7 +9,6 @@ import {
   oneOf,
   resolveOptions,
 } from '../core/option-schemas.ts'
-import { type Check, isOneOf } from '../core/options.ts'
 import type { TransactionOptions } from './store.ts'
 
 /** The limits of one call: its duration over all attempts, and the number of retries. */

@@ -1,5 +1,5 @@
 import type { Clock } from '../core/clock.ts'
-import { PrioritySemaphore } from '../store/turnstile.ts'
+import { PrioritySemaphore } from '../store/priority-semaphore.ts'
 import { HttpRefusal, type StudioReply } from './reply.ts'
 
 export const READ_LIMITS = {

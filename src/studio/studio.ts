@@ -1,6 +1,6 @@
 import type { IncomingMessage } from 'node:http'
+import { checkArguments } from '../core/arguments.ts'
 import { resolveOptions } from '../core/option-schemas.ts'
-import { checkArguments } from '../core/options.ts'
 import { createOperations } from '../operations/index.ts'
 import { isStore } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'

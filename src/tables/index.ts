@@ -1,5 +1,5 @@
 import { queueTables } from '../broker/store-queue/tables.ts'
-import { checkArguments, isList, show } from '../core/options.ts'
+import { checkArguments, isList, show } from '../core/arguments.ts'
 import { effectTables } from '../effects/tables.ts'
 import { fenceTables } from '../fence/tables.ts'
 import { idTables } from '../id/tables.ts'

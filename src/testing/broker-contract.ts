@@ -1,6 +1,6 @@
 /** What every broker must do, written once; each adapter runs it. */
 import type { Broker } from '../broker/index.ts'
-import { optionsOf } from '../core/options.ts'
+import { optionsOf } from '../core/arguments.ts'
 import { describeCrashes } from './broker-contract/crashes.ts'
 import { describeDelivery } from './broker-contract/delivery.ts'
 import { describeRefusals } from './broker-contract/refusals.ts'

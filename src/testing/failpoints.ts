@@ -1,6 +1,14 @@
+import {
+  type Check,
+  checkArguments,
+  checkOptions,
+  isName,
+  isObject,
+  isText,
+  show,
+} from '../core/arguments.ts'
 import { HoldfastError, OlderError } from '../core/errors.ts'
 import { setFailpointHook } from '../core/failpoint.ts'
-import { type Check, checkArguments, checkOptions, isName, isObject, isText, show } from '../core/options.ts'
 
 /**
  * What happens at a failpoint.

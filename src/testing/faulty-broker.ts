@@ -8,7 +8,6 @@ import type {
   SubscribeOptions,
   Subscription,
 } from '../broker/index.ts'
-import { type Clock, systemClock } from '../core/clock.ts'
 import {
   type Check,
   checkArguments,
@@ -20,7 +19,8 @@ import {
   isObject,
   isOneOf,
   show,
-} from '../core/options.ts'
+} from '../core/arguments.ts'
+import { type Clock, systemClock } from '../core/clock.ts'
 import { seededRandom } from './seeded-random.ts'
 
 export interface FaultyBrokerOptions {

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import { checkArguments, isDuration, optionsOf } from '../core/options.ts'
+import { checkArguments, isDuration, optionsOf } from '../core/arguments.ts'
 import { createLocks, type HeldLock, type LockEngine, type LockRequest, type Locks } from '../lock/index.ts'
 import { codeOf } from './code-of.ts'
 import { describeLockAdministration } from './lock-administration.ts'

@@ -1,4 +1,4 @@
-import { checkArguments, isList } from '../core/options.ts'
+import { checkArguments, isList } from '../core/arguments.ts'
 /** What a holder of an exclusive lock did, on one clock: when it began to rely on the lock, and when it stopped. */
 export interface LockSpan {
   readonly holder: string

@@ -1,5 +1,5 @@
+import { checkArguments, checkOptions, isAge, isCount, optionsOf, show } from '../core/arguments.ts'
 import type { Clock } from '../core/clock.ts'
-import { checkArguments, checkOptions, isAge, isCount, optionsOf, show } from '../core/options.ts'
 import { seededRandom } from './seeded-random.ts'
 
 /** A clock that stands still until a test moves it. */

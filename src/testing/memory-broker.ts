@@ -1,8 +1,8 @@
 import { randomUUID } from 'node:crypto'
 import type { Broker, Delivery, Message, SubscribeOptions, Subscription } from '../broker/index.ts'
 import { partitionOf } from '../broker/index.ts'
+import { checkArguments, checkOptions, isCount, isName, isObject, optionsOf } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { checkArguments, checkOptions, isCount, isName, isObject, optionsOf } from '../core/options.ts'
 
 /** A broker in the memory of this process, for tests: nothing survives the process. */
 export interface MemoryBroker extends Broker {

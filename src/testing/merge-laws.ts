@@ -1,5 +1,4 @@
 import { type Mergeable, sameState } from '../causality/index.ts'
-import { canonicalJson } from '../core/index.ts'
 import {
   type Check,
   checkArguments,
@@ -11,7 +10,8 @@ import {
   isObject,
   optionsOf,
   show,
-} from '../core/options.ts'
+} from '../core/arguments.ts'
+import { canonicalJson } from '../core/index.ts'
 
 /** A law that does not hold, with the states that show it, as JSON. */
 export interface BrokenLaw {

@@ -1,4 +1,4 @@
-import { checkOptions, isDuration, optionsOf } from '../core/options.ts'
+import { checkOptions, isDuration, optionsOf } from '../core/arguments.ts'
 import { ConformanceClient, conformanceChecks } from '../participant/index.ts'
 import { checkSuite, type TestKit } from './test-kit.ts'
 

@@ -1,6 +1,5 @@
 import { type ChildProcess, type SpawnOptions, spawn, spawnSync } from 'node:child_process'
 import { constants } from 'node:os'
-import { type Clock, systemClock } from '../core/clock.ts'
 import {
   checkArguments,
   checkOptions,
@@ -12,7 +11,8 @@ import {
   isName,
   isObject,
   isOneOf,
-} from '../core/options.ts'
+} from '../core/arguments.ts'
+import { type Clock, systemClock } from '../core/clock.ts'
 
 export interface ProcessExit {
   readonly code: number | null

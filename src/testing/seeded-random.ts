@@ -1,4 +1,4 @@
-import { checkArguments, isCount } from '../core/options.ts'
+import { checkArguments, isCount } from '../core/arguments.ts'
 /**
  * A random source that repeats: the same seed gives the same numbers, uniform in [0, 1). For tests, not for secrets.
  * @see mulberry32, https://gist.github.com/tommyettinger/46a874533244883189143505d203312c

@@ -6,7 +6,7 @@ import {
   isFunction,
   isObject,
   isOneOf,
-} from '../core/options.ts'
+} from '../core/arguments.ts'
 
 /** `up` is what the client sends to the server, `down` what comes back. */
 export type Direction = 'up' | 'down'

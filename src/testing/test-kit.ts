@@ -1,4 +1,4 @@
-import { checkArguments, hasMethods, isFunction, isText } from '../core/options.ts'
+import { checkArguments, hasMethods, isFunction, isText } from '../core/arguments.ts'
 /**
  * The functions of a test runner that the contract suites call. Vitest's and Jest's fit:
  * `describeStoreContract({ describe, it, expect, beforeEach, afterEach }, 'my store', open)`.

@@ -1,6 +1,6 @@
 import * as v from 'valibot'
+import { checkOptions, isAge, isDuration, isName, optionsOf, show } from '../core/arguments.ts'
 import { type Log, type Logger, toLog } from '../core/log.ts'
-import { checkOptions, isAge, isDuration, isName, optionsOf, show } from '../core/options.ts'
 import type { Store } from '../store/index.ts'
 import { PARTICIPANT_NAME } from './gid.ts'
 

@@ -1,8 +1,5 @@
 import { randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'
-import { type Backoff, backoffMs } from '../core/backoff.ts'
-import { channels } from '../core/channels.ts'
-import { HoldfastError } from '../core/errors.ts'
 import {
   checkArguments,
   checkOptions,
@@ -12,12 +9,15 @@ import {
   isList,
   isName,
   isObject,
-} from '../core/options.ts'
+} from '../core/arguments.ts'
+import { type Backoff, backoffMs } from '../core/backoff.ts'
+import { channels } from '../core/channels.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { isStore } from '../store/arguments.ts'
 import type { OwnTransaction, Store } from '../store/index.ts'
 import { isIsolation } from '../store/transaction-options.ts'
 import { isLate, mayRunAgain, type Part, runTwoPhase } from './coordinator.ts'
-import { DecisionDeleter } from './forgetter.ts'
+import { DecisionDeleter } from './decision-deleter.ts'
 import { newLogId } from './gid.ts'
 import {
   checkDecisionFilter,

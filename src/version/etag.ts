@@ -1,5 +1,5 @@
+import { type Check, checkArguments, show } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { type Check, checkArguments, show } from '../core/options.ts'
 import type { Version } from './version.ts'
 
 /** The condition that a request puts on the row's version. */

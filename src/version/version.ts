@@ -7,9 +7,9 @@
  */
 
 import * as v from 'valibot'
+import { checkArguments, isName, isObject } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { type EntriesOf, oneOf, resolveOptions, storedName } from '../core/option-schemas.ts'
-import { checkArguments, isName, isObject } from '../core/options.ts'
 import { stepsIn } from '../store/call-in.ts'
 import { type Sql, type SqlValue, sql } from '../store/sql.ts'
 import { query, type Steps } from '../store/steps.ts'

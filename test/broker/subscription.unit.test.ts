@@ -2,7 +2,7 @@
 import { describe, expect, it } from 'vitest'
 import { BrokerConnection } from '../../src/broker/connection.ts'
 import type { Delivery, Message } from '../../src/broker/index.ts'
-import { BrokerLifecycle } from '../../src/broker/life.ts'
+import { BrokerLifecycle } from '../../src/broker/lifecycle.ts'
 import {
   type LinkEvents,
   type LinkSubscription,

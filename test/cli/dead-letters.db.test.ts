@@ -3,7 +3,7 @@
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { loadSqlite } from '../../src/cli/sqlite-driver.ts'
-import { putDeadLetter } from '../../src/outbox/dead-letter.ts'
+import { putDeadLetter } from '../../src/outbox/insert-dead-letter.ts'
 import { type Store, sql } from '../../src/store/index.ts'
 import { postgres } from '../../src/store/postgres/index.ts'
 import { sqlite } from '../../src/store/sqlite/index.ts'

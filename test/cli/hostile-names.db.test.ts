@@ -7,7 +7,7 @@ import { saga } from 'holdfast/saga'
 import { expect, it } from 'vitest'
 import type { Command } from '../../src/cli/command.ts'
 import { runCli } from '../../src/cli/run-cli.ts'
-import { putDeadLetter } from '../../src/outbox/dead-letter.ts'
+import { putDeadLetter } from '../../src/outbox/insert-dead-letter.ts'
 import { freshStore } from '../support/stores.ts'
 import { holdfast } from './run.ts'
 

@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { LINGER_MS, PollInterval, SILENCE_PART } from '../../src/core/poll-pace.ts'
+import { LINGER_MS, PollInterval, SILENCE_PART } from '../../src/core/poll-interval.ts'
 
 const bounds = { minMs: 2, maxMs: 2_000 }
 

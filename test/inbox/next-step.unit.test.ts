@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { nextStep } from '../../src/inbox/next-step.ts'
+import { nextStep } from '../../src/inbox/retry-policy.ts'
 
 const coded = (code: string) => Object.assign(new Error(code), { code })
 

@@ -5,7 +5,7 @@ import { putDeadLetter } from 'holdfast/outbox'
 import { memoryBroker, testMessage } from 'holdfast/testing'
 import { describe, expect, it } from 'vitest'
 import { HoldfastError } from '../../src/core/errors.ts'
-import { restoreRequest, takeRequest } from '../../src/inbox/dead-letter.ts'
+import { restoreRequest, takeRequest } from '../../src/inbox/dead-letter-statements.ts'
 import { applied, apply, stores } from './stores.ts'
 
 const quick = {

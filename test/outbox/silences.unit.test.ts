@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { UnansweredPublishes } from '../../src/outbox/silences.ts'
+import { UnansweredPublishes } from '../../src/outbox/unanswered-publishes.ts'
 
 const rows = (...ids: string[]) => ids.map((message_id) => ({ message_id }))
 

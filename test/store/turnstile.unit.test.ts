@@ -1,6 +1,6 @@
 import { describe, expect, it } from 'vitest'
 import { expiryOf } from '../../src/store/deadline.ts'
-import { PrioritySemaphore } from '../../src/store/turnstile.ts'
+import { PrioritySemaphore } from '../../src/store/priority-semaphore.ts'
 
 /** Everyone who waits, in the order in which they are let in. */
 function queue(turnstile: PrioritySemaphore): {

@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { checkArguments } from '../../core/arguments.ts'
 import { type Clock, systemClock } from '../../core/clock.ts'
 import type { Logger } from '../../core/log.ts'
 import {
@@ -11,11 +12,10 @@ import {
   storedName,
   valueThat,
 } from '../../core/option-schemas.ts'
-import { checkArguments } from '../../core/options.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
 import { checkMessage, checkSubscription, declaredGroup, declaredTopic, prefixOf } from '../check.ts'
 import { BrokerConnection } from '../connection.ts'
-import { BrokerLifecycle } from '../life.ts'
+import { BrokerLifecycle } from '../lifecycle.ts'
 import { partitionOfMessage } from '../partition.ts'
 import { type Prepared, prepareTopics } from '../prepare-topics.ts'
 import { publishInTime } from '../publish-in-time.ts'

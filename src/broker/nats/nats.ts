@@ -1,5 +1,6 @@
 import * as v from 'valibot'
 import { orAbort } from '../../core/abort.ts'
+import { checkArguments } from '../../core/arguments.ts'
 import { type Clock, systemClock } from '../../core/clock.ts'
 import { HoldfastError } from '../../core/errors.ts'
 import type { Logger } from '../../core/log.ts'
@@ -12,11 +13,10 @@ import {
   log as logOption,
   resolveOptions,
 } from '../../core/option-schemas.ts'
-import { checkArguments } from '../../core/options.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
 import { checkMessage, checkSubscription, declaredTopic, otherPartitions, prefixOf } from '../check.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'
-import { BrokerLifecycle } from '../life.ts'
+import { BrokerLifecycle } from '../lifecycle.ts'
 import { OncePerKey } from '../once.ts'
 import { partitionOfMessage } from '../partition.ts'
 import { type Prepared, prepareTopics } from '../prepare-topics.ts'

@@ -1,5 +1,6 @@
 import * as v from 'valibot'
 import { orAbort } from '../../core/abort.ts'
+import { checkArguments } from '../../core/arguments.ts'
 import { type Clock, systemClock } from '../../core/clock.ts'
 import type { Logger } from '../../core/log.ts'
 import {
@@ -10,12 +11,11 @@ import {
   log as logOption,
   resolveOptions,
 } from '../../core/option-schemas.ts'
-import { checkArguments } from '../../core/options.ts'
 import { within } from '../../core/timer.ts'
 import type { Broker, Message, PublishResult, SubscribeOptions } from '../broker.ts'
 import { checkMessage, checkSubscription, declaredGroup, prefixOf } from '../check.ts'
 import { publishInKeyOrder } from '../in-key-order.ts'
-import { BrokerLifecycle } from '../life.ts'
+import { BrokerLifecycle } from '../lifecycle.ts'
 import { OncePerKey } from '../once.ts'
 import { partitionOfMessage } from '../partition.ts'
 import { prepareTopics } from '../prepare-topics.ts'

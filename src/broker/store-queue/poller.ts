@@ -10,8 +10,9 @@
  * - the log is shorter, or the stored cursor lower, than this process has seen (checked at each read);
  * - another message has the offset of the last one that was read (checked at the next read and when the cursor is written).
  */
-import { Wakeup } from '../../core/bell.ts'
-import { PollInterval } from '../../core/poll-pace.ts'
+
+import { PollInterval } from '../../core/poll-interval.ts'
+import { Wakeup } from '../../core/wakeup.ts'
 import type { Store } from '../../store/store.ts'
 import type { Life } from '../../worker/background.ts'
 import type { Cursor, CursorPosition } from './cursors.ts'

@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { checkArguments, isFunction } from '../../core/arguments.ts'
 import type { Logger } from '../../core/log.ts'
 import {
   ageMs,
@@ -11,7 +12,6 @@ import {
   resolveOptions,
   storedName,
 } from '../../core/option-schemas.ts'
-import { checkArguments, isFunction } from '../../core/options.ts'
 import { isStore } from '../../store/arguments.ts'
 import type { Store } from '../../store/store.ts'
 import { type Background, background } from '../../worker/background.ts'
@@ -19,7 +19,7 @@ import { every } from '../../worker/every.ts'
 import { runTogether } from '../../worker/run-together.ts'
 import type { Broker, Delivery, PublishResult, SubscribeOptions } from '../broker.ts'
 import { checkSubscription, declaredGroup } from '../check.ts'
-import { BrokerLifecycle } from '../life.ts'
+import { BrokerLifecycle } from '../lifecycle.ts'
 import { CursorWriter } from './cursor-writer.ts'
 import { readCursor, registerGroup, removeGroup } from './cursors.ts'
 import { type GroupFigures, readGroupFigures } from './figures.ts'

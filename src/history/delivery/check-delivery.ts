@@ -1,5 +1,5 @@
+import { checkArguments, checkOptions, isBoolean, isObject } from '../../core/arguments.ts'
 import { canonical } from '../../core/canonical.ts'
-import { checkArguments, checkOptions, isBoolean, isObject } from '../../core/options.ts'
 import { UnknownOperationError } from '../linearizability/errors.ts'
 import { areEvents, type HistoryEvent, isClient } from '../operation.ts'
 import { formatHistoryValue } from '../show.ts'

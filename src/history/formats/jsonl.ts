@@ -1,4 +1,4 @@
-import { checkArguments, isText } from '../../core/options.ts'
+import { checkArguments, isText } from '../../core/arguments.ts'
 import { type HistoryEvent, isClient } from '../operation.ts'
 import { NO_PROCESS } from '../transactions/formats/from-operations.ts'
 import { MalformedHistoryError } from '../transactions/malformed.ts'

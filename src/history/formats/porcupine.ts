@@ -1,4 +1,4 @@
-import { checkArguments, isText } from '../../core/options.ts'
+import { checkArguments, isText } from '../../core/arguments.ts'
 import type { HistoryEvent } from '../operation.ts'
 import { MalformedHistoryError } from '../transactions/malformed.ts'
 import { parseEdnHistory } from './edn-history.ts'

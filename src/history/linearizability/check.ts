@@ -1,4 +1,3 @@
-import { canonical } from '../../core/canonical.ts'
 import {
   checkArguments,
   checkOptions,
@@ -8,7 +7,8 @@ import {
   isObject,
   isText,
   show as shown,
-} from '../../core/options.ts'
+} from '../../core/arguments.ts'
+import { canonical } from '../../core/canonical.ts'
 import { formatHistoryValue } from '../show.ts'
 import { MalformedHistoryError } from '../transactions/malformed.ts'
 import type { Anomaly, Verdict } from '../verdict.ts'

@@ -1,5 +1,5 @@
+import { checkArguments, checkOptions, isBoolean, isObject } from '../../core/arguments.ts'
 import { canonical } from '../../core/canonical.ts'
-import { checkArguments, checkOptions, isBoolean, isObject } from '../../core/options.ts'
 import { areEvents, type HistoryEvent, isClient } from '../operation.ts'
 import { formatHistoryValue } from '../show.ts'
 import { MalformedHistoryError } from '../transactions/malformed.ts'

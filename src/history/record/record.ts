@@ -1,4 +1,4 @@
-import { checkArguments, checkOptions, hasMethods, isName, isObject } from '../../core/options.ts'
+import { checkArguments, checkOptions, hasMethods, isName, isObject } from '../../core/arguments.ts'
 import type { HistoryEvent } from '../operation.ts'
 import { answeredTo, type Callback, type RecordedResult, type Sent, sentBy } from './sent.ts'
 import { keyed, readTrackedTables, type TrackedTable } from './tracked-tables.ts'

@@ -1,4 +1,4 @@
-import { PIPELINED_CONTROL, type PipelinedControl } from '../../core/companions.ts'
+import { PIPELINED_CONTROL, type PipelinedControl } from '../../core/pipelined-control.ts'
 import { type StatementKind, statementKindOf } from './statement-kind.ts'
 
 /** The part of pg's results that is looked at. */

@@ -1,4 +1,4 @@
-import { type Check, checkArguments, checkOptions, isObject, isText, show } from '../../core/options.ts'
+import { type Check, checkArguments, checkOptions, isObject, isText, show } from '../../core/arguments.ts'
 import type { Anomaly, Verdict } from '../verdict.ts'
 import { drawAnomaly } from './draw-anomaly.ts'
 import { WIDE } from './draw-timeline.ts'

@@ -1,4 +1,4 @@
-import { checkArguments, checkOptions, isBoolean, isObject, isOneOf, show } from '../../core/options.ts'
+import { checkArguments, checkOptions, isBoolean, isObject, isOneOf, show } from '../../core/arguments.ts'
 import type { Anomaly, ExplainedStep, InvolvedOperation, Verdict } from '../verdict.ts'
 import { type BankOptions, checkBank } from './bank.ts'
 import { checkIsolationLevel, type TransactionVerdict } from './check.ts'

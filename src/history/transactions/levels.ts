@@ -1,4 +1,4 @@
-import { checkArguments, isText } from '../../core/options.ts'
+import { checkArguments, isText } from '../../core/arguments.ts'
 /** Isolation and consistency levels, weakest first. `docs/explanation/anomalies.md` gives each one's definition and source. */
 export const LEVELS = [
   'read-uncommitted',

@@ -1,6 +1,6 @@
 import { differenceOf } from '../../race/difference.ts'
 import { Explorer } from '../../race/explorer.ts'
-import { openPgGround } from '../../race/pg-ground.ts'
+import { openPgGround } from '../../race/pg-backend.ts'
 import type { Race, ResolvedOptions } from '../../race/race.ts'
 import type { Exploration } from '../../race/remedy/try-remedies.ts'
 import { ScheduleRunner } from '../../race/schedule-runner.ts'

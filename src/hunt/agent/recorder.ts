@@ -2,7 +2,7 @@
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { isUtf8 } from 'node:buffer'
 import { fileURLToPath } from 'node:url'
-import { PIPELINED_CONTROL } from '../../core/companions.ts'
+import { PIPELINED_CONTROL } from '../../core/pipelined-control.ts'
 import { withoutComments } from '../../race/statement.ts'
 import { issuedBy } from '../credentials.ts'
 import { type Begun, type CallEnd, databaseName, type HttpRequest } from '../model.ts'

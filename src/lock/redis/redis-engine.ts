@@ -1,8 +1,8 @@
 import { randomBytes } from 'node:crypto'
 import * as v from 'valibot'
+import { checkArguments, hasMethods } from '../../core/arguments.ts'
 import { type Clock, systemClock } from '../../core/clock.ts'
 import { clock, type EntriesOf, resolveOptions, storedName, TIMER_MAX_MS } from '../../core/option-schemas.ts'
-import { checkArguments, hasMethods } from '../../core/options.ts'
 import { ROUNDING_MS, TTL_MIN_MS } from '../../lease/tenure.ts'
 import type {
   Grant,

@@ -1,7 +1,7 @@
 import * as v from 'valibot'
+import { checkArguments, hasMethods, isText } from '../../core/arguments.ts'
 import { HoldfastError } from '../../core/errors.ts'
 import { resolveOptions, storedName, text, valueThat } from '../../core/option-schemas.ts'
-import { checkArguments, hasMethods, isText } from '../../core/options.ts'
 import { toPresent } from '../../fence/fence.ts'
 import type { FencedLock } from '../../fence/index.ts'
 import { type Diagnoses, diagnoseEngineError } from '../errors.ts'

@@ -1,5 +1,5 @@
 import { randomUUID } from 'node:crypto'
-import { checkArguments, isDuration, isUrl } from '../../core/options.ts'
+import { checkArguments, isDuration, isUrl } from '../../core/arguments.ts'
 import { STEP_HEADERS } from '../http/wire.ts'
 import type { StepPhase } from '../step.ts'
 

@@ -1,4 +1,11 @@
-import { checkArguments, checkOptions, isDuration, isFunction, isObject, isUrl } from '../../core/options.ts'
+import {
+  checkArguments,
+  checkOptions,
+  isDuration,
+  isFunction,
+  isObject,
+  isUrl,
+} from '../../core/arguments.ts'
 import { type ConformanceCheck, conformanceChecks } from './checks.ts'
 import { ConformanceClient } from './client.ts'
 

@@ -1,5 +1,3 @@
-import { isHoldfastError } from '../../core/errors.ts'
-import { type Logger, toLog } from '../../core/log.ts'
 import {
   checkArguments,
   checkOptions,
@@ -10,7 +8,9 @@ import {
   isName,
   isObject,
   isSchema,
-} from '../../core/options.ts'
+} from '../../core/arguments.ts'
+import { isHoldfastError } from '../../core/errors.ts'
+import { type Logger, toLog } from '../../core/log.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../core/standard-schema.ts'
 import type { OwnTransaction } from '../../store/index.ts'
 import type { Participant, StepContext } from '../participant.ts'

@@ -1,7 +1,4 @@
 import { anySignal, throwIfAborted } from '../../core/abort.ts'
-import { systemClock } from '../../core/clock.ts'
-import { HoldfastError, OlderError } from '../../core/errors.ts'
-import { encodeJson } from '../../core/json.ts'
 import {
   checkArguments,
   checkOptions,
@@ -10,7 +7,10 @@ import {
   isObject,
   isSchema,
   isUrl,
-} from '../../core/options.ts'
+} from '../../core/arguments.ts'
+import { systemClock } from '../../core/clock.ts'
+import { HoldfastError, OlderError } from '../../core/errors.ts'
+import { encodeJson } from '../../core/json.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../core/standard-schema.ts'
 import {
   type RefusalDetails,

@@ -1,6 +1,7 @@
 /** The wire form of a step over HTTP (docs/reference/participants.md). Pure. */
+
+import { checkArguments, optionsOf } from '../../core/arguments.ts'
 import { isHoldfastError, OlderError } from '../../core/errors.ts'
-import { checkArguments, optionsOf } from '../../core/options.ts'
 import { SAGA_MAX, STEP_MAX, STEP_PHASES, type StepCall, type StepPhase, stepChecks } from '../step.ts'
 
 export const STEP_HEADERS = {

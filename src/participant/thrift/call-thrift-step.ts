@@ -1,5 +1,6 @@
 import * as v from 'valibot'
 import { orAbort, throwIfAborted } from '../../core/abort.ts'
+import { isName, isSchema, isToken } from '../../core/arguments.ts'
 import { systemClock } from '../../core/clock.ts'
 import { HoldfastError } from '../../core/errors.ts'
 import { encodeJson } from '../../core/json.ts'
@@ -13,7 +14,6 @@ import {
   storedName,
   valueThat,
 } from '../../core/option-schemas.ts'
-import { isName, isSchema, isToken } from '../../core/options.ts'
 import { checkSchema } from '../../core/standard-schema.ts'
 import { messageOf } from '../../core/thrown.ts'
 import { within } from '../../core/timer.ts'

@@ -1,5 +1,5 @@
 /** Generated ids of SQLite in the columns that the schema declares. `id-places.ts` learns all other places. */
-import type { Marked } from '../ground.ts'
+import type { Marked } from '../backend.ts'
 import { markId } from '../id-places.ts'
 import type { SnapshotRow } from '../outcome.ts'
 

@@ -1,11 +1,11 @@
 /** A worker of the search: loads the race on its own database and runs the units that it is sent, one after another. */
 import { HoldfastError } from '../../core/index.ts'
+import type { RaceBackend } from '../backend.ts'
 import { reportError } from '../error-report.ts'
 import { remediesOf } from '../explore.ts'
-import type { RaceBackend } from '../ground.ts'
 import { loadRace } from '../load-race.ts'
 import { learnNoise, Noise, type Snapshot } from '../noise.ts'
-import { openGround } from '../open-ground.ts'
+import { openGround } from '../open-backend.ts'
 import { poolOf, type Race, type ResolvedOptions, resolveRaceOptions } from '../race.ts'
 import { ScheduleRunner } from '../schedule-runner.ts'
 import { endWhereItSpins, watchLoading } from '../spin-watch.ts'

@@ -1,5 +1,5 @@
+import { checkArguments, hasMethods, isText } from '../../core/arguments.ts'
 import { isHoldfastError } from '../../core/errors.ts'
-import { checkArguments, hasMethods, isText } from '../../core/options.ts'
 import type { Replica } from '../replica.ts'
 
 /** The longest question: a page of record names. */

@@ -1,4 +1,5 @@
 import * as v from 'valibot'
+import { checkArguments, hasMethods, isText } from '../../core/arguments.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
 import {
   durationMs,
@@ -8,7 +9,6 @@ import {
   storedName,
   valueThat,
 } from '../../core/option-schemas.ts'
-import { checkArguments, hasMethods, isText } from '../../core/options.ts'
 import { isStore } from '../../store/arguments.ts'
 import type { Store } from '../../store/store.ts'
 import { parseIfMatch } from '../../version/index.ts'

@@ -1,5 +1,5 @@
+import { checkArguments, isText } from '../../core/arguments.ts'
 import { HoldfastError } from '../../core/errors.ts'
-import { checkArguments, isText } from '../../core/options.ts'
 import { type IfMatch, parseIfMatch } from '../../version/index.ts'
 import type { FoundRecord } from '../read.ts'
 

@@ -1,7 +1,7 @@
 import * as v from 'valibot'
 import { anySignal } from '../../core/abort.ts'
+import { isObject, isUrl } from '../../core/arguments.ts'
 import { durationMs, functionOf, resolveOptions, valueThat } from '../../core/option-schemas.ts'
-import { isObject, isUrl } from '../../core/options.ts'
 import type { PeerLink } from '../peer-link.ts'
 
 const HttpPeerOptions = v.object({

@@ -1,6 +1,6 @@
 import { createHash } from 'node:crypto'
+import { checkOptions, isName } from '../../core/arguments.ts'
 import { HoldfastError } from '../../core/errors.ts'
-import { checkOptions, isName } from '../../core/options.ts'
 import { never } from '../activity.ts'
 import { inside } from '../attempt.ts'
 import type { ErrorRecord } from '../errors.ts'

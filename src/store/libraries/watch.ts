@@ -1,4 +1,4 @@
-import { PIPELINED_CONTROL } from '../../core/companions.ts'
+import { PIPELINED_CONTROL } from '../../core/pipelined-control.ts'
 import type { DialectName } from '../dialect.ts'
 import { controlOf } from './control.ts'
 import { CommitGate } from './gate.ts'

@@ -1,6 +1,6 @@
+import { awaitReply, isLateReply } from '../await-reply.ts'
 import { expiryOf } from '../deadline.ts'
 import type { PreparedEnd, PreparedEngine, PreparedTransaction } from '../prepared.ts'
-import { awaitReply, isLateReply } from '../within.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { translatePostgresError } from './postgres-errors.ts'
 import type { UrgentConnections } from './postgres-urgent.ts'

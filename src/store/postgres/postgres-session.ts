@@ -5,8 +5,8 @@ import type { PreparedEnd } from '../prepared.ts'
 import { cancelStatement } from './postgres-cancel.ts'
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import { type RequestPhase, reasonOfLoss } from './postgres-errors.ts'
-import { sendTogether } from './postgres-flight.ts'
 import { LentClient } from './postgres-lent-client.ts'
+import { sendTogether } from './postgres-pipeline.ts'
 import { endPrepared } from './postgres-prepared.ts'
 import {
   type PgStatement,

@@ -1,4 +1,4 @@
-import { checkArguments, isBytes, show as shownArgument } from '../../../core/options.ts'
+import { checkArguments, isBytes, show as shownArgument } from '../../../core/arguments.ts'
 import { parseExact } from '../../formats/exact-json.ts'
 import { shown } from '../../formats/jsonl.ts'
 import { decodeUtf8 } from '../../formats/utf8.ts'

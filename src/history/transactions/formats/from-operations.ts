@@ -1,4 +1,4 @@
-import { type Check, checkArguments, show as shown } from '../../../core/options.ts'
+import { type Check, checkArguments, show as shown } from '../../../core/arguments.ts'
 import { isClient } from '../../operation.ts'
 import { FAIL, INFO, OK, type TransactionHistory, TransactionHistoryBuilder } from '../history.ts'
 import type { Datum } from '../intern.ts'

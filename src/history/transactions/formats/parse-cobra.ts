@@ -1,4 +1,4 @@
-import { checkArguments } from '../../../core/options.ts'
+import { checkArguments } from '../../../core/arguments.ts'
 import { INFO, OK, type TransactionHistory, TransactionHistoryBuilder } from '../history.ts'
 import { MalformedHistoryError } from '../malformed.ts'
 

@@ -1,4 +1,4 @@
-import { checkArguments, isBytes } from '../../../core/options.ts'
+import { checkArguments, isBytes } from '../../../core/arguments.ts'
 import { decodeUtf8 } from '../../formats/utf8.ts'
 import { FAIL, OK, type TransactionHistory, TransactionHistoryBuilder } from '../history.ts'
 import type { Datum } from '../intern.ts'

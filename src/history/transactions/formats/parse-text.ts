@@ -1,4 +1,4 @@
-import { checkArguments, isText } from '../../../core/options.ts'
+import { checkArguments, isText } from '../../../core/arguments.ts'
 import { FAIL, OK, type TransactionHistory, TransactionHistoryBuilder } from '../history.ts'
 import { MalformedHistoryError } from '../malformed.ts'
 

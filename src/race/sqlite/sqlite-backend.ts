@@ -1,7 +1,7 @@
 import { HoldfastError } from '../../core/errors.ts'
 
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
-import type { RaceBackend } from '../ground.ts'
+import type { RaceBackend } from '../backend.ts'
 import type { CreatedIds } from '../id-places.ts'
 import type { SnapshotRow } from '../outcome.ts'
 import type { Race, RaceDatabase } from '../race.ts'

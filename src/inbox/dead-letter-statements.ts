@@ -1,7 +1,7 @@
 import { type Message, partitionOf } from '../broker/index.ts'
 import { recordEffect } from '../effects/index.ts'
 import type { LeaseRef } from '../lease/index.ts'
-import { describeError, patternOf, putDeadLetter } from '../outbox/dead-letter.ts'
+import { describeError, patternOf, putDeadLetter } from '../outbox/insert-dead-letter.ts'
 import { type Store, sql, type Transaction } from '../store/index.ts'
 import { effectOf } from './handle.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow, PAGE_MAX } from './page.ts'

@@ -1,5 +1,5 @@
 import { HoldfastError } from '../core/index.ts'
-import type { RaceBackend } from './ground.ts'
+import type { RaceBackend } from './backend.ts'
 import { interceptHttp } from './intercept-http.ts'
 import { interceptPg, type RawClient } from './intercept-pg.ts'
 import { Pace } from './lock-watch.ts'

@@ -1,9 +1,9 @@
-import type { RaceBackend } from './ground.ts'
-import { openPgGround } from './pg-ground.ts'
+import type { RaceBackend } from './backend.ts'
+import { openPgGround } from './pg-backend.ts'
 import type { Race, ResolvedOptions } from './race.ts'
 import type { Trial } from './remedy/propose.ts'
 import { sqliteOf } from './sqlite/handle.ts'
-import { openSqliteGround } from './sqlite/sqlite-ground.ts'
+import { openSqliteGround } from './sqlite/sqlite-backend.ts'
 
 /** Where this race runs: its database, whose driver is intercepted until the ground ends. */
 export async function openGround(race: Race, options: ResolvedOptions, trial?: Trial): Promise<RaceBackend> {

@@ -1,7 +1,7 @@
 import { randomUUID } from 'node:crypto'
 import type { Message } from '../broker/broker.ts'
+import { checkArguments, isCount, isName, isObject, isText, show } from '../core/arguments.ts'
 import { isHoldfastError } from '../core/errors.ts'
-import { checkArguments, isCount, isName, isObject, isText, show } from '../core/options.ts'
 import { isTransaction } from '../store/arguments.ts'
 import type { InsertColumn } from '../store/dialect.ts'
 import type { Transaction } from '../store/transaction.ts'

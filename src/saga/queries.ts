@@ -1,9 +1,9 @@
 /** Reads sagas for operators. */
 
 import * as v from 'valibot'
+import { checkArguments, isObject } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { ageMs, count, type EntriesOf, resolveOptions, text, valueThat } from '../core/option-schemas.ts'
-import { checkArguments, isObject } from '../core/options.ts'
 import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { ErrorRecord } from './errors.ts'
