@@ -1,4 +1,4 @@
-import type { BrokerSetup } from '../../src/testing/broker-contract.ts'
+import type { BrokerSetup } from '../contracts/broker.ts'
 import { startFixture } from '../support/process.ts'
 
 /** Runs hoard.ts until it holds `count` messages, then kills it with SIGKILL. */

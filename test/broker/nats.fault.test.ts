@@ -1,4 +1,4 @@
-import { describeBrokerContract } from '../../src/testing/broker-contract.ts'
+import { describeBrokerContract } from '../contracts/broker.ts'
 import { describeWith, natsServer, ownNats } from '../support/servers.ts'
 import { kit } from './kit.ts'
 import { setUpOn } from './set-up.ts'

@@ -1,5 +1,5 @@
 import { vi } from 'vitest'
-import { describeBrokerContract } from '../../src/testing/broker-contract.ts'
+import { describeBrokerContract } from '../contracts/broker.ts'
 import { describeWith, ownRabbitmq, rabbitmqServer } from '../support/servers.ts'
 import { kit } from './kit.ts'
 import { setUpOn } from './set-up.ts'

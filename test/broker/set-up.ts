@@ -1,4 +1,4 @@
-import type { BrokerServer, BrokerSetup } from '../../src/testing/broker-contract.ts'
+import type { BrokerServer, BrokerSetup } from '../contracts/broker.ts'
 import { hoarder } from './hoarding.ts'
 import { type OpenBroker, openBroker } from './open-broker.ts'
 

@@ -1,6 +1,6 @@
 import pg from 'pg'
 import { afterAll } from 'vitest'
-import { describeBrokerContract } from '../../src/testing/broker-contract.ts'
+import { describeBrokerContract } from '../contracts/broker.ts'
 import { startPostgres } from '../support/postgres-server.ts'
 import { kit } from './kit.ts'
 import { setUpOn } from './set-up.ts'

@@ -1,6 +1,6 @@
-import { describeBrokerContract } from '../../src/testing/broker-contract.ts'
 import { kit } from '../broker/kit.ts'
 import { setUpOn } from '../broker/set-up.ts'
+import { describeBrokerContract } from '../contracts/broker.ts'
 import { describeKafka } from './world.ts'
 
 await describeKafka('one node', {}, (node) => {

@@ -7,15 +7,9 @@ import * as driver from '@platformatic/kafka'
 import { expect, it, vi } from 'vitest'
 import type { Broker, Message } from '../../src/broker/index.ts'
 import { kafka } from '../../src/broker/kafka/index.ts'
-import {
-  byKey,
-  firstsByKey,
-  message,
-  messages,
-  randomTopic,
-} from '../../src/testing/broker-contract/messages.ts'
-import { publishAll, publishUntilStored } from '../../src/testing/broker-contract/publish.ts'
-import { readAll, readPartition } from '../../src/testing/broker-contract/read.ts'
+import { byKey, firstsByKey, message, messages, randomTopic } from '../contracts/broker/messages.ts'
+import { publishAll, publishUntilStored } from '../contracts/broker/publish.ts'
+import { readAll, readPartition } from '../contracts/broker/read.ts'
 import { startDemo } from '../demo/start-demo.ts'
 import { findBinary } from '../support/servers.ts'
 import { until } from '../support/wait.ts'

@@ -9,9 +9,9 @@ import {
   ResourceTypes,
 } from '@platformatic/kafka'
 import { expect, it } from 'vitest'
-import { messages } from '../../src/testing/broker-contract/messages.ts'
-import { publishAll } from '../../src/testing/broker-contract/publish.ts'
-import { readAll } from '../../src/testing/broker-contract/read.ts'
+import { messages } from '../contracts/broker/messages.ts'
+import { publishAll } from '../contracts/broker/publish.ts'
+import { readAll } from '../contracts/broker/read.ts'
 import type { KafkaServerOptions } from '../support/kafka.ts'
 import { freePorts } from '../support/ports.ts'
 import { runFolder } from '../support/servers.ts'

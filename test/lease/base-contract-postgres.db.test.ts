@@ -1,7 +1,7 @@
 import { postgres } from 'holdfast/postgres'
 import pg from 'pg'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { describeBaseContract } from '../../src/testing/base-contract.ts'
+import { describeBaseContract } from '../contracts/base.ts'
 import { freshPool } from '../support/postgres.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }

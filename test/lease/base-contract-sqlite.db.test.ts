@@ -1,6 +1,6 @@
 import { sqlite } from 'holdfast/sqlite'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
-import { describeBaseContract } from '../../src/testing/base-contract.ts'
+import { describeBaseContract } from '../contracts/base.ts'
 import { tempFolder } from '../support/files.ts'
 import { openSqlite } from '../support/sqlite.ts'
 

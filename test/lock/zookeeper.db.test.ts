@@ -1,9 +1,9 @@
 import { connect, createServer, type Socket } from 'node:net'
 import { createLocks } from 'holdfast/lock'
-import { describeLockContract } from 'holdfast/testing'
 import { zookeeperLocks } from 'holdfast/zookeeper'
 import zookeeper from 'node-zookeeper-client'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
+import { describeLockContract } from '../contracts/lock.ts'
 import { describeWith, zookeeperServer } from '../support/servers.ts'
 import { until } from '../support/wait.ts'
 

@@ -1,18 +1,18 @@
 /** What every store must do, written once; each adapter runs it. */
-import { setFailpointHook } from '../core/failpoint.ts'
-import { migrate, storeTables } from '../store/index.ts'
-import { describeBoundsAndAborts } from './store-contract/bounds-and-aborts.ts'
-import { describeCommitAndRollback } from './store-contract/commit-and-rollback.ts'
-import { describeHooks } from './store-contract/hooks.ts'
-import { describeMigrations } from './store-contract/migrations.ts'
-import { describeNestedTransactions } from './store-contract/nested-transactions.ts'
-import { describeRetries } from './store-contract/retries.ts'
-import { describeRowLocks } from './store-contract/row-locks.ts'
-import type { StoreScene, StoreUnderTest } from './store-contract/scene.ts'
-import { describeUnknownCommits } from './store-contract/unknown-commits.ts'
-import { checkSuite, type TestKit } from './test-kit.ts'
+import { setFailpointHook } from '../../src/core/failpoint.ts'
+import { migrate, storeTables } from '../../src/store/index.ts'
+import { checkSuite, type TestKit } from '../../src/testing/test-kit.ts'
+import { describeBoundsAndAborts } from './store/bounds-and-aborts.ts'
+import { describeCommitAndRollback } from './store/commit-and-rollback.ts'
+import { describeHooks } from './store/hooks.ts'
+import { describeMigrations } from './store/migrations.ts'
+import { describeNestedTransactions } from './store/nested-transactions.ts'
+import { describeRetries } from './store/retries.ts'
+import { describeRowLocks } from './store/row-locks.ts'
+import type { StoreScene, StoreUnderTest } from './store/scene.ts'
+import { describeUnknownCommits } from './store/unknown-commits.ts'
 
-export type { StoreUnderTest } from './store-contract/scene.ts'
+export type { StoreUnderTest } from './store/scene.ts'
 
 /**
  * Registers the tests that every store passes. `open` gives an empty database with two stores on it; each test closes

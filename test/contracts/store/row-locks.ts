@@ -1,6 +1,6 @@
-import { sql } from '../../store/index.ts'
+import { sql } from '../../../src/store/index.ts'
+import type { TestKit } from '../../../src/testing/test-kit.ts'
 import { codeOf } from '../code-of.ts'
-import type { TestKit } from '../test-kit.ts'
 import { put, type StoreScene } from './scene.ts'
 
 export function describeRowLocks({ describe, it, expect }: TestKit, scene: StoreScene): void {

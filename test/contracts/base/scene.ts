@@ -1,6 +1,6 @@
-import type { Clock } from '../../core/clock.ts'
-import { acquireLease, type Lease } from '../../lease/index.ts'
-import { type Store, sql } from '../../store/index.ts'
+import type { Clock } from '../../../src/core/clock.ts'
+import { acquireLease, type Lease } from '../../../src/lease/index.ts'
+import { type Store, sql } from '../../../src/store/index.ts'
 
 export interface BaseUnderTest {
   readonly store: Store

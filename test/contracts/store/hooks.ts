@@ -1,7 +1,7 @@
-import { HoldfastError } from '../../core/errors.ts'
-import type { Store } from '../../store/index.ts'
+import { HoldfastError } from '../../../src/core/errors.ts'
+import type { Store } from '../../../src/store/index.ts'
+import type { TestKit } from '../../../src/testing/test-kit.ts'
 import { codeOf } from '../code-of.ts'
-import type { TestKit } from '../test-kit.ts'
 import { put, type StoreScene } from './scene.ts'
 
 export function describeHooks({ describe, it, expect }: TestKit, scene: StoreScene): void {

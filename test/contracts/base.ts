@@ -1,15 +1,15 @@
 /** What leases, effects and fences promise on every store, written once. */
-import { effectTables } from '../effects/index.ts'
-import { fenceTables } from '../fence/index.ts'
-import { leaseTables } from '../lease/index.ts'
-import { migrate } from '../store/index.ts'
-import { describeEffects } from './base-contract/effects.ts'
-import { describeFence } from './base-contract/fence.ts'
-import { describeLease } from './base-contract/lease.ts'
-import type { BaseUnderTest } from './base-contract/scene.ts'
-import { checkSuite, type TestKit } from './test-kit.ts'
+import { effectTables } from '../../src/effects/index.ts'
+import { fenceTables } from '../../src/fence/index.ts'
+import { leaseTables } from '../../src/lease/index.ts'
+import { migrate } from '../../src/store/index.ts'
+import { checkSuite, type TestKit } from '../../src/testing/test-kit.ts'
+import { describeEffects } from './base/effects.ts'
+import { describeFence } from './base/fence.ts'
+import { describeLease } from './base/lease.ts'
+import type { BaseUnderTest } from './base/scene.ts'
 
-export type { BaseUnderTest } from './base-contract/scene.ts'
+export type { BaseUnderTest } from './base/scene.ts'
 
 /** Registers the tests of lease, effects and fence. `open` gives an empty database; each test closes what it opened. */
 export function describeBaseContract(kit: TestKit, name: string, open: () => Promise<BaseUnderTest>): void {

@@ -1,14 +1,14 @@
 /** What every broker must do, written once; each adapter runs it. */
-import type { Broker } from '../broker/index.ts'
-import { optionsOf } from '../core/arguments.ts'
-import { describeCrashes } from './broker-contract/crashes.ts'
-import { describeDelivery } from './broker-contract/delivery.ts'
-import { describeRefusals } from './broker-contract/refusals.ts'
-import type { BrokerScene, BrokerSetup } from './broker-contract/scene.ts'
-import { describeSettling } from './broker-contract/settling.ts'
-import { checkSuite, type TestKit } from './test-kit.ts'
+import type { Broker } from '../../src/broker/index.ts'
+import { optionsOf } from '../../src/core/arguments.ts'
+import { checkSuite, type TestKit } from '../../src/testing/test-kit.ts'
+import { describeCrashes } from './broker/crashes.ts'
+import { describeDelivery } from './broker/delivery.ts'
+import { describeRefusals } from './broker/refusals.ts'
+import type { BrokerScene, BrokerSetup } from './broker/scene.ts'
+import { describeSettling } from './broker/settling.ts'
 
-export type { BrokerServer, BrokerSetup } from './broker-contract/scene.ts'
+export type { BrokerServer, BrokerSetup } from './broker/scene.ts'
 
 export interface BrokerContractOptions {
   /**

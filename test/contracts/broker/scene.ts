@@ -1,4 +1,4 @@
-import type { Broker } from '../../broker/index.ts'
+import type { Broker } from '../../../src/broker/index.ts'
 
 /** A server that a test may kill and bring back with its data. */
 export interface BrokerServer {

@@ -1,8 +1,14 @@
-import { once, pruneEffects, recordEffect, recordEffects, storeEffectResult } from '../../effects/index.ts'
-import { type Lease, renewLeases } from '../../lease/index.ts'
-import { type OwnTransaction, type Store, sql } from '../../store/index.ts'
+import {
+  once,
+  pruneEffects,
+  recordEffect,
+  recordEffects,
+  storeEffectResult,
+} from '../../../src/effects/index.ts'
+import { type Lease, renewLeases } from '../../../src/lease/index.ts'
+import { type OwnTransaction, type Store, sql } from '../../../src/store/index.ts'
+import type { TestKit } from '../../../src/testing/test-kit.ts'
 import { codeOf } from '../code-of.ts'
-import type { TestKit } from '../test-kit.ts'
 import { acquire, type BaseUnderTest, pass } from './scene.ts'
 
 export function describeEffects({ describe, it, expect }: TestKit, scene: BaseUnderTest): void {

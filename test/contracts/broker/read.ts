@@ -1,4 +1,4 @@
-import type { Broker, Delivery, Message, Subscription } from '../../broker/index.ts'
+import type { Broker, Delivery, Message, Subscription } from '../../../src/broker/index.ts'
 import { range } from './messages.ts'
 import { sleep, WAIT_MS, waitUntil } from './wait.ts'
 

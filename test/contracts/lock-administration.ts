@@ -1,5 +1,5 @@
-import type { Locks } from '../lock/index.ts'
-import type { TestKit } from './test-kit.ts'
+import type { Locks } from '../../src/lock/index.ts'
+import type { TestKit } from '../../src/testing/test-kit.ts'
 
 /** What the suite around it has opened: two engines on one server, as two processes would, and a name of this test's own. */
 export interface AdministeredLocks {

@@ -1,10 +1,16 @@
 import { randomUUID } from 'node:crypto'
-import { checkArguments, isDuration, optionsOf } from '../core/arguments.ts'
-import { createLocks, type HeldLock, type LockEngine, type LockRequest, type Locks } from '../lock/index.ts'
+import { checkArguments, isDuration, optionsOf } from '../../src/core/arguments.ts'
+import {
+  createLocks,
+  type HeldLock,
+  type LockEngine,
+  type LockRequest,
+  type Locks,
+} from '../../src/lock/index.ts'
+import { checkLockSpans, type LockSpan } from '../../src/testing/lock-history.ts'
+import { checkSuite, type TestKit } from '../../src/testing/test-kit.ts'
 import { codeOf } from './code-of.ts'
 import { describeLockAdministration } from './lock-administration.ts'
-import { checkLockSpans, type LockSpan } from './lock-history.ts'
-import { checkSuite, type TestKit } from './test-kit.ts'
 
 /** One set-up of a lock engine, made for one test. */
 export interface LockSetup {
