@@ -5,7 +5,7 @@ import {
   checkTransactions,
   type Level,
   OK,
-  parseTextHistory,
+  parseText,
   type TransactionHistory,
   TransactionHistoryBuilder,
 } from '../../src/history/transactions/index.ts'
@@ -93,7 +93,7 @@ function at(path: string, name: string, level: Level, holds: boolean) {
   return {
     name,
     expected: holds ? 'valid' : 'invalid',
-    actual: () => verdict(parseTextHistory(readFileSync(path, 'utf8')), level),
+    actual: () => verdict(parseText(readFileSync(path, 'utf8')), level),
   } as const
 }
 

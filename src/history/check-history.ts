@@ -30,7 +30,7 @@ import {
   MalformedHistoryError,
   parseCobra,
   parseDbcop,
-  parseTextHistory,
+  parseText,
   TRANSACTION_MODELS,
   type TransactionHistory,
   type TransactionModel,
@@ -293,7 +293,7 @@ function transactions(
     return parseCobra('logs' in source ? source.logs : [{ name: 'history', bytes: bytesOf(source) }])
   }
   if (format === 'dbcop') return parseDbcop(bytesOf(source))
-  if (format === 'text') return parseTextHistory(textOf(source))
+  if (format === 'text') return parseText(textOf(source))
   if (format === 'jsonl' && model !== 'bank' && !beginsArray(new TextDecoder().decode(headOf(source)))) {
     return transactionsFromJsonLines(chunksOf(source), model === 'long-fork' ? 'rw-register' : model)
   }

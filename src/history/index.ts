@@ -55,7 +55,7 @@ export {
 } from './transactions/formats/from-operations.ts'
 export { type CobraLog, parseCobra } from './transactions/formats/parse-cobra.ts'
 export { parseDbcop } from './transactions/formats/parse-dbcop.ts'
-export { parseTextHistory } from './transactions/formats/parse-text.ts'
+export { parseText } from './transactions/formats/parse-text.ts'
 export {
   type BegunTransaction,
   type Definition,

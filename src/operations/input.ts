@@ -82,7 +82,7 @@ export function parseQuery<Filter>(
   return [resolveOptions('filter', v.object(entries as Entries), filter) as Filter, page]
 }
 
-export function parseText(text: unknown): string {
+export function parseTextInput(text: unknown): string {
   return resolveOptions('query', v.object({ text: name }), { text }).text
 }
 

@@ -16,7 +16,7 @@ import {
   parsePlan,
   parseQuery,
   parseRequest,
-  parseText,
+  parseTextInput,
   SAGAS,
 } from './input.ts'
 import { readLocksAndLeases } from './locks.ts'
@@ -44,7 +44,7 @@ export function createOperations(store: Store, options: OperationsOptions = {}):
   ) => context.read(part, (reader) => work(reader, ...given))
   return {
     now: () => readNow(context),
-    find: async (text) => find(context, parseText(text)),
+    find: async (text) => find(context, parseTextInput(text)),
     delivery: () => readDelivery(context),
     async messages(query) {
       const [filter, page] = parseQuery(MESSAGES, query)
@@ -56,15 +56,15 @@ export function createOperations(store: Store, options: OperationsOptions = {}):
     },
     deadLetterGroups: () => read('dead-letter', groupLetters),
     deadLetters: async (query) => read('dead-letter', listLetters, ...parseQuery(LETTERS, query)),
-    deadLetter: async (id) => read('dead-letter', showLetter, parseText(id)),
+    deadLetter: async (id) => read('dead-letter', showLetter, parseTextInput(id)),
     sagaGroups: () => read('saga', groupSagas),
     sagas: async (query) => read('saga', readSagaPage, ...parseQuery(SAGAS, query)),
-    saga: async (id) => read('saga', readSagaStory, parseText(id)),
+    saga: async (id) => read('saga', readSagaStory, parseTextInput(id)),
     locks: () => readLocksAndLeases(context),
     twoPhase: () => readTransactions(context),
     replicas: () => read('replica', readReplica),
     conflicts: async (query) => read('replica', pageConflicts, ...parseQuery(CONFLICTS, query)),
-    conflict: async (id) => read('replica', readConflict, parseText(id)),
+    conflict: async (id) => read('replica', readConflict, parseTextInput(id)),
     audit: async (query) => read('audit', listAudit, parseQuery({}, query as object)[1]),
     plan: async (request, by) => planAction(context, parseRequest(request), parseActor(by)),
     act: async (plan, by) => actOnBatch(context, parsePlan(plan), parseActor(by)),

@@ -15,7 +15,7 @@ export {
 } from './formats/from-operations.ts'
 export { type CobraLog, parseCobra } from './formats/parse-cobra.ts'
 export { parseDbcop } from './formats/parse-dbcop.ts'
-export { parseTextHistory } from './formats/parse-text.ts'
+export { parseText } from './formats/parse-text.ts'
 export {
   type BegunTransaction,
   type Definition,

@@ -13,7 +13,7 @@ import { MalformedHistoryError } from '../malformed.ts'
  * Empty lines and lines that begin with `#` or `//` are skipped.
  * @throws MalformedHistoryError with the line and what is wrong with it.
  */
-export function parseTextHistory(text: string): TransactionHistory {
+export function parseText(text: string): TransactionHistory {
   checkArguments('parseText', isText('text', text))
   for (const line of text.split('\n', 1000)) {
     const trimmed = line.trim()
