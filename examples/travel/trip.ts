@@ -1,5 +1,4 @@
-import { type Store, sql } from 'holdfast'
-import { StepRefusedError } from 'holdfast/participant'
+import { HoldfastError, type Store, sql } from 'holdfast'
 import { type Saga, type SagaContext, saga } from 'holdfast/saga'
 import type { TravelStores } from './stores.ts'
 
@@ -19,7 +18,8 @@ function book(s: SagaContext, name: string, store: Store, what: string): Promise
     name,
     store,
     async (tx) => {
-      if (what.startsWith('car') && what.endsWith('Oslo')) throw new StepRefusedError('sold_out')
+      if (what.startsWith('car') && what.endsWith('Oslo'))
+        throw new HoldfastError('STEP_REFUSED', { reason: 'sold_out' })
       await tx.execute(sql`insert into bookings (trip, what) values (${s.sagaId}, ${what})`)
       return what
     },

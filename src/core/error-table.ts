@@ -673,6 +673,103 @@ const sagas = {
   },
 } as const satisfies Record<string, ErrorKind>
 
+const participants = {
+  STEP_REFUSED: {
+    outcome: 'not-applied',
+    message: (d: {
+      /** A machine-readable word, such as `no_money`. */
+      readonly reason: string
+      /** Replaces the default message. */
+      readonly message?: string | undefined
+      /** A small JSON object for the caller. */
+      readonly details?: Readonly<Record<string, unknown>> | undefined
+      /** Set by the barrier if it repeats a stored refusal. */
+      readonly repeated?: boolean | undefined
+    }) => d.message ?? `the step was refused: ${d.reason}`,
+    cause: 'The application refused the step for a business `reason`, such as `sold_out`.',
+    remedy: 'Do not retry. A saga compensates its completed steps.',
+  },
+  STEP_UNDONE: {
+    outcome: 'not-applied',
+    message: (d: { readonly subject: string }) => `${d.subject}: the step was already undone or cancelled`,
+    cause: 'A `do`, `try` or `confirm` arrived after the `undo` or `cancel` of its step.',
+    remedy: 'None. The call is too late and must not run.',
+  },
+  STEP_CONFIRMED: {
+    outcome: 'not-applied',
+    message: (d: { readonly subject: string }) => `${d.subject}: the step was already confirmed`,
+    cause: 'A `cancel` arrived after the `confirm` of its step.',
+    remedy: 'Send either `confirm` or `cancel`, never both.',
+  },
+  STEP_NOT_TRIED: {
+    outcome: 'not-applied',
+    message: (d: { readonly subject: string }) => `${d.subject}: no successful "try" is recorded`,
+    cause: 'A `confirm` arrived, but the `try` of its step never arrived, was refused, or has been pruned.',
+    remedy: 'Send `try` first, or increase `windowMs`.',
+  },
+  STEP_INVALID: {
+    outcome: 'not-applied',
+    message: (d: {
+      readonly reason: string
+      readonly status?: number
+      readonly issues?: readonly PayloadIssue[]
+    }) => d.reason,
+    cause: 'The request is malformed, or names an unknown step or phase. `status` is the HTTP status.',
+    remedy: 'Correct the caller. A retry does not help.',
+  },
+  STEP_UNANSWERED: {
+    outcome: 'unknown',
+    message: (d: {
+      readonly subject: string
+      readonly reason: string
+      /** The participant is unreachable or overloaded. A saga then waits without counting the attempt. */
+      readonly isUnavailable: boolean
+      readonly status?: number
+      readonly retryAfterMs?: number | undefined
+    }) => `${d.subject}: ${d.reason}`,
+    cause:
+      'The participant did not respond, or reported a failure such as a 5xx `status`. The outcome is `not-applied` if the request was never sent.',
+    remedy: 'Wait for `retryAfterMs` if it is set. Then retry with the same saga, step and phase.',
+  },
+  STEP_ANSWER_INVALID: {
+    outcome: 'applied',
+    message: (d: { readonly subject: string; readonly reason: string }) =>
+      `${d.subject}: the response is invalid: ${d.reason}`,
+    cause: 'The step ran, but the response is not valid JSON or does not match `schema`.',
+    remedy: 'Correct the participant or the schema.',
+  },
+} as const satisfies Record<string, ErrorKind>
+
+const ABORT_REASONS = {
+  recovery: 'recovery decided to abort before the coordinator could commit',
+  late: 'the deadline for the commit decision had passed',
+  lost: 'the connection to the decision log was lost before the commit decision was stored',
+} as const
+
+const twoPhase = {
+  TWO_PHASE_ABORTED: {
+    outcome: 'not-applied',
+    message: (d: { readonly id: string; readonly reason: keyof typeof ABORT_REASONS }) =>
+      `two-phase transaction ${d.id} was aborted: ${ABORT_REASONS[d.reason]}`,
+    cause:
+      'The commit decision was not stored. `reason` is `recovery` (recovery aborted first), `late` (the deadline passed) or `lost` (the connection to the log was lost).',
+    remedy: 'Retry the transaction. If recovery aborts healthy transactions, increase `inDoubtMs`.',
+  },
+  TWO_PHASE_IN_DOUBT: {
+    outcome: 'unknown',
+    message: (d: { readonly id: string }) =>
+      `the outcome of two-phase transaction ${d.id} is unknown; recovery finishes it when the decision log is reachable again`,
+    cause: 'The decision log became unreachable while the decision was being written.',
+    remedy: 'Wait for recovery. `holdfast two-phase show ID` shows the decision.',
+  },
+  TWO_PHASE_SETUP: {
+    outcome: 'not-applied',
+    message: (d: { readonly problems: readonly string[] }) => d.problems.join('; '),
+    cause: 'The configuration of a store does not allow two-phase commit.',
+    remedy: 'Each entry of `problems` names the setting to change.',
+  },
+} as const satisfies Record<string, ErrorKind>
+
 const thrift = {
   THRIFT_MALFORMED: {
     outcome: 'not-applied',
@@ -713,6 +810,8 @@ export const ERROR_SECTIONS = {
   Replicas: replicas,
   'Values that merge': causality,
   Sagas: sagas,
+  Participants: participants,
+  'Two-phase commit': twoPhase,
   Thrift: thrift,
 } as const
 
@@ -728,6 +827,8 @@ export const ERRORS = {
   ...replicas,
   ...causality,
   ...sagas,
+  ...participants,
+  ...twoPhase,
   ...thrift,
 } as const
 

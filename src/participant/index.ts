@@ -3,20 +3,14 @@ export type { ConformanceCheck } from './conformance/checks.ts'
 export { conformanceChecks } from './conformance/checks.ts'
 export { ConformanceClient } from './conformance/client.ts'
 export { type CheckResult, checkParticipant } from './conformance/run-checks.ts'
-export {
-  type RefusalDetails,
-  StepConfirmedError,
-  StepNotTriedError,
-  StepRefusedError,
-  StepUndoneError,
-} from './errors.ts'
+export type { RefusalDetails } from './errors.ts'
 export type { HttpStep, StepHandler } from './http/answer-step.ts'
-export { type CallStepOptions, callStep, StepAnswerError, StepUnansweredError } from './http/call-step.ts'
+export { type CallStepOptions, callStep } from './http/call-step.ts'
 export { expressStep } from './http/express.ts'
 export { fastifyStep } from './http/fastify.ts'
 export { honoStep } from './http/hono.ts'
 export { stepErrorSchema, stepResultSchema } from './http/schemas.ts'
-export { STEP_HEADERS, StepInvalidError, stepHeaders } from './http/wire.ts'
+export { STEP_HEADERS, stepHeaders } from './http/wire.ts'
 export {
   createParticipant,
   type Participant,

@@ -14,7 +14,6 @@ import { isStore } from '../store/arguments.ts'
 import { callIn } from '../store/call-in.ts'
 import type { OwnTransaction, Store, Transaction, TransactionOptions } from '../store/index.ts'
 import type { AnyTransaction } from '../store/transaction.ts'
-import type { StepRefusedError } from './errors.ts'
 import { findPhaseRows, forgetRows, keyOf, passGate } from './gate.ts'
 import { storeResults } from './results.ts'
 import {
@@ -69,8 +68,9 @@ export interface Participant {
    * transaction has ended.
    * What `work` throws passes through, and nothing is recorded: let it end the transaction.
    * Bounds: one statement before `work`, and one with COMMIT when it gave a result. A result of at most 1 000 000 bytes as JSON.
-   * @throws STALE_EPOCH, StepUndoneError, StepConfirmedError, StepNotTriedError; StepRefusedError when it was refused
-   * before; PAYLOAD_INVALID for a result that JSON cannot hold
+   * @throws STALE_EPOCH, STEP_UNDONE, STEP_CONFIRMED, STEP_NOT_TRIED
+   * @throws STEP_REFUSED if the step was refused earlier
+   * @throws PAYLOAD_INVALID if the result cannot be encoded as JSON or exceeds 1,000,000 bytes
    */
   run<Result>(
     tx: AnyTransaction,
@@ -79,8 +79,8 @@ export interface Participant {
   ): Promise<StepOutcome<Result>>
 
   /**
-   * The same in a transaction of its own, which is run again when the database asks for it. A StepRefusedError of `do` or
-   * `try` is kept as well, after the rollback, so that a copy of the call that comes late is refused like the first one.
+   * Like `run`, but opens its own transaction and retries it after a retriable database error. If `do` or
+   * `try` throws STEP_REFUSED, the refusal is stored after the rollback, so a late duplicate is refused too.
    */
   transaction<Result>(
     call: StepCall,
@@ -206,7 +206,8 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
         given,
       )
     } catch (error) {
-      if (!isRefusal(error) || error.repeated || !isForward(call.phase)) throw error
+      if (!isHoldfastError(error, 'STEP_REFUSED') || error.details.repeated || !isForward(call.phase))
+        throw error
       await failpoint('participant.refused')
       return keepRefusal<Result>(call, error, given)
     }
@@ -215,7 +216,7 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
   /** The refusal competes with copies of the call for the row of the step; one that was accepted meanwhile has won. */
   function keepRefusal<Result>(
     call: StepCall,
-    error: StepRefusedError,
+    error: HoldfastError<'STEP_REFUSED'>,
     given: TransactionOptions,
   ): Promise<StepOutcome<Result>> {
     const rows = [{ phase: call.phase, result: encodeRefusal(error) }]
@@ -256,8 +257,4 @@ function contextOf(tx: Transaction, call: StepCall, forward: unknown): StepConte
       return tx.signal
     },
   }
-}
-
-function isRefusal(error: unknown): error is StepRefusedError {
-  return isHoldfastError(error) && error.code === 'STEP_REFUSED'
 }

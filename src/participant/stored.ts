@@ -2,8 +2,9 @@
  * What stands in the `result` of a step's row. A result is JSON text, which never begins with `!`; the two other things
  * that a row of a forward phase can be do.
  */
+import { checkArguments, isName, isObject } from '../core/arguments.ts'
+import { HoldfastError } from '../core/errors.ts'
 import { encodeJson } from '../core/json.ts'
-import { StepRefusedError } from './errors.ts'
 
 /** Left in the place of a step that was undone before it came. */
 export const UNDONE_MARK = '!undone'
@@ -32,11 +33,17 @@ export function decodeResult(text: string | null): unknown {
   return text === null ? undefined : JSON.parse(text)
 }
 
-export function encodeRefusal({ reason, message, details }: StepRefusedError): string {
+/** @throws CONFIG_INVALID if the application has thrown a malformed refusal */
+export function encodeRefusal({ message, details: refusal }: HoldfastError<'STEP_REFUSED'>): string {
+  const { reason, details } = refusal
+  checkArguments(
+    'STEP_REFUSED',
+    isName('reason', reason),
+    details === undefined || isObject('details', details),
+  )
   return REFUSED + encodeJson('refusal of a step', { reason, message, details }, REFUSAL_LIMIT_BYTES)
 }
 
-export function decodeRefusal(text: string): StepRefusedError {
-  const { reason, ...rest } = JSON.parse(text) as { reason: string; message: string }
-  return new StepRefusedError(reason, { ...rest, repeated: true })
+export function decodeRefusal(text: string): HoldfastError<'STEP_REFUSED'> {
+  return new HoldfastError('STEP_REFUSED', { ...JSON.parse(text), repeated: true })
 }

@@ -1,4 +1,5 @@
-import { StepConfirmedError, StepNotTriedError, StepUndoneError } from './errors.ts'
+import { HoldfastError } from '../core/errors.ts'
+import type { OutOfOrderCode } from './errors.ts'
 import { describeStepCall, forwardOf, type StepCall, type StepPhase } from './step.ts'
 import { decodeRefusal, decodeResult, readStored, UNDONE_MARK } from './stored.ts'
 
@@ -51,7 +52,7 @@ export function judge(
       if (own === undefined) return { kind: 'again' }
       const stored = readStored(own)
       if (stored.kind === 'undone' || found.has(phase === 'do' ? 'undo' : 'cancel')) {
-        return { kind: 'refuse', error: new StepUndoneError(describeStepCall(call)) }
+        return outOfOrder('STEP_UNDONE', call)
       }
       if (stored.kind === 'refused') return { kind: 'refuse', error: decodeRefusal(stored.text) }
       return { kind: 'repeated', result: decodeResult(stored.text) }
@@ -59,8 +60,7 @@ export function judge(
     case 'undo':
     case 'cancel': {
       if (!inserted.has(phase)) return repeated(own)
-      if (found.has('confirm'))
-        return { kind: 'refuse', error: new StepConfirmedError(describeStepCall(call)) }
+      if (found.has('confirm')) return outOfOrder('STEP_CONFIRMED', call)
       const forward = found.get(forwardOf(phase))
       if (forward === undefined) return { kind: 'again' }
       const stored = readStored(forward)
@@ -73,13 +73,16 @@ export function judge(
       const tried = found.get('try')
       const stored = tried === undefined ? undefined : readStored(tried)
       if (found.has('cancel') || stored?.kind === 'undone') {
-        return { kind: 'refuse', error: new StepUndoneError(describeStepCall(call)) }
+        return outOfOrder('STEP_UNDONE', call)
       }
-      if (stored?.kind !== 'result')
-        return { kind: 'refuse', error: new StepNotTriedError(describeStepCall(call)) }
+      if (stored?.kind !== 'result') return outOfOrder('STEP_NOT_TRIED', call)
       return { kind: 'run', forward: decodeResult(stored.text) }
     }
   }
+}
+
+function outOfOrder(code: OutOfOrderCode, call: StepCall): BarrierVerdict {
+  return { kind: 'refuse', error: new HoldfastError(code, { subject: describeStepCall(call) }) }
 }
 
 function repeated(own: string | null | undefined): BarrierVerdict {

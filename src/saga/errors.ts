@@ -14,7 +14,16 @@ export function describeThrown(thrown: unknown): ErrorRecord {
     }
     return { name: 'NoError', message: clean(`something that is no Error was thrown: ${text}`) }
   }
-  const { code, outcome, reason } = thrown as { code?: unknown; outcome?: unknown; reason?: unknown }
+  const fields = thrown as {
+    code?: unknown
+    outcome?: unknown
+    reason?: unknown
+    details?: { reason?: unknown }
+  }
+  const { code, outcome } = fields
+  // These two codes have a machine-readable reason, on which the code of a saga can branch.
+  const hasReason = code === 'STEP_REFUSED' || code === 'TWO_PHASE_ABORTED'
+  const reason = fields.reason ?? (hasReason ? fields.details?.reason : undefined)
   return {
     name: clean(String(thrown.name)),
     message: clean(String(thrown.message)),

@@ -1,6 +1,7 @@
 import * as v from 'valibot'
 import { type Backoff, backoffMs } from '../core/backoff.ts'
 import type { Clock } from '../core/clock.ts'
+import { isHoldfastError } from '../core/errors.ts'
 import { count, durationMs, type EntriesOf, functionOf } from '../core/option-schemas.ts'
 
 /** How a step, or its undo, is tried again. */
@@ -73,7 +74,7 @@ export function waitMs(
   policy: ResolvedPolicy,
   clock: Pick<Clock, 'random'>,
 ): number {
-  const { retryAfterMs } = (error ?? {}) as { retryAfterMs?: unknown }
+  const { retryAfterMs } = retryHintsOf(error)
   const asked = typeof retryAfterMs === 'number' && retryAfterMs > 0 ? retryAfterMs : 0
   return Math.max(backoffMs(attempt, policy, clock), Math.min(asked, policy.capMs))
 }
@@ -85,6 +86,11 @@ export function isNotApplied(error: unknown): boolean {
 
 /** Whether the other side is away or overloaded. That says nothing about the call, so it costs no attempt. */
 export function isUnavailable(error: unknown): boolean {
-  const { code, isUnavailable } = (error ?? {}) as { code?: unknown; isUnavailable?: unknown }
-  return isUnavailable === true || code === 'STORE_UNAVAILABLE'
+  const { code } = (error ?? {}) as { code?: unknown }
+  return retryHintsOf(error).isUnavailable === true || code === 'STORE_UNAVAILABLE'
+}
+
+/** STEP_UNANSWERED has these fields in `details`. An application sets them on the error itself. */
+function retryHintsOf(error: unknown): { retryAfterMs?: unknown; isUnavailable?: unknown } {
+  return (isHoldfastError(error, 'STEP_UNANSWERED') ? error.details : error) ?? {}
 }

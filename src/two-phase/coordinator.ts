@@ -10,7 +10,6 @@ import {
   type Store,
   type Transaction,
 } from '../store/index.ts'
-import { TwoPhaseAbortedError, TwoPhaseInDoubtError } from './errors.ts'
 import { formatGid, newTransactionId } from './gid.ts'
 import { type Commit, commitDecision, type Decision, decideAbort, readDecision, saysTooLate } from './log.ts'
 import type { ResolvedTwoPhase } from './options.ts'
@@ -171,11 +170,11 @@ export async function runTwoPhase<Result>(
 
   /** What kept the decision to commit from being made, in words of this page where the decision itself was refused. */
   async function whyNot(error: unknown): Promise<unknown> {
-    if (saysTooLate(error)) return new TwoPhaseAbortedError(id, 'late')
+    if (saysTooLate(error)) return new HoldfastError('TWO_PHASE_ABORTED', { id, reason: 'late' })
     if (codeOf(error) !== 'CONSTRAINT_VIOLATED') return error
     const limits = { readOnly: true, timeoutMs: ASK_MS, urgent: true } as const
     const stands = await logStore.transaction((tx) => readDecision(tx, id), limits).catch(() => undefined)
-    return stands === 'abort' ? new TwoPhaseAbortedError(id, 'recovery') : error
+    return stands === 'abort' ? new HoldfastError('TWO_PHASE_ABORTED', { id, reason: 'recovery' }) : error
   }
 
   /** Returns when the decision turns out to be commit; else rolls back, or leaves all as it is, and throws. */
@@ -191,11 +190,11 @@ export async function runTwoPhase<Result>(
       decision = await ask()
     } catch (cause) {
       for (const share of shares) share.leave()
-      throw new TwoPhaseInDoubtError(id, { cause })
+      throw new HoldfastError('TWO_PHASE_IN_DOUBT', { id }, { cause })
     }
     if (decision === 'commit') return
     await giveUp(shares)
-    throw new TwoPhaseAbortedError(id, 'lost')
+    throw new HoldfastError('TWO_PHASE_ABORTED', { id, reason: 'lost' })
   }
 
   /** The opposite decision competes with the one whose answer is missing: whichever stands is the answer. */
@@ -272,7 +271,7 @@ function codeOf(error: unknown): string | undefined {
 
 /** True when the log's clock says that it is too late, which while there is time left means that ours has jumped. */
 export function isLate(error: unknown): boolean {
-  return codeOf(error) === 'TWO_PHASE_ABORTED' && (error as TwoPhaseAbortedError).reason === 'late'
+  return isHoldfastError(error, 'TWO_PHASE_ABORTED') && error.details.reason === 'late'
 }
 
 /** Whether the whole may run again: a database said so, and nothing was decided. */

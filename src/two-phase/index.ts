@@ -1,4 +1,3 @@
-export { TwoPhaseAbortedError, TwoPhaseInDoubtError, TwoPhaseSetupError } from './errors.ts'
 export type { Decision, DecisionFilter, DecisionRow } from './log.ts'
 export type {
   RecoverOptions,

@@ -1,6 +1,5 @@
-import { isHoldfastError } from '../core/errors.ts'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import type { Store } from '../store/index.ts'
-import { TwoPhaseSetupError } from './errors.ts'
 import { readLogId } from './log.ts'
 
 /** Looking costs a participant that does not answer no longer than this. */
@@ -13,14 +12,17 @@ export interface LogIdentity {
   readonly clockDifferenceMs: number
 }
 
-/** @throws TwoPhaseSetupError for an SQLite log that may forget a commit; SCHEMA_REVISION when the tables are missing */
+/**
+ * @throws TWO_PHASE_SETUP if the log is an SQLite store that can lose a commit
+ * @throws SCHEMA_REVISION if the tables are missing
+ */
 export async function openLog(store: Store, name: string): Promise<LogIdentity> {
   const { isForgetful } = store.dialect
   // In a transaction that may write, since that is the connection which counts.
   if (isForgetful && (await store.transaction((tx) => tx.query(isForgetful))).length > 0) {
-    throw new TwoPhaseSetupError([
-      "the log would forget decisions after a power failure: open its SQLite store with synchronous: 'full'",
-    ])
+    const problem =
+      "the decision log can lose decisions in a power failure; open its SQLite store with synchronous: 'full'"
+    throw new HoldfastError('TWO_PHASE_SETUP', { problems: [problem] })
   }
   const { id, nowMs } = await readLogId(store, name)
   return { id, clockDifferenceMs: nowMs - store.clock.now() }
@@ -29,7 +31,7 @@ export async function openLog(store: Store, name: string): Promise<LogIdentity> 
 /**
  * Looks for what keeps a participant from preparing. One that cannot be reached is not judged: false, and it is looked at
  * again before it is first used.
- * @throws TwoPhaseSetupError with the remedies
+ * @throws TWO_PHASE_SETUP with each problem and its remedy
  */
 export async function checkCanPrepare(name: string, store: Store): Promise<boolean> {
   if (store.prepared === undefined) return true
@@ -41,6 +43,7 @@ export async function checkCanPrepare(name: string, store: Store): Promise<boole
       return false
     throw error
   }
-  if (obstacles.length > 0) throw new TwoPhaseSetupError(obstacles.map((o) => `participant "${name}": ${o}`))
+  const problems = obstacles.map((obstacle) => `participant "${name}": ${obstacle}`)
+  if (problems.length > 0) throw new HoldfastError('TWO_PHASE_SETUP', { problems })
   return true
 }

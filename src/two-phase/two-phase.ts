@@ -63,8 +63,9 @@ export interface TwoPhase extends AsyncDisposable {
    * is back (a warning says so). When it rejects, `error.outcome` says what is known; what `work` throws passes through
    * after the rollback. It does not make the commits one instant: a reader may see one store's before the other's.
    * Shape: `work` gets the transactions in the order of `stores`. Bounds: at most `1 + retries` runs within `timeoutMs`.
-   * @throws TwoPhaseSetupError before anything began; TwoPhaseAbortedError when recovery decided first;
-   * TwoPhaseInDoubtError, outcome `unknown`, when the log went away while the decision was made
+   * @throws TWO_PHASE_SETUP before any transaction starts
+   * @throws TWO_PHASE_ABORTED if the commit decision was not stored, for example because recovery was first
+   * @throws TWO_PHASE_IN_DOUBT (outcome `unknown`) if the log became unreachable during the decision
    */
   <const Stores extends readonly Store[], Result>(
     stores: Stores,
@@ -75,7 +76,7 @@ export interface TwoPhase extends AsyncDisposable {
   /**
    * Looks whether the log and each participant can do it. Called by the first transaction too; call it at the start of
    * the process, so that a wrong setting is found there. A participant that is down is looked at when it is first used.
-   * @throws TwoPhaseSetupError with the remedies
+   * @throws TWO_PHASE_SETUP with each problem and its remedy
    */
   check(): Promise<void>
 

@@ -251,7 +251,6 @@ const ROWS: Readonly<Record<string, Readonly<Record<string, Row>>>> = {
   },
   './participant': {
     ConformanceClient: [must('http://localhost', 'a text'), must(1_000, 'a number')],
-    StepRefusedError: [must('no_money'), options()],
     callStep: [must('http://localhost/step'), required(CALL, 'input')],
     callThriftStep: [must('thrift://localhost:1/step'), required(CALL, 'input')],
     checkParticipant: [must('http://localhost'), options()],
@@ -417,7 +416,7 @@ function isClass(
 
 /** Most errors are made by the package alone, and exported so that they can be told apart. */
 function isOwnError(value: unknown): boolean {
-  return isClass(value) && value.prototype instanceof Error && value.name !== 'StepRefusedError'
+  return isClass(value) && value.prototype instanceof Error
 }
 
 const entries = Object.entries(exports).flatMap(([entry, { default: built }]) =>

@@ -2,7 +2,7 @@
 import { createServer } from 'node:http'
 import express from 'express'
 import fastify from 'fastify'
-import { type OwnTransaction, type Store, sql } from 'holdfast'
+import { HoldfastError, type OwnTransaction, type Store, sql } from 'holdfast'
 import { effectTables } from 'holdfast/effects'
 import {
   createParticipant,
@@ -11,7 +11,6 @@ import {
   type HttpStep,
   honoStep,
   type Participant,
-  StepRefusedError,
 } from 'holdfast/participant'
 import { migrate } from 'holdfast/tables'
 import { Hono } from 'hono'
@@ -45,7 +44,8 @@ async function change(
   await tx.execute(
     sql`update account set balance = balance + ${balance}, held = held + ${held}, applied = applied + ${applied} where id = ${account}`,
   )
-  if (outcome === 'refuse') throw new StepRefusedError('asked_to', { details: { account } })
+  if (outcome === 'refuse')
+    throw new HoldfastError('STEP_REFUSED', { reason: 'asked_to', details: { account } })
   if (outcome === 'fail') throw new Error('asked to fail')
   const [row] = await tx.query<{ balance: number }>(sql`select balance from account where id = ${account}`)
   return { balance: Number(row?.balance) }

@@ -1,6 +1,6 @@
 /** What goes wrong in other barriers, as titles; on both stores. */
-import { type Store, sql } from 'holdfast'
-import { createParticipant, type Participant, type StepCall, StepRefusedError } from 'holdfast/participant'
+import { HoldfastError, type Store, sql } from 'holdfast'
+import { createParticipant, type Participant, type StepCall } from 'holdfast/participant'
 import { failpoints } from 'holdfast/testing'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
 import { applied, apply, stores } from '../inbox/stores.ts'
@@ -102,17 +102,15 @@ describe.each(stores)('on $name', ({ open }) => {
     await expect(failing(new Error('disk on fire'))).rejects.toThrow('disk on fire')
     expect([await applied(store), await rows(store)]).toEqual([[], []])
 
-    await expect(failing(new StepRefusedError('no_money', { details: { short: 5 } }))).rejects.toMatchObject({
-      code: 'STEP_REFUSED',
-      reason: 'no_money',
-      repeated: false,
+    await expect(failing(new HoldfastError('STEP_REFUSED', { reason: '' }))).rejects.toMatchObject({
+      code: 'CONFIG_INVALID',
     })
+    const refusal = new HoldfastError('STEP_REFUSED', { reason: 'no_money', details: { short: 5 } })
+    await expect(failing(refusal)).rejects.toBe(refusal)
     // The refusal is kept: a copy that comes when there is money is refused as the first one was.
     await expect(step(p, call('do'))).rejects.toMatchObject({
       code: 'STEP_REFUSED',
-      reason: 'no_money',
-      details: { short: 5 },
-      repeated: true,
+      details: { reason: 'no_money', details: { short: 5 }, repeated: true },
     })
     expect(await step(p, call('undo'))).toMatchObject({ kind: 'nothing' })
     expect(await applied(store)).toEqual([])
@@ -124,10 +122,7 @@ describe.each(stores)('on $name', ({ open }) => {
       .transaction(
         call('do'),
         async () => {
-          throw await new Promise<Error>((resolve) => {
-            // Another copy is accepted between the rollback and the record of the refusal.
-            resolve(new StepRefusedError('sold_out'))
-          })
+          throw new HoldfastError('STEP_REFUSED', { reason: 'sold_out' })
         },
         { retries: 0 },
       )
@@ -140,7 +135,7 @@ describe.each(stores)('on $name', ({ open }) => {
       { times: 1 },
     )
     const second = await p.transaction(call('do', { saga: 'order-2' }), async () => {
-      throw new StepRefusedError('sold_out')
+      throw new HoldfastError('STEP_REFUSED', { reason: 'sold_out' })
     })
     armed.disarm()
     expect(second).toEqual({ kind: 'repeated', result: { note: 'charge do' } })
@@ -151,7 +146,7 @@ describe.each(stores)('on $name', ({ open }) => {
     const p = createParticipant(opened.store)
     await step(p, call('do'))
     const refuse = p.transaction(call('undo'), async () => {
-      throw new StepRefusedError('never')
+      throw new HoldfastError('STEP_REFUSED', { reason: 'never' })
     })
     await expect(refuse).rejects.toMatchObject({ code: 'STEP_REFUSED' })
     expect(await step(p, call('undo'))).toMatchObject({ kind: 'done' })

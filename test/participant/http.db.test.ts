@@ -93,16 +93,18 @@ describe('callStep', () => {
     const refused = { ...base, step: 'r', phase: 'do', input: { ...base.input, outcome: 'refuse' } } as const
     await expect(callStep(url, refused)).rejects.toMatchObject({
       code: 'STEP_REFUSED',
-      reason: 'asked_to',
-      details: { account: 'c1' },
+      details: { reason: 'asked_to', details: { account: 'c1' } },
     })
     const wrong = { ...base, step: 'w', phase: 'do', input: { account: '' } } as const
-    await expect(callStep(url, wrong)).rejects.toMatchObject({ code: 'STEP_INVALID', status: 400 })
+    await expect(callStep(url, wrong)).rejects.toMatchObject({
+      code: 'STEP_INVALID',
+      details: { status: 400 },
+    })
     const failing = { ...base, step: 'f', phase: 'do', input: { ...base.input, outcome: 'fail' } } as const
     await expect(callStep(url, failing)).rejects.toMatchObject({
       code: 'STEP_UNANSWERED',
       outcome: 'unknown',
-      status: 500,
+      details: { status: 500 },
     })
     expect(await readAccount(store, 'c1')).toEqual({ balance: 0, held: 0, applied: 0 })
   })

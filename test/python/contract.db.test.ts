@@ -3,11 +3,18 @@ import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { createInterface } from 'node:readline'
 import { fileURLToPath } from 'node:url'
-import { managedOutbox, migrate, type Store, type Transaction } from 'holdfast'
+import {
+  HoldfastError,
+  isHoldfastError,
+  managedOutbox,
+  migrate,
+  type Store,
+  type Transaction,
+} from 'holdfast'
 import { fence } from 'holdfast/fence'
 import { createInbox } from 'holdfast/inbox'
 import { createOutbox } from 'holdfast/outbox'
-import { createParticipant, STEP_PHASES, StepRefusedError } from 'holdfast/participant'
+import { createParticipant, STEP_PHASES } from 'holdfast/participant'
 import { postgres } from 'holdfast/postgres'
 import { allTables } from 'holdfast/tables'
 import { readVersioned, updateVersioned } from 'holdfast/version'
@@ -166,7 +173,8 @@ describe.each(storeKinds)('on %s', (kind) => {
               .transaction(
                 { saga, step: 'a/é', phase, epoch: BigInt(call.epoch) },
                 async (_tx, { forward = null }) => {
-                  if (call.behavior === 'refuse') throw new StepRefusedError('no', { details: { é: 1 } })
+                  if (call.behavior === 'refuse')
+                    throw new HoldfastError('STEP_REFUSED', { reason: 'no', details: { é: 1 } })
                   return call.behavior === 'result' ? { forward, text: '!漢😀' } : undefined
                 },
               )
@@ -227,7 +235,10 @@ it('finds the tables by prefix and schema', async () => {
   await store.close()
 })
 
-function comparable({ code, outcome, message, reason, repeated, details }: StepRefusedError) {
+function comparable(error: Record<string, unknown>) {
+  const { code, outcome, message } = error
+  // Python has the fields of a refusal on the exception itself.
+  const { reason, repeated = false, details } = isHoldfastError(error, 'STEP_REFUSED') ? error.details : error
   return { code, outcome, message, ...(code === 'STEP_REFUSED' && { reason, repeated, details }) }
 }
 

@@ -55,17 +55,24 @@ it('reports each failure with its outcome', async () => {
     expect(callThriftStep(url, { ...CALL, ...options })).rejects
   const message = expect.not.stringContaining('hunter2')
   for (const wrong of [undefined, 'ü'])
-    await fails({ token: wrong }).toMatchObject({ outcome: 'not-applied', isUnavailable: false })
+    await fails({ token: wrong }).toMatchObject({ outcome: 'not-applied', details: { isUnavailable: false } })
   await fails({}, `${service.url}s`).toMatchObject({ code: 'STEP_INVALID' })
   await fails({ tls: {} }).toMatchObject({ code: 'CONFIG_INVALID' })
-  await fails({ input: 'fail' }).toMatchObject({ outcome: 'unknown', isUnavailable: false, message })
-  await fails({ input: 'busy' }).toMatchObject({ isUnavailable: true, retryAfterMs: 1_000, message })
-  await fails({ input: 'refuse' }).toMatchObject({ reason: 'no_money', details: { missing: 5 } })
+  await fails({ input: 'fail' }).toMatchObject({
+    outcome: 'unknown',
+    details: { isUnavailable: false },
+    message,
+  })
+  await fails({ input: 'busy' }).toMatchObject({
+    details: { isUnavailable: true, retryAfterMs: 1_000 },
+    message,
+  })
+  await fails({ input: 'refuse' }).toMatchObject({ details: { reason: 'no_money', details: { missing: 5 } } })
   await fails({ step: 'b', schema: z.string() }).toMatchObject({ outcome: 'applied' })
   await fails({ step: 'b', limitBytes: 10 }).toMatchObject({ outcome: 'unknown' })
   await fails({ step: 'c', input: 'die' }).toMatchObject({ code: 'STEP_UNANSWERED', outcome: 'unknown' })
   await service.exited
-  await fails({}).toMatchObject({ outcome: 'not-applied', isUnavailable: true })
+  await fails({}).toMatchObject({ outcome: 'not-applied', details: { isUnavailable: true } })
   expect(await service.seen()).toEqual(['do b'])
 })
 
@@ -96,7 +103,7 @@ it('verifies the certificate, also if a verified connection is idle', async () =
   for (const tls of [undefined, { ca, servername: 'other' }])
     await expect(callThriftStep(service.url, { ...CALL, step: 'b', tls })).rejects.toMatchObject({
       outcome: 'not-applied',
-      isUnavailable: false,
+      details: { isUnavailable: false },
     })
   await expect(
     callThriftStep(service.url.replace('thrifts', 'thrift'), { ...CALL, step: 'b' }),

@@ -1,8 +1,8 @@
 /** An order service with sagas and a kitchen that is asked by message; each has its database, outbox and consumer. */
-import { type Store, sql } from 'holdfast'
+import { isHoldfastError, type Store, sql } from 'holdfast'
 import { createInbox } from 'holdfast/inbox'
 import { createOutbox, type Outbox } from 'holdfast/outbox'
-import { createParticipant, type StepPhase, type StepUndoneError } from 'holdfast/participant'
+import { createParticipant, type StepPhase } from 'holdfast/participant'
 import { deliverReply, MESSAGE_HEADERS, type MessageCall, replyToSaga, type Saga, saga } from 'holdfast/saga'
 import type { Broker } from '../../src/broker/index.ts'
 
@@ -94,7 +94,7 @@ export function kitchen(
           )
         })
       } catch (error) {
-        if ((error as StepUndoneError).code === 'STEP_UNDONE') return // it comes after its undo
+        if (isHoldfastError(error, 'STEP_UNDONE')) return // it comes after its undo
         throw error
       }
       if (call.phase !== 'do') return

@@ -3,8 +3,7 @@
  * in a participant's table that the audit reads. What a program should leave behind follows from the program alone, up
  * to where it was cancelled, so the audit does not ask the saga.
  */
-import { type OwnTransaction, type Store, sql } from 'holdfast'
-import { StepRefusedError } from 'holdfast/participant'
+import { HoldfastError, type OwnTransaction, type Store, sql } from 'holdfast'
 import { type AttemptContext, type ForwardContext, type Saga, type SagaContext, saga } from 'holdfast/saga'
 import { seededRandom } from 'holdfast/testing'
 import type { TwoPhase } from 'holdfast/two-phase'
@@ -169,7 +168,7 @@ export function toChild(stores: ProgramStores): Saga<{ id: string; step: Step },
       name,
       stores.other,
       async (tx) => {
-        if (fails === 'refused') throw new StepRefusedError('no')
+        if (fails === 'refused') throw new HoldfastError('STEP_REFUSED', { reason: 'no' })
         await note(tx, id, `do ${name}`)
       },
       { retry: quick, undo: (tx) => note(tx, id, `undo ${name}`), undoRetry: quick },
@@ -252,7 +251,7 @@ async function runNode(
     default: {
       const { name, fails } = node
       const misbehave = (attempt: number): void => {
-        if (fails === 'refused') throw new StepRefusedError('no')
+        if (fails === 'refused') throw new HoldfastError('STEP_REFUSED', { reason: 'no' })
         if (fails === 'once' && attempt === 1) throw new Error('once')
       }
       if (node.kind === 'local') {

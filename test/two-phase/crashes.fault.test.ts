@@ -129,7 +129,7 @@ describe('the coordinator is paused while recovery runs', () => {
           expect(ended, point).toMatchObject({
             code: 'TWO_PHASE_ABORTED',
             outcome: 'not-applied',
-            reason: 'recovery',
+            details: { reason: 'recovery' },
           })
         await recoverer.recover({ inDoubtMs: 0 })
         expect(await world.audit(), point).toEqual(moved(...[...there].sort()))

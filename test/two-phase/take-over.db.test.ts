@@ -46,7 +46,7 @@ describe.each(places)('with the log %s', (place) => {
     expect(await takeOver('b')).toMatchObject({ committed: 0, rolledBack: 0, pending: [] })
     expect(await takeOver('a')).toMatchObject({ committed: 0, waiting: 0, pending: [] })
     armed.resume()
-    expect(await paused).toMatchObject({ code: 'TWO_PHASE_ABORTED', reason: 'recovery' })
+    expect(await paused).toMatchObject({ code: 'TWO_PHASE_ABORTED', details: { reason: 'recovery' } })
     expect(await world.audit()).toEqual(NOTHING)
     await insert('a')
     expect(await world.audit()).toEqual(moved('a'))

@@ -370,7 +370,7 @@ describe('the decision', () => {
     await armed.reached
     await twoPhase.recover({ inDoubtMs: 0 })
     armed.resume()
-    expect(await paused).toMatchObject({ code: 'TWO_PHASE_ABORTED', reason: 'recovery' })
+    expect(await paused).toMatchObject({ code: 'TWO_PHASE_ABORTED', details: { reason: 'recovery' } })
     failpoints.arm('store.commit.after', 'throw', { times: 1 })
     await move(twoPhase, world, 'unanswered')
     expect(await world.audit()).toEqual(moved(...ids, 'unanswered'))

@@ -15,7 +15,7 @@ import { checkSchema, type StandardSchemaV1 } from '../../core/standard-schema.t
 import type { OwnTransaction } from '../../store/index.ts'
 import type { Participant, StepContext } from '../participant.ts'
 import { isForward, STEP_PHASES, type StepPhase } from '../step.ts'
-import { answerOfError, readStepHeaders, STEP_HEADERS, StepInvalidError } from './wire.ts'
+import { answerOfError, invalidCall, readStepHeaders, STEP_HEADERS } from './wire.ts'
 
 /** What runs for one phase: all its effects through `tx`. */
 export type StepHandler<Input> = (tx: OwnTransaction, input: Input, context: StepContext) => Promise<unknown>
@@ -110,14 +110,14 @@ export function answerError(error: unknown, log?: Logger): StepAnswer {
 }
 
 async function perform<Input>(participant: Participant, step: HttpStep<Input>, request: StepRequest) {
-  if (request.method !== 'POST') throw new StepInvalidError('a step is called by POST', { status: 405 })
+  if (request.method !== 'POST') throw invalidCall('the method must be POST', { status: 405 })
   const call = readStepHeaders((name) => request.header(name))
   if (step.step !== undefined && step.step !== call.step) {
-    throw new StepInvalidError(`this is the step "${step.step}"`, { status: 404 })
+    throw invalidCall(`this endpoint serves only the step "${step.step}"`, { status: 404 })
   }
   const handler = step[call.phase]
   if (handler === undefined) {
-    throw new StepInvalidError(`this step has no phase ${call.phase}`, { status: 404 })
+    throw invalidCall(`this step does not have the phase "${call.phase}"`, { status: 404 })
   }
   const input = await readInput(step, call.phase, request)
   return participant.transaction(call, (tx, context) => handler(tx, input as Input, context), {
@@ -136,22 +136,20 @@ async function readInput<Input>(
     return await checkSchema('input of the step', schema, value)
   } catch (error) {
     if (!isHoldfastError(error, 'PAYLOAD_INVALID')) throw error
-    throw Object.assign(new StepInvalidError('the body does not fit', { cause: error }), {
-      issues: error.details.issues,
-    })
+    throw invalidCall('the body does not match the schema', { issues: error.details.issues, cause: error })
   }
 }
 
 function parseText(text: string, contentType: string | undefined, limitBytes: number): unknown {
   if (text === '') return null
   if (Buffer.byteLength(text) > limitBytes)
-    throw new StepInvalidError(`the body has more than ${limitBytes} bytes`, { status: 413 })
+    throw invalidCall(`the body has more than ${limitBytes} bytes`, { status: 413 })
   if (contentType !== undefined && !/^application\/(?:[\w.-]+\+)?json\b/i.test(contentType.trim()))
-    throw new StepInvalidError('the body must be application/json', { status: 415 })
+    throw invalidCall('the content type must be application/json', { status: 415 })
   try {
     return JSON.parse(text)
   } catch (cause) {
-    throw new StepInvalidError('the body is no JSON', { cause })
+    throw invalidCall('the body is not valid JSON', { cause })
   }
 }
 
@@ -163,10 +161,10 @@ function json(status: number, body: unknown, headers: Readonly<Record<string, st
   }
 }
 
-export function invalidBody(error: unknown): StepInvalidError {
-  if (isHoldfastError(error)) return new StepInvalidError(error.message, { cause: error })
+export function invalidBody(error: unknown): Error {
+  if (isHoldfastError(error)) return invalidCall(error.message, { cause: error })
   const status = Number((error as { statusCode?: unknown; status?: unknown })?.statusCode)
-  return new StepInvalidError('the body cannot be read', {
+  return invalidCall('cannot read the body', {
     status: status >= 400 && status < 500 ? status : 400,
     cause: error,
   })

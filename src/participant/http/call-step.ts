@@ -9,61 +9,14 @@ import {
   isUrl,
 } from '../../core/arguments.ts'
 import { systemClock } from '../../core/clock.ts'
-import { HoldfastError, OlderError } from '../../core/errors.ts'
+import { HoldfastError } from '../../core/errors.ts'
 import { encodeJson } from '../../core/json.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../core/standard-schema.ts'
-import {
-  type RefusalDetails,
-  StepConfirmedError,
-  StepNotTriedError,
-  StepRefusedError,
-  StepUndoneError,
-} from '../errors.ts'
+import { isOutOfOrderCode, type RefusalDetails } from '../errors.ts'
 import type { StepOutcome } from '../participant.ts'
 import { describeStepCall, type StepCall, stepChecks } from '../step.ts'
 import { retryAfterMs } from './retry-after.ts'
-import { STEP_HEADERS, type StepErrorBody, StepInvalidError, stepHeaders } from './wire.ts'
-
-/** No usable answer arrived. Unless the request was never sent, it is unknown whether the step ran. A retry does no harm. */
-export class StepUnansweredError extends OlderError {
-  static {
-    this.prototype.name = 'StepUnansweredError'
-  }
-  readonly code = 'STEP_UNANSWERED'
-  /** `not-applied` if no connection was made. */
-  readonly outcome: 'unknown' | 'not-applied'
-  readonly status: number | undefined
-  /** How long the participant asks the caller to wait. */
-  readonly retryAfterMs: number | undefined
-  /** The participant is away or overloaded, which says nothing about the call. A saga waits without using up its attempts. */
-  readonly isUnavailable: boolean
-
-  constructor(
-    message: string,
-    options: {
-      status?: number | undefined
-      retryAfterMs?: number | undefined
-      cause?: unknown
-      outcome?: 'not-applied'
-      isUnavailable?: boolean
-    } = {},
-  ) {
-    super(message, options.cause === undefined ? undefined : { cause: options.cause })
-    this.status = options.status
-    this.retryAfterMs = options.retryAfterMs
-    this.outcome = options.outcome ?? 'unknown'
-    this.isUnavailable = options.isUnavailable ?? false
-  }
-}
-
-/** The participant says that the step ran, and its answer does not fit: it is no JSON, or lacks a field. */
-export class StepAnswerError extends OlderError {
-  static {
-    this.prototype.name = 'StepAnswerError'
-  }
-  readonly code = 'STEP_ANSWER_INVALID'
-  readonly outcome = 'applied'
-}
+import { invalidCall, STEP_HEADERS, type StepErrorBody, stepHeaders } from './wire.ts'
 
 export interface CallStepOptions<Result> extends StepCall {
   /** Sent as JSON. Default null. */
@@ -81,11 +34,13 @@ export interface CallStepOptions<Result> extends StepCall {
 }
 
 /**
- * Calls one phase of a step at a URL. One attempt; repeat it as you like with the same call.
+ * Calls one phase of a step over HTTP. Makes one attempt; it is safe to retry with the same options.
  *
- * @throws StepRefusedError, StepUndoneError, StepConfirmedError, StepNotTriedError, STALE_EPOCH, StepInvalidError as
- * the participant says; StepUnansweredError, outcome `unknown`, for no answer or a 5xx; StepAnswerError, outcome
- * `applied`, for a result that does not fit; the signal's reason when it was aborted before the call was sent
+ * @throws STEP_REFUSED, STEP_UNDONE, STEP_CONFIRMED, STEP_NOT_TRIED, STALE_EPOCH or STEP_INVALID if the
+ * participant responds with that code
+ * @throws STEP_UNANSWERED if no response arrives, or if the response reports any other error
+ * @throws STEP_ANSWER_INVALID (outcome `applied`) if the result is missing or does not match `schema`
+ * @throws the reason of `signal` if it was aborted before the request was sent
  */
 export async function callStep<Result = unknown>(
   url: string | URL,
@@ -151,7 +106,7 @@ export async function callStep<Result = unknown>(
   if (response.status !== 200)
     throw errorOf(what, url, call, response, parsed as Partial<StepErrorBody> | undefined)
   if (typeof parsed !== 'object' || parsed === null || !('result' in parsed))
-    throw new StepAnswerError(`${what}: the answer has no "result"`)
+    throw new HoldfastError('STEP_ANSWER_INVALID', { subject: what, reason: 'the field "result" is missing' })
   const repeated = response.headers.get(STEP_HEADERS.repeated) === 'true'
   const result = (parsed.result ?? undefined) as Result | undefined
   if (schema === undefined || (phase !== 'do' && phase !== 'try'))
@@ -162,7 +117,11 @@ export async function callStep<Result = unknown>(
       result: await checkSchema(`result of ${what}`, schema, parsed.result),
     }
   } catch (cause) {
-    throw new StepAnswerError(`${what}: the result does not fit: ${(cause as Error).message}`, { cause })
+    throw new HoldfastError(
+      'STEP_ANSWER_INVALID',
+      { subject: what, reason: (cause as Error).message },
+      { cause },
+    )
   }
 }
 
@@ -176,19 +135,18 @@ const NOT_CONNECTED: ReadonlySet<unknown> = new Set([
   'UND_ERR_CONNECT_TIMEOUT',
 ])
 
-function unanswered(what: string, url: string | URL, cause: unknown): StepUnansweredError {
+function unanswered(what: string, url: string | URL, cause: unknown): Error {
   // `fetch` hides the reason in the cause. For several addresses of one host, that is an AggregateError without a message.
   const reason = ((cause as Error).cause ?? cause) as Error & { code?: unknown; syscall?: unknown }
   const isUnavailable = NOT_CONNECTED.has(reason.code)
   const text = reason.message || String(reason.code ?? reason.name)
-  return new StepUnansweredError(`${what}: no answer from ${addressOf(url)}: ${text}`, {
-    cause,
-    isUnavailable,
-    // A host can also become unreachable after the request was sent.
-    ...(isUnavailable &&
-      reason.syscall !== 'read' &&
-      reason.syscall !== 'write' && { outcome: 'not-applied' }),
-  })
+  // A host can also become unreachable after the request was sent.
+  const isUnsent = isUnavailable && reason.syscall !== 'read' && reason.syscall !== 'write'
+  return new HoldfastError(
+    'STEP_UNANSWERED',
+    { subject: what, reason: `no answer from ${addressOf(url)}: ${text}`, isUnavailable },
+    { cause, outcome: isUnsent ? 'not-applied' : 'unknown' },
+  )
 }
 
 /** Without the query, which may contain secrets. */
@@ -228,16 +186,13 @@ function errorOf(
   const error = typeof body?.error === 'object' && body.error !== null ? body.error : undefined
   if (status === 409 && error?.code === 'STEP_REFUSED') {
     const { reason, message, details } = error
-    return new StepRefusedError(typeof reason === 'string' ? reason : 'refused', {
+    return new HoldfastError('STEP_REFUSED', {
+      reason: typeof reason === 'string' ? reason : 'refused',
       message: `${what}: ${message}`,
       ...(typeof details === 'object' && details !== null ? { details: details as RefusalDetails } : {}),
     })
   }
-  if (status === 410) {
-    if (error?.code === 'STEP_CONFIRMED') return new StepConfirmedError(what)
-    if (error?.code === 'STEP_NOT_TRIED') return new StepNotTriedError(what)
-    if (error?.code === 'STEP_UNDONE') return new StepUndoneError(what)
-  }
+  if (status === 410 && isOutOfOrderCode(error?.code)) return new HoldfastError(error.code, { subject: what })
   if (status === 412 && error?.code === 'STALE_EPOCH') {
     const { currentEpoch } = error
     const current = /^\d{1,19}$/.test(currentEpoch ?? '') ? BigInt(currentEpoch as string) : undefined
@@ -246,10 +201,10 @@ function errorOf(
   const isRejection = status >= 400 && status < 500 && status !== 408 && status !== 429
   // Without a code of the participant, the answer can come from a proxy, for example while the service is being deployed.
   if (isRejection && error?.code === 'STEP_INVALID')
-    return new StepInvalidError(`${what}: ${error.message ?? `the participant answered ${status}`}`, {
-      status,
-    })
-  return new StepUnansweredError(`${what}: ${addressOf(url)} answered ${status}`, {
+    return invalidCall(`${what}: ${error.message ?? `the participant answered ${status}`}`, { status })
+  return new HoldfastError('STEP_UNANSWERED', {
+    subject: what,
+    reason: `${addressOf(url)} answered ${status}`,
     status,
     isUnavailable: [429, 502, 503, 504].includes(status),
     retryAfterMs: retryAfterMs(response.headers, systemClock.now()),

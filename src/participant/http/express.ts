@@ -7,7 +7,7 @@ import {
   type HttpStep,
   type StepRequest,
 } from './answer-step.ts'
-import { StepInvalidError } from './wire.ts'
+import { invalidCall } from './wire.ts'
 
 /** The part of an Express request that is read. */
 export interface ExpressRequestLike extends AsyncIterable<unknown> {
@@ -61,8 +61,7 @@ async function readBody(request: ExpressRequestLike, limitBytes: number): Promis
   for await (const chunk of request) {
     const data = typeof chunk === 'string' ? Buffer.from(chunk) : (chunk as Uint8Array)
     bytes += data.byteLength
-    if (bytes > limitBytes)
-      throw new StepInvalidError(`the body has more than ${limitBytes} bytes`, { status: 413 })
+    if (bytes > limitBytes) throw invalidCall(`the body has more than ${limitBytes} bytes`, { status: 413 })
     chunks.push(data)
   }
   return { text: Buffer.concat(chunks).toString('utf8') }

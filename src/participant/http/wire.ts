@@ -1,7 +1,8 @@
 /** The wire form of a step over HTTP (docs/reference/participants.md). Pure. */
 
 import { checkArguments, optionsOf } from '../../core/arguments.ts'
-import { isHoldfastError, OlderError } from '../../core/errors.ts'
+import { HoldfastError, isHoldfastError, type PayloadIssue } from '../../core/errors.ts'
+import { isOutOfOrderCode } from '../errors.ts'
 import { SAGA_MAX, STEP_MAX, STEP_PHASES, type StepCall, type StepPhase, stepChecks } from '../step.ts'
 
 export const STEP_HEADERS = {
@@ -27,19 +28,12 @@ export interface StepErrorBody {
   }
 }
 
-/** The request cannot be understood, so repeating it does not help. */
-export class StepInvalidError extends OlderError {
-  static {
-    this.prototype.name = 'StepInvalidError'
-  }
-  readonly code = 'STEP_INVALID'
-  readonly outcome = 'not-applied'
-  readonly status: number
-
-  constructor(message: string, options: { status?: number; cause?: unknown } = {}) {
-    super(message, options.cause === undefined ? undefined : { cause: options.cause })
-    this.status = options.status ?? 400
-  }
+export function invalidCall(
+  reason: string,
+  options: ErrorOptions & { readonly status?: number; readonly issues?: readonly PayloadIssue[] } = {},
+): HoldfastError<'STEP_INVALID'> {
+  const { status = 400, issues, ...errorOptions } = options
+  return new HoldfastError('STEP_INVALID', { reason, status, ...(issues && { issues }) }, errorOptions)
 }
 
 /** The headers that name a call, for a client. */
@@ -54,15 +48,15 @@ export function stepHeaders(call: StepCall): Record<string, string> {
   }
 }
 
-/** @throws StepInvalidError naming the header */
+/** @throws STEP_INVALID if a header is missing or malformed */
 export function readStepHeaders(header: (name: string) => string | undefined): StepCall {
   const phase = required(header, STEP_HEADERS.phase)
   if (!STEP_PHASES.includes(phase as StepPhase)) {
-    throw new StepInvalidError(`${STEP_HEADERS.phase} must be one of ${STEP_PHASES.join(', ')}`)
+    throw invalidCall(`${STEP_HEADERS.phase} must be one of ${STEP_PHASES.join(', ')}`)
   }
   const epoch = required(header, STEP_HEADERS.epoch)
   if (!/^\d{1,19}$/.test(epoch) || BigInt(epoch) >= 2n ** 63n) {
-    throw new StepInvalidError(`${STEP_HEADERS.epoch} must be a whole number from 0 to 2^63 - 1`)
+    throw invalidCall(`${STEP_HEADERS.epoch} must be a whole number from 0 to 2^63 - 1`)
   }
   return {
     saga: readName(header, STEP_HEADERS.saga, SAGA_MAX),
@@ -74,15 +68,15 @@ export function readStepHeaders(header: (name: string) => string | undefined): S
 
 function readName(header: (name: string) => string | undefined, name: string, lengthMax: number): string {
   const text = decodeHeader(name, required(header, name))
-  if (text.length > lengthMax) throw new StepInvalidError(`${name} has more than ${lengthMax} characters`)
+  if (text.length > lengthMax) throw invalidCall(`${name} has more than ${lengthMax} characters`)
   if (text.includes('\0') || !text.isWellFormed())
-    throw new StepInvalidError(`${name} holds a character that cannot be stored`)
+    throw invalidCall(`${name} contains a character that cannot be stored`)
   return text
 }
 
 function required(header: (name: string) => string | undefined, name: string): string {
   const value = header(name)
-  if (value === undefined || value === '') throw new StepInvalidError(`the header ${name} is missing`)
+  if (value === undefined || value === '') throw invalidCall(`the header ${name} is missing`)
   return value
 }
 
@@ -95,7 +89,7 @@ function decodeHeader(name: string, text: string): string {
   try {
     return decodeURIComponent(text)
   } catch (cause) {
-    throw new StepInvalidError(`${name} is not percent-encoded as it should be`, { cause })
+    throw invalidCall(`${name} has invalid percent-encoding`, { cause })
   }
 }
 
@@ -111,8 +105,6 @@ const BUSY: ReadonlySet<string> = new Set([
   'COMMIT_UNKNOWN',
 ])
 
-const GONE: ReadonlySet<string> = new Set(['STEP_UNDONE', 'STEP_CONFIRMED', 'STEP_NOT_TRIED'])
-
 /** The answer that stands for an error. What a fault says is not told to the caller, since it may hold data. */
 export function answerOfError(error: unknown): {
   readonly status: number
@@ -121,20 +113,14 @@ export function answerOfError(error: unknown): {
 } {
   if (!isHoldfastError(error)) return fault()
   const { code, message } = error
-  const e = error as OlderError & {
-    readonly reason?: string
-    readonly details?: unknown
-    readonly status?: number
-    readonly issues?: NonNullable<StepErrorBody['error']['issues']>
-  }
-  if (code === 'STEP_REFUSED') {
-    const { reason = 'refused', details } = e
+  if (isHoldfastError(error, 'STEP_REFUSED')) {
+    const { reason = 'refused', details } = error.details
     return {
       status: 409,
       body: { error: { code, message, reason, ...(details === undefined ? {} : { details }) } },
     }
   }
-  if (GONE.has(code)) return { status: 410, body: { error: { code, message } } }
+  if (isOutOfOrderCode(code)) return { status: 410, body: { error: { code, message } } }
   if (isHoldfastError(error, 'STALE_EPOCH')) {
     const { current } = error.details
     return {
@@ -142,9 +128,9 @@ export function answerOfError(error: unknown): {
       body: { error: { code, message, ...(current === undefined ? {} : { currentEpoch: `${current}` }) } },
     }
   }
-  if (code === 'STEP_INVALID') {
-    const { issues } = e
-    return { status: e.status ?? 400, body: { error: { code, message, ...(issues && { issues }) } } }
+  if (isHoldfastError(error, 'STEP_INVALID')) {
+    const { status = 400, issues } = error.details
+    return { status, body: { error: { code, message, ...(issues && { issues }) } } }
   }
   if (BUSY.has(code)) {
     return {

@@ -23,15 +23,9 @@ import { parseExactJson } from '../../thrift/exact-json.ts'
 import { type Exceptions, holdfastStep } from '../../thrift/idl.ts'
 import { returnConnection, takeConnection } from '../../thrift/pool.ts'
 import { pem, token } from '../../thrift/secret-options.ts'
-import {
-  type RefusalDetails,
-  StepConfirmedError,
-  StepNotTriedError,
-  StepRefusedError,
-  StepUndoneError,
-} from '../errors.ts'
-import { type CallStepOptions, StepAnswerError, StepUnansweredError } from '../http/call-step.ts'
-import { StepInvalidError } from '../http/wire.ts'
+import { isOutOfOrderCode, type RefusalDetails } from '../errors.ts'
+import type { CallStepOptions } from '../http/call-step.ts'
+import { invalidCall } from '../http/wire.ts'
 import type { StepOutcome } from '../participant.ts'
 import { describeStepCall, isForward, SAGA_MAX, STEP_MAX, STEP_PHASES } from '../step.ts'
 import { type ParsedThriftTarget, targetOf } from './target.ts'
@@ -90,7 +84,7 @@ export async function callThriftStep<Result = unknown>(
     if (options.schema === undefined) return { kind, result: (result ?? undefined) as Result | undefined }
     return { kind, result: await checkSchema('result', options.schema, result) }
   } catch (cause) {
-    throw new StepAnswerError(`${what}: the result does not fit: ${messageOf(cause)}`, { cause })
+    throw new HoldfastError('STEP_ANSWER_INVALID', { subject: what, reason: messageOf(cause) }, { cause })
   }
 }
 
@@ -119,13 +113,13 @@ async function send(
     connection?.close()
     if (!isSent) throwIfAborted(signal)
     const { code, message } = (cause ?? {}) as { code?: string; message?: string }
-    throw new StepUnansweredError(
-      `${what}: no answer from ${target.label}: ${message || code || 'aborted'}`,
-      {
-        cause,
-        // A time-out does not have a code. Waiting does not fix other errors, such as a wrong certificate.
-        ...(!isSent && { outcome: 'not-applied', isUnavailable: code === undefined || AWAY.has(code) }),
-      },
+    const reason = `no answer from ${target.label}: ${message || code || 'aborted'}`
+    // An error without a code is a timeout. Waiting does not fix other errors, such as a wrong certificate.
+    const isUnavailable = !isSent && (code === undefined || AWAY.has(code))
+    throw new HoldfastError(
+      'STEP_UNANSWERED',
+      { subject: what, reason, isUnavailable },
+      { cause, outcome: isSent ? 'unknown' : 'not-applied' },
     )
   }
 }
@@ -143,25 +137,26 @@ function errorOf(what: string, { label }: ParsedThriftTarget, epoch: bigint, rep
   const { refused, stale, conflict, invalid, unauthorized, unavailable } = reply
   if (refused) {
     const reason = isName('', refused.reason) === true ? refused.reason : 'refused'
-    return new StepRefusedError(reason, {
+    return new HoldfastError('STEP_REFUSED', {
+      reason,
       message: `${what}: ${refused.message ?? reason}`,
       ...detailsOf(refused.detailsJson),
     })
   }
   if (stale)
     return new HoldfastError('STALE_EPOCH', { subject: what, presented: epoch, current: stale.currentEpoch })
-  if (conflict?.code === 'STEP_UNDONE') return new StepUndoneError(what)
-  if (conflict?.code === 'STEP_CONFIRMED') return new StepConfirmedError(what)
-  if (conflict?.code === 'STEP_NOT_TRIED') return new StepNotTriedError(what)
-  if (invalid) return new StepInvalidError(`${what}: ${invalid.message}`)
-  if (unauthorized)
-    return new StepUnansweredError(`${what}: ${label} rejected the token`, { outcome: 'not-applied' })
-  if (unavailable)
-    return new StepUnansweredError(`${what}: ${label} is unavailable`, {
-      isUnavailable: true,
-      retryAfterMs: unavailable.retryAfterMs,
-    })
-  return new StepUnansweredError(`${what}: ${label} failed; its log has the cause`)
+  if (isOutOfOrderCode(conflict?.code)) return new HoldfastError(conflict.code, { subject: what })
+  if (invalid) return invalidCall(`${what}: ${invalid.message}`)
+  if (unauthorized) {
+    const details = { subject: what, reason: `${label} rejected the token`, isUnavailable: false }
+    return new HoldfastError('STEP_UNANSWERED', details, { outcome: 'not-applied' })
+  }
+  return new HoldfastError('STEP_UNANSWERED', {
+    subject: what,
+    reason: unavailable ? `${label} is unavailable` : `${label} failed; its log has the cause`,
+    isUnavailable: unavailable !== undefined,
+    retryAfterMs: unavailable?.retryAfterMs,
+  })
 }
 
 /** A refusal with unreadable details is still a refusal. */

@@ -225,17 +225,17 @@ def _judge(call: StepCall, is_first: bool, found: Mapping[str, str | None]) -> S
         raise store_error("SERIALIZATION_FAILURE")
     if phase in ("do", "try", "confirm"):
         if forward == _UNDONE or ("undo" if phase == "do" else "cancel") in found:
-            raise HoldfastError("STEP_UNDONE", f"{_name_of(call)}: it was undone or cancelled before")
+            raise HoldfastError("STEP_UNDONE", f"{_name_of(call)}: the step was already undone or cancelled")
     if phase in ("do", "try") and forward.startswith(_REFUSED):
         raise StepRefusedError(**json.loads(forward.removeprefix(_REFUSED)), repeated=True)
     if not is_first:
         return StepOutcome("repeated", json.loads(found[phase] or "null"))
     has_effect = _FORWARD[phase] in found and not forward.startswith("!")
     if phase == "confirm" and not has_effect:
-        raise HoldfastError("STEP_NOT_TRIED", f"{_name_of(call)}: no try is recorded")
+        raise HoldfastError("STEP_NOT_TRIED", f'{_name_of(call)}: no successful "try" is recorded')
     if phase in ("undo", "cancel"):
         if forward != _UNDONE and "confirm" in found:
-            raise HoldfastError("STEP_CONFIRMED", f"{_name_of(call)}: it was confirmed before")
+            raise HoldfastError("STEP_CONFIRMED", f"{_name_of(call)}: the step was already confirmed")
         if not has_effect:
             return StepOutcome("nothing")
     return StepContext(call.saga, call.step, phase, call.epoch, json.loads(forward))
