@@ -14,7 +14,8 @@ import { FILTERED, fill, type Read, SEARCHES, VIEWS } from './fill.ts'
 const REQUESTS = 21
 const POLL_MS = 3_000
 const MESSAGES_PER_SECOND = 200
-const TURNS = 3
+/** One measurement is as long as the time between two reads of a large table. */
+const POLLS = 7
 const LATENCY = 'outbox: publish to broker, p99'
 
 /** The studio shares the process and the pool with the outbox, as it does if an application mounts it. */
@@ -87,10 +88,9 @@ async function measureOutbox(store: Store, { rounds, progress }: BenchOptions): 
     return results
   }
   const relay = outbox.relay({ broker })
-  const get = openStudio(store)
 
   /** Lasts for one poll of each page. A message counts from the time at which it was due, so a blocked process shows. */
-  async function turn(pages: readonly Read[]): Promise<number[]> {
+  async function turn(pages: readonly Read[], get = openStudio(store)): Promise<number[]> {
     const work: Promise<unknown>[] = pages.map((read, i) =>
       sleep((i * POLL_MS) / pages.length).then(() => get(read)),
     )
@@ -118,12 +118,12 @@ async function measureOutbox(store: Store, { rounds, progress }: BenchOptions): 
   try {
     await turn(views)
     for (let round = 1; round <= rounds; round++) {
-      const times: Record<string, number[]> = {}
-      for (let i = 0; i < TURNS; i++)
-        for (const [system, pages] of Object.entries(ways))
-          times[system] = [...(times[system] ?? []), ...(await turn(pages))]
-      for (const [system, all] of Object.entries(times))
-        samples.push({ system, metric: LATENCY, unit: 'ms', value: quantile(all, 0.99) })
+      for (const [system, pages] of Object.entries(ways)) {
+        const get = openStudio(store)
+        const times: number[] = []
+        for (let i = 0; i < POLLS; i++) times.push(...(await turn(pages, get)))
+        samples.push({ system, metric: LATENCY, unit: 'ms', value: quantile(times, 0.99) })
+      }
       progress(`round ${round} of the outbox is done`)
     }
     return samples

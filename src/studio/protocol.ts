@@ -24,6 +24,14 @@ export const READS = [
   'audit',
 ] as const satisfies readonly (keyof Operations)[]
 
+/** How long the server reuses a result with a capped count. Such a read has visited thousands of rows. */
+export const LARGE_FRESH_MS = 20_000
+
+/** Returns whether a result contains a count such as "10,000+". Stored text cannot match, because JSON escapes its quotes. */
+export function hasCappedCount(json: string): boolean {
+  return json.includes('"isCapped":true')
+}
+
 export const ACTIONS = [
   'dead-letters.retry',
   'dead-letters.purge',

@@ -1,5 +1,6 @@
 import type { Clock } from '../core/clock.ts'
 import { PrioritySemaphore } from '../store/priority-semaphore.ts'
+import { hasCappedCount, LARGE_FRESH_MS } from './protocol.ts'
 import { HttpRefusal, type StudioReply } from './reply.ts'
 
 export const READ_LIMITS = {
@@ -41,8 +42,8 @@ export class SharedReads {
         const startMs = this.#clock.monotonic()
         const reply = await read()
         const endMs = this.#clock.monotonic()
-        entry.expiresAtMs =
-          endMs + Math.min(FRESH_MAX_MS, Math.max(READ_LIMITS.freshMs, (endMs - startMs) * REST_FACTOR))
+        const freshMs = hasCappedCount(String(reply.body)) ? LARGE_FRESH_MS : READ_LIMITS.freshMs
+        entry.expiresAtMs = endMs + Math.min(FRESH_MAX_MS, Math.max(freshMs, (endMs - startMs) * REST_FACTOR))
         entry.size = reply.body.length
         this.#evict()
         return reply

@@ -13,12 +13,13 @@ beforeEach(() => {
 })
 
 it.each([
-  [0, 2_000],
-  [1_000, 10_000],
-])('shares a read that took %d ms for %d ms', async (tookMs, freshMs) => {
+  [0, 2_000, { isCapped: false, text: '{"isCapped":true}' }],
+  [1_000, 10_000, {}],
+  [0, 20_000, { total: { isCapped: true } }],
+])('shares a read that took %d ms for %d ms if its result is %j', async (tookMs, freshMs, result) => {
   const read = vi.fn(async () => {
     nowMs += tookMs
-    return REPLY
+    return jsonReply(200, result)
   })
   await Promise.all(Array.from({ length: 100 }, () => reads.get('now', read)))
   nowMs += freshMs - 1

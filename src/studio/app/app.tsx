@@ -1,5 +1,6 @@
 import { useLayoutEffect } from 'preact/hooks'
 import type { Count, Now } from '../../operations/model.ts'
+import { hasCappedCount, LARGE_FRESH_MS } from '../protocol.ts'
 import { Actions } from './actions/actions.tsx'
 import { isDenied } from './api.ts'
 import { type Figures, figuresOf, useHistory } from './figures.ts'
@@ -61,9 +62,9 @@ export function App() {
           {access.value?.allowed.length === 0 && <Badge>Read-only</Badge>}
           <span
             class={`live ${now.failure ? 'warn' : 'good'}`}
-            title="The page updates every few seconds while it is visible."
+            title={`The page updates every few seconds. Views of large tables update every ${LARGE_FRESH_MS / 1_000} seconds.`}
           >
-            {now.failure ? 'Offline' : 'Live'}
+            {now.failure ? 'Offline' : describeUpdates(now.value)}
           </span>
           <button
             type="button"
@@ -146,4 +147,8 @@ function NoPermission() {
       </Empty>
     </main>
   )
+}
+
+function describeUpdates(figures: unknown = null): string {
+  return hasCappedCount(JSON.stringify(figures)) ? `Every ${LARGE_FRESH_MS / 1_000} s` : 'Live'
 }
