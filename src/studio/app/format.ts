@@ -1,14 +1,15 @@
 import type { Count } from '../../operations/model.ts'
 
-let storeAheadMs = 0
+let storeAheadMs: number | undefined
 
 /** Ages follow the store's clock, because the browser's may be wrong. */
 export function setStoreTime(nowMs: number): void {
-  storeAheadMs = nowMs - Date.now()
+  // A cached result has an older time, so the largest difference is the most accurate.
+  storeAheadMs = Math.max(storeAheadMs ?? Number.NEGATIVE_INFINITY, nowMs - Date.now())
 }
 
 export function ageOf(atMs: number): number {
-  return Date.now() + storeAheadMs - atMs
+  return Date.now() + (storeAheadMs ?? 0) - atMs
 }
 
 export function duration(ms: number): string {
