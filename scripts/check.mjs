@@ -6,6 +6,7 @@ const checks = [
   ['types', 'tsc', ['--noEmit', '-p', 'tsconfig.json']],
   ['types of the browser app', 'tsc', ['-p', 'src/studio/app']],
   ['import directions', process.execPath, ['scripts/check-imports.mjs']],
+  ['exported names', process.execPath, ['scripts/check-names.mjs']],
   ['build', process.execPath, ['scripts/build.mjs']],
   ['errors page', process.execPath, ['scripts/errors-page.mjs', '--check']],
   ['exports', process.execPath, ['scripts/check-exports.mjs']],
