@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url'
 import { defaultExclude, defineConfig } from 'vitest/config'
 import { BaseSequencer, type TestSpecification } from 'vitest/node'
 
-/** `holdfast/x` means the source while testing. The list of entries is the one of package.json. */
+/** In tests, each entry point of package.json resolves to its source file. */
 const { exports } = JSON.parse(readFileSync(new URL('./package.json', import.meta.url), 'utf8')) as {
   exports: Record<string, { default?: string }>
 }
@@ -19,7 +19,7 @@ const alias = Object.entries(exports).flatMap(([entry, { default: built }]) => {
 // Drizzle's driver imports better-sqlite3, whose interface libsql has and which needs no compiler.
 const withLibsql = [...alias, { find: 'better-sqlite3', replacement: 'libsql' }]
 
-// The limits only end what hangs. No test relies on them, so a busy machine does not fail a test that passes on an idle one.
+// These limits only stop tests that hang. No test relies on them, so a busy machine does not fail a test that passes on an idle one.
 const shared = {
   testTimeout: 240_000,
   hookTimeout: 240_000,
@@ -50,20 +50,27 @@ export const systems = {
   },
 }
 
-export default defineConfig({
+const unit = {
+  resolve: { alias },
+  // Tests of pure code can share loaded modules. Loading them again took a third of the processor time.
+  test: { ...shared, name: 'unit', include: ['test/**/*.unit.test.ts'], isolate: false },
+}
+
+/** `npm test` uses the mode `quick`, and `npm run test:long` the mode `long`. Without a mode, Vitest finds all tests. */
+function projectsOf(mode: string) {
+  const only = (pattern: string) => ({ ...systems, test: { ...systems.test, include: [pattern] } })
+  if (mode === 'quick') return [unit, only('test/**/*.db.test.ts')]
+  if (mode === 'long') return [only('test/**/*.{fault,e2e}.test.ts')]
+  return [unit, systems]
+}
+
+export default defineConfig(({ mode }) => ({
   test: {
     // One more than CI has cores, because many tests wait for a lease to expire or for a process to start.
     maxWorkers: 3,
     // Holdfast writes warnings to the console by default, and most tests cause some.
     silent: 'passed-only',
     sequence: { sequencer: LongestFirst },
-    projects: [
-      {
-        resolve: { alias },
-        // Tests of pure code can share loaded modules. Loading them again took a third of the processor time.
-        test: { ...shared, name: 'unit', include: ['test/**/*.unit.test.ts'], isolate: false },
-      },
-      systems,
-    ],
+    projects: projectsOf(mode),
   },
-})
+}))
