@@ -7,7 +7,7 @@ import { existsSync, mkdirSync, readFileSync, rmSync, statSync, writeFileSync } 
 import { dirname, join, relative } from 'node:path'
 import { filesUnder, root, run } from './tool.mjs'
 
-const pages = ['README.md', 'CHANGELOG.md', ...filesUnder('docs', '.md')].filter((page) =>
+const pages = ['README.md', 'CHANGELOG.md', 'CONTRIBUTING.md', ...filesUnder('docs', '.md')].filter((page) =>
   existsSync(join(root, page)),
 )
 const problems = []
