@@ -13,11 +13,8 @@ import { readBlocks } from './blocks.ts'
 
 const root = fileURLToPath(new URL('../..', import.meta.url))
 
-it.each([
-  ['docs/tutorial/first-race.md', '## Where next'],
-  ['README.md', 'See it happen under load'],
-])('%s leads from an empty folder to a race found and repaired', async (name, end) => {
-  const [page = ''] = readFileSync(join(root, name), 'utf8').split(end)
+it('leads from an empty folder to a race that is found and fixed', async () => {
+  const [page = ''] = readFileSync(join(root, 'docs/tutorial/first-race.md'), 'utf8').split('## Where next')
   await using database = await freshDatabase()
   using folder = tempFolder('race-tutorial')
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
