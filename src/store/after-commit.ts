@@ -1,7 +1,7 @@
 import { HoldfastError } from '../core/errors.ts'
 import type { OwnScope } from './scope.ts'
 
-/** Runs what waits for the commit, and reports all that failed. */
+/** Runs all `afterCommit` hooks in order, even if some fail. @throws AFTER_COMMIT_FAILED with their errors */
 export async function runHooks(scope: OwnScope, result: unknown): Promise<void> {
   const errors: unknown[] = []
   for (const hook of scope.hooks) {
@@ -12,5 +12,5 @@ export async function runHooks(scope: OwnScope, result: unknown): Promise<void> 
     }
   }
   if (errors.length > 0)
-    throw new HoldfastError('AFTER_COMMIT_FAILED', { result: result, errors: errors }, { cause: errors[0] })
+    throw new HoldfastError('AFTER_COMMIT_FAILED', { result, errors }, { cause: errors[0] })
 }

@@ -1,7 +1,10 @@
 import { createTables } from './create-tables.ts'
 import type { TableSet } from './migrations.ts'
 
-/** One row per action of an operator: see src/operations/audit.ts. Each part on which operators act installs it. */
+/**
+ * The audit log, with one row per operator action (see src/operations/audit.ts). Every capability that has
+ * operator actions installs this table.
+ */
 export const auditTables: TableSet = {
   capability: 'audit',
   migrations: [

@@ -1,19 +1,23 @@
 import { randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'
-import { optionsOf } from '../core/arguments.ts'
+import { checkArguments, isObject } from '../core/arguments.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import type { StoreContext } from './open-transaction.ts'
 import { runTransaction } from './run-transaction.ts'
 import type { OwnScope } from './scope.ts'
 import type { Store, TransactionOptions } from './store.ts'
 
-/** One statement that is a transaction by itself. What gets no answer has its COMMIT in it, and so may be applied. */
+/**
+ * Runs one statement that commits by itself.
+ * @throws COMMIT_UNKNOWN if the statement was sent but no reply arrived
+ */
 export async function autocommit<T>(
   ground: StoreContext,
   run: (tx: OwnScope) => Promise<T>,
   given: NonNullable<Parameters<Store['autocommit']>[1]>,
 ): Promise<T> {
-  throwIfAborted(optionsOf('autocommit', given).signal)
+  checkArguments('autocommit', isObject('options', given))
+  throwIfAborted(given.signal)
   let scope: OwnScope | undefined
   const send = (tx: OwnScope) => {
     scope = tx

@@ -1,12 +1,12 @@
 import { systemClock } from '../core/clock.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
-import { within as withinOn } from '../core/timer.ts'
+import { within } from '../core/timer.ts'
 
 const reason = 'the server did not reply in time'
 
-/** Rejects if `promise` does not settle within `ms`. The call itself continues, so its outcome is unknown. */
+/** Like `within`, but rejects with STORE_UNAVAILABLE. The request continues, so its outcome is unknown. */
 export function awaitReply<T>(ms: number, promise: Promise<T>): Promise<T> {
-  return withinOn(
+  return within(
     systemClock,
     ms,
     promise,
@@ -14,7 +14,7 @@ export function awaitReply<T>(ms: number, promise: Promise<T>): Promise<T> {
   )
 }
 
-/** Returns whether `within` threw the error because its time had passed. */
+/** Returns whether the error is the timeout of `awaitReply`. */
 export function isLateReply(error: unknown): boolean {
   return isHoldfastError(error, 'STORE_UNAVAILABLE') && error.details.reason === reason
 }

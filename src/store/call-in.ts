@@ -22,17 +22,18 @@ export interface CallOptions {
   readonly store: Store | StoreNeed
   /** The call runs application code, which may use the same transaction. */
   readonly hasCallback?: boolean
-  /** In Holdfast's transaction, the call only queues its write. */
+  /** The call only queues its write until COMMIT, if Holdfast owns the transaction. */
   readonly queues?: boolean
 }
 
 type Body<Tx, T> = (tx: Tx) => T | Promise<T>
 
 /**
- * Runs one public function in Holdfast's transaction or in that of a library.
+ * Runs a public function, such as `publish`, in a transaction that Holdfast or a database library began.
  *
- * Guarantee: the transaction does not commit before the call has finished, or if it has failed unnoticed. In a library's
- * transaction, an error before the first wait is thrown synchronously.
+ * Guarantee: the transaction does not commit before the call has finished. It rolls back if the call fails and
+ * the application does not handle the error. In a library's transaction, an error that occurs before the first
+ * asynchronous step is thrown synchronously.
  */
 export function callIn<T>(
   given: AnyTransaction,
@@ -49,7 +50,8 @@ export function callIn<T>(
   const loan = loans.get(found.client)
   if (loan === undefined) return joinIn(given, found, options, body)
   const { owner } = loan
-  // Statements must finish inside the library's savepoint. Queued writes share one queue, which keeps their order.
+  // If the library has a savepoint open, the call's statements must finish inside that savepoint. Queued
+  // writes always use the queue of the owning transaction, so that they stay in order.
   const joined = () => joinIn(given, found, { ...options, store: owner.store }, body)
   return owner.track(loan.hasSavepoint && !options.queues ? joined : () => body(owner), true)
 }
@@ -66,8 +68,9 @@ export function stepsIn<T>(
 /** Runs `wake` after the COMMIT. In a library's transaction it may also run if the writes were rolled back. */
 export function wakeAfter(tx: Transaction | SyncTransaction, wake: () => void): void {
   if (tx instanceof JoinedScope || tx instanceof SyncScope) {
-    // A synchronous driver blocks the process while it waits for SQLite's write lock. The woken part gets its own turn of
-    // the event loop, so that it does not hold the lock when the application begins its next transaction.
+    // A synchronous driver blocks the process while it waits for SQLite's write lock. Wake the worker in a
+    // separate turn of the event loop, so that it does not hold that lock when the application begins its next
+    // transaction.
     tx.membership.afterCommit(tx.store.dialect.singleWriter ? () => void setImmediate(wake) : wake)
   } else if (!tx.joined) tx.afterCommit(wake)
 }
@@ -88,7 +91,7 @@ function unknownTransaction(subject: string, given: unknown): HoldfastError<'CON
   })
 }
 
-/** The store of the running call with a callback. Calls inside the callback use the same one. */
+/** The store of each running call that has a callback. Calls made inside the callback use the same store. */
 const enclosing = new WeakMap<object, Store>()
 
 export function joinIn<T>(

@@ -22,14 +22,14 @@ import { witnessPruner } from './witness-pruner.ts'
 
 /** Options that every adapter accepts. */
 export interface StoreOptions {
-  /** The beginning of the names of Holdfast's tables. Default `holdfast_`. */
+  /** The prefix of Holdfast's table names. Default `holdfast_`. */
   readonly prefix?: string | undefined
   /** The schema that holds Holdfast's tables. Default: none, which means the connection's search path. */
   readonly schema?: string | undefined
   readonly clock?: Clock | undefined
   /**
-   * How long the witness of a transaction is kept, in milliseconds. `resolve` works within half of this time. Later
-   * transactions with a witness delete old witnesses. Default 604,800,000 (7 days).
+   * How long witness rows are kept, in milliseconds. `resolve` must be called within half of this time. Old
+   * rows are deleted after later transactions with `witness: true`. Default 604,800,000 (7 days).
    */
   readonly witnessWindowMs?: number | undefined
   /** Receives a warning if old witnesses cannot be deleted. Default: the console. */
@@ -38,7 +38,9 @@ export interface StoreOptions {
 
 const WITNESS_WINDOW_MS = 7 * 86_400_000
 
-/** PostgreSQL cuts names after 63 bytes, so that two of our names could become equal. The longest has 21 without the prefix. */
+/**
+ * PostgreSQL truncates names to 63 bytes, so a long prefix could make two of Holdfast's names equal.
+ */
 const PREFIX_MAX_BYTES = 32
 
 /** The schema of the options that every adapter accepts. */
@@ -64,7 +66,7 @@ export const storeEntries = {
   log,
 } satisfies EntriesOf<StoreOptions>
 
-/** Returns a store on the engine of an adapter. It has the rules of transactions, which are the same for all databases. */
+/** Creates a store from an adapter's engine. The store adds the behavior that all databases share. */
 export function createStore(engine: Engine, options: StoreOptions): Store {
   checkArguments(
     'createStore',
@@ -162,6 +164,6 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
 
   function textOf(statement: Sql | string): string {
     if (typeof statement === 'string') return statement
-    return statement instanceof Sql ? compileSql(statement, engine.dialect).text : '' // refused when it is run
+    return statement instanceof Sql ? compileSql(statement, engine.dialect).text : '' // rejected later
   }
 }

@@ -1,13 +1,13 @@
 import type { Migration, MigrationNames } from './migrations.ts'
 
-/** What a `create table` says in each database's own words. */
+/** The parts of CREATE TABLE that differ between databases. */
 export interface TableWords {
   readonly dialect: 'postgres' | 'sqlite'
   /** The type of a 64-bit integer. */
   readonly bigint: string
-  /** Behind a table that is read by its key, in its order. */
+  /** The suffix for a table that is read by primary key, in key order. */
   readonly clustered: string
-  /** Behind a table whose rows are updated over and over: on PostgreSQL their pages keep room for heap-only updates. */
+  /** The suffix for a table with frequent updates. On PostgreSQL it leaves room for heap-only tuples. */
   readonly updated: string
 }
 
@@ -21,7 +21,7 @@ const WORDS: Readonly<Record<TableWords['dialect'], TableWords>> = {
   },
 }
 
-/** The statements of a migration that creates the same tables in every database. */
+/** Builds a migration's statements for every database from one definition. */
 export function createTables(
   create: (names: MigrationNames, words: TableWords) => readonly string[],
 ): Migration['statements'] {

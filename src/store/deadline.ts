@@ -1,14 +1,13 @@
 import { armLazily, cancelLazyArming } from '../core/lazy-timers.ts'
 
-/** Something that may end while one waits: a deadline, or a signal. */
+/** An event that ends a wait: a deadline or an abort signal. */
 export interface Expiry {
   readonly fired: boolean
   readonly reason: unknown
-  /** Calls `listener` when it fires later; gives the function that forgets it. */
+  /** Adds a listener and returns a function that removes it. It is not called if `fired` is already true. */
   whenFired(listener: () => void): () => void
 }
 
-/** The same of an AbortSignal. */
 export function expiryOf(signal: AbortSignal): Expiry {
   return {
     get fired() {
@@ -25,16 +24,16 @@ export function expiryOf(signal: AbortSignal): Expiry {
 }
 
 /**
- * The end of one transaction's time: its own time-out, or the caller's signal, whichever comes first.
+ * Fires when a transaction times out or the caller's signal aborts, whichever happens first.
  *
- * An AbortSignal and its listeners cost more than the rest of a short transaction, so the signal is made only when
- * somebody asks for it, and waiting goes through `race` and `whenFired`.
+ * An AbortSignal with listeners costs more CPU than the rest of a short transaction. The signal is therefore
+ * created on first use, and the store's own code waits with `race` and `whenFired` instead.
  */
 export class Deadline implements Expiry {
   #fired = false
   #reason: unknown
   #controller: AbortController | undefined
-  /** Ends the race that runs; without effect once that is over. */
+  /** Rejects the promise of the latest `race` call. */
   #stop: ((reason: unknown) => void) | undefined
   #listeners: Set<() => void> | undefined
   readonly #ms: number
@@ -69,7 +68,7 @@ export class Deadline implements Expiry {
 
   get signal(): AbortSignal {
     if (this.#controller === undefined) {
-      // Its listeners are the caller's, and so is the context in which a timer made here calls them.
+      // Start the timer now, so that the signal's listeners run in the caller's asynchronous context.
       this.arm()
       this.#controller = new AbortController()
       if (this.#fired) this.#controller.abort(this.#reason)
@@ -78,8 +77,8 @@ export class Deadline implements Expiry {
   }
 
   /**
-   * Rejects with the reason when the deadline fires before `promise` settles. The promise itself goes on. One race at a
-   * time: the stages of a transaction follow each other.
+   * Rejects with `reason` if the deadline fires before `promise` settles. Does not cancel the work.
+   * Supports one call at a time, which is enough because the stages of a transaction are sequential.
    */
   race<T>(promise: Promise<T>): Promise<T> {
     return new Promise((resolve, reject) => {
@@ -99,13 +98,13 @@ export class Deadline implements Expiry {
     if (this.#fired) throw this.#reason
   }
 
-  /** Starts its timer, unless it has one or is over. */
+  /** Starts the timer, unless it is running or no longer needed. */
   arm(): void {
     if (this.#cleared || this.#fired || this.#timer !== undefined) return
     this.#timer = setTimeout(() => this.#fire(this.#makeReason()), this.#ms)
   }
 
-  /** Lets go of the timer and of the caller's signal. */
+  /** Stops the timer and stops listening to the caller's signal. */
   clear(): void {
     this.#cleared = true
     if (this.#timer !== undefined) clearTimeout(this.#timer)
@@ -126,8 +125,8 @@ export class Deadline implements Expiry {
 const waiting = new WeakMap<AbortSignal, Set<() => void>>()
 
 /**
- * One listener on each signal, however many transactions run under it: a signal for the whole process is common, and
- * Node warns of a leak when a signal has more than ten listeners.
+ * All transactions that use a signal share one listener. Applications often have one signal for the whole
+ * process, and Node warns of a leak if a signal has more than ten listeners.
  */
 function waitersOf(signal: AbortSignal): Set<() => void> {
   let waiters = waiting.get(signal)

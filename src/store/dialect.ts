@@ -1,8 +1,36 @@
+/**
+ * How to add a database, for example MySQL. Paths are relative to `src/`.
+ *
+ * 1. Write the adapter in `store/mysql/`, with `store/postgres/` as the model: a `Dialect` (below), an `Engine`
+ *    and a `Session` (`store/engine.ts`), a table that translates the driver's errors, and a function that
+ *    passes the engine to `createStore`. `DialectName` already includes `mysql`.
+ * 2. Define the tables. Add the database to `store/create-tables.ts`. In `store/migrations.ts`, remove the two
+ *    exclusions of `mysql` and extend `lockSchema`; `migrate` assumes transactional DDL. Then review the
+ *    `tables.ts` of each capability (`tables/index.ts` lists them). Several have SQL for each database.
+ * 3. Extend the code that inspects SQL text: `store/strip-quoted.ts` (quotes and comments),
+ *    `store/transaction-control.ts` and `store/lock-clause.ts`.
+ * 4. Recognize the driver in the transactions of database libraries: `drivers.ts`, `find.ts`, `kysely.ts` and
+ *    `prisma.ts` in `store/libraries/`.
+ * 5. Extend the code that tests `dialect.name`. The compiler does not report these places, and most would send
+ *    PostgreSQL's or SQLite's SQL to a third database. `git grep 'dialect\.name'` finds them:
+ *    - `fence/sql.ts`, `lock/store/statements.ts`, `outbox/outbox.ts`, `version/column.ts`
+ *    - `operations/groups.ts`, `operations/reader.ts`, `operations/sagas.ts`, `operations/scan.ts`
+ *    - `cli/missing-tables.ts`, `cli/status/measure-rates.ts`
+ * 6. Review the SQL that capabilities write directly. It uses syntax that PostgreSQL and SQLite share but MySQL
+ *    lacks: RETURNING, ON CONFLICT, partial indexes and primary keys of type `text`.
+ * 7. Accept the new address in `cli/open-store.ts`, and extend the commands that test its `kind`
+ *    (`doctor`, `locks` and `race`).
+ * 8. Add the entry point to `exports` and `typesVersions` in package.json and to scripts/check-imports.mjs.
+ *    Declare the driver as an optional peer dependency.
+ * 9. Run the store contract (test/store/contract.db.test.ts) and the capabilities' tests on the database.
+ *
+ * `race/` and `hunt/` intercept drivers directly, so supporting a database there is separate work.
+ */
 import type { Sql, SqlValue } from './sql.ts'
 
 export type DialectName = 'postgres' | 'sqlite' | 'mysql'
 
-/** The least isolation a transaction accepts; a store may give more. */
+/** The minimum isolation level of a transaction. A store may provide a stronger level. */
 export type Isolation = 'read-committed' | 'repeatable-read' | 'serializable'
 
 /** The strengths of PostgreSQL's row locks, strongest first. */
@@ -10,46 +38,41 @@ export type LockStrength = 'update' | 'no-key-update' | 'share' | 'key-share'
 
 export type LockWait = 'block' | 'nowait' | 'skip-locked' | { readonly waitMs: number }
 
-/** A column of a multi-row insert, with the type its values travel as. */
+/** A column of a multi-row insert, with the SQL type of its parameters. */
 export interface InsertColumn {
   readonly name: string
   readonly type: 'text' | 'integer' | 'bigint'
 }
 
-/**
- * How one database differs, as data and SQL text. Capabilities write their statements with it and never ask for the
- * database's name, except in their migrations.
- */
+/** The features and SQL syntax of one database. Prefer adding a member here to testing `name`. */
 export interface Dialect {
   readonly name: DialectName
   quoteName(name: string): string
   /** The placeholder of the parameter at `position`, counted from 1. */
   placeholder(position: number): string
 
-  /** What each isolation level really gives here, in words (docs/reference/isolation.md says more). */
+  /** Describes the actual guarantee of each isolation level. See docs/reference/isolation.md. */
   readonly isolation: Readonly<Record<Isolation, string>>
-  /** Lock strengths that exist here. Asking for another is UNSUPPORTED. */
+  /** The supported lock strengths. Any other strength throws UNSUPPORTED. */
   readonly lockStrengths: readonly LockStrength[]
   readonly skipLocked: boolean
-  /** False where a CREATE TABLE commits the transaction it stands in (MariaDB): a migration is then not atomic. */
+  /** False if CREATE TABLE commits the current transaction, as in MySQL. Migrations are then not atomic. */
   readonly transactionalDdl: boolean
-  /** True where one transaction writes at a time, so that a row needs no lock of its own once a transaction writes. */
+  /** True if only one transaction can write at a time, which makes row locks unnecessary. */
   readonly singleWriter: boolean
 
-  /** True where a subquery in FROM may use the tables before it, so that each of several partitions is read by index. */
+  /** True if LATERAL subqueries are supported. One statement can then read several partitions by index. */
   readonly lateral: boolean
-  /** True where WITH may hold an INSERT, so that two writes which depend on each other are one statement. */
+  /** True if WITH can contain an INSERT, so that two dependent writes fit in one statement. */
   readonly writableCte: boolean
 
-  /** The store's clock, in whole milliseconds since 1970, read when the statement runs (not when the transaction began). */
+  /** The database's current time (not the start of the transaction), in whole milliseconds since 1970. */
   readonly nowMs: Sql
 
-  /** The name of the function that gives the greatest of its arguments, where none is null. */
+  /** The SQL function that returns the greatest of its arguments. The arguments must not be null. */
   readonly greatest: Sql
 
-  /**
-   * One statement that inserts all rows, in their order. `onConflict: 'ignore'` leaves existing rows unchanged.
-   */
+  /** Builds one statement that inserts all rows in order. `onConflict: 'ignore'` skips existing rows. */
   insertRows(
     table: Sql,
     columns: readonly InsertColumn[],
@@ -57,12 +80,12 @@ export interface Dialect {
     options?: { onConflict?: 'ignore' },
   ): Sql
 
-  /** A table for a FROM clause, made of parameters: `rows` under the name `alias` with `columns`. The text never changes. */
+  /** Builds a table expression for FROM that contains `rows`. The SQL text does not depend on the rows. */
   rowsAs(alias: string, columns: readonly InsertColumn[], rows: readonly (readonly SqlValue[])[]): Sql
 
   /**
-   * One statement that inserts what `select` gives; `select` must have a WHERE. `returning` names columns of the rows
-   * that were inserted, which then are the statement's rows.
+   * Builds an INSERT … SELECT statement. `select` must have a WHERE clause. `returning` lists the columns to
+   * return for each inserted row.
    */
   insertSelect(
     table: Sql,
@@ -71,15 +94,16 @@ export interface Dialect {
     options?: { onConflict?: 'ignore'; returning?: readonly string[] },
   ): Sql
 
-  /** An integer that differs after a restart or a failover. Constant without a server. */
+  /** An integer expression whose value changes after a server restart or a failover. Constant on SQLite. */
   readonly serverRun: Sql
 
-  /** Makes the server end this transaction if its process is silent for `ms`. Undefined without a server. */
+  /** Makes the server end this transaction if the client is idle for `ms`. Undefined on SQLite. */
   readonly limitSilence: ((ms: number) => Sql) | undefined
 
   /**
-   * One statement that deletes the rows of `table` that match `where` and have one of these values of `key`, which
-   * with `where` names a unique index. Always by that index, however few rows the planner believes the table has.
+   * Builds one statement that deletes the rows that match `where` and whose `key` is in `rows`. The columns of
+   * `where` and `key` together must form a unique index. The statement uses that index even if the planner
+   * estimates that the table is small.
    */
   deleteRows(
     table: Sql,
@@ -88,41 +112,41 @@ export interface Dialect {
     rows: readonly (readonly SqlValue[])[],
   ): Sql
 
-  /** `column in (values)` whose text does not change with the number of values, where the database allows it. */
+  /** Builds the equivalent of `column in (values)`. The SQL text does not depend on the number of values. */
   isOneOf(column: Sql, type: InsertColumn['type'], values: readonly SqlValue[]): Sql
 
-  /** The suffix that locks the selected rows to the end of the transaction; empty where the whole store is locked. */
+  /** The suffix that locks the selected rows until the transaction ends. Empty if `singleWriter` is true. */
   forUpdate(options?: { skipLocked?: boolean }): Sql
   /**
-   * Locks the selected row against removal and key change but not against ordinary updates of it; used to hold an
-   * epoch in place. Empty where the whole store is locked.
+   * The suffix that blocks deletes and key changes of the selected rows, but allows other updates. It keeps
+   * a lease's epoch from changing. Empty if `singleWriter` is true.
    */
   readonly forKeyShare: Sql
 
   /**
-   * Waits for each of `ids`, in ascending order, and holds them until the end of the transaction. Undefined where one
-   * transaction writes at a time, which needs no such lock.
+   * Acquires an advisory lock on each id, in ascending order, until the transaction ends. Undefined if
+   * `singleWriter` is true.
    */
   readonly lockIds: ((ids: readonly bigint[]) => Sql) | undefined
 
   /**
-   * An expression that makes the COMMIT of the transaction it is evaluated in durable, whatever weaker setting the
-   * connection has; a setting that is stronger stays. Its value means nothing. Null where the store as a whole decides.
+   * An expression that makes the current transaction commit durably, even if the connection has a weaker
+   * setting. It keeps a stronger setting. Ignore its value. SQL NULL if durability cannot be set per transaction.
    */
   readonly insistOnDurability: Sql
   /**
-   * A statement that gives a row when the store was opened so that a power failure may undo commits, which no
-   * transaction can then insist against. Undefined where a transaction can.
+   * A query that returns a row if the store's settings allow a power failure to undo commits. Undefined if
+   * each transaction can override those settings.
    */
   readonly isForgetful: Sql | undefined
 
-  /** How one process wakes another. Undefined where the database cannot. */
+  /** Notifications between processes. Undefined if the database does not support them. */
   readonly notify: Notify | undefined
 }
 
-/** Names of channels longer than 63 bytes are refused. */
+/** A channel name must not be longer than 63 bytes. */
 export interface Notify {
   send(channel: string, payload: string): Sql
-  /** A text for a connection that stays open and that nothing else uses. */
+  /** Returns the LISTEN statement. Run it on a dedicated connection that stays open. */
   listen(channel: string): string
 }

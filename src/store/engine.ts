@@ -8,23 +8,23 @@ import type { StatementPromise } from './statement-promise.ts'
 import type { Row } from './transaction.ts'
 
 /**
- * What an adapter supplies; `createStore` makes a Store of it. The rules of transactions (retries, nesting, hooks,
- * time-outs, witness) are written once there, and an adapter holds only what is peculiar to its database and driver.
+ * The interface of a database adapter. It covers only the behavior specific to a database and its driver.
+ * `createStore` adds retries, nesting, hooks, timeouts and witnesses. See `dialect.ts` to add a database.
  */
 export interface Engine {
   readonly dialect: Dialect
   /**
-   * Opens a transaction. An engine may put BEGIN off to the first statement, so long as the store cannot tell.
+   * Opens a transaction. The session may delay BEGIN until the first statement.
    * The store stops waiting when `deadline` fires, and releases a session that arrives later.
    */
   begin(options: BeginOptions): Session | Promise<Session>
   /** How many transactions wait for a connection, or for their turn to write. */
   readonly waiting: number
-  /** Runs statements in a library's transaction, which `send` reaches. */
+  /** Joins a library's transaction. `send` runs a statement in that transaction. */
   adopt(send: LibraryLink['send']): Statements
   /** Joins the open transaction of a synchronous connection. */
   adoptSync(connection: unknown): SyncMembership
-  /** Undefined where the database has no prepared transactions; sessions then lack `prepare` too. */
+  /** Undefined if the database does not support prepared transactions. */
   readonly prepared?: PreparedEngine
   close(): Promise<void>
 }
@@ -34,13 +34,13 @@ export interface BeginOptions {
   readonly readOnly: boolean
   /** One statement is the whole transaction, so BEGIN and COMMIT may be left out. */
   readonly alone: boolean
-  /** Goes before all that wait and are not urgent. */
+  /** The transaction takes priority over waiting transactions that are not urgent. */
   readonly urgent: boolean
-  /** The end of the transaction's time: whoever waits for a turn gives up with it. */
+  /** The transaction's deadline. It also ends the wait for a connection or for the write lock. */
   readonly deadline: Deadline
 }
 
-/** One statement as it goes to the driver. `prepare` is true for the program's own constant texts. */
+/** A compiled statement. `prepare` is true if the text is likely to repeat, so that preparing it helps. */
 export interface Statement {
   readonly text: string
   readonly values: readonly SqlValue[]
@@ -54,7 +54,7 @@ export interface StatementResult {
 }
 
 export interface Statements {
-  /** Rejects with one of our errors, translated by the adapter's table. */
+  /** Translates the driver's errors to HoldfastError. */
   run(statement: Statement): Promise<StatementResult>
   lockRows(request: RowLockRequest): Promise<Row[]>
 }
@@ -63,14 +63,14 @@ export interface SyncStatements {
   runSync(statement: Statement): StatementResult
 }
 
-/** The place of one call in a library's transaction. */
+/** Registers one Holdfast call, such as `publish`, as part of a library's transaction. */
 export interface Membership extends Partial<SyncStatements> {
   readonly statements: Statements
   /** Reports that the call continues asynchronously. The transaction must not commit without it. */
   hold(promise: StatementPromise<unknown>): void
   /** Reports that the call has succeeded, or has thrown synchronously. */
   leave(): void
-  /** Makes the library's COMMIT fail, even if the application catches the error of the call. Needs an asynchronous driver. */
+  /** Makes COMMIT fail even if the application catches the call's error. Asynchronous drivers only. */
   doom?(cause: unknown): void
   afterCommit(hook: () => void): void
 }
@@ -80,14 +80,14 @@ export type SyncMembership = Membership & SyncStatements
 /** One open transaction on one connection. */
 export interface Session extends Statements {
   /**
-   * Rejects with an error whose `outcome` is `not-applied` when the database answered that it rolled back, and
-   * `unknown` when the answer is missing. Gives no promise where COMMIT is done at once.
+   * Rejects with the outcome `not-applied` if the database reports a rollback, and `unknown` if the reply is
+   * lost. Returns undefined if COMMIT completed synchronously.
    */
   commit(): void | Promise<void>
   /**
-   * Runs the transaction's last statement and commits, in one flight where the driver can: a COMMIT behind a statement
-   * that fails is not carried out. Rejects as `commit` does; the transaction is over when the outcome is `not-applied`.
-   * Absent where that would spare nothing.
+   * Runs the last statement and commits, in one round trip if the driver allows it. COMMIT is skipped if the
+   * statement fails. Rejects like `commit`; after the outcome `not-applied`, the transaction has ended.
+   * Adapters omit this method if it would not save a round trip.
    */
   commitWith?(last: Statement): Promise<StatementResult>
   rollback(): Promise<void>
@@ -96,26 +96,26 @@ export interface Session extends Statements {
   /** The translated error of the last statement of `tx.client`, if it has failed. */
   readonly lentFailure?: unknown
   /**
-   * Ends the work and keeps it, neither committed nor rolled back, under `gid`, which is plain text. False when the
-   * transaction touched nothing, so that there is nothing to keep.
+   * Prepares the transaction for two-phase commit under the name `gid`, which needs no escaping. Returns false
+   * if the transaction ran no statement, so that there is nothing to prepare.
    */
   prepare?(gid: string): Promise<boolean>
-  /** Ends what this session prepared. */
+  /** Commits or rolls back the transaction that this session prepared. */
   endPrepared?(gid: string, how: 'commit' | 'rollback'): Promise<PreparedEnd>
   /**
-   * Stops the statement that runs at the server, so that what it waits for does not hold its locks. Bounded.
-   * Fulfils when the request can hit no later statement; rejects when that is not certain, and the connection must then
-   * be thrown away.
+   * Cancels the running statement, so that a blocked transaction can release its locks. Has a time limit.
+   * Resolves once the cancel request can no longer affect a later statement. If it rejects, the caller must
+   * discard the connection.
    */
   cancel(): void | Promise<void>
-  /** True once a statement was sent whose COMMIT is its own: without an answer it may stand. */
+  /** True once an autocommit statement has been sent. It may have committed even if no reply arrives. */
   readonly mayStand?: boolean
-  /** Gives the connection back, or throws it away when `broken`. */
+  /** Returns the connection to the pool, or discards it if `broken` is true. */
   release(broken: boolean): void
 }
 
 export interface RowLockRequest {
-  /** How the table is called in error messages. */
+  /** The table's name in error messages. */
   readonly table: string
   readonly from: Sql
   readonly where: Sql

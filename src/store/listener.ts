@@ -4,7 +4,7 @@ import type { Clock } from '../core/clock.ts'
 import { HoldfastError } from '../core/errors.ts'
 import type { Store } from './store.ts'
 
-/** The part of a connected `pg` client that is used. The listener ends it. */
+/** The methods of a connected `pg` client that the listener uses. The listener closes the client. */
 export interface ListenClient {
   query(text: string): Promise<unknown>
   on(event: 'notification', listener: (message: { payload?: string | undefined }) => void): unknown
@@ -13,7 +13,7 @@ export interface ListenClient {
   end(): Promise<void>
 }
 
-/** Opens and connects a client that nothing else uses, on the same database as the store. */
+/** Opens a dedicated connection to the store's database. */
 export type OpenListenClient = () => Promise<ListenClient>
 
 export interface ListenerOptions {
@@ -21,32 +21,34 @@ export interface ListenerOptions {
   readonly open: OpenListenClient
   /** The LISTEN statement. */
   readonly listen: string
-  /** With the payload of a notification; without any at each opening and each loss, when anything may have been missed. */
+  /**
+   * Receives the payload of each notification. Receives undefined after every connect and disconnect, because
+   * notifications may have been missed.
+   */
   readonly onHeard: (payload: string | undefined) => void
-  /** The connection broke, or could not be opened; it is tried again after `waitMs`. */
+  /** Called if the connection broke or could not be opened. The listener reconnects after `waitMs`. */
   readonly onBroken?: (error: unknown, waitMs: number) => void
 }
 
-/** The wait before a connection that broke is opened again. */
 const REOPEN_BACKOFF = { baseMs: 50, capMs: 5_000 }
 
-/** How often the connection is asked for a sign of life: one whose other end is gone says nothing by itself. */
+/** The interval between health checks. An idle connection does not notice that its server is gone. */
 const CHECK_EVERY_MS = 15_000
 
-/** The longest that opening, LISTEN and a sign of life may take. */
+/** The timeout for connecting, for LISTEN and for each health check. */
 const ANSWER_MS = 5_000
 
-/** Longer names of channels are refused by NOTIFY and cut short by LISTEN. */
+/** NOTIFY rejects longer channel names, and LISTEN truncates them. */
 const CHANNEL_BYTES_MAX = 63
 
-/** The channel of one thing in one of Holdfast's tables; prefix and name tell channels of one database apart. */
+/** Returns the notification channel for `name` in one of Holdfast's tables. Long names are hashed. */
 export function channelOf(store: Store, table: string, name: string): string {
   const channel = `${store.tableName(table)}/${name}`
   if (Buffer.byteLength(channel) <= CHANNEL_BYTES_MAX) return channel
   return `holdfast_${table}/${createHash('sha256').update(channel).digest('hex').slice(0, 40)}`
 }
 
-/** Hears what other processes notify, over a connection of its own that is opened again whenever it breaks. */
+/** Receives notifications from other processes on a dedicated connection. Reconnects after a failure. */
 export class NotificationListener {
   readonly #options: ListenerOptions
   readonly #halt = new AbortController()
@@ -57,7 +59,7 @@ export class NotificationListener {
     this.#options = options
   }
 
-  /** True while LISTEN stands, as far as is known. */
+  /** True from a successful LISTEN until a connection failure is detected. */
   get working(): boolean {
     return this.#working
   }
@@ -90,7 +92,7 @@ export class NotificationListener {
     }
   }
 
-  /** Listens until the connection breaks. @throws what broke it, or the signal's reason */
+  /** Listens until the connection fails or the listener stops, and then throws the reason. */
   async #listenOnce(onListening: () => void): Promise<never> {
     const { clock, open, listen, onHeard } = this.#options
     const opening = open()
@@ -127,7 +129,7 @@ export class NotificationListener {
     }
   }
 
-  /** Rejects when the listener stops or the answer takes too long. */
+  /** Rejects if the listener stops or the reply takes too long. */
   async #within<T>(promise: Promise<T>): Promise<T> {
     const over = new AbortController()
     const signal = AbortSignal.any([this.#halt.signal, over.signal])
@@ -147,6 +149,6 @@ export class NotificationListener {
 }
 
 function discard(client: ListenClient): Promise<void> {
-  client.on('error', () => {}) // an event without a listener ends the process
+  client.on('error', () => {}) // an 'error' event without a listener would crash the process
   return client.end()
 }

@@ -3,10 +3,10 @@ import { type Control, controlOf } from './libraries/control.ts'
 import type { OwnScope } from './scope.ts'
 import { refuseTransactionControl } from './transaction-control.ts'
 
-/** The loan behind each `tx.client`. */
+/** Maps each `tx.client` to its loan. */
 export const loans = new WeakMap<object, Loan>()
 
-/** The reason of the error that makes `store.transaction` run the work again, with BEGIN sent first. */
+/** After an error with this reason, `store.transaction` retries and sends BEGIN before it runs the callback. */
 export const NOT_BEGUN =
   'tx.client needs the write lock of SQLite; await a statement first, such as tx.query("select 1")'
 
@@ -21,7 +21,7 @@ interface Savepoint {
   readonly discard: () => void
 }
 
-/** The use of Holdfast's transaction by a library, through `tx.client`. A transaction of the library becomes a savepoint. */
+/** Lends a Holdfast transaction to a library through `tx.client`. Library transactions become savepoints. */
 export class Loan {
   readonly owner: OwnScope
   /** The library has sent BEGIN, and neither COMMIT nor ROLLBACK since. */
@@ -29,7 +29,7 @@ export class Loan {
   #hasOwnSavepoints = false
   /** Outermost first. */
   readonly #savepoints: Savepoint[] = []
-  /** The savepoints of the last RELEASE. If it has failed, the library rolls back to the first of them. */
+  /** The savepoints that the last RELEASE removed. They are restored if that RELEASE fails. */
   #released: Savepoint[] = []
 
   constructor(owner: OwnScope) {

@@ -8,11 +8,11 @@ const LOCK =
 const WRITE = /\b(?:insert|update|delete|merge)\b/i
 
 /**
- * Refuses a statement whose only point is a lock, where the transaction would end with the statement and the lock with
- * it: databases accept such a statement and protect nothing.
+ * Rejects a statement that runs in its own transaction and only acquires a lock. The database would accept the
+ * statement but release the lock immediately, so the lock would protect nothing.
  *
- * A plain check of the text: `select … for update` (and its kin), LOCK TABLE, and transaction-level advisory locks. A
- * statement that locks and writes at once (`with t as (select … for update skip locked) delete …`) is fine.
+ * Searches the text for row lock clauses such as FOR UPDATE, LOCK TABLE, and transaction-level advisory locks.
+ * Allows a statement that also writes: `with t as (select … for update skip locked) delete …`.
  * @throws UNSUPPORTED
  */
 export function refuseLoneLock(text: string, dialect: DialectName): void {

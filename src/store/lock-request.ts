@@ -28,14 +28,14 @@ const columns = valueThat<readonly string[]>(
 )
 
 const Options = v.object({
-  // The strength becomes part of the statement, so only these words may pass.
+  // The strength is inserted into the SQL text, so only these values are allowed.
   strength: v.optional(oneOf('update', 'no-key-update', 'share', 'key-share'), 'update'),
   wait: v.optional(wait, 'block'),
   orderBy: v.optional(columns),
   limit: v.optional(count(1, Number.MAX_SAFE_INTEGER)),
 } satisfies EntriesOf<LockRowsOptions>)
 
-/** Returns the request of a `lockRows` call to the engine. @throws CONFIG_INVALID */
+/** Validates the arguments of `lockRows` and converts them for the engine. @throws CONFIG_INVALID */
 export function lockRequest(table: string, where: Where, options: LockRowsOptions): RowLockRequest {
   checkArguments(
     'lockRows',

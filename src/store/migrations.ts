@@ -11,8 +11,8 @@ import type { Transaction } from './transaction.ts'
 /**
  * The tables of one capability. Revisions count from 1 and are never edited once released.
  *
- * `readableFrom` of a revision is the oldest code revision that can still work with the tables after it, so that old
- * and new versions run side by side during a deploy. A migration that older code cannot run beside sets it to itself.
+ * A migration's `readableFrom` is the oldest revision whose code still works with the migrated tables. It lets
+ * old and new code run together during a deploy. For a breaking migration, `readableFrom` equals `revision`.
  */
 export interface TableSet {
   readonly capability: string
@@ -24,7 +24,7 @@ export interface TableSet {
 export interface Migration {
   readonly revision: number
   readonly readableFrom: number
-  /** The statements for each database. `table` and `index` give names with the configured schema and prefix. */
+  /** The statements for each database. `table` and `index` apply the configured schema and prefix. */
   readonly statements: Readonly<
     Record<Exclude<DialectName, 'mysql'>, (names: MigrationNames) => readonly string[]>
   >
@@ -47,11 +47,11 @@ export interface MigrationStep {
 const MigrateOptions = v.object({ signal: v.optional(abortSignal) })
 
 /**
- * Brings the tables of each set to the newest revision, all in one transaction.
+ * Migrates the tables of each set to the newest revision, all in one transaction.
  *
- * Guarantee: safe to run from many processes at once; one does the work and the others find it done. Needs the right
- * to create tables; nothing else in Holdfast does. Tables newer than this code are left alone when it can read them.
- * @throws SCHEMA_REVISION when the tables are newer than this code can read
+ * Many processes can call this concurrently: one migrates, and the others wait for it. This is the only function
+ * that needs the privilege to create tables. It accepts tables of a newer revision if they are compatible.
+ * @throws SCHEMA_REVISION if the tables are too new for this code
  */
 export async function migrate(
   store: Store,
@@ -76,12 +76,12 @@ export async function migrate(
       }
       return steps
     },
-    // A snapshot taken before the lock was granted would not show what its former holder did.
+    // At a higher level, the snapshot would be older than the lock and miss the previous holder's migration.
     { isolation: 'read-committed', ...(signal && { signal }) },
   )
 }
 
-/** Returns the sets and those that they need, each once. */
+/** Returns the sets and their dependencies, without duplicates. */
 export function withNeeded(sets: readonly TableSet[]): TableSet[] {
   return [...new Set([...sets, ...sets.flatMap((set) => set.needs ?? [])])]
 }
@@ -99,7 +99,7 @@ function isTableSet(name: string, set: unknown): Check {
   )
 }
 
-/** The statements that bring `set` from revision `found` to the newest. Pure. */
+/** Returns the steps that migrate `set` from revision `found` to the newest. Does not access the database. */
 export function planMigration(
   store: Pick<Store, 'dialect' | 'table' | 'tableName'>,
   set: TableSet,
@@ -122,15 +122,15 @@ export function planMigration(
     .map((m) => ({ capability: set.capability, revision: m.revision, statements: m.statements[name](names) }))
 }
 
-/** Everything that `migrate` would run on an empty database, for `holdfast migrate --print`. */
+/** Returns the statements that `migrate` would run on an empty database, for `holdfast migrate --print`. */
 export function printMigrations(store: Store, sets: readonly TableSet[]): string[] {
   checkArguments('printMigrations', isStore(store), areTableSets(sets))
   return [...revisionTable(store), ...withNeeded(sets).flatMap((set) => upgradeStatements(store, set, 0))]
 }
 
 /**
- * Returns the statements that have the effect of `migrate` on this database, including the rows of revisions. Returns
- * none if the tables are up to date. Only reads. Run the statements in one transaction.
+ * Returns the statements that `migrate` would run on this database, including updates of the revision table.
+ * The list is empty if the tables are up to date. Changes nothing. Run the statements in one transaction.
  * @throws SCHEMA_REVISION if the tables are newer than this code can read
  */
 export async function diffMigrations(store: Store, sets: readonly TableSet[]): Promise<string[]> {
@@ -166,7 +166,7 @@ function upgradeStatements(store: Store, set: TableSet, found: number): string[]
 
 /**
  * Checks that this code can work with the tables of `set`.
- * @throws SCHEMA_REVISION with the remedy: missing, too old, or newer than this code can read
+ * @throws SCHEMA_REVISION if the tables are missing, too old, or too new for this code
  */
 export async function requireRevision(tx: Transaction, set: TableSet): Promise<void> {
   checkArguments('requireRevision', isTransaction(tx), isTableSet('set', set))
@@ -177,7 +177,7 @@ export async function requireRevision(tx: Transaction, set: TableSet): Promise<v
   assertReadable(set, found, readableFrom)
 }
 
-/** The revision of one capability's tables; 0 when they are missing. */
+/** Returns the revision of a capability's tables, or 0 if they are missing. */
 export async function readRevision(
   tx: Transaction,
   capability: string,
@@ -231,8 +231,8 @@ async function writeRevision(tx: Transaction, set: TableSet, revision: number): 
 }
 
 /**
- * One migration at a time. PostgreSQL: CREATE TABLE IF NOT EXISTS of two sessions can collide on the catalogue's unique
- * index, so they queue behind an advisory lock that ends with the transaction. SQLite has one writer anyway.
+ * Serializes migrations. On PostgreSQL, concurrent CREATE TABLE IF NOT EXISTS statements can violate a unique
+ * index of the catalog, so an advisory lock is needed. SQLite allows only one writer anyway.
  */
 async function lockSchema(tx: Transaction): Promise<void> {
   if (tx.store.dialect.name === 'postgres') await tx.query('select pg_advisory_xact_lock(7165063410257821)')

@@ -4,13 +4,13 @@ import { poolOfStore } from './pool-of.ts'
 import { compileSql } from './sql.ts'
 import type { Store } from './store.ts'
 
-/** The part of a store on which a function depends. Stores that agree in this part are interchangeable. */
+/** The property of a store that a function depends on. Stores that share it are interchangeable. */
 export type StoreNeed = 'dialect' | 'tables' | 'database'
 
 const open = new Set<WeakRef<Store>>()
 const collected = new FinalizationRegistry<WeakRef<Store>>((ref) => open.delete(ref))
 
-/** Returns the function that removes the store. */
+/** Registers a store and returns a function that unregisters it. */
 export function addOpenStore(store: Store): () => void {
   const ref = new WeakRef(store)
   open.add(ref)
@@ -18,7 +18,10 @@ export function addOpenStore(store: Store): () => void {
   return () => void open.delete(ref)
 }
 
-/** Returns the store for a function that receives only a library's transaction. Never guesses. @throws CONFIG_INVALID */
+/**
+ * Finds the store for a function that receives only a library's transaction.
+ * @throws CONFIG_INVALID if no store is open, or the choice is ambiguous
+ */
 export function onlyStore(subject: string, dialect: DialectName, need: StoreNeed): Store {
   const [first, ...others] = [...open]
     .flatMap((ref) => ref.deref() ?? [])

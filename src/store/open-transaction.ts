@@ -1,3 +1,10 @@
+/**
+ * Opens a session, runs the callback, and rolls back if the callback fails. `commit.ts` handles success.
+ *
+ * `engine.begin` does not send BEGIN. The session sends it with the first statement:
+ * - PostgreSQL: `#begin` in `postgres/postgres-session.ts`, in the same round trip as that statement.
+ * - SQLite: `#tryBeginSync`, `#beginWrite` or `#beginRead` in `sqlite/sqlite-session.ts`.
+ */
 import { isHoldfastError } from '../core/errors.ts'
 import { awaitReply, isLateReply } from './await-reply.ts'
 import type { Deadline } from './deadline.ts'
@@ -6,10 +13,10 @@ import { isRetriable } from './is-retriable.ts'
 import { OwnScope } from './scope.ts'
 import type { Store, TransactionOptions } from './store.ts'
 
-/** The longest that ROLLBACK may take before the connection is thrown away instead. */
+/** The timeout for ROLLBACK. After this time, the connection is discarded. */
 export const UNDO_WAIT_MS = 2_000
 
-/** Where a transaction runs: an engine, and the store that its work sees. */
+/** The parts of a store that are needed to run a transaction. */
 export interface StoreContext {
   readonly store: Store
   readonly engine: Engine
@@ -17,7 +24,7 @@ export interface StoreContext {
   readonly witnessed: () => void
 }
 
-/** A transaction whose work is done, and which is neither committed nor rolled back. */
+/** A transaction that is still open after its callback has returned. */
 export interface UncommittedTransaction<T> {
   readonly session: Session
   readonly scope: OwnScope
@@ -32,7 +39,7 @@ export interface OpenOptions {
   readonly deadline: Deadline
 }
 
-/** Opens a transaction and runs `work` in it, but does not end it; rolls back when that fails. */
+/** Opens a transaction, runs `work` in it, and leaves it open. Rolls back if `work` fails. */
 export async function openTransaction<T>(
   { store, engine }: StoreContext,
   { mode, attempt, alone = false, deadline }: OpenOptions,
@@ -48,7 +55,7 @@ export async function openTransaction<T>(
     scope.end()
     return { session, scope, result }
   } catch (thrown) {
-    // Libraries wrap the driver's errors in their own, which would hide that a retry helps.
+    // Libraries wrap the driver's errors. Use the original error, so that a retriable failure is recognized.
     const { lentFailure } = session
     const isOfStore = isRetriable(lentFailure) || isHoldfastError(lentFailure, 'STORE_UNAVAILABLE')
     const error = isOfStore && !deadline.fired ? lentFailure : thrown
@@ -58,7 +65,7 @@ export async function openTransaction<T>(
   }
 }
 
-/** What arrives after the deadline is given back. */
+/** Waits for a session until the deadline. Releases a session that arrives later. */
 async function inTime(beginning: Promise<Session>, deadline: Deadline): Promise<Session> {
   try {
     return await deadline.race(beginning)
@@ -80,8 +87,8 @@ async function undo(session: Session, scope: OwnScope, first: unknown): Promise<
 }
 
 /**
- * ROLLBACK waits behind a statement that still runs, so that statement is stopped first: a throw gives the locks back at
- * once. A cancel that overtakes its statement finds nothing to stop, hence the repetition.
+ * Cancels a running statement first, because ROLLBACK would wait for it while the locks remain held. Repeats the
+ * cancel request, because it has no effect if it reaches the server before the statement does.
  */
 async function rollBack(session: Session, scope: OwnScope): Promise<void> {
   if (!scope.busy) return awaitReply(UNDO_WAIT_MS, session.rollback())

@@ -1,18 +1,20 @@
 import type { DialectName } from './dialect.ts'
 
-/** What begins text in which a word is no keyword. A dollar within a name, as in `a$b$c`, begins none. */
+/** Matches the start of a string, quoted name or comment. Ignores `$` inside a name such as `a$b$c`. */
 const OPENERS: Readonly<Record<'sqlite' | 'postgres', RegExp>> = {
   sqlite: /['"`[]|--|\/\*/g,
   postgres: /['"]|--|\/\*|(?<![\w$\u0080-\uffff])\$(?:[a-z_\u0080-\uffff][\w\u0080-\uffff]*)?\$/gi,
 }
 
-/** An escape string, whose backslash takes a quote along: `E'it\'s'`. */
+/** Matches the prefix of an escape string, in which a backslash escapes a quote: `E'it\'s'`. */
 const ESCAPES = /(?<![\w$\u0080-\uffff])e$/i
 
 /**
- * The statement's own words: a blank for each string, quoted name and comment, as that database reads them. PostgreSQL nests
- * comments, and has escape strings and dollar quotes; SQLite has names in brackets and backticks. Strings are taken to be those
- * of `standard_conforming_strings`, which is on unless somebody has switched it off. What does not end goes to the end of the text.
+ * Replaces each string, quoted name and comment with a space, so that callers can search for keywords.
+ *
+ * PostgreSQL has nested comments, escape strings and dollar quotes. SQLite allows names in brackets and
+ * backticks. Assumes that `standard_conforming_strings` is on, which is the default. An unterminated string or
+ * comment extends to the end of the text.
  */
 export function ownWords(text: string, dialect: DialectName): string {
   const isSqlite = dialect === 'sqlite'
@@ -37,7 +39,7 @@ function endOf(
   if (begin === '--') return behind(text, '\n', inside)
   if (begin === '/*') return isSqlite ? behind(text, '*/', inside) : endOfNested(text, inside)
   if (begin === '[') return behind(text, ']', inside)
-  // A quote doubled within ends one and begins the next, which comes to the same.
+  // A doubled quote needs no special case: 'it''s' is stripped as two adjacent strings.
   if (begin !== "'" || isSqlite || !ESCAPES.test(text.slice(Math.max(0, index - 2), index)))
     return behind(text, begin, inside)
   for (let at = inside; at < text.length; at++) {

@@ -19,10 +19,10 @@ import {
 import type { OwnScope } from './scope.ts'
 import { resolveTransactionOptions } from './transaction-options.ts'
 
-/** The longest that ending a prepared transaction may take; it stays prepared then, or was ended without our knowing. */
+/** The timeout for COMMIT PREPARED and ROLLBACK PREPARED. After a timeout, the outcome is unknown. */
 const END_WAIT_MS = 10_000
 
-/** Transactions that outlive their session, on an engine that has them. */
+/** Implements `store.prepared`. */
 export function preparedTransactions(ground: StoreContext, prepared: PreparedEngine): PreparedTransactions {
   const end = (gid: string, how: 'commit' | 'rollback', options: EndOptions): Promise<PreparedEnd> => {
     if (!isGid(gid))
@@ -43,7 +43,7 @@ export function preparedTransactions(ground: StoreContext, prepared: PreparedEng
   }
 }
 
-/** Runs the work once and keeps it. What failed may have been kept: the caller looks by its name. */
+/** Runs `work` once and prepares the transaction. It may be prepared even after an error: look up `gid`. */
 async function runPrepared<T>(
   ground: StoreContext,
   gid: string,
@@ -133,7 +133,7 @@ function preparedWork<T>({
     kept,
     async commit({ decided = false } = {}) {
       const ended = await end('commit')
-      // One that is gone may have been rolled back, and what waits for the commit (messages in memory, too) must not go out.
+      // An absent transaction may have been rolled back, so its hooks run only if the decision was to commit.
       if (ended === 'done' || decided) await runHooks(scope, result)
       return ended
     },

@@ -3,46 +3,47 @@ import type { OwnTransaction } from './transaction.ts'
 
 export interface PrepareOptions {
   readonly isolation?: Isolation
-  /** Bound from the wait for a connection to the answer to PREPARE. Default 30 000. */
+  /** The time limit from requesting a connection until the reply to PREPARE. Default 30,000. */
   readonly timeoutMs?: number
   readonly signal?: AbortSignal
 }
 
-/** `absent`: there is no prepared transaction of that name (any more): somebody else has ended it, or it never was. */
+/** `absent` means that no prepared transaction has the name: it has already ended, or it never existed. */
 export type PreparedEnd = 'done' | 'absent'
 
 /**
- * A transaction that is neither committed nor rolled back: it survives this process and the server, and keeps its locks,
- * until somebody ends it. Exactly one of `commit`, `rollback` and `leave` gives the connection back, so call one.
+ * A prepared transaction. It survives restarts of this process and of the server, and holds its locks until it
+ * is committed or rolled back. Call exactly one of `commit`, `rollback` and `leave` to release the connection.
  */
 export interface PreparedWork<Result> {
   readonly result: Result
-  /** False when the work touched nothing in this store: there is nothing to end. */
+  /** False if the callback ran no statement in this store, so that nothing was prepared. */
   readonly kept: boolean
   /**
-   * On the connection that prepared it, which nobody else waits for. Runs the `afterCommit` hooks when it is committed; one
-   * that is `absent` may have been rolled back, unless it is `decided` that all are to commit: then another did it.
+   * Commits on the connection that prepared the transaction, then runs the `afterCommit` hooks. If the result
+   * is `absent`, the hooks run only if `decided` is true. Set `decided` once the coordinator has decided to
+   * commit: `absent` then means that another process has committed the transaction.
    */
   commit(options?: { readonly decided?: boolean }): Promise<PreparedEnd>
   rollback(): Promise<PreparedEnd>
-  /** Leaves it prepared, for whoever comes later. */
+  /** Releases the connection and leaves the transaction prepared, for recovery to end later. */
   leave(): void
 }
 
 export interface PreparedTransaction {
   readonly gid: string
-  /** Since it was prepared, by the store's clock. */
+  /** The time since the transaction was prepared, by the database's clock. */
   readonly ageMs: number
 }
 
-/** Two-phase commit, as a database offers it to a coordinator. */
+/** The operations that a two-phase commit coordinator needs from a database. */
 export interface PreparedTransactions {
   /**
-   * Runs `work` in a transaction and prepares it under `gid`; once, without retrying. `work` may be told to wait for other
-   * participants: the transaction stays open until it fulfils.
+   * Runs `work` in a transaction and prepares it under the name `gid`. Does not retry. The transaction stays
+   * open until `work` resolves, so `work` can wait for other participants.
    *
-   * When this rejects, nothing is known to be prepared, but it may be: a lost connection leaves that open.
-   * @throws what `work` throws, unchanged, after the rollback
+   * If this rejects, the transaction may still have been prepared, for example if the connection was lost.
+   * @throws the error of `work`, unchanged, after the rollback
    */
   prepare<Result>(
     gid: string,
@@ -50,31 +51,31 @@ export interface PreparedTransactions {
     options?: PrepareOptions,
   ): Promise<PreparedWork<Result>>
 
-  /** Ends one that was prepared by whomever. Does not queue behind the store's other transactions. */
+  /** Commits a transaction that any process prepared. Does not queue behind the store's other transactions. */
   commit(gid: string, options?: EndOptions): Promise<PreparedEnd>
   rollback(gid: string, options?: EndOptions): Promise<PreparedEnd>
 
-  /** Those of this database and of this role whose name begins with `prefix`, oldest first. */
+  /** Lists the prepared transactions of this database and role whose names start with `prefix`, oldest first. */
   list(prefix: string, options?: EndOptions): Promise<PreparedTransaction[]>
 
-  /** What stands in the way of preparing here, as sentences that name the remedy. Empty when all is well. */
+  /** Returns the problems that prevent prepared transactions on this server, each with its remedy. */
   obstacles(options?: EndOptions): Promise<string[]>
 }
 
 export interface EndOptions {
-  /** Default 30 000. */
+  /** Default 30,000. */
   readonly timeoutMs?: number
   readonly signal?: AbortSignal
 }
 
-/** What an adapter supplies where the database has prepared transactions; each call takes a connection of its own. */
+/** The adapter's interface for prepared transactions. Each call acquires its own connection. */
 export interface PreparedEngine {
   end(gid: string, how: 'commit' | 'rollback', signal: AbortSignal): Promise<PreparedEnd>
   list(prefix: string, signal: AbortSignal): Promise<PreparedTransaction[]>
   obstacles(signal: AbortSignal): Promise<string[]>
 }
 
-/** The name becomes part of a statement's text, so nothing but plain characters may pass. */
+/** The name is inserted into SQL text, so only characters that need no escaping are allowed. */
 export function isGid(gid: unknown): boolean {
   return typeof gid === 'string' && /^[\w:.-]{1,199}$/.test(gid)
 }

@@ -1,14 +1,14 @@
 import type { Expiry } from './deadline.ts'
 
 /**
- * Lets `places` in at a time, the others in order of arrival; who is urgent goes before all who are not. The queue is as
- * long as the transactions that wait, and each of those has a deadline of its own.
+ * A first-in, first-out semaphore in which urgent waiters go before all others. The queue has no size limit,
+ * because each waiting transaction has a deadline.
  */
 export class PrioritySemaphore {
   readonly #places: number
   #inside = 0
   readonly #queue: (() => void)[] = []
-  /** How many at the head of the queue are urgent. */
+  /** The number of urgent waiters. They are at the head of the queue. */
   #urgent = 0
 
   constructor(places = 1) {
@@ -19,19 +19,18 @@ export class PrioritySemaphore {
     return this.#inside < this.#places && this.#queue.length === 0
   }
 
-  /** How many are in the queue. */
   get waiting(): number {
     return this.#queue.length
   }
 
-  /** Takes a place if one is free, and gives the function that leaves it, which works once. */
+  /** Acquires a permit if one is free. Returns an idempotent function that releases the permit. */
   tryEnter(): (() => void) | undefined {
     if (!this.free) return undefined
     this.#inside += 1
     return this.#leaveOnce()
   }
 
-  /** Waits for a place. Rejects with the reason when `expiry` fires first, and leaves the queue. */
+  /** Waits for a permit. If `expiry` fires first, leaves the queue and rejects with its reason. */
   async enter(expiry?: Expiry, { urgent = false } = {}): Promise<() => void> {
     if (expiry?.fired) throw expiry.reason
     const leave = this.tryEnter()
@@ -52,7 +51,7 @@ export class PrioritySemaphore {
     })
   }
 
-  /** The place goes straight to the next in the queue, so that nobody who comes later can take it in between. */
+  /** A released permit goes directly to the next waiter, so that a new caller cannot take it first. */
   #leaveOnce(): () => void {
     let left = false
     return () => {

@@ -1,3 +1,16 @@
+/**
+ * Implements `store.transaction`. Each attempt has three stages:
+ *
+ * 1. `open-transaction.ts` opens a session and runs the callback. The session sends BEGIN with the first
+ *    statement (`postgres/postgres-session.ts`, `sqlite/sqlite-session.ts`).
+ * 2. `commit.ts` commits.
+ * 3. `after-commit.ts` runs the hooks.
+ *
+ * Serialization failures, deadlocks and a busy SQLite file are retried. All attempts share one deadline.
+ *
+ * If the reply to COMMIT is lost, the connection is discarded and the call throws COMMIT_UNKNOWN. There is no
+ * retry, and no hook runs. If the transaction used `witness: true`, `store.resolve(error)` returns the outcome.
+ */
 import { randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'
 import { type Backoff, backoffMs } from '../core/backoff.ts'
@@ -5,12 +18,12 @@ import { channels } from '../core/channels.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import { runHooks } from './after-commit.ts'
-import { awaitReply } from './await-reply.ts'
+import { commitTransaction } from './commit.ts'
 import { Deadline } from './deadline.ts'
-import type { Session, Statement, StatementResult } from './engine.ts'
+import type { Session, Statement } from './engine.ts'
 import { isRetriable } from './is-retriable.ts'
 import { NOT_BEGUN } from './loan.ts'
-import { openTransaction, type StoreContext, UNDO_WAIT_MS } from './open-transaction.ts'
+import { openTransaction, type StoreContext } from './open-transaction.ts'
 import type { OwnScope } from './scope.ts'
 import type { TransactionOptions } from './store.ts'
 import { resolveTransactionOptions } from './transaction-options.ts'
@@ -19,8 +32,8 @@ import { writeWitness } from './witness.ts'
 const RETRY_BACKOFF: Backoff = { baseMs: 4, capMs: 250 }
 
 /**
- * Runs `work` in a transaction, and again in a new one as long as the database says that it may be retried.
- * @throws what `work` threw, COMMIT_UNKNOWN, AFTER_COMMIT_FAILED, TRANSACTION_TIMEOUT, CONFIG_INVALID
+ * Runs `work` in a transaction, with retries. Set `alone` if `work` is one statement that needs no BEGIN.
+ * @throws the error of `work`, COMMIT_UNKNOWN, AFTER_COMMIT_FAILED, TRANSACTION_TIMEOUT, CONFIG_INVALID
  */
 export function runTransaction<T>(
   ground: StoreContext,
@@ -61,7 +74,7 @@ async function runAttempts<T>(
     for (let attempt = 1; ; attempt++) {
       if (call !== undefined) call.attempts = attempt
       try {
-        return await runOnce(ground, run, attempt, given, alone, deadline)
+        return await runOnce(ground, run, { mode: given, attempt, alone, deadline })
       } catch (error) {
         if (
           attempt <= retries &&
@@ -84,26 +97,19 @@ async function runAttempts<T>(
 async function runOnce<T>(
   ground: StoreContext,
   work: (tx: OwnScope, attempt: number) => Promise<T>,
-  attempt: number,
-  options: TransactionOptions,
-  alone: boolean,
-  deadline: Deadline,
+  options: { mode: TransactionOptions; attempt: number; alone: boolean; deadline: Deadline },
 ): Promise<T> {
-  const { witness = false } = options
-  const transactionId = witness ? randomUUID() : undefined
+  const { mode, attempt, alone, deadline } = options
+  const transactionId = mode.witness ? randomUUID() : undefined
   let last: Statement | undefined
-  const { session, scope, result } = await openTransaction(
-    ground,
-    { mode: options, attempt, alone, deadline },
-    run,
-  )
-  await commit()
+  const { session, scope, result } = await openTransaction(ground, options, run)
+  await commitTransaction(ground, session, { last, alone, deadline, transactionId })
   if (transactionId !== undefined) ground.witnessed()
   if (scope.hooks.length > 0) await runHooks(scope, result)
   return result
 
   async function run(tx: OwnScope, session: Session): Promise<T> {
-    // The statement commits itself.
+    // An autocommit statement has no separate COMMIT, so the failpoint comes before the statement.
     if (alone) await failpoint('store.commit.before')
     const result = await work(tx, attempt)
     if (transactionId !== undefined) tx.beforeCommit(writeWitness, transactionId)
@@ -113,54 +119,9 @@ async function runOnce<T>(
     last = undefined
     return result
   }
-
-  async function commit(): Promise<void> {
-    let found: 'applied' | 'not-applied' | undefined
-    try {
-      if (!alone) await failpoint('store.commit.before')
-      const sent = last && session.commitWith?.(last)
-      try {
-        if (sent !== undefined) await deadline.race(sent)
-        else {
-          const committing = session.commit()
-          if (committing !== undefined) await deadline.race(committing)
-        }
-      } catch (error) {
-        if (sent !== undefined && error === deadline.reason) found = await stopLast(sent)
-        if (found !== 'applied') throw error
-      }
-      await failpoint('store.commit.after')
-    } catch (error) {
-      const refused = isHoldfastError(error) && error.outcome === 'not-applied' && error !== deadline.reason
-      const lost = isHoldfastError(error) && error.code === 'STORE_UNAVAILABLE'
-      const answered = refused || found === 'not-applied'
-      session.release(!answered || lost)
-      if (answered) throw error
-      const atMs = ground.store.clock.now()
-      throw new HoldfastError(
-        'COMMIT_UNKNOWN',
-        { transactionId: transactionId ?? randomUUID(), witnessed: witness, atMs },
-        { cause: error },
-      )
-    }
-    session.release(false)
-  }
-
-  /**
-   * The deadline fired while the last statement was under way with COMMIT behind it, and it may wait for a lock: it is
-   * stopped, and its answer waited for. Undefined when none comes.
-   */
-  async function stopLast(sent: Promise<StatementResult>): Promise<'applied' | 'not-applied' | undefined> {
-    const ended = sent.then(
-      () => 'applied' as const,
-      (error) => ((error as HoldfastError).outcome === 'not-applied' ? ('not-applied' as const) : undefined),
-    )
-    const asked = Promise.resolve(session.cancel()).then(() => ended)
-    return awaitReply(UNDO_WAIT_MS, asked).catch(() => undefined)
-  }
 }
 
-/** What failed after COMMIT was sent must not run again, whatever caused it. */
+/** A transaction that has committed, or may have committed, is never retried. */
 function mayRunAgain(error: unknown): boolean {
   const outcome = (error as Partial<HoldfastError> | undefined)?.outcome
   return outcome !== 'applied' && outcome !== 'unknown' && isRetriable(error)

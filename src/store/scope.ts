@@ -22,13 +22,19 @@ import type {
 /**
  * The state of one transaction object.
  *
- * open: statements run. Left for `nested` when a nested transaction begins, for `ended` when the work is over.
- * nested: an inner transaction is open, and a statement here would silently become part of it, so it is refused.
- * doomed: a write must not commit and could not be undone, so the transaction can only roll back.
- * ended: every use is refused; what the work function still had in the air cannot reach the next transaction.
+ * - open: statements can run. This is the initial state.
+ * - nested: a nested transaction is open. Statements on the outer object are rejected, because they would
+ *   silently become part of the nested transaction. The state returns to `open` when that transaction ends.
+ * - doomed: a write must not commit and could not be undone, so the transaction can only roll back.
+ * - ended: the callback has finished. Every use is rejected, so that code which was not awaited cannot write
+ *   in the next transaction on the same connection.
  */
 type State = 'open' | 'nested' | 'doomed' | 'ended'
 
+/**
+ * The base class of the `tx` object that a callback receives. It tracks every statement and call, so that the
+ * transaction commits only after all have finished and none has an unhandled error.
+ */
 export abstract class Scope implements TransactionBase {
   readonly store: Store
   readonly #statements: Statements
@@ -37,7 +43,7 @@ export abstract class Scope implements TransactionBase {
   readonly #failed: StatementPromise<unknown>[] = []
   /** Public functions in flight, such as `publish` with an asynchronous schema. */
   #calls: Set<StatementPromise<unknown>> | undefined
-  /** Made when something is queued: most transactions queue nothing. */
+  /** The items queued by `beforeCommit`. Created on first use, because most transactions queue nothing. */
   #flushes: Map<Flush<unknown>, unknown[]> | undefined
   #doom: unknown
 
@@ -74,7 +80,7 @@ export abstract class Scope implements TransactionBase {
     return this.#start(send, (result) => result)
   }
 
-  /** Runs a public function, so that the transaction waits for it and fails if it fails unnoticed. */
+  /** Runs a public function. The transaction waits for it, and fails if its error is not handled. */
   track<T>(call: () => T | Promise<T>, throwsSynchronously: boolean): Promise<T> {
     let running: T | Promise<T>
     try {
@@ -140,7 +146,7 @@ export abstract class Scope implements TransactionBase {
     )
   }
 
-  /** True while a statement is under way. */
+  /** True while a statement is in flight. */
   get busy(): boolean {
     return this.#inFlight.size > 0
   }
@@ -165,8 +171,9 @@ export abstract class Scope implements TransactionBase {
   }
 
   /**
-   * Returns the function that discards the work that is queued from now on, for the rollback of a library's savepoint. A call
-   * that crosses either end of the savepoint may lose or keep the wrong writes, so it fails the transaction.
+   * Marks the start of a library's savepoint. The returned function discards all items queued since the mark.
+   * That function dooms the transaction if a call ran only partly inside the savepoint, because the rollback
+   * could then undo the wrong writes.
    */
   mark(): () => void {
     const lengths = new Map([...(this.#flushes ?? [])].map(([flush, items]) => [flush, items.length]))
@@ -182,12 +189,12 @@ export abstract class Scope implements TransactionBase {
     }
   }
 
-  /** Waits until nothing is under way, however that ended. */
+  /** Waits until no statement is in flight. Ignores their errors. */
   async quiet(): Promise<void> {
     while (this.#inFlight.size > 0) await Promise.all([...this.#inFlight].map((held) => held.settled()))
   }
 
-  /** Waits for statements that nobody awaited; one that failed without anybody looking fails the transaction. */
+  /** Waits for statements and calls that were not awaited. Throws the first unhandled error. */
   async settleInFlight(): Promise<void> {
     do {
       await this.#settleCalls()
@@ -197,7 +204,7 @@ export abstract class Scope implements TransactionBase {
     this.assertComplete()
   }
 
-  /** The work has returned without these calls, so it cannot have handled their errors. */
+  /** Throws if a pending call fails. The callback has already returned, so it cannot handle the error. */
   async #settleCalls(): Promise<void> {
     if (!this.#calls?.size) return
     for (const call of [...this.#calls]) await call
@@ -226,7 +233,7 @@ export abstract class Scope implements TransactionBase {
     }
   }
 
-  /** A statement that is refused here counts as one that failed, unless the transaction is over. */
+  /** Sends and tracks a statement. Errors before sending count as failures too, unless the scope has ended. */
   #start<A, B>(send: () => Promise<A>, pick: (answer: A) => B): Promise<B> {
     let sent: Promise<A>
     try {
@@ -256,6 +263,7 @@ export abstract class Scope implements TransactionBase {
   }
 }
 
+/** The `tx` of a transaction that Holdfast began. Each nested transaction has its own instance. */
 export class OwnScope extends Scope implements OwnTransaction {
   readonly joined = false
   readonly attempt: number
@@ -306,7 +314,7 @@ export class OwnScope extends Scope implements OwnTransaction {
     })
   }
 
-  /** True when a statement that commits itself is on its way, so that a missing answer says nothing. */
+  /** True once an autocommit statement has been sent. It may have committed even if no reply arrives. */
   get mayStand(): boolean {
     return this.#session.mayStand === true
   }
@@ -333,7 +341,7 @@ export class OwnScope extends Scope implements OwnTransaction {
         result = await work(inner)
         await inner.settleInFlight()
         inner.end()
-        // Refused when a statement of `work` had failed and its error was swallowed (PostgreSQL).
+        // PostgreSQL rejects RELEASE if a statement failed and `work` caught the error.
         await this.#run(`release savepoint ${savepoint}`)
       } catch (error) {
         inner.end()
@@ -359,7 +367,7 @@ export class OwnScope extends Scope implements OwnTransaction {
     this.hooks.push(hook)
   }
 
-  /** When this fails, the whole transaction is gone or beyond repair, and going on could write outside of any. */
+  /** If the rollback fails, dooms the whole transaction: later statements might run outside a transaction. */
   async #undo(savepoint: string, inner: OwnScope): Promise<void> {
     try {
       if (inner.busy) await this.#session.cancel()
@@ -375,10 +383,11 @@ export class OwnScope extends Scope implements OwnTransaction {
   }
 }
 
+/** The `tx` of one Holdfast call inside a transaction that the application's library began. */
 export class JoinedScope extends Scope implements JoinedTransaction {
   readonly joined = true
   readonly membership: Membership
-  /** False if the scope ends with one call, or cannot wait, so that queueing a write gains nothing. */
+  /** Whether writes should be queued and sent as a batch. That helps only in an asynchronous callback. */
   readonly batches: boolean
   #never: AbortSignal | undefined
 
@@ -403,14 +412,14 @@ export class JoinedScope extends Scope implements JoinedTransaction {
     return this.membership.runSync?.(toStatement(this.store, statement, undefined))
   }
 
-  /** Not in the type: for who writes JavaScript. */
+  /** Not part of the public type. It exists so that JavaScript callers get a helpful error. */
   transaction(): never {
     throw new HoldfastError('UNSUPPORTED', {
       reason: 'a joined transaction has no nested ones: use the savepoints of the library it is from',
     })
   }
 
-  /** Not in the type, as above. */
+  /** Not part of the public type. It exists so that JavaScript callers get a helpful error. */
   afterCommit(): never {
     throw new HoldfastError('UNSUPPORTED', {
       reason:
@@ -418,13 +427,14 @@ export class JoinedScope extends Scope implements JoinedTransaction {
     })
   }
 
-  /** Of this transaction alone: listeners on one signal for all would pile up. */
+  /** Never aborts. Each transaction has its own signal, because listeners would accumulate on a shared one. */
   get signal(): AbortSignal {
     this.#never ??= new AbortController().signal
     return this.#never
   }
 }
 
+/** The `tx` that `store.joinSync` passes to its callback. */
 export class SyncScope implements SyncTransaction {
   readonly joined = 'sync'
   readonly store: Store

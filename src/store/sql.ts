@@ -1,11 +1,12 @@
 import { type Check, checkArguments, hasMethods, isList, isText, show } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
+
 /**
- * A statement under construction: text with values and names kept apart, so that values always travel as parameters
- * and each dialect writes its own placeholders and quotes.
+ * An SQL statement or fragment. Text, values and names are stored separately, so that values are always sent as
+ * parameters and each dialect can use its own placeholders and quotes.
  */
 export class Sql {
-  /** Set when the statement is one template, whose text follows from its line and the fragments in its holes. */
+  /** Set if the statement comes from a tagged template. Its compiled text can then be cached. */
   readonly template: Template | undefined
   #parts: readonly SqlPart[] | undefined
   #constant: boolean | undefined
@@ -21,7 +22,7 @@ export class Sql {
     return this.#parts
   }
 
-  /** True when it holds no value, as names and texts do. */
+  /** True if the fragment has no parameters. */
   get constant(): boolean {
     this.#constant ??= this.parts.every((part) => part.kind !== 'value')
     return this.#constant
@@ -38,7 +39,7 @@ export type SqlPart =
   | { readonly kind: 'value'; readonly value: SqlValue }
   | { readonly kind: 'name'; readonly path: readonly string[] }
 
-/** What both drivers accept as a parameter. Arrays are for PostgreSQL's array parameters only. */
+/** A statement parameter. Only PostgreSQL accepts arrays. */
 export type SqlValue = string | number | bigint | boolean | null | Uint8Array | Date | readonly SqlValue[]
 
 /** Builds a statement: `${value}` becomes a parameter, `${sql.ident('t')}` a quoted name, `${fragment}` is spliced in. */
@@ -57,7 +58,7 @@ function isValue(hole: SqlValue | Sql): hole is SqlValue {
   return !(hole instanceof Sql)
 }
 
-/** With what fragments say in their place. */
+/** Flattens a template and its nested fragments into one list. */
 function partsOf({ strings, holes }: Template): SqlPart[] {
   const parts: SqlPart[] = []
   const texts = textsOf(strings)
@@ -72,7 +73,7 @@ function partsOf({ strings, holes }: Template): SqlPart[] {
   return parts
 }
 
-/** The texts of a template, which are the same each time its line runs; undefined where there is none. */
+/** Returns the literal parts of a template, cached per call site. Empty strings become undefined. */
 function textsOf(strings: TemplateStringsArray): readonly (SqlPart | undefined)[] {
   let texts = templates.get(strings)
   if (texts === undefined) {
@@ -84,14 +85,14 @@ function textsOf(strings: TemplateStringsArray): readonly (SqlPart | undefined)[
 
 const templates = new WeakMap<TemplateStringsArray, readonly (SqlPart | undefined)[]>()
 
-/** A quoted name; several arguments make a qualified one (`"schema"."table"`). */
+/** Quotes a name. Several arguments form a qualified name: `"schema"."table"`. */
 sql.ident = (...path: readonly string[]): Sql => {
   if (path.length === 0 || !path.every((name) => typeof name === 'string'))
     checkArguments('sql.ident', isText('the name', path[0]), ...path.map((name) => isText('each name', name)))
   return new Sql([{ kind: 'name', path }])
 }
 
-/** The names of columns, quoted and with commas between them. One list of columns is quoted once. */
+/** Returns a comma-separated list of quoted column names. The result is cached per array. */
 sql.names = (columns: readonly (string | { readonly name: string })[]): Sql => {
   checkArguments('sql.names', isList('columns', columns))
   let names = lists.get(columns)
@@ -104,7 +105,7 @@ sql.names = (columns: readonly (string | { readonly name: string })[]): Sql => {
 
 const lists = new WeakMap<readonly unknown[], Sql>()
 
-/** Text taken as it is. Only for constants of the program, never for anything that came from outside. */
+/** Inserts text without escaping. Use it only for constants, never for external input. */
 sql.raw = (text: string): Sql => {
   checkArguments('sql.raw', isText('text', text))
   return new Sql([{ kind: 'text', text }])
@@ -128,12 +129,12 @@ function areFragments(fragments: unknown): Check {
   )
 }
 
-/** Of any copy of the package. */
+/** Avoids `instanceof`, because the value may come from another copy of this package. */
 function isStatement(value: unknown): value is Sql {
   return typeof value === 'object' && value !== null && 'template' in value && 'parts' in value
 }
 
-/** A statement as the driver takes it. */
+/** SQL text with placeholders, and the values for those placeholders. */
 export interface CompiledSql {
   readonly text: string
   readonly values: readonly SqlValue[]
@@ -176,8 +177,8 @@ export interface Spelling {
 }
 
 /**
- * The text of a template whose fragments hold no values: it is the same each time its line runs with the same fragments.
- * The first one is most often the name of a table, of which each store keeps one, so it finds the store's own text.
+ * Returns the cached text of a template whose fragments have no parameters. The cache key is the dialect, the
+ * call site and the first fragment. That fragment is usually a store's table name, so each store gets an entry.
  */
 function textIn(spelling: Spelling, { strings, holes }: Template, compose: () => string): string {
   const byLine = entryOf(spelled, spelling, newMap<TemplateStringsArray, WeakMap<object, Spelled>>)
@@ -192,7 +193,7 @@ function textIn(spelling: Spelling, { strings, holes }: Template, compose: () =>
 }
 
 interface Spelled {
-  /** One entry per hole: the fragment, or undefined for a value. */
+  /** One entry per template substitution: the fragment, or undefined for a parameter. */
   readonly fragments: readonly (Sql | undefined)[]
   readonly text: string
 }

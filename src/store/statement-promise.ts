@@ -1,16 +1,16 @@
 /**
- * The promise of one statement, which knows whether anybody looked at it.
+ * The promise of one statement. It records whether the application has awaited it or attached a handler.
  *
- * A statement that failed without anybody looking must fail its transaction: PostgreSQL would see to that by itself,
- * SQLite would commit the rest.
+ * A statement with an unhandled error must fail its transaction. PostgreSQL enforces this itself, but SQLite
+ * would commit the other statements.
  */
 export class StatementPromise<T> extends Promise<T> {
-  /** Derived promises are plain ones. */
+  /** Makes `then` and `catch` return ordinary promises. */
   static override get [Symbol.species](): PromiseConstructor {
     return Promise
   }
 
-  /** Follows `promise`. A failure is not an unhandled rejection, because the transaction reports it. */
+  /** Wraps `promise`. A failure is not an unhandled rejection, because the transaction reports it. */
   static of<T>(promise: Promise<T>): StatementPromise<T> {
     const held = new StatementPromise<T>((resolve, reject) => {
       promise.then(resolve, (error) => {
@@ -24,12 +24,12 @@ export class StatementPromise<T> extends Promise<T> {
   }
 
   whenFailureIsSeen: (() => void) | undefined
-  /** True once somebody awaited it or added a handler. */
+  /** True once the promise has been awaited or has a handler. */
   observed = false
-  /** What it rejected with; undefined while it runs and when it fulfilled. */
+  /** Set if the promise has rejected. */
   failure: { readonly error: unknown } | undefined
 
-  // biome-ignore lint/suspicious/noThenProperty: await calls it, which is the point
+  // biome-ignore lint/suspicious/noThenProperty: overriding `then` is the only way to detect `await`
   override then<A = T, B = never>(
     fulfilled?: ((value: T) => A | PromiseLike<A>) | null,
     rejected?: ((reason: unknown) => B | PromiseLike<B>) | null,
@@ -39,7 +39,7 @@ export class StatementPromise<T> extends Promise<T> {
     return super.then(fulfilled, rejected)
   }
 
-  /** Waits for the end, either way, without counting as a look. */
+  /** Waits until the promise resolves or rejects, without setting `observed`. */
   settled(): Promise<void> {
     return super.then(nothing, nothing)
   }
@@ -54,7 +54,7 @@ export function finished<T>(result: T): Promise<T> {
   return promise
 }
 
-/** Returns the result of a promise of `finished`, and any other value unchanged. */
+/** Returns the result if `value` was created by `finished`. Returns any other value unchanged. */
 export function unwrap<V>(value: V): V | Awaited<V> {
   return results.has(value as object) ? (results.get(value as object) as Awaited<V>) : value
 }

@@ -12,7 +12,7 @@ import type { Row, Transaction } from './transaction.ts'
 
 export type Steps<T> = Generator<PromiseLike<unknown>, T, unknown>
 
-/** Returns a promise only if a step had to wait. Throws synchronously until then. */
+/** Runs the generator synchronously until a step has to wait. Only then does it return a promise. */
 export function runSteps<T>(steps: Steps<T>): T | Promise<T> {
   const next = (step: IteratorResult<PromiseLike<unknown>, T>): T | Promise<T> =>
     step.done

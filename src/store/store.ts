@@ -12,43 +12,45 @@ import type {
 } from './transaction.ts'
 
 export interface TransactionOptions {
-  /** The least isolation accepted. Default: the database's own default (PostgreSQL: read committed; SQLite: serializable). */
+  /** The minimum isolation level. Default: read committed on an unconfigured PostgreSQL, serializable on SQLite. */
   readonly isolation?: Isolation | undefined
   readonly readOnly?: boolean | undefined
   /**
-   * Bound of all attempts together, waiting for a connection included. Default 30 000. A server that answers neither
-   * the cancel request nor ROLLBACK costs up to two seconds more.
+   * The time limit for all attempts together, including the wait for a connection. Default 30,000. The call can
+   * take up to two seconds longer if the server replies to neither the cancel request nor ROLLBACK.
    */
   readonly timeoutMs?: number | undefined
-  /** Attempts after the first, made only for what the database calls retriable. Default 10; 0 switches retrying off. */
+  /** The maximum number of retries after a serialization failure, a deadlock or a busy file. Default 10. */
   readonly retries?: number | undefined
   readonly signal?: AbortSignal | undefined
-  /** Writes one witness row in the transaction, so that `resolve` can tell whether an unknown COMMIT happened. */
+  /** Writes a witness row in the transaction, so that `resolve` can find the outcome after COMMIT_UNKNOWN. */
   readonly witness?: boolean | undefined
   /**
-   * For short transactions that end a wait, such as the release of a lock or the renewal of a lease. If PostgreSQL's pool is
-   * full, they share one connection that Holdfast opens outside the pool. On SQLite they are the next to write.
+   * For short transactions that others wait for, such as releasing a lock or renewing a lease. If the PostgreSQL
+   * pool is full, they share one extra connection outside the pool. On SQLite, they go before other writers.
    */
   readonly urgent?: boolean | undefined
 }
 
-/** A database that runs transactions. Made by `postgres(pool)` or `sqlite({ open })`; the application owns the driver. */
+/** Runs transactions on one database. Create a store with `postgres(pool)` or `sqlite({ open })`. */
 export interface Store extends AsyncDisposable {
   readonly dialect: Dialect
   readonly clock: Clock
-  /** The quoted name of one of Holdfast's tables: `holdfast_outbox`, in the configured schema and prefix. */
+  /** Returns the quoted name of one of Holdfast's tables, with the configured schema and prefix. */
   table(name: string): Sql
-  /** The bare name with the prefix, for names of indexes and constraints. */
+  /** Returns the prefixed name without quotes or schema, for naming indexes and constraints. */
   tableName(name: string): string
 
   /**
-   * Runs `work` in a transaction and commits when it fulfils, rolls back when it rejects.
+   * Runs `work` in a transaction. Commits if `work` resolves, and rolls back if it rejects.
    *
-   * Guarantee: when this fulfils, the transaction is durable. When it rejects, `error.outcome` says what is known;
-   * errors thrown by `work` itself pass through unchanged after the rollback.
-   * Bounds: at most `1 + retries` runs within `timeoutMs`; between them a jittered wait. `work` must keep its effects
-   * inside the transaction, since it may run more than once.
-   * @throws COMMIT_UNKNOWN, outcome `unknown`: no reply to COMMIT. @throws AFTER_COMMIT_FAILED, outcome `applied`.
+   * Guarantee: if this resolves, the transaction is durable. If it rejects, `error.outcome` reports whether the
+   * transaction was applied. An error that `work` throws is rethrown unchanged after the rollback.
+   *
+   * `work` runs up to `1 + retries` times within `timeoutMs`, with a random delay between attempts. It must
+   * therefore have no side effects outside the transaction.
+   * @throws COMMIT_UNKNOWN (outcome `unknown`) if the reply to COMMIT is lost; see `resolve`
+   * @throws AFTER_COMMIT_FAILED (outcome `applied`) if an `afterCommit` hook fails
    */
   transaction<T>(
     work: (tx: OwnTransaction, attempt: number) => Promise<T>,
@@ -56,15 +58,15 @@ export interface Store extends AsyncDisposable {
   ): Promise<T>
 
   /**
-   * One statement that only reads, in one round trip and beside any writer. SQLite refuses one that writes; PostgreSQL
-   * runs it outside of a transaction, where it would be committed at once.
+   * Runs one read-only statement in one round trip, without waiting for writers. Do not pass a statement that
+   * writes: SQLite rejects it, but PostgreSQL commits it immediately.
    */
   read<R extends object = Row>(statement: Sql | string, values?: readonly SqlValue[]): Promise<R[]>
 
   /**
-   * One statement that is a transaction by itself, in one round trip where the database can: without BEGIN, so at the
-   * connection's own isolation level. Run again when the database asks for it.
-   * @throws COMMIT_UNKNOWN, outcome `unknown`: it was sent and no answer came, for whatever reason
+   * Runs one statement as its own transaction. PostgreSQL receives no BEGIN, so the statement takes one round
+   * trip and uses the connection's default isolation level. Retries like `transaction`.
+   * @throws COMMIT_UNKNOWN (outcome `unknown`) if the statement was sent but no reply arrived
    */
   autocommit<R extends object = Row>(
     statement: Sql,
@@ -75,14 +77,14 @@ export interface Store extends AsyncDisposable {
   autocommitExecute(statement: Sql, options?: Parameters<Store['autocommit']>[1]): Promise<number>
 
   /**
-   * One statement in a transaction of its own.
-   * @throws UNSUPPORTED when all it does is lock (`select … for update`): the lock would end with the statement
+   * Runs one statement in its own transaction.
+   * @throws UNSUPPORTED if the statement only locks (`select … for update`): the lock would end immediately
    */
   query<R extends object = Row>(statement: Sql | string, values?: readonly SqlValue[]): Promise<R[]>
   execute(statement: Sql | string, values?: readonly SqlValue[]): Promise<number>
 
   /**
-   * Always refused: a row lock ends with its transaction, and here none is open. Use `tx.lockRows`.
+   * Always rejects, because a row lock needs an open transaction. Use `tx.lockRows` instead.
    * @throws UNSUPPORTED
    */
   lockRows(...lock: Parameters<TransactionBase['lockRows']>): Promise<never>
@@ -90,7 +92,7 @@ export interface Store extends AsyncDisposable {
   /**
    * Runs `work` in the open transaction of your own library, which commits it. Most functions take that transaction
    * directly. Use `join` for `tx.query` and `tx.lockRows`, or to name the store if the process has several.
-   * @throws CONFIG_INVALID when the handle is of no known shape, or shows that no transaction is open
+   * @throws CONFIG_INVALID if the handle belongs to an unknown library or has no open transaction
    */
   join<T>(handle: unknown, work: (tx: JoinedTransaction) => Promise<T>): Promise<T>
 
@@ -98,17 +100,17 @@ export interface Store extends AsyncDisposable {
   joinSync<T>(handle: unknown, work: (tx: SyncTransaction) => T): T
 
   /**
-   * Finds out whether the COMMIT that got no reply happened, and if not, makes sure that it never will.
-   * @throws CONFIG_INVALID when the transaction had no witness row
+   * Returns the outcome of a transaction that threw COMMIT_UNKNOWN. After `not-applied`, it can never commit.
+   * @throws CONFIG_INVALID if the transaction did not use `witness: true`
    */
   resolve(error: HoldfastError<'COMMIT_UNKNOWN'>): Promise<'applied' | 'not-applied'>
 
-  /** Prepared transactions, for a coordinator of two-phase commit. Undefined where the database has none (SQLite). */
+  /** Prepared transactions for two-phase commit. Undefined on SQLite, which does not support them. */
   readonly prepared: PreparedTransactions | undefined
 
   /**
-   * Refuses what begins later, with STORE_CLOSED, and ends what the store opened itself; a pool that the application
-   * passed in stays open. Stop relays, consumers and the like first: those that still run end with that error.
+   * Closes the connections that the store opened itself. The application's pool stays open. Later transactions
+   * fail with STORE_CLOSED, so stop relays, consumers and other workers first.
    */
   close(): Promise<void>
 }

@@ -1,7 +1,7 @@
 import { createTables } from './create-tables.ts'
 import type { TableSet } from './migrations.ts'
 
-/** The store's own table: witnesses of transactions whose COMMIT may go unanswered. */
+/** The table of witness rows, which `store.resolve` uses after the reply to COMMIT was lost. */
 export const storeTables: TableSet = {
   capability: 'store',
   migrations: [

@@ -6,7 +6,11 @@ import { compileSql, type Sql, type SqlValue } from './sql.ts'
 import type { Store } from './store.ts'
 import { refuseTransactionControl } from './transaction-control.ts'
 
-/** A statement as an engine takes it. @throws PAYLOAD_INVALID for a parameter that is undefined; UNSUPPORTED for COMMIT and its kin */
+/**
+ * Compiles and validates a statement for the engine.
+ * @throws PAYLOAD_INVALID if a parameter is undefined
+ * @throws UNSUPPORTED if the statement begins or ends a transaction
+ */
 export function toStatement(
   store: Store,
   statement: Sql | string,
@@ -19,7 +23,7 @@ export function toStatement(
   return checked({ ...compileSql(statement, store.dialect), prepare: true }, store.dialect.name)
 }
 
-/** A missing field would travel as null (pg, libsql), which `= null` then never equals, or which overwrites a column. */
+/** Rejects undefined, because pg and libsql send it as null. That would match no row or erase a column. */
 function checked(statement: Statement, dialect: DialectName): Statement {
   refuseTransactionControl(statement.text, dialect)
   const missing = statement.values.indexOf(undefined as never)

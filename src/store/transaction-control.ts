@@ -2,23 +2,22 @@ import { HoldfastError } from '../core/errors.ts'
 import type { DialectName } from './dialect.ts'
 import { ownWords } from './own-words.ts'
 
-/** `rollback to` and savepoints stay within the transaction; `commit prepared` ends another one. */
+/** Excludes savepoint commands and COMMIT PREPARED, because they do not end the current transaction. */
 const CONTROL =
   /^\s*(begin|start\s+transaction|prepare\s+transaction|(?:commit|end|abort|rollback)(?!(?:\s+(?:work|transaction))?\s+to\b|\s+prepared\b))\b/i
 
-/** What begins otherwise than with a word: a comment or an empty statement, which the databases skip. */
+/** Matches a text that starts with a comment or an empty statement, both of which the databases skip. */
 const SKIPPED = /^\s*(?:--|\/\*|;)/
 
-/** Its body is statements too, with a semicolon after each and END after the last. */
+/** Matches a definition whose body may contain semicolons and END. */
 const WITH_BODY = /^\s*create\b.*\b(?:trigger|function|procedure)\b/is
 
 /**
- * Refuses a statement that would begin or end a transaction behind the back of the one it runs in: after a ROLLBACK the
- * database takes every COMMIT, and the transaction would be reported as applied. Comments do not hide it, nor does another
- * statement before it.
+ * Rejects an application's statement that would begin or end a transaction. After a manual ROLLBACK, Holdfast's
+ * COMMIT could still succeed, and the transaction would be reported as applied. Also finds such a statement
+ * after a comment or another statement.
  *
- * Refuses several statements in one text for SQLite, whose drivers run the first and say nothing of the rest. PostgreSQL
- * runs them all.
+ * On SQLite, also rejects a text with several statements, because drivers silently run only the first.
  * @throws UNSUPPORTED
  */
 export function refuseTransactionControl(text: string, dialect: DialectName): void {
@@ -28,7 +27,7 @@ export function refuseTransactionControl(text: string, dialect: DialectName): vo
   if (passed.size < PASSED_MAX && text.length <= PASSED_LENGTH_MAX) passed.add(text)
 }
 
-/** A program has few texts, and sends them again and again. Those past the bounds are looked at each time. */
+/** Caches the texts that passed the check, because a program repeats a small number of statements. */
 const passedOnSqlite = new Set<string>()
 const passedElsewhere = new Set<string>()
 const PASSED_MAX = 1_000
@@ -49,7 +48,7 @@ function look(text: string, dialect: DialectName): void {
   if (!isOne || parts[0] !== first) throw onlyTheFirst()
 }
 
-/** Whether anything stands behind a semicolon. */
+/** Returns whether any text follows the first semicolon. */
 function hasMore(text: string): boolean {
   const at = text.indexOf(';')
   return at >= 0 && text.slice(at + 1).trim() !== ''

@@ -18,11 +18,11 @@ export interface TransactionLimits {
   readonly signal?: AbortSignal | undefined
 }
 
-/** The options of most calls. They need no check. */
+/** The most common options. `resolveTransactionOptions` skips validation for these objects. */
 export const DEFAULTS: TransactionOptions = {}
 export const READ_ONLY: TransactionOptions = { readOnly: true }
 const DEFAULT_LIMITS: TransactionLimits = { timeoutMs: 30_000, retries: 10 }
-/** For Holdfast's own short statements that end a wait. */
+/** For Holdfast's own short statements that others wait for, such as releasing a lock. */
 export const URGENT = { urgent: true, timeoutMs: 10_000, retries: DEFAULT_LIMITS.retries } as const
 
 const LEVELS = ['read-committed', 'repeatable-read', 'serializable'] as const

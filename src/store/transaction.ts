@@ -4,7 +4,7 @@ import type { Store } from './store.ts'
 
 export type Row = Record<string, unknown>
 
-/** Column values that must all be equal, or a fragment of SQL. */
+/** A row filter: the required value of each column, or an SQL condition. */
 export type Where = Readonly<Record<string, SqlValue>> | Sql
 
 export interface LockRowsOptions {
@@ -17,65 +17,66 @@ export interface LockRowsOptions {
   readonly limit?: number | undefined
 }
 
-/** What every transaction can do, whether Holdfast began it or joined it. */
+/** The members of every transaction, whether Holdfast began it or joined it. */
 export interface TransactionBase {
   readonly store: Store
-  /** Fires on the caller's abort and on the timeout; hand it to everything that waits. */
+  /** Aborts on timeout or when the caller's signal aborts. Pass it to any operation that may wait. */
   readonly signal: AbortSignal
 
   /**
-   * Runs one statement and gives its rows. A string takes the database's own placeholders (`$1`, `?`); the `sql` tag
-   * writes them for you.
-   * @throws an error of the table in docs/reference/errors.md; the driver's own error is its `cause`
+   * Runs one statement and returns its rows. In a string, use the database's placeholders (`$1` or `?`). The
+   * `sql` tag generates them for you.
+   * @throws HoldfastError (see docs/reference/errors.md), with the driver's error as its `cause`
    */
   query<R extends object = Row>(statement: Sql | string, values?: readonly SqlValue[]): Promise<R[]>
 
-  /** Runs one statement and gives the number of rows it changed. */
+  /** Runs one statement and returns the number of changed rows. */
   execute(statement: Sql | string, values?: readonly SqlValue[]): Promise<number>
 
   /**
-   * Locks the rows of `table` that match, until the end of the transaction, and gives them as they are now.
+   * Locks the matching rows of `table` until the transaction ends, and returns their current values.
    *
-   * Bounds: one deadline for the whole statement, however many rows it waits for.
-   * @throws ROW_LOCKED with `nowait`; LOCK_TIMEOUT with `waitMs`; UNSUPPORTED for what the database lacks
+   * `waitMs` limits the total wait, not the wait for each row.
+   * @throws ROW_LOCKED with `nowait`; LOCK_TIMEOUT with `waitMs`; UNSUPPORTED if the database lacks an option
    */
   lockRows<R extends object = Row>(table: string, where: Where, options?: LockRowsOptions): Promise<R[]>
 
   /**
-   * Queues `item` for `flush`, which runs once, right before COMMIT (for a joined transaction: when the callback ends),
-   * with all items queued under the same function. Items of a nested transaction that rolled back are dropped.
+   * Queues `item` for `flush`. Just before COMMIT, each `flush` function runs once with all of its items. In a
+   * joined transaction, it runs when the callback ends. A nested transaction that rolls back discards its items.
    */
   beforeCommit<Item>(flush: Flush<Item>, item: Item): void
 }
 
 /**
- * Runs its statements in `tx`. It may return its last statement instead of running it: the store then sends it together
- * with COMMIT, which saves a round trip.
+ * Writes the items that `beforeCommit` queued. The function may return its last statement instead of running
+ * it. The store then sends that statement together with COMMIT, which saves a round trip.
  */
 // biome-ignore lint/suspicious/noConfusingVoidType: most functions return nothing
 export type Flush<Item> = (tx: Transaction, items: readonly Item[]) => Promise<Sql | void>
 
-/** A transaction that Holdfast began: it sees the commit and may be run again. */
+/** A transaction that Holdfast begins, commits and, if necessary, retries. */
 export interface OwnTransaction extends TransactionBase {
   readonly joined: false
-  /** 1 on the first run of the work function, then one more for each retry. */
+  /** The number of the current attempt, starting at 1. */
   readonly attempt: number
 
   /**
-   * The driver's connection, through which your own library writes in this transaction: docs/how-to/your-library.md.
-   * A transaction on it is a savepoint. Releasing or closing it does nothing. It refuses statements after the end.
+   * A driver connection that lets your database library write in this transaction (docs/how-to/your-library.md).
+   * A transaction on this client becomes a savepoint. Releasing or closing the client does nothing. It rejects
+   * statements after this transaction has ended.
    */
   // biome-ignore lint/suspicious/noExplicitAny: the type depends on the driver, and each library declares its own
   readonly client: any
 
-  /** A nested transaction, which is a savepoint: what it did vanishes when `work` throws, and the outer one goes on. */
+  /** Runs `work` in a savepoint. If `work` throws, its writes are undone and this transaction stays usable. */
   transaction<T>(work: (tx: OwnTransaction) => Promise<T>): Promise<T>
 
-  /** Runs `hook` after a real COMMIT, in order of registration; never after a rollback or an unknown outcome. */
+  /** Runs `hook` after COMMIT, in order of registration. Skips it after a rollback or an unknown outcome. */
   afterCommit(hook: () => void | Promise<void>): void
 }
 
-/** The user's own open transaction, lent for the length of a callback: its commit is not seen and it is never retried. */
+/** The application's own transaction, usable during one callback. Holdfast neither commits nor retries it. */
 export interface JoinedTransaction extends TransactionBase {
   readonly joined: true
 }

@@ -1,6 +1,6 @@
 import { type Sql, type SqlValue, sql } from './sql.ts'
 
-/** `a = ? and b is null` of a record of column values. */
+/** Builds a condition from column values: `{ a: 1, b: null }` becomes `a = ? and b is null`. */
 export function equalTo(columns: Readonly<Record<string, SqlValue>>): Sql {
   return sql.join(
     Object.entries(columns).map(([column, value]) =>

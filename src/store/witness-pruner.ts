@@ -8,8 +8,8 @@ const EVERY_MIN_MS = 1_000
 const EVERY_MAX_MS = 600_000
 
 /**
- * Removes old witnesses now and then. A store has no part that runs in the background, so this is done beside the
- * commits that write witnesses: the caller does not wait for it, and what fails is tried again next time.
+ * Returns a function that the store calls after each commit with a witness, because a store has no background
+ * worker. At intervals, the function starts pruning old witnesses and does not wait for the result.
  */
 export function witnessPruner(store: Store, windowMs: number, log: Log): () => void {
   const everyMs = Math.min(EVERY_MAX_MS, Math.max(EVERY_MIN_MS, windowMs / 20))
@@ -19,7 +19,7 @@ export function witnessPruner(store: Store, windowMs: number, log: Log): () => v
     const nowMs = clock.monotonic()
     const due = dueMs !== undefined && nowMs >= dueMs
     if (dueMs !== undefined && !due) return
-    // Random, so that the processes of a service take turns.
+    // Jitter keeps the processes of a service from pruning at the same time.
     dueMs = nowMs + everyMs * (0.5 + clock.random())
     if (!due) return
     asOwnWork(() => pruneWitnesses(store, { olderThanMs: windowMs })).catch((error: unknown) => {

@@ -1,3 +1,13 @@
+/**
+ * Determines whether a transaction committed, after the reply to COMMIT was lost.
+ *
+ * In that case, `commit.ts` discards the connection and throws COMMIT_UNKNOWN, without a retry and without
+ * running hooks. The application can then call `store.resolve(error)` if the transaction used `witness: true`.
+ *
+ * Such a transaction inserts a witness row (id, 'applied') just before COMMIT. Reading that row would not be
+ * enough: the COMMIT may be delayed in the network and succeed after the read. So `resolve` inserts
+ * (id, 'not-applied') instead. The primary key allows only one of the two rows, which makes the result final.
+ */
 import * as v from 'valibot'
 import { throwIfAborted } from '../core/abort.ts'
 import { type Check, checkArguments, show } from '../core/arguments.ts'
@@ -14,10 +24,6 @@ const COLUMNS = [
   { name: 'decided_at_ms', type: 'bigint' },
 ] as const
 
-/**
- * The witness is the last row of the transaction. Commit and "it never will" compete for its primary key, so asking
- * afterwards decides as well as reports: there is no moment in which the answer can still change.
- */
 export const writeWitness: Flush<string> = async (tx, transactionIds) =>
   tx.store.dialect.insertRows(
     tx.store.table('witness'),
@@ -26,8 +32,8 @@ export const writeWitness: Flush<string> = async (tx, transactionIds) =>
   )
 
 /**
- * Inserts the opposite decision under the same key. While the lost transaction is still open at the server, the insert
- * waits for it (unique key); if ours is stored, the lost one can only fail on that key.
+ * If the original transaction has inserted its witness and is still open, this insert waits for it to end. If
+ * this insert comes first, the original transaction fails with a duplicate key.
  */
 export async function resolveWitness(
   store: Store,
@@ -42,7 +48,7 @@ export async function resolveWitness(
       problems: ['the transaction wrote no witness row; run it with { witness: true }'],
     })
   }
-  // Half of the window, since clocks of processes differ.
+  // Allow only half of the window, because the process that prunes may have a different clock.
   if (store.clock.now() - atMs > windowMs / 2) throw new HoldfastError('WITNESS_EXPIRED', { transactionId })
   return store.transaction(async (tx) => {
     const inserted = await tx.execute(
@@ -78,12 +84,11 @@ const PruneWitnessesOptions = v.object({ olderThanMs: ageMs, signal: v.optional(
 export type PruneWitnessesOptions = v.InferInput<typeof PruneWitnessesOptions>
 
 /**
- * Deletes witnesses older than `olderThanMs` by the clock of this process, in transactions of 1,000 rows. Returns the
- * number of deleted rows. Stores that write witnesses do this themselves with their `witnessWindowMs`; call it for
- * processes that end too soon for that.
+ * Deletes witnesses older than `olderThanMs` by this process's clock, 1,000 rows per transaction. Returns the
+ * number of deleted rows. Stores prune automatically, so call this only if your processes are short-lived.
  *
- * Without its witness a committed transaction looks like one that was not applied. Therefore keep witnesses at least
- * twice as long as it may take until `resolve` is called.
+ * Without its witness, a committed transaction would be resolved as `not-applied`. Keep witnesses for at least
+ * twice the longest delay before `resolve` is called.
  */
 export async function pruneWitnesses(store: Store, options: PruneWitnessesOptions): Promise<number> {
   checkArguments('pruneWitnesses', isStore(store))
@@ -99,7 +104,7 @@ export async function pruneWitnesses(store: Store, options: PruneWitnessesOption
 
 const PRUNE_ROWS = 1_000
 
-/** Processes that prune at the same time lock the rows in one order, and find what another one left. */
+/** Skips locked rows, so that processes that prune concurrently do not block each other. */
 function pruneSome(store: Store, beforeMs: number, signal: AbortSignal | undefined): Promise<number> {
   const table = store.table('witness')
   const old = sql`select id from ${table} where decided_at_ms < ${beforeMs} order by decided_at_ms, id limit ${PRUNE_ROWS}`

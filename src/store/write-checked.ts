@@ -7,8 +7,9 @@ import type { Transaction } from './transaction.ts'
  * Runs a write whose result can only be checked afterwards. If `check` throws, the write never commits, even if the caller
  * catches the error.
  *
- * An asynchronous transaction can then only roll back. A savepoint would cost two round trips, and its rollback would remove
- * the writes of concurrent calls. A synchronous transaction has neither problem, and Holdfast does not see its COMMIT.
+ * In an asynchronous transaction, a failed check makes the whole transaction roll back. A savepoint would cost
+ * two round trips, and its rollback would undo the writes of concurrent calls. A synchronous transaction does
+ * use a savepoint: it has neither problem, and Holdfast cannot intercept its COMMIT.
  */
 export function* writeChecked<Written, T>(
   tx: Transaction,

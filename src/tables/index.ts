@@ -14,10 +14,7 @@ import { type TableSet, withNeeded } from '../store/migrations.ts'
 import { storeTables } from '../store/tables.ts'
 import { twoPhaseTables } from '../two-phase/tables.ts'
 
-/**
- * The tables of every part that stores something, in the order in which they are made: what `holdfast migrate` makes,
- * and what an application gives to `migrate(store, allTables)`.
- */
+/** All of Holdfast's tables, in creation order. Install them with `migrate(store, allTables)`. */
 export const allTables: readonly TableSet[] = [
   storeTables,
   leaseTables,

@@ -16,13 +16,19 @@ export interface VersionSql {
   readonly next: Sql
   readonly isExpected: Sql
   readonly isGreater: Sql
-  /** True if a trigger stored `now()`, the start of this transaction, and a younger one had written the expected version. */
+  /**
+   * True if a trigger stored `now()`, which is this transaction's start time, but the expected version came from
+   * a transaction that started later. A retry then stores a greater version.
+   */
   readonly isOvertaken?: Sql | undefined
-  /** Selects `after` if a trigger may change the row after RETURNING, `instead` if one replaces the update, else null. */
+  /**
+   * Evaluates to `after` if a trigger may change the row after RETURNING, to `instead` if a trigger replaces the
+   * update, and to null otherwise.
+   */
   readonly trigger: Sql
 }
 
-/** Runs a statement only for a timestamp on PostgreSQL. @throws CONFIG_INVALID */
+/** Builds the expressions. For a PostgreSQL timestamp, first queries the column type. @throws CONFIG_INVALID */
 export function* versionSql(
   tx: Transaction,
   at: VersionColumn,
@@ -121,7 +127,8 @@ function* postgresTimestamp(
 }
 
 function inSqlite(name: Sql, expected: bigint | string): VersionSql {
-  // RETURNING never shows the changes of SQLite's triggers, and reading one row is cheaper than searching the schema.
+  // RETURNING does not show changes made by SQLite's triggers. Always assume a trigger, because reading the row
+  // again is cheaper than searching the schema.
   const common = { isExpected: sql`${name} = ${expected}`, trigger: sql`'after'` }
   if (typeof expected === 'bigint')
     return { ...common, next: sql`${name} + 1`, isGreater: sql`${name} > ${expected}` }

@@ -12,7 +12,7 @@ export type IfMatch =
 /** Proxies append the content coding to a tag: `-gzip` (Apache, Caddy), `--gzip` (Jetty). A chain appends several. */
 const CODING_SUFFIX = /(?:(?:--?|;)(?:gzip|br|brotli|deflate|zstd|compress)){1,3}$/i
 
-/** The entity tag of a version: `"42"`; of a timestamp, its text with everything but plain characters escaped. */
+/** Returns the ETag of a version, for example `"42"`. A timestamp is percent-encoded. */
 export function toEtag(version: Version): string {
   checkArguments('toEtag', isVersion(version))
   return `"${tagOf(version)}"`
@@ -51,8 +51,8 @@ export function parseIfMatch(header: string | undefined): IfMatch {
 }
 
 /**
- * Returns whether the row's version fulfils the condition. `version` is undefined if the row does not exist. An absent
- * condition is fulfilled, so require the header yourself (status 428).
+ * Returns whether the row's version fulfils the condition. Pass undefined if the row does not exist. Returns
+ * true if the header is absent, so check for that case yourself and respond with status 428.
  *
  * Weak tags match too, although RFC 9110 prescribes strong comparison for `If-Match`. Compressing proxies weaken every
  * tag, and a version identifies one state of the row in any encoding.

@@ -22,7 +22,7 @@ import {
 } from './version.ts'
 
 export interface MergeFieldsOptions {
-  /** Decides a column that both sides changed. Without it such a column is a MERGE_CONFLICT. */
+  /** Returns the value for a column that both sides changed. Default: throw MERGE_CONFLICT. */
   readonly onConflict?: (
     column: string,
     values: { readonly base: unknown; readonly mine: unknown; readonly theirs: unknown },
@@ -92,8 +92,9 @@ const BACKOFF: Backoff = { baseMs: 2, capMs: 100 }
  * Reads the row, calls `merge` for the changes, and updates the row if its version is unchanged. Retries after a conflict,
  * with a jittered wait. Returns the row as it was read, and its new version.
  *
- * With a store, each attempt is a transaction of its own; with a transaction, all are part of it. `merge` may run
- * several times, so it must do nothing but decide; an empty object (or undefined) means that nothing is left to write.
+ * If `on` is a store, each attempt has its own transaction. If it is a transaction, all attempts run in it.
+ * `merge` may run several times, so it must have no side effects. It can return `{}` or undefined to skip the
+ * update.
  * @throws VERSION_CONFLICT after `attemptsMax` attempts; ROW_NOT_FOUND; errors of `merge`
  */
 export function mergeVersioned<R extends object = Row>(

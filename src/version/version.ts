@@ -1,9 +1,9 @@
 /**
  * Optimistic locking.
  *
- * Two updates with one version cannot both succeed if every update stores a greater version. The database therefore computes
- * the next version in the column's own type and precision. A trigger may still replace that value, so the stored version is
- * checked, and the update does not commit unless the version has grown.
+ * Two updates that expect the same version cannot both succeed, provided that every update stores a greater
+ * version. The database therefore computes the next version in the column's own type and precision. A trigger
+ * may still replace that value, so the update commits only if the stored version has increased.
  */
 
 import * as v from 'valibot'
@@ -50,7 +50,7 @@ export interface Versioned<R extends object = Row> {
 
 /**
  * Returns one row with its version, without a lock, or undefined if no row has the key.
- * @throws CONFIG_INVALID if the key fits several rows, or the column does not hold a version
+ * @throws CONFIG_INVALID if the key matches several rows, or the column does not hold a version
  */
 export function readVersioned<R extends object = Row>(
   tx: AnyTransaction,
@@ -85,13 +85,13 @@ function* read<R extends object = Row>(
 /**
  * Updates the row if it still has the expected version. Returns the new version.
  *
- * Guarantee: of several updates with one expected version, at most one is applied. The transaction stays usable after a
- * conflict. At repeatable read and above, the database reports the conflict itself, as SERIALIZATION_FAILURE, which
- * `store.transaction` retries. The error is the same if a `now()` trigger would undo the version of a younger transaction.
+ * Guarantee: if several updates expect the same version, at most one is applied. The transaction stays usable
+ * after VERSION_CONFLICT. At repeatable read and above, the database reports SERIALIZATION_FAILURE instead, which
+ * `store.transaction` retries. That error is also thrown if a `now()` trigger would move the version backwards.
  * @throws VERSION_CONFLICT with the row's current version
  * @throws STATEMENT_FAILED if a trigger or row security skipped the update
- * @throws CONFIG_INVALID if the key fits several rows or the column cannot carry versions. Let this error end the
- * transaction: the update never commits.
+ * @throws CONFIG_INVALID if the key matches several rows or the column cannot hold versions. The update never
+ * commits, so do not catch this error inside the transaction.
  */
 export function updateVersioned(
   tx: AnyTransaction,
@@ -131,7 +131,7 @@ function* update(
   const version = yield* writeChecked(tx, queryColumn<Updated>(tx, at, statement), function* (rows) {
     const updated = onlyRow(at, rows)
     if (updated === undefined) return undefined
-    // Such a trigger does not compare the version again after it has waited for the row.
+    // An INSTEAD OF trigger does not compare the version again after it has waited for the row.
     if (updated.trigger_kind === 'instead')
       throw unfit(at, 'an INSTEAD OF trigger replaces the update; name the table below the view')
     const stored =
@@ -202,7 +202,7 @@ function checkUpdate({ column, kind }: VersionColumn, key: Key, expected: Versio
   )
 }
 
-/** @throws CONFIG_INVALID if the arguments cannot name a row */
+/** @throws CONFIG_INVALID if the table name or the key is invalid */
 export function checkRow(subject: string, table: string, key: Key): void {
   const named = isObject('key', key)
   checkArguments(

@@ -6,7 +6,7 @@ export interface Control {
   readonly kind: 'begin' | 'commit' | 'rollback' | 'savepoint' | 'release' | 'rollback-to'
   /** The name of the savepoint. */
   readonly name?: string | undefined
-  /** The text continues, and may begin or end another transaction. */
+  /** The text has further statements or AND CHAIN, so it may begin or end another transaction. */
   readonly hasMore?: boolean
 }
 
@@ -21,7 +21,7 @@ const KINDS: readonly (readonly [Control['kind'], RegExp])[] = [
 const CANDIDATE = /^\s*(?:begin|start|commit|end|prepare|rollback|abort|savepoint|release|--|\/\*)|;\s*\S/i
 const WITH_BODY = /^\s*create\b[^;]*\b(?:trigger|function|procedure)\b/i
 
-/** The texts that libraries send in every transaction. */
+/** A fast path for the statements that libraries send in every transaction. */
 const USUAL = new Map<string, Control>(
   (['begin', 'commit'] as const).flatMap((kind) =>
     [kind, kind.toUpperCase(), `${kind.toUpperCase()};`].map((text) => [text, { kind }] as const),
@@ -46,7 +46,7 @@ export function controlOf(text: unknown, dialect: DialectName): Control | undefi
   return undefined
 }
 
-/** Decides from the text, for drivers that have one method for rows and another for counts. */
+/** Returns whether a statement produces rows. Some drivers have separate methods for rows and row counts. */
 export function returnsRows(text: string, dialect: DialectName): boolean {
   if (/^insert\b/.test(text) && !/returning/i.test(text)) return false
   const bare = ownWords(text, dialect).trimStart()

@@ -1,4 +1,7 @@
-/** One function per library. `test/libraries` checks the fields that they read with the oldest and the newest version. */
+/**
+ * Detects which library a transaction object belongs to. This code reads private fields of the libraries, so
+ * `test/libraries` runs it with the oldest and the newest supported version of each.
+ */
 import type { DialectName } from '../dialect.ts'
 import { loans } from '../loan.ts'
 import { isPg, isSyncSqlite, ofDriver, sendToSqlite } from './drivers.ts'
@@ -9,12 +12,12 @@ import { ofPrisma } from './prisma.ts'
 import { type Foreign, watch } from './watch.ts'
 
 /**
- * Returns the transaction behind an object of a library, or undefined if the object belongs to no known library.
+ * Returns the transaction that `handle` represents, or undefined if its library is unknown.
  * @throws CONFIG_INVALID if the object has no open transaction; UNSUPPORTED for an unknown driver
  */
 export function findTransaction(handle: Foreign): DetectedTransaction | undefined {
   if (Object(handle) !== handle) return undefined
-  // Prisma comes first, because its models are properties with any name.
+  // Test for Prisma first: its models are properties, and their names could match the tests below.
   if (typeof handle.$queryRawUnsafe === 'function') return ofPrisma(handle)
   if (isPg(handle)) return ofDriver('pg', handle)
   if (isSyncSqlite(handle)) return ofDriver('SQLite', handle)
@@ -106,7 +109,10 @@ function ofDrizzle(tx: Foreign): DetectedTransaction {
   return found
 }
 
-/** A Drizzle transaction does not record its end, and keeps its client after the pool has lent it to the next transaction. */
+/**
+ * Patches Drizzle to record when a transaction ends. An ended transaction object still refers to its client,
+ * which the pool may have passed to another transaction.
+ */
 function noteEnds(prototype: Foreign): void {
   if (drizzleClasses.has(prototype)) return
   drizzleClasses.add(prototype)

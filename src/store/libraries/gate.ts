@@ -1,14 +1,16 @@
 /**
- * Ties Holdfast's calls to the transaction of a library in which they began.
+ * Keeps a Holdfast call, such as `publish`, inside the library transaction in which it began.
  *
- * Without `await`, the library's COMMIT or ROLLBACK overtakes a call. The rest of the call would then run outside a
- * transaction, or in the next one on that connection. So the library's control statements pass through a gate:
+ * If the application forgets `await`, the library's COMMIT or ROLLBACK can overtake the call. The rest of the
+ * call would then run outside a transaction, or in the next transaction on that connection. To prevent this, the
+ * library's control statements pass through a gate:
  *
- * - COMMIT waits for the calls in flight. If one of them fails, or has failed unnoticed, it rolls back and rejects.
- * - ROLLBACK ends the calls. A statement is checked when it is sent, so none follows the ROLLBACK.
- * - RELEASE waits for the calls that began inside the savepoint, and ROLLBACK TO ends them.
- * - SAVEPOINT waits too, or its rollback would remove the writes of an earlier call. It does not wait for calls that run
- *   application code, because that code may be the sender.
+ * - COMMIT waits for the calls in flight. If one of them fails, or an earlier failure was not handled, the gate
+ *   rolls back and rejects the COMMIT.
+ * - ROLLBACK cancels the calls. Each statement is checked just before it is sent, so none runs afterwards.
+ * - RELEASE waits for the calls that began inside the savepoint. ROLLBACK TO cancels those calls.
+ * - SAVEPOINT waits too, because a rollback to it must not undo the writes of an earlier call. It does not wait
+ *   for calls that run application code, because that code may have sent the SAVEPOINT.
  *
  * If every call is awaited, no statement waits.
  */
@@ -18,7 +20,7 @@ import { within } from '../../core/timer.ts'
 import type { StatementPromise } from '../statement-promise.ts'
 import type { Control } from './control.ts'
 
-/** Ends the wait of a COMMIT that was sent from inside the call for which it waits. */
+/** Breaks the deadlock that occurs if a call's own callback sends COMMIT, which then waits for that call. */
 const WAIT_MAX_MS = 30_000
 
 export interface GateCall {
@@ -33,7 +35,7 @@ export interface GateCall {
 }
 
 export class CommitGate {
-  /** Follows from the control statements that have passed. */
+  /** Whether a transaction is open, according to the control statements seen so far. */
   state: 'unknown' | 'open' | 'idle' = 'unknown'
   /** The number of transactions that have ended. */
   ends = 0

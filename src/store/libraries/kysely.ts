@@ -22,7 +22,7 @@ export function ofKysely(trx: Foreign): DetectedTransaction {
   if (!adapter.supportsReturning) throw unsupportedDriver(library)
   const dialect =
     adapter.supportsTransactionalDdl && !/sqlite/i.test(adapter.constructor.name) ? 'postgres' : 'sqlite'
-  // Newer versions have an executor that refuses statements after the end.
+  // In newer Kysely versions, the executor itself rejects statements after the transaction has ended.
   const isUnguarded = executor.constructor.name === 'DefaultQueryExecutor'
   noteEnds(trx)
   return {
@@ -38,11 +38,11 @@ export function ofKysely(trx: Foreign): DetectedTransaction {
   }
 }
 
-/** The connection arrives synchronously, unless a statement of the application is running. */
+/** Kysely provides the connection synchronously, unless one of the application's statements is running. */
 function requestLink(trx: Foreign, dialect: DialectName): KyselyLink | Promise<KyselyLink> {
   const late = deferred<KyselyLink>()
   links.set(trx, late.promise)
-  // In newer versions COMMIT waits for this function, so the waiting calls reach the gate first.
+  // In newer Kysely versions, COMMIT waits for this function, so waiting calls reach the gate before COMMIT.
   async function arrive(connection: Foreign): Promise<void> {
     const link = linkTo(connection, dialect)
     links.set(trx, link)
@@ -67,7 +67,7 @@ function linkTo(connection: Foreign, dialect: DialectName): KyselyLink {
     gate,
     ends: gate.ends,
     isUncertain: dialect === 'postgres',
-    // Bypasses the plugins, because one that renames columns would hide ours.
+    // Bypass Kysely's plugins, because they may rename the columns that Holdfast reads.
     async send({ text, values }) {
       const query = { kind: 'RawNode', sqlFragments: [text], parameters: [] }
       const { rows = [], numAffectedRows } = await direct({
@@ -81,7 +81,10 @@ function linkTo(connection: Foreign, dialect: DialectName): KyselyLink {
   }
 }
 
-/** In older versions a transaction does not record its end, or COMMIT does not wait for requests of the connection. */
+/**
+ * Patches Kysely to record when a transaction ends, and to delay COMMIT until `requestLink` has its connection.
+ * Older versions do not do this themselves.
+ */
 function noteEnds(example: Foreign): void {
   const kysely = Object.getPrototypeOf(Object.getPrototypeOf(example))
   if (classes.has(kysely) || !Object.hasOwn(kysely, 'getExecutor')) return
@@ -97,7 +100,7 @@ function noteEnds(example: Foreign): void {
           return await work(trx)
         } finally {
           const link = links.get(trx)
-          if (link instanceof Promise) await link.catch(() => {}) // the waiting calls report it
+          if (link instanceof Promise) await link.catch(() => {}) // the waiting calls report the error
         }
       })
     } finally {

@@ -14,7 +14,7 @@ export interface DriverResult {
   readonly rowCount: number | null
 }
 
-/** The way into a library's open transaction. */
+/** Sends statements in a library's open transaction. */
 export interface LibraryLink {
   readonly library: string
   readonly gate: CommitGate

@@ -22,13 +22,13 @@ export function enterGate(
   }
 
   const entered = linking instanceof Promise ? linking.then(enter) : void enter(linking)
-  entered?.catch(() => {}) // the first statement reports it
+  entered?.catch(() => {}) // the first statement reports the error
 
   const send: LibraryLink['send'] = (statement) => {
     if (link === undefined) return (entered as Promise<void>).then(() => send(statement))
     const open = link
     const { gate } = open
-    // Each call queues both turns together, so that the calls keep their order.
+    // Queue the probe and the statement together, so that concurrent calls stay in order.
     const probed =
       open.isUncertain && gate.state === 'unknown' ? gate.send(call, () => probe(open)) : undefined
     if (probed === undefined) return gate.send(call, () => open.send(statement))
@@ -40,11 +40,12 @@ export function enterGate(
     return Promise.all([probed, sent]).then(([, result]) => result)
   }
 
-  /** If no transaction was open, no COMMIT reports the failure. It must not fail the next transaction either. */
+  /** If no transaction was open, unregisters the call so that it cannot fail the next transaction. */
   function failed(error: unknown): never {
     if (isHoldfastError(error, 'CONFIG_INVALID') && link?.gate.state !== 'open') {
       link?.gate.calls.delete(call)
-      if (call.promise?.observed === false) void call.promise.then() // an unhandled rejection
+      // No COMMIT will report this failure, so raise an unhandled rejection.
+      if (call.promise?.observed === false) void call.promise.then()
     }
     throw error
   }
@@ -68,7 +69,10 @@ export function enterGate(
   }
 }
 
-/** PostgreSQL refuses SAVEPOINT outside a transaction. A connection needs this once, because the gate then sees each BEGIN. */
+/**
+ * Checks that a transaction is open: PostgreSQL rejects SAVEPOINT outside a transaction. One check per
+ * connection is enough, because the gate sees every later BEGIN.
+ */
 async function probe({ gate, send, library }: LibraryLink): Promise<void> {
   if (gate.state !== 'unknown') return
   try {

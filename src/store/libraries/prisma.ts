@@ -12,7 +12,7 @@ interface Open {
   depth: number
 }
 
-/** Prisma hides its connection. Statements go through its raw queries, and the gate is at its engine. */
+/** Prisma hides its connection, so Holdfast sends raw queries and intercepts COMMIT in Prisma's engine. */
 export function ofPrisma(tx: Foreign): DetectedTransaction {
   const dialect = tx._activeProvider === 'postgresql' ? 'postgres' : tx._activeProvider
   const engine = tx._engine

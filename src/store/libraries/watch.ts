@@ -15,8 +15,8 @@ export interface WatchedMethod {
 const watched = new WeakMap<object, WatchedMethod & { readonly wrapper: unknown }>()
 
 /**
- * Passes the statements of one method of one object through a gate. The method returns a promise, or takes a callback last.
- * Its argument number `at` is the text, or an object with `text` or `sql`.
+ * Wraps `target[method]` so that its statements pass through a gate. The method must return a promise or take a
+ * callback as its last argument. The argument at index `at` is the SQL text, or an object with `text` or `sql`.
  */
 export function watch(
   target: Foreign,

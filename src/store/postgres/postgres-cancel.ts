@@ -7,16 +7,15 @@ import type { PgClientLike } from './postgres-client.ts'
 const CANCEL_CODE = 80_877_102
 const TLS_CODE = 80_877_103
 
-/** The longest that a cancel request may take. */
 const CANCEL_WAIT_MS = 1_000
 
 /**
- * Asks the server to stop the statement that `client` runs, by the protocol's cancel request: it needs no login and no
- * free connection slot, and it passes through connection poolers.
+ * Cancels the running statement of `client` with the protocol's CancelRequest. This request needs neither a
+ * login nor a free connection slot, and connection poolers forward it.
  *
- * Guarantee: when this fulfils, the request has been dealt with and can hit no later statement of the connection (the
- * server closes the connection of the request after it has signalled the backend). Bounds: one second.
- * @throws STORE_UNAVAILABLE when the request may be under way still, or could not be made
+ * Guarantee: once this resolves, the request cannot cancel a later statement. The server closes the request's
+ * socket only after it has signalled the backend. The timeout is one second.
+ * @throws STORE_UNAVAILABLE if the request could not be sent or may still be in flight
  * @see PostgreSQL manual, Message Flow, "Canceling Requests in Progress"
  */
 export async function cancelStatement(client: PgClientLike): Promise<void> {

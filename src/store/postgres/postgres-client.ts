@@ -1,15 +1,15 @@
 /**
- * The part of `pg` that this adapter calls. The application brings the driver.
+ * The members of `pg.Pool` that this adapter uses. The application provides the driver.
  *
- * `any` stands where pg's own types do, since a structural match on its overloads is not possible.
+ * Some types are `any`, because a structural type cannot match pg's overloads.
  */
 export interface PgPoolLike {
   connect(): Promise<PgClientLike>
   // biome-ignore lint/suspicious/noExplicitAny: the events have different values
   on?(event: 'error' | 'acquire', listener: (value: any) => void): unknown
-  /** `max` is the most connections that the pool opens. */
+  /** `max` is the maximum number of connections. */
   readonly options?: { readonly max?: number | undefined }
-  /** How many wait for a connection. */
+  /** The number of callers that are waiting for a connection. */
   readonly waitingCount?: number
   // biome-ignore lint/suspicious/noExplicitAny: pg's Pool carries its Client class without public types
   readonly Client?: any
@@ -22,7 +22,7 @@ export interface PgClientLike {
   on(event: 'error', listener: (error: Error) => void): unknown
   /** 'I' idle, 'T' in a transaction, 'E' in a failed one; absent before pg 8.18. */
   getTransactionStatus?(): string | null
-  /** What a cancel request needs: the key of this connection, and where the server listens. */
+  /** This field and the following fields identify the connection and the server in a cancel request. */
   readonly processID?: number
   // biome-ignore lint/suspicious/noExplicitAny: not in pg's types
   readonly secretKey?: any

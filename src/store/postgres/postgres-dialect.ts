@@ -1,7 +1,7 @@
 import type { Dialect, InsertColumn } from '../dialect.ts'
 import { Sql, type SqlValue, sql } from '../sql.ts'
 
-/** PostgreSQL 13 and later by the manual; the tests run on 18, and those of the store and the leases have run on 15. */
+/** Needs PostgreSQL 13 or later. All tests run on 18; the store and lease tests have also run on 15. */
 export const postgresDialect: Dialect = {
   name: 'postgres',
   quoteName: (name) => `"${name.replaceAll('"', '""')}"`,
@@ -27,11 +27,11 @@ export const postgresDialect: Dialect = {
     const conflict = sql.raw(options.onConflict === 'ignore' ? ' on conflict do nothing' : '')
     const [only] = rows
     if (rows.length === 1 && only !== undefined) {
-      // The casts give the parameters the same types whatever their values, so one prepared text serves all.
+      // The casts fix the parameter types, so that one prepared statement works for all values.
       const values = sql.join(columns.map((c, i) => sql`${only[i] ?? null}${sql.raw(`::${c.type}`)}`))
       return sql`insert into ${table} (${names}) values (${values})${conflict}`
     }
-    // One array parameter per column: the text, and so the prepared plan, is the same for any number of rows.
+    // With one array parameter per column, one prepared statement works for any number of rows.
     const arrays = sql.join(
       columns.map((c, i) =>
         arrayOf(
@@ -62,8 +62,8 @@ export const postgresDialect: Dialect = {
   },
 
   deleteRows(table, where, key, rows) {
-    // The planner cannot see into the array, so it expects a few rows; told how many there are, it would rather read
-    // the whole table, which for a queue is mostly dead rows. LIMIT keeps the lookup from becoming a join.
+    // The array hides the row count from the planner. With a high count, it would scan the whole table, which
+    // in a queue contains mostly dead rows. LIMIT stops the planner from turning the lookup into a join.
     const given = postgresDialect.rowsAs('given', key, rows)
     const same = sql.join(
       key.map((c) => sql`${sql.ident(c.name)} = given.${sql.ident(c.name)}`),
@@ -76,7 +76,7 @@ export const postgresDialect: Dialect = {
   isOneOf: (column, type, values) => sql`${column} = any(${arrayOf(type, values)})`,
   forUpdate: (options = {}) => sql.raw(options.skipLocked ? ' for update skip locked' : ' for update'),
   forKeyShare: new Sql([{ kind: 'text', text: ' for key share' }]),
-  // The sort stands in a subquery, since a select list may be computed before the rows are sorted.
+  // Sort in a subquery, because PostgreSQL may evaluate the select list before it sorts the rows.
   lockIds: (ids) =>
     sql`select pg_advisory_xact_lock(id) from (select id from unnest(${ids}::bigint[]) as ids (id) order by id) as sorted`,
   insistOnDurability: sql.raw(
@@ -91,7 +91,7 @@ export const postgresDialect: Dialect = {
   },
 }
 
-/** Whole numbers need no quoting, so their array is written here at once; the driver would look into each for quotes. */
+/** Formats integer arrays directly. The driver is slower, because it escapes every element. */
 function arrayOf(type: InsertColumn['type'], values: readonly SqlValue[]): Sql {
   const cast = sql.raw(`::${type}[]`)
   if (type === 'text') return sql`${values}${cast}`

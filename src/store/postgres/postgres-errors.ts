@@ -38,8 +38,8 @@ const unprepared: Make = (cause) =>
   )
 
 /**
- * SQLSTATE, or its class of two characters, to our errors. Messages do not repeat the server's text if it can
- * hold values of rows; the driver's error is the `cause`.
+ * Maps a SQLSTATE, or its two-character class, to a Holdfast error. Messages omit the server's text if it may
+ * contain row values. The driver's error is the `cause`.
  * @see PostgreSQL manual, Appendix A, Error Codes
  */
 const TABLE: Readonly<Record<string, Make>> = {
@@ -72,7 +72,7 @@ const TABLE: Readonly<Record<string, Make>> = {
   '23P01': constraint('exclusion'),
   '26000': unprepared,
   '42P05': unprepared,
-  // A prepared statement whose table changed under it. A new connection prepares it anew, hence worth another run.
+  // "cached plan" means that a table changed after the statement was prepared. A retry on a new connection works.
   '0A000': (cause) =>
     /cached plan/.test(cause.message)
       ? new HoldfastError('SERIALIZATION_FAILURE', undefined, { cause })
@@ -112,17 +112,17 @@ const LOST = new Set([
 const LOST_TEXT =
   /terminated|connection error|Query read timeout|timeout exceeded when trying to connect|Client was closed|Connection ended|socket/i
 
-/** The error of a pool after its `end`. */
+/** The message of a pool that is used after `pool.end()`. */
 const ENDED_TEXT = /after calling end on the pool/i
 
-/** Translates what `pg` throws; errors of ours pass unchanged. `prefix` tells our missing tables from the user's. */
+/** Translates an error of `pg` to a HoldfastError. `prefix` identifies Holdfast's own tables. */
 export function translatePostgresError(error: unknown, phase: RequestPhase, prefix: string): unknown {
   if (!(error instanceof Error) || isHoldfastError(error)) return error
   const pgError = error as PgErrorLike
   const { code } = pgError
   if (pgError.severity === undefined) {
     if (ENDED_TEXT.test(error.message)) return new HoldfastError('STORE_CLOSED', undefined, { cause: error })
-    // Whatever keeps the driver from connecting (TLS, a password that is no text) leaves no connection.
+    // Every failure to connect counts as unavailability, including TLS errors and invalid settings.
     if (phase === 'connect' || (code !== undefined && LOST.has(code)) || LOST_TEXT.test(error.message)) {
       return unavailable(phase === 'connect' ? 'could not be reached' : 'lost the connection')(pgError, phase)
     }

@@ -6,8 +6,9 @@ import type { Loan } from '../loan.ts'
 type Send = (config: unknown, values?: unknown) => Promise<unknown>
 
 /**
- * `tx.client` on PostgreSQL: a `pg` client, and a pool of this one client. Results and errors are those of the driver.
- * Statements wait in the transaction's queue, so they follow its BEGIN and never reach the connection after its end.
+ * `tx.client` on PostgreSQL. It acts both as a `pg` client and as a pool that contains only this client. The
+ * driver's results and errors are passed on unchanged. Statements go through the transaction's queue, so they
+ * run after BEGIN and never after the transaction has ended.
  */
 export class LentClient extends EventEmitter {
   readonly readyForQuery = true

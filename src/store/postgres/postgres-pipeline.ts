@@ -2,7 +2,7 @@ import { PIPELINED_CONTROL, type PipelinedControl } from '../../core/pipelined-c
 import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.ts'
 import type { PgStatement } from './postgres-statements.ts'
 
-/** The part of pg's connection and Query that is used to send several commands at once. */
+/** The members of pg's internal Connection that pipelining needs. */
 interface PgConnection {
   parse(query: { text: string; name: string; types: undefined }): void
   bind(query: { portal: string; statement: string; values: [] }): void
@@ -28,10 +28,11 @@ type FlightClass = new (config: PgStatement, companions: PipelinedControl) => Pg
 const made = new WeakMap<object, FlightClass>()
 
 /**
- * Sends a statement and its companions in one flight, before a single Sync. When one of them fails, the server skips
- * the rest: a statement never runs without its BEGIN, and a COMMIT is never reached behind a failed statement.
+ * Sends a statement together with BEGIN, COMMIT or both, in one round trip with a single Sync. If a command
+ * fails, the server skips the rest. So the statement never runs without BEGIN, and a failure never commits.
  *
- * Undefined when the driver cannot (pg-native), or the text may hold several statements; each is then to be sent alone.
+ * Returns undefined if the driver cannot pipeline (pg-native) or the text may contain several statements. The
+ * caller must then send the commands separately.
  * @see PostgreSQL manual, Message Flow, "Extended Query"
  */
 export function sendTogether(
@@ -57,22 +58,22 @@ export function sendTogether(
 }
 
 /**
- * pg's Query with other commands around it, whose own answers (ParseComplete, BindComplete, CommandComplete) are
- * passed over.
+ * Returns a subclass of pg's Query that also sends BEGIN and COMMIT. It ignores the replies to those two commands
+ * (ParseComplete, BindComplete, CommandComplete).
  */
 function flightOf(Query: PgQueryClass): FlightClass {
   return class Flight extends Query {
     readonly [PIPELINED_CONTROL]: PipelinedControl
-    /** The name of the statement; kept from pg until BEGIN is answered, since pg takes each ParseComplete for its own. */
+    /** Hidden from pg until BEGIN completes, or pg would attribute BEGIN's ParseComplete to this name. */
     #name: string | undefined
-    /** Whose CommandComplete comes next. */
+    /** The command to which the next CommandComplete belongs. */
     #next: 'before' | 'statement' | 'after' = 'statement'
 
     constructor({ name, text, values }: PgStatement, companions: PipelinedControl) {
-      // A config object would be copied property by property, descriptors and all.
+      // Separate arguments are faster, because pg copies a config object with all its property descriptors.
       super(text, values)
-      // The empty name is the unnamed statement. A tracer that adds SQL comments replaces a query whose name is undefined
-      // with a plain copy, which would be sent without BEGIN and COMMIT.
+      // The empty name selects the unnamed statement. If the name were undefined, tracers that add SQL comments
+      // would replace this query with a plain copy, which lacks BEGIN and COMMIT.
       this.name = name ?? ''
       this[PIPELINED_CONTROL] = companions
     }
@@ -91,7 +92,7 @@ function flightOf(Query: PgQueryClass): FlightClass {
       this.name = undefined
     }
 
-    /** The end of `prepare`: Execute and Sync. */
+    /** pg calls this at the end of `prepare` to send Execute and Sync. */
     override _getRows(connection: PgConnection): void {
       connection.execute({ portal: this.portal })
       const { after } = this[PIPELINED_CONTROL]

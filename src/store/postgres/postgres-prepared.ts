@@ -5,10 +5,10 @@ import type { PgClientLike, PgPoolLike, PgResultLike } from './postgres-client.t
 import { translatePostgresError } from './postgres-errors.ts'
 import type { UrgentConnections } from './postgres-urgent.ts'
 
-/** How long the search for a proxy waits for a second connection: a pool of one has none to give. */
+/** How long proxy detection waits for a second connection. A pool of size 1 never provides one. */
 const SECOND_CONNECTION_MS = 1_000
 
-/** These statements are urgent, because the pool may be full of transactions that wait for a prepared transaction's locks. */
+/** Uses urgent connections, because the whole pool may be waiting for the locks of a prepared transaction. */
 export function postgresPrepared(
   pool: PgPoolLike,
   urgent: UrgentConnections,
@@ -34,7 +34,7 @@ export function postgresPrepared(
       released = true
       client.release(broken)
     }
-    // What is not answered in time leaves its connection in an unknown state.
+    // After a timeout or an abort, the state of the connection is unknown.
     const onAbort = (): void => release(true)
     signal.addEventListener('abort', onAbort, { once: true })
     try {
@@ -62,8 +62,9 @@ export function postgresPrepared(
 }
 
 /**
- * Only its owner (or a superuser), in its own database, may end a prepared transaction, and outside of a transaction.
- * 42704 says that there is none of that name, which the second of two who end it is told.
+ * Commits or rolls back a prepared transaction. The client must be connected to the same database, as the owner
+ * or a superuser, with no transaction open. SQLSTATE 42704 means that the name does not exist, for example
+ * because another process has already ended the transaction.
  * @see PostgreSQL manual, COMMIT PREPARED
  */
 export async function endPrepared(
@@ -80,7 +81,7 @@ export async function endPrepared(
   }
 }
 
-/** 55000 says that another session is ending it at this moment: waits for that one, as for a lock. */
+/** Retries while another session is ending the same transaction (SQLSTATE 55000). */
 async function endWhenFree(
   client: PgClientLike,
   gid: string,
@@ -97,7 +98,7 @@ async function endWhenFree(
   }
 }
 
-/** A transaction of another database or another role is none of ours, even if its name says so. */
+/** Ignores transactions of other databases and roles, even if their names have the prefix. */
 async function listPrepared(client: PgClientLike, prefix: string): Promise<PreparedTransaction[]> {
   const { rows } = (await client.query(
     `select gid, greatest(0, extract(epoch from clock_timestamp() - prepared) * 1000)::float8 as age_ms
@@ -125,9 +126,10 @@ async function limitObstacles(client: PgClientLike): Promise<string[]> {
 }
 
 /**
- * A proxy that pools by transaction may lead COMMIT PREPARED, and whatever sets up the connection, to another server than
- * the one that prepared. It is found by asking one connection twice which process serves it, the second time while
- * another connection keeps a transaction open. A connection that goes straight to its server is not suspected.
+ * Detects a transaction-pooling proxy, which could send COMMIT PREPARED or session settings to the wrong server.
+ *
+ * Reads the backend's process id twice on one connection. During the second read, another connection keeps a
+ * transaction open. If the ids differ, a proxy has switched backends. Direct connections skip the second read.
  */
 async function proxyObstacles(client: PgClientLike, pool: PgPoolLike): Promise<string[]> {
   const first = await backend(client)

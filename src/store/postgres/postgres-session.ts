@@ -16,9 +16,15 @@ import {
 } from './postgres-statements.ts'
 
 /**
- * One transaction on one connection of the pool. BEGIN is put off to the first statement and travels with it, so that a
- * transaction costs one round trip less and one that never touches the store costs none. COMMIT travels with the last
- * statement where it is known to be the last.
+ * One transaction on one pooled connection. This class sends BEGIN, COMMIT and ROLLBACK to PostgreSQL.
+ * `../sqlite/sqlite-session.ts` does the same for SQLite.
+ *
+ * BEGIN is delayed until the first statement, so a transaction without statements sends nothing:
+ * - `#begin` is the usual case. It sends BEGIN and the statement in one round trip.
+ * - `#beginAlone` sends BEGIN separately if the first statement comes from `tx.client`.
+ * - `commitWith` sends the last queued statement together with COMMIT, and adds BEGIN if it is also the first.
+ *
+ * `store.read` and `store.autocommit` send no BEGIN. In a joined transaction, the application's library sends it.
  */
 export class PostgresSession extends PostgresStatements implements Session {
   readonly #client: PgClientLike
@@ -32,7 +38,7 @@ export class PostgresSession extends PostgresStatements implements Session {
   #mayStand = false
   lentFailure: unknown
 
-  /** `leave` gives the turn at the pool to the next one. */
+  /** `leave` releases this transaction's permit to use the pool. */
   constructor(
     client: PgClientLike,
     pool: PgPoolLike,
@@ -110,7 +116,7 @@ export class PostgresSession extends PostgresStatements implements Session {
     }
   }
 
-  /** The server has answered that the last statement failed, or COMMIT itself: nothing of the transaction may stay open. */
+  /** Rolls back if the server rejected the last statement or COMMIT, and then rethrows the error. */
   async #endFailed(error: unknown): Promise<never> {
     if ((error as { outcome?: string }).outcome === 'not-applied') await this.rollback()
     throw error
@@ -177,12 +183,12 @@ export class PostgresSession extends PostgresStatements implements Session {
     }
   }
 
-  /** Returns connections to the pool only if their prepared statements fit the tables and their server accepts writes. */
+  /** Also marks the connection as stale if a prepared statement is outdated or the server rejects writes. */
   protected override translate(error: unknown, phase: RequestPhase): unknown {
     const { code } = error as { code?: string }
     this.#stale ||= code === '0A000'
     if (code === '25006' && !this.#readOnly) {
-      this.#stale = true // also if the application catches or replaces the error
+      this.#stale = true // even if the application catches or replaces the error
       this.#mayStand = false
       return new HoldfastError(
         'STORE_UNAVAILABLE',
@@ -226,7 +232,7 @@ interface Health {
 
 const healths = new WeakMap<object, Health>()
 
-/** Returns the health of a connection, and listens to its errors from the first call on. */
+/** Returns the health of a connection. The first call adds an error listener to the connection. */
 export function healthOf(client: PgClientLike): Health {
   let health = healths.get(client)
   if (health === undefined) {

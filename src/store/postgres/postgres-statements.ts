@@ -15,16 +15,16 @@ export interface PgStatement {
 }
 
 export interface StatementOptions {
-  /** Tells our missing tables from the user's. */
+  /** The prefix of Holdfast's tables. If such a table is missing, the error is SCHEMA_REVISION. */
   readonly prefix: string
   readonly prepare: boolean
 }
 
-/** Runs statements in one transaction, whoever began it; `query` is how they reach the driver. */
+/** Runs statements in a transaction of Holdfast or of a library. `query` sends them to the driver. */
 export class PostgresStatements implements Statements {
   readonly #options: StatementOptions
   readonly #query: (statement: PgStatement) => Promise<PgResultLike>
-  /** Settles when the last statement that was handed over is done; undefined when none is under way. */
+  /** Settles when the last queued statement has finished. Undefined if the queue is empty. */
   #tail: Promise<unknown> | undefined
   #closed = false
 
@@ -41,7 +41,7 @@ export class PostgresStatements implements Statements {
     }
   }
 
-  /** One turn, so that no statement sent beside it runs under the bound that is meant for this one. */
+  /** Runs as one queue entry, so that the temporary statement timeout cannot affect a concurrent statement. */
   async lockRows(request: RowLockRequest): Promise<Row[]> {
     const { wait } = request
     const waitMs = typeof wait === 'object' ? wait.waitMs : undefined
@@ -59,7 +59,7 @@ export class PostgresStatements implements Statements {
     }
   }
 
-  /** Statements that wait for their turn are refused from now on; the one under way is not touched. */
+  /** Rejects all queued and future statements. The running statement continues. */
   protected close(): void {
     this.#closed = true
   }
@@ -69,8 +69,8 @@ export class PostgresStatements implements Statements {
   }
 
   /**
-   * One at a time, in the order of the calls: pg is about to give up queueing statements on a busy client.
-   * `last` is for COMMIT and ROLLBACK, which still pass when the rest is closed.
+   * Sends statements one at a time, in call order, because pg has deprecated its own queue.
+   * Set `last` for COMMIT and ROLLBACK, which are still sent after `close`.
    */
   protected inTurn<T>(send: () => Promise<T>, last = false): Promise<T> {
     const sendOpen = (): Promise<T> => {
@@ -90,7 +90,7 @@ export class PostgresStatements implements Statements {
     return sent
   }
 
-  /** A statement as pg takes it. */
+  /** Converts a statement to pg's query config, with a name if it should be prepared. */
   protected named({ text, values, prepare }: Statement): PgStatement {
     const name = prepare && this.#options.prepare ? statementName(text) : undefined
     return name === undefined ? { text, values } : { name, text, values }
@@ -101,8 +101,8 @@ export class PostgresStatements implements Statements {
   }
 
   /**
-   * `lock_timeout` counts anew for each row that is waited for; `statement_timeout` is one deadline for all of them.
-   * Both ends of the change are local to the transaction.
+   * Sets the timeout for this transaction only, and returns the previous value. `lock_timeout` would not limit
+   * the total wait, because it restarts for each row.
    */
   async #setStatementTimeout(value: string): Promise<string> {
     const { rows } = await this.#send({
@@ -114,7 +114,7 @@ export class PostgresStatements implements Statements {
   }
 }
 
-/** Several statements in one text give several results; the last one is the answer. */
+/** If the text contained several statements, returns the result of the last statement. */
 export function resultOf(answer: PgResultLike | readonly PgResultLike[]): StatementResult {
   const { rows, rowCount } = (Array.isArray(answer) ? answer.at(-1) : answer) as PgResultLike
   return { rows: rows as Row[], changes: rowCount ?? 0 }
@@ -141,10 +141,11 @@ function lockError(error: unknown, { table, wait }: RowLockRequest, waitMs: numb
 }
 
 /**
- * pg refuses one name with two texts, so the name follows from the text alone, also across copies of this package.
- * Texts past the bound go unprepared, since each name costs the server memory on every connection. So do texts with a
- * `*`: a prepared one fails for ever on its connection ("cached plan must not change result type") once a column is
- * added to the table.
+ * Maps SQL texts to the names of their prepared statements. A name is a hash of the text, because pg rejects
+ * one name for two texts, even if they come from different copies of this package.
+ *
+ * At most NAMES_MAX texts are prepared, because each uses server memory on every connection. Texts that select
+ * `*` are never prepared: once a column is added, they fail with "cached plan must not change result type".
  */
 const names = new Map<string, string | undefined>()
 const NAMES_MAX = 1000

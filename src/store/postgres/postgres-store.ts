@@ -47,17 +47,17 @@ export function postgres(pool: PgPoolLike, given: PostgresOptions = {}): Store {
 }
 
 /**
- * From this size on, the store reserves the pool's last connection for urgent transactions. They then pass the store's other
- * transactions even if Holdfast's own connection is busy, or the server refuses it.
+ * In a pool of at least this size, the store reserves one connection for urgent transactions. They can then run
+ * even if the extra connection (see postgres-urgent.ts) is busy or cannot be opened.
  */
 const POOL_WITH_RESERVE = 4
 
 const watched = new WeakSet<PgPoolLike>()
 
 /**
- * An 'error' event without a listener ends the process. The pool emits it for idle connections, and a connection emits it
- * while it is checked out. The pool stops listening to a connection right after its 'acquire' event, before the caller of
- * `connect` has it, so Holdfast listens from this event on.
+ * An 'error' event without a listener crashes the process. The pool emits this event for idle connections, and
+ * a checked-out connection emits it itself. The pool removes its own listener right after 'acquire', before
+ * `connect` resolves. Holdfast therefore adds a listener during 'acquire'.
  */
 function survivePoolErrors(pool: PgPoolLike): void {
   if (watched.has(pool)) return
@@ -71,7 +71,7 @@ class PostgresEngine implements Engine {
   readonly prepared: PreparedEngine
   readonly #pool: PgPoolLike
   readonly #options: StatementOptions
-  /** For transactions that are not urgent. Undefined if nothing is reserved: the pool has its own queue. */
+  /** Limits the transactions that are not urgent. Undefined if no connection is reserved. */
   readonly #turns: PrioritySemaphore | undefined
   readonly #urgent: UrgentConnections
   #closed = false
@@ -111,7 +111,7 @@ class PostgresEngine implements Engine {
     throw new HoldfastError('UNSUPPORTED', { reason: 'pg has no synchronous transactions; use join' })
   }
 
-  /** The pool is the application's; transactions that have begun go on. */
+  /** Leaves the pool open, because the application owns it. Running transactions continue. */
   async close(): Promise<void> {
     this.#closed = true
     this.#urgent.close()

@@ -1,16 +1,17 @@
 /**
- * Connections for short statements that end a wait, such as the release of a lock or the renewal of a lease.
+ * Connections for short statements that others wait for, such as releasing a lock or renewing a lease.
  *
- * Such a statement must not queue at a full pool, because the users of all connections may be waiting for it. Holdfast
- * then opens its own connection outside the pool. The statement takes that connection or one of the pool, whichever
- * is free first. If it could use only the own connection, one statement that waits for a row would delay all renewals.
+ * Such a statement must not queue at a full pool, because every connection's user may be waiting for it.
+ * Holdfast then opens one extra connection outside the pool. The statement uses the extra connection or a pooled
+ * one, whichever is free first. With only the extra connection, one blocked statement would delay all renewals.
  *
- * A request to a pool cannot be withdrawn. Callers therefore wait here, and each source has at most one open request.
+ * A request to a pool cannot be cancelled. Callers therefore wait in a queue here, and at most one request is
+ * pending for the pool and one for the extra connection.
  */
 import type { Expiry } from '../deadline.ts'
 import type { PgClientLike, PgPoolLike } from './postgres-client.ts'
 
-/** The members of `pg.Pool` that the own connection needs. */
+/** The members of `pg.Pool` that are needed to open the extra connection. */
 interface PgPool extends PgPoolLike {
   readonly options: { readonly max: number }
   readonly totalCount: number
@@ -31,7 +32,7 @@ interface Waiter {
 
 export interface UrgentConnections {
   connect(expiry: Expiry): Promise<PgClientLike>
-  /** Closes the own connection when its transaction has ended. Another store on the pool may open it again. */
+  /** Closes the extra connection once its transaction ends. Another store on the same pool may reopen it. */
   close(): void
 }
 
@@ -67,7 +68,8 @@ class PoolOrOwnConnection implements UrgentConnections {
   constructor(pool: PgPool, Pool: PoolClass) {
     this.#pool = pool
     this.#Pool = Pool
-    // A pool has no event for its end, but it removes its connections then. An empty pool would end unnoticed.
+    // A pool has no 'end' event, but ending it emits 'remove' for each connection. An empty pool emits
+    // nothing, so also close the extra connection when the pool becomes empty.
     pool.on('remove', () => {
       if (pool.ending || pool.totalCount === 0) this.close()
     })
@@ -94,7 +96,7 @@ class PoolOrOwnConnection implements UrgentConnections {
     const own = this.#own
     if (own === undefined) return
     this.#own = undefined
-    // A pool that ends does not answer its open requests.
+    // A pool that is ending never settles its pending requests.
     this.#requested.delete(own)
     if (this.#pool.ending) this.#requested.clear()
     own.end().catch(() => {})
@@ -130,7 +132,7 @@ class PoolOrOwnConnection implements UrgentConnections {
     )
   }
 
-  /** The other source may still succeed, but it may also be waiting for these statements. */
+  /** Retries a failed request. Waiting for the other pool is not enough, because it may never become free. */
   #retryLater(): void {
     this.#retry ??= setTimeout(() => {
       this.#retry = undefined

@@ -1,6 +1,6 @@
 /**
- * The part of a synchronous SQLite driver that this adapter calls: `node:sqlite`, `libsql` and `better-sqlite3` all
- * have it. The application brings the driver.
+ * The members of a synchronous SQLite connection that this adapter uses. The application provides the driver:
+ * `node:sqlite`, `libsql` or `better-sqlite3`.
  */
 export interface SqliteDatabaseLike {
   prepare(text: string): SqliteStatementLike
@@ -17,7 +17,7 @@ export interface SqliteStatementLike {
   all(...values: any[]): unknown[]
   // biome-ignore lint/suspicious/noExplicitAny: see above
   run(...values: any[]): { changes: number | bigint }
-  /** better-sqlite3 and libsql: true when the statement gives rows. */
+  /** better-sqlite3 and libsql: true if the statement returns rows. */
   readonly reader?: boolean
   columns?(): unknown[]
   /** better-sqlite3 and libsql. */
@@ -26,10 +26,10 @@ export interface SqliteStatementLike {
   setReadBigInts?(on: boolean): unknown
 }
 
-/** node:sqlite before Node 22.16 does not tell; there a BEGIN, which locks nothing, is refused inside a transaction. */
 export function inTransaction(db: SqliteDatabaseLike): boolean {
-  const told = db.inTransaction ?? db.isTransaction
-  if (told !== undefined) return told
+  const reported = db.inTransaction ?? db.isTransaction
+  if (reported !== undefined) return reported
+  // Before Node 22.16, node:sqlite has no such flag. BEGIN locks nothing, and fails inside a transaction.
   try {
     db.exec('begin')
   } catch {

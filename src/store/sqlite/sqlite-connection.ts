@@ -6,10 +6,10 @@ import type { Row } from '../transaction.ts'
 import type { SqliteDatabaseLike, SqliteStatementLike } from './sqlite-client.ts'
 import { translateSqliteError } from './sqlite-errors.ts'
 
-/** The statements that one connection keeps prepared; the one prepared longest ago goes first. */
+/** The size of each connection's prepared statement cache. The oldest entry is evicted first. */
 const STATEMENTS_MAX = 200
 
-/** Runs statements on one handle of any of the drivers, evening out what they do differently. */
+/** Runs statements on one SQLite connection and hides the differences between drivers. */
 export class SqliteConnection {
   readonly db: SqliteDatabaseLike
   readonly #prefix: string
@@ -30,7 +30,7 @@ export class SqliteConnection {
       return { rows, changes: rows.length }
     } catch (error) {
       const known = translateSqliteError(error, this.#prefix)
-      // Drivers refuse values and texts that they cannot take before SQLite sees them.
+      // An error without a result code means that the driver rejected the input before it reached SQLite.
       if (known !== error || isHoldfastError(error)) throw known
       throw new HoldfastError(
         'STATEMENT_FAILED',
@@ -43,12 +43,12 @@ export class SqliteConnection {
     }
   }
 
-  /** For pragmas and the like; throws the driver's own error. */
+  /** Runs a statement without parameters, such as a pragma. Does not translate errors. */
   exec(text: string): void {
     this.db.exec(text)
   }
 
-  /** The same for what each transaction needs, without parsing it each time. */
+  /** Like `exec`, but keeps the statement prepared, because every write transaction needs it. */
   control(text: 'begin immediate' | 'commit'): void {
     let statement = this.#controls.get(text)
     if (statement === undefined) {
@@ -63,7 +63,7 @@ export class SqliteConnection {
     if (known !== undefined) return known
     const statement = this.db.prepare(text)
     const reads = givesRows(statement, text)
-    // Per statement, since some drivers otherwise read 2^53 + 1 as 2^53.
+    // Read integers as bigint. Otherwise some drivers round 2^53 + 1 to 2^53.
     if (reads) {
       statement.safeIntegers?.(true)
       statement.setReadBigInts?.(true)
@@ -84,19 +84,19 @@ interface Prepared {
 function givesRows(statement: SqliteStatementLike, text: string): boolean {
   if (statement.reader !== undefined) return statement.reader
   if (statement.columns !== undefined) return statement.columns().length > 0
-  // node:sqlite before Node 22.16 does not tell.
+  // Before Node 22.16, node:sqlite has neither `reader` nor `columns`.
   return returnsRows(text, 'sqlite')
 }
 
-/** libsql takes a lone object, also null and a blob (which ends the process), for named parameters: hence a list. */
+/** Passes one array if the driver allows it, because libsql treats a lone null or blob as named parameters. */
 function toArguments(statement: SqliteStatementLike, values: readonly unknown[]): readonly unknown[] {
   return statement.safeIntegers === undefined ? values : [values]
 }
 
 /**
- * The drivers take neither booleans nor dates.
- * @throws PAYLOAD_INVALID for what a driver would change silently: NaN to null, a text to what stands before its NUL, an
- * array to its first member
+ * Converts booleans and dates, which the drivers do not accept.
+ * @throws PAYLOAD_INVALID for values that a driver would change silently: NaN becomes null, a string is
+ * truncated at NUL, and an array becomes its first element
  */
 export function toSqlite(value: SqlValue, position: number): unknown {
   switch (typeof value) {
@@ -121,7 +121,7 @@ function refuse(position: number, message: string): never {
   })
 }
 
-/** Integers come back as `number` where that is exact and as `bigint` beyond; driver extras beside the columns go. */
+/** Copies a row to a plain object. Safe integers become `number`, and larger integers remain `bigint`. */
 export function fromSqlite(row: unknown): Row {
   const plain: Row = {}
   for (const [column, value] of Object.entries(row as Row)) {

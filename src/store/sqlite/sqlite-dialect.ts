@@ -3,7 +3,7 @@ import { type SqlValue, sql } from '../sql.ts'
 
 const SERIAL = 'serializable: one transaction writes at a time, and each reads one snapshot'
 
-/** SQLite 3.38 and later (the JSON operators), in WAL mode. */
+/** Needs WAL mode, and SQLite 3.38 or later for the JSON operators. */
 export const sqliteDialect: Dialect = {
   name: 'sqlite',
   quoteName: (name) => `"${name.replaceAll('"', '""')}"`,
@@ -25,7 +25,7 @@ export const sqliteDialect: Dialect = {
     if (rows.length === 1 && only !== undefined) {
       return sql`${verb} into ${table} (${names}) values (${sql.join(columns.map((_, i) => sql`${only[i] ?? null}`))})`
     }
-    // One JSON parameter for all rows: the text stays the same, and no bound on the number of parameters is met.
+    // One JSON parameter holds all rows. This keeps the text constant and avoids SQLite's parameter limit.
     const members = sql.join(columns.map((_, i) => sql.raw(`value ->> ${i}`)))
     return sql`${verb} into ${table} (${names}) select ${members} from json_each(${toJson(rows.map((row) => toJson(row.map(member))))})`
   },
@@ -49,7 +49,7 @@ export const sqliteDialect: Dialect = {
       key.map((c) => sql`${sql.ident(c.name)} = given.${sql.ident(c.name)}`),
       ' and ',
     )
-    // A scalar subquery per row given, so that it is the table that is looked up.
+    // The scalar subquery forces one index lookup per key instead of a table scan.
     return sql`delete from ${table} where rowid in (select (select rowid from ${table} where ${where} and ${same}) from ${given})`
   },
 
@@ -69,7 +69,7 @@ function toJson(members: readonly string[]): string {
   return `[${members.join(',')}]`
 }
 
-/** JSON text of one value; a bigint keeps all its digits, which JSON.stringify would refuse and a number would lose. */
+/** Encodes one value as JSON. Writes all digits of a bigint, which JSON.stringify does not support. */
 function member(value: SqlValue | undefined): string {
   return typeof value === 'bigint' ? value.toString() : JSON.stringify(value ?? null)
 }

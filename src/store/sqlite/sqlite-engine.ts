@@ -22,9 +22,9 @@ export interface EngineOptions {
 }
 
 /**
- * The connections to one file: one that writes, and a few that read.
+ * Manages the connections to one SQLite file: one writer and up to `readersMax` readers.
  *
- * Nobody uses the writer without the place in `writers`, nor a reader without one in `readers`.
+ * A transaction needs a permit from `writers` to use the writer, or from `readers` to use a reader.
  */
 export class SqliteEngine implements Engine {
   readonly dialect = sqliteDialect
@@ -70,7 +70,7 @@ export class SqliteEngine implements Engine {
     return this.#closed ? undefined : this.#writer
   }
 
-  /** The connection that writes, opened when it is first needed and after it was dropped; by one caller for all. */
+  /** Returns the write connection, and opens it if necessary. Concurrent callers share one attempt. */
   async writer(): Promise<SqliteConnection> {
     if (this.#closed) throw new HoldfastError('STORE_CLOSED', undefined)
     if (this.#writer !== undefined) return this.#writer
@@ -78,7 +78,7 @@ export class SqliteEngine implements Engine {
     return this.#opening
   }
 
-  /** True for a database in memory: it is its one connection's own, so that its readers queue with the writers. */
+  /** An in-memory database has only one connection, so its readers must queue with the writers. */
   async inMemory(): Promise<boolean> {
     if (this.#inMemory === undefined) {
       const [main] = (await this.writer()).run({
@@ -105,16 +105,16 @@ export class SqliteEngine implements Engine {
     else discard(reader)
   }
 
-  /** For the holder of the writers' place. A connection that cannot even roll back is dropped too. */
+  /** Discards the connection if it is broken or cannot roll back. The caller must hold the write permit. */
   giveBackWriter(writer: SqliteConnection, broken: boolean): void {
     if (endTransaction(writer) && !broken) return
-    // A database in memory lives as long as its connection.
+    // Closing the connection would destroy an in-memory database.
     if (this.#inMemory === true) return
     this.#writer = undefined
     discard(writer)
   }
 
-  /** Waits for transactions that have begun; those that have not are refused. */
+  /** Waits for running transactions and rejects new ones. */
   close(): Promise<void> {
     this.#closing ??= this.#end()
     return this.#closing
@@ -133,7 +133,7 @@ export class SqliteEngine implements Engine {
     for (const leave of leaves) leave()
   }
 
-  /** The new writer is in place before anyone can see that nobody is opening one. */
+  /** Sets `#writer` before it clears `#opening`, so that no caller opens a second writer in between. */
   async #openWriter(): Promise<SqliteConnection> {
     try {
       const writer = await this.#open()
@@ -153,10 +153,10 @@ export class SqliteEngine implements Engine {
     let connection: SqliteConnection | undefined
     try {
       connection = new SqliteConnection(openHandle(open, prefix), prefix)
-      // A driver's own waiting would freeze the event loop, and with it the holder that is being waited for.
+      // The driver's busy timeout would block the event loop, which the lock holder may need in order to finish.
       connection.exec('pragma busy_timeout = 0')
       await this.#useWal(connection)
-      // On every connection: some drivers open later ones with NORMAL.
+      // Set this on every connection, because some drivers default to NORMAL for a file in WAL mode.
       connection.exec(`pragma synchronous = ${synchronous}`)
       return connection
     } catch (error) {
@@ -166,8 +166,8 @@ export class SqliteEngine implements Engine {
   }
 
   /**
-   * Switching the file to WAL needs it alone for an instant, once in its life; so does recovery after a crash. Several
-   * processes may start together.
+   * Enables WAL mode, and retries while the file is busy. The first switch to WAL and crash recovery both need a
+   * brief exclusive lock, and several processes may start at the same time.
    */
   async #useWal(connection: SqliteConnection): Promise<void> {
     const { clock, busyWaitMs } = this.options
@@ -192,7 +192,7 @@ export class SqliteEngine implements Engine {
   }
 }
 
-/** False when the connection is still in a transaction, and so of no use. */
+/** Rolls back any open transaction. Returns false if that fails, which makes the connection unusable. */
 function endTransaction({ db }: SqliteConnection): boolean {
   try {
     if (!inTransaction(db)) return true
@@ -203,7 +203,7 @@ function endTransaction({ db }: SqliteConnection): boolean {
   }
 }
 
-/** @throws STORE_UNAVAILABLE with what the application's function threw as its cause, CONFIG_INVALID for what is no connection */
+/** @throws STORE_UNAVAILABLE if `open` throws; CONFIG_INVALID if it does not return a connection */
 function openHandle(open: () => SqliteDatabaseLike, prefix: string): SqliteDatabaseLike {
   let handle: SqliteDatabaseLike | undefined
   try {
@@ -224,15 +224,12 @@ function openHandle(open: () => SqliteDatabaseLike, prefix: string): SqliteDatab
   })
 }
 
-/** libsql's close leaves the file locked until its statements are collected, so the transaction is ended first. */
+/** Rolls back first, because libsql keeps the file locked after `close` until garbage collection. */
 function discard(connection: SqliteConnection): void {
   endTransaction(connection)
-  quietly(() => connection.db.close())
-}
-
-/** A handle that cannot even close is of no use; another is opened. */
-function quietly(action: () => void): void {
   try {
-    action()
-  } catch {}
+    connection.db.close()
+  } catch {
+    // The connection is never used again, so the error does not matter.
+  }
 }

@@ -1,7 +1,7 @@
 import type { ConstraintKind } from '../../core/error-table.ts'
 import { HoldfastError, isHoldfastError } from '../../core/errors.ts'
 
-/** better-sqlite3 and libsql give `code` (and `rawCode`); node:sqlite gives `errcode`. */
+/** better-sqlite3 sets `code`, libsql sets `code` and `rawCode`, and node:sqlite sets `errcode`. */
 interface SqliteErrorLike extends Error {
   readonly code?: string
   readonly rawCode?: number
@@ -27,7 +27,7 @@ const unavailable =
     new HoldfastError('STORE_UNAVAILABLE', { reason: `SQLite ${what}` }, { outcome: 'not-applied', cause })
 
 /**
- * Extended result codes to our errors, with the primary code (the low byte) as the fallback.
+ * Maps extended result codes to Holdfast errors. The primary code (the low byte) is the fallback.
  * @see https://www.sqlite.org/rescode.html
  */
 const TABLE: Readonly<Record<number, Make>> = {
@@ -53,20 +53,20 @@ const TABLE: Readonly<Record<number, Make>> = {
   2579: constraint('unique'), // SQLITE_CONSTRAINT_ROWID
 }
 
-/** The extended result code, or undefined when `error` did not come from SQLite. */
+/** Returns the extended result code, or undefined if `error` did not come from SQLite. */
 function resultCode(error: unknown): number | undefined {
   if (!(error instanceof Error)) return undefined
   const { rawCode, errcode, code, message } = error as SqliteErrorLike
   return rawCode ?? errcode ?? codeOfName(code ?? '') ?? codeOfOpening(message)
 }
 
-/** libsql gives a text and an empty `code` where it cannot open the file. */
+/** If libsql cannot open the file, the result code appears only in the message. */
 function codeOfOpening(message: string): number | undefined {
   const code = /^ConnectionFailed\(.*: (\d+)"\)$/s.exec(message)?.[1]
   return code === undefined ? undefined : Number(code)
 }
 
-/** better-sqlite3 gives the name alone. One that is not in the table (SQLITE_IOERR_READ) counts as its primary code. */
+/** better-sqlite3 reports only a name. Unlisted names, such as SQLITE_IOERR_READ, map to their primary code. */
 function codeOfName(name: string): number | undefined {
   if (!name.startsWith('SQLITE_')) return undefined
   return CODE_NAMES[name] ?? CODE_NAMES[name.split('_', 2).join('_')] ?? 1
@@ -97,7 +97,7 @@ export function isBusy(error: unknown): boolean {
   return code !== undefined && (code & 0xff) === 5
 }
 
-/** The disk is full: what was being written did not get there. */
+/** Returns whether a write failed because the disk is full. */
 export function isFull(error: unknown): boolean {
   return resultCode(error) === 13
 }

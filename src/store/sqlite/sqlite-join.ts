@@ -29,8 +29,9 @@ let lastMarker = 0
 /**
  * Registers one call in the transaction of a synchronous connection.
  *
- * Most calls finish before they return. A call that has to wait leaves a marker: a row of a temporary table that violates a
- * deferred foreign key. SQLite refuses COMMIT while the marker exists, and a rollback removes it, which ends the call.
+ * Most calls finish synchronously. An asynchronous call inserts a marker: a row in a temporary table that
+ * violates a deferred foreign key. SQLite rejects COMMIT while the marker exists. A rollback removes the marker,
+ * and the call's next statement then fails.
  */
 export function adoptSqliteSync(db: SqliteDatabaseLike, prefix: string): SyncMembership {
   if (!inTransaction(db)) throw noTransaction('SQLite')
@@ -79,7 +80,7 @@ export function adoptSqliteSync(db: SqliteDatabaseLike, prefix: string): SyncMem
   }
 }
 
-/** Some drivers throw, or end the process, if a closed connection is asked for its transaction. */
+/** Checks `open` first, because reading a closed connection's transaction state throws or crashes. */
 function isOpen(db: SqliteDatabaseLike): boolean {
   const { open, isOpen } = db as { open?: unknown; isOpen?: boolean }
   return open !== false && isOpen !== false && inTransaction(db)
@@ -90,7 +91,10 @@ const END_POLL_MS = 5
 const END_POLLS_MAX = 200
 const waiting = new WeakMap<object, (() => void)[]>()
 
-/** The drivers do not report COMMIT. A synchronous transaction has ended by the next microtask. */
+/**
+ * Runs `hook` after the transaction ends. Polls, because the drivers have no COMMIT event. The first poll is in
+ * the next microtask, when a synchronous transaction has already ended.
+ */
 function afterEnd(db: SqliteDatabaseLike, hook: () => void): void {
   const hooks = waiting.get(db) ?? []
   if (hooks.push(hook) > 1) return

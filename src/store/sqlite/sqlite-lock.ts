@@ -4,8 +4,8 @@ import { compileSql, sql } from '../sql.ts'
 import { sqliteDialect } from './sqlite-dialect.ts'
 
 /**
- * The read that stands for a row lock, in a transaction that already holds the file for writing.
- * @throws UNSUPPORTED for what only row locks can do
+ * Builds the SELECT for `lockRows`. It needs no lock clause, because the transaction holds the file's write lock.
+ * @throws UNSUPPORTED for options that need real row locks
  */
 export function toLockStatement(request: RowLockRequest): Statement {
   const { from, where, orderBy, limit, strength, wait } = request

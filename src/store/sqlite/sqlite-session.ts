@@ -10,28 +10,34 @@ import { isBusy, isFull, translateSqliteError } from './sqlite-errors.ts'
 import { lendSqlite } from './sqlite-lent-client.ts'
 import { toLockStatement } from './sqlite-lock.ts'
 
-/** An open transaction: the connection it is on, and how to give that back. */
+/** The connection of an open transaction, with the function that releases it. */
 interface Open {
   readonly connection: SqliteConnection
   giveBack(broken: boolean): void
 }
 
 /**
- * One transaction. BEGIN is put off to the first statement, so that work which has not touched the store yet does not
- * hold the file, and so that `nowait` can mean something: it must be that first statement.
+ * One transaction. This class sends BEGIN, COMMIT and ROLLBACK to SQLite.
+ * `../postgres/postgres-session.ts` does the same for PostgreSQL.
  *
- * The drivers are synchronous, so nothing can come between two lines without an `await`. What can come between an
- * `await` and the next line is a release, which is why each of them looks at `#released` again.
+ * BEGIN is delayed until the first statement, so the file is not locked earlier than necessary. This also lets
+ * `lockRows` apply `nowait` to the write lock, if it is the first statement.
+ * - `#tryBeginSync` sends BEGIN IMMEDIATE if the write lock is free.
+ * - `#beginWrite` waits for the write lock and retries BEGIN IMMEDIATE.
+ * - `#beginRead` sends a plain BEGIN for a read-only transaction.
+ *
+ * The drivers are synchronous, so other code can run only during an `await`. That code may release the session,
+ * so the methods check `#released` again after they have waited.
  */
 export class SqliteSession implements Session {
   readonly #engine: SqliteEngine
   readonly #options: BeginOptions
   #open: Open | undefined
   #opening: Promise<void> | undefined
-  /** Statements that wait for BEGIN; a later one must not overtake them. */
+  /** The number of statements that are waiting for BEGIN. A later statement must not overtake them. */
   #behind = 0
   #released = false
-  /** Set once no statement may run any more: what reached the connection now would be committed on its own. */
+  /** Set after a rollback. Later statements throw this error, because they would otherwise autocommit. */
   #ended: HoldfastError<'TRANSACTION_STATE'> | HoldfastError<'TRANSACTION_ABORTED'> | undefined
 
   constructor(engine: SqliteEngine, options: BeginOptions) {
@@ -82,11 +88,11 @@ export class SqliteSession implements Session {
     }
   }
 
-  /** COMMIT has failed with `error`: it is tried again where that is allowed. */
+  /** Handles a failed COMMIT: retries if the file was busy, and throws otherwise. */
   async #commitAgain(connection: SqliteConnection, error: unknown): Promise<void> {
     const { clock, prefix } = this.#engine.options
     const stillOpen = inTransaction(connection.db)
-    // Busy: a reader stands in the way (not in WAL mode), and COMMIT may be tried again.
+    // Outside WAL mode, a reader can block COMMIT. SQLite allows a retry in that case.
     if (stillOpen && isBusy(error) && !this.#options.deadline.fired) {
       await clock.sleep(1 + clock.random() * 5)
       if (this.#released) throw over()
@@ -109,7 +115,7 @@ export class SqliteSession implements Session {
   }
 
   cancel(): void {
-    // A statement of a synchronous driver is over before anything else can run; one that waits for BEGIN sees `#released`.
+    // Nothing to cancel: statements are synchronous, and a statement that waits for BEGIN checks `#released`.
   }
 
   release(broken: boolean): void {
@@ -118,7 +124,7 @@ export class SqliteSession implements Session {
     this.#open = undefined
   }
 
-  /** Some errors make SQLite roll back by itself (`insert or rollback`, disk full); the transaction is then over. */
+  /** Also detects errors after which SQLite rolls back by itself (`insert or rollback`, disk full). */
   #runOpen(statement: Statement): StatementResult {
     if (this.#open === undefined) throw over()
     if (this.#ended !== undefined) throw this.#ended
@@ -132,7 +138,7 @@ export class SqliteSession implements Session {
     }
   }
 
-  /** The common case, in which nothing is waited for: the connection is open, and nobody else writes. */
+  /** The fast path. Begins the transaction if that needs no wait. Returns whether a statement can run now. */
   #readyAtOnce(): boolean {
     if (this.#released) throw over()
     if (this.#open !== undefined) return this.#behind === 0
@@ -160,7 +166,7 @@ export class SqliteSession implements Session {
     try {
       await this.#opening
     } catch (error) {
-      // No transaction was opened, so a later statement may try anew.
+      // BEGIN failed, so let the next statement retry it.
       this.#opening = undefined
       throw error
     } finally {
@@ -177,7 +183,7 @@ export class SqliteSession implements Session {
     else this.#open = open
   }
 
-  /** In WAL mode a reader sees one snapshot and neither waits for the writer nor makes it wait. */
+  /** In WAL mode, a reader sees one snapshot. Readers and the writer do not block each other. */
   async #beginRead(): Promise<Open> {
     const engine = this.#engine
     const leave = engine.readers.tryEnter() ?? (await engine.readers.enter(this.#options.deadline))
@@ -198,10 +204,10 @@ export class SqliteSession implements Session {
   }
 
   /**
-   * BEGIN IMMEDIATE takes the write lock at once, so no later statement can meet SQLITE_BUSY_SNAPSHOT.
+   * BEGIN IMMEDIATE acquires the write lock up front, so no later statement fails with SQLITE_BUSY_SNAPSHOT.
    *
-   * `waitMs` bounds the whole wait. Without it, the wait for writers of this process has only the transaction's own
-   * deadline, and the one for other processes `busyWaitMs`, counted from this transaction's turn.
+   * `waitMs` limits the total wait. Without it, the transaction waits for this process's writers until its
+   * deadline, and then for other processes for at most `busyWaitMs`.
    */
   async #beginWrite(waitMs: number | undefined): Promise<Open> {
     const engine = this.#engine
@@ -224,7 +230,7 @@ export class SqliteSession implements Session {
               { cause: error },
             )
           }
-          // Short and random, so that processes which write in turn find each other's gaps.
+          // A short, random delay makes it likely to hit a gap between the other process's transactions.
           await clock.sleep(0.5 + clock.random() * Math.min(2 ** tries, 8), this.#options.deadline.signal)
         }
       }

@@ -21,7 +21,7 @@ export interface SqliteOptions extends Omit<StoreOptions, 'schema'> {
    * event loop.
    */
   readonly busyWaitMs?: number | undefined
-  /** The number of connections for read-only transactions, and so of concurrent ones. Default 4. */
+  /** The maximum number of concurrent read-only transactions. Each uses its own connection. Default 4. */
   readonly readersMax?: number | undefined
   /**
    * `full` (default): each commit survives a power failure. `normal`: a power failure may undo the last commits, although

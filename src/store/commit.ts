@@ -1,0 +1,82 @@
+/**
+ * Commits a transaction and classifies the result. There are three outcomes:
+ *
+ * - applied: the database confirmed COMMIT. The connection is released, and the caller runs the hooks.
+ * - not applied: the database reported a rollback, or COMMIT was never sent. The error is rethrown, and
+ *   `run-transaction.ts` retries if the error is retriable.
+ * - unknown: the reply to COMMIT was lost, or the deadline fired before it arrived. The connection is discarded,
+ *   and the application receives COMMIT_UNKNOWN. The transaction is not retried, because it could be applied
+ *   twice. Its `afterCommit` hooks do not run.
+ *
+ * After COMMIT_UNKNOWN, `store.resolve(error)` returns the final outcome if the transaction used `witness: true`
+ * (see `witness.ts`). Without a witness, the application must check its own data or use an idempotent retry.
+ */
+import { randomUUID } from 'node:crypto'
+import { HoldfastError, isHoldfastError } from '../core/errors.ts'
+import { failpoint } from '../core/failpoint.ts'
+import { awaitReply } from './await-reply.ts'
+import type { Deadline } from './deadline.ts'
+import type { Session, Statement, StatementResult } from './engine.ts'
+import { type StoreContext, UNDO_WAIT_MS } from './open-transaction.ts'
+
+interface CommitOptions {
+  /** A statement to send in the same round trip as COMMIT. */
+  readonly last: Statement | undefined
+  /** The transaction is one autocommit statement. */
+  readonly alone: boolean
+  readonly deadline: Deadline
+  /** The id of the witness row, if the transaction writes one. */
+  readonly transactionId: string | undefined
+}
+
+type KnownOutcome = 'applied' | 'not-applied'
+
+/** Always releases the session. @throws COMMIT_UNKNOWN, or the error that prevented the commit */
+export async function commitTransaction(
+  context: StoreContext,
+  session: Session,
+  { last, alone, deadline, transactionId }: CommitOptions,
+): Promise<void> {
+  let afterCancel: KnownOutcome | undefined
+  try {
+    if (!alone) await failpoint('store.commit.before')
+    const sent = last && session.commitWith?.(last)
+    try {
+      if (sent !== undefined) await deadline.race(sent)
+      else {
+        const committing = session.commit()
+        if (committing !== undefined) await deadline.race(committing)
+      }
+    } catch (error) {
+      if (sent !== undefined && error === deadline.reason) afterCancel = await cancelLast(session, sent)
+      if (afterCancel !== 'applied') throw error
+    }
+    await failpoint('store.commit.after')
+  } catch (error) {
+    const isRejected = isHoldfastError(error) && error.outcome === 'not-applied' && error !== deadline.reason
+    const isDisconnected = isHoldfastError(error) && error.code === 'STORE_UNAVAILABLE'
+    const isRolledBack = isRejected || afterCancel === 'not-applied'
+    session.release(!isRolledBack || isDisconnected)
+    if (isRolledBack) throw error
+    const atMs = context.store.clock.now()
+    throw new HoldfastError(
+      'COMMIT_UNKNOWN',
+      { transactionId: transactionId ?? randomUUID(), witnessed: transactionId !== undefined, atMs },
+      { cause: error },
+    )
+  }
+  session.release(false)
+}
+
+/**
+ * Cancels the statement that was sent together with COMMIT, because it may be waiting for a lock. Returns the
+ * outcome that the server then reports, or undefined if no reply arrives.
+ */
+async function cancelLast(session: Session, sent: Promise<StatementResult>): Promise<KnownOutcome | undefined> {
+  const outcome = sent.then(
+    () => 'applied' as const,
+    (error) => ((error as HoldfastError).outcome === 'not-applied' ? ('not-applied' as const) : undefined),
+  )
+  const cancelled = Promise.resolve(session.cancel()).then(() => outcome)
+  return awaitReply(UNDO_WAIT_MS, cancelled).catch(() => undefined)
+}
