@@ -25,7 +25,7 @@ export const bench: Bench = {
       const outbox = createOutbox(store)
       for (const [name, open] of Object.entries(libraries)) {
         if (name === 'queryRunner' || !name.includes(only ?? '')) continue
-        // Two instances, so that the insert by hand runs on a connection that Holdfast has not wrapped.
+        // Use two instances, so that the manual insert runs on a connection that Holdfast has not wrapped.
         const [plain, used] = [await open(loader('newest'), url), await open(loader('newest'), url)]
         const ways = [
           () =>
@@ -55,7 +55,7 @@ export const bench: Bench = {
   },
 }
 
-/** Alternates after each transaction, so that a change of the machine's speed affects both ways. */
+/** Alternates after each transaction, so that changes in machine speed affect both variants equally. */
 async function medianMicroseconds(
   ways: readonly (() => Promise<unknown>)[],
   count: number,

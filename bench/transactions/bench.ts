@@ -13,7 +13,7 @@ import type { Bench } from '../main.ts'
 import { hotRow } from './hot-row.ts'
 import { ownCode } from './own-code.ts'
 
-/** What `store.transaction` and `store.join` cost over the same statements sent by hand through the same driver. */
+/** Measures the overhead of `store.transaction` and `store.join`, compared with using the driver directly. */
 export const bench: Bench = {
   async run(options) {
     const samples: Sample[] = []
@@ -100,7 +100,7 @@ const WARM_UP_MS = 1_000
 
 type Way = readonly [name: string, run: () => Promise<unknown>]
 
-/** Short turns, so that a machine whose speed drifts treats every way alike. */
+/** Alternates in short turns, so that changes in machine speed affect all variants equally. */
 async function interleaved(
   ways: readonly Way[],
   clients: number,
@@ -109,7 +109,7 @@ async function interleaved(
 ): Promise<void> {
   const turns = 10
   const figures = new Map<string, number[]>()
-  // Long enough for the compiler of the engine to be done: a service is measured, not its start.
+  // Warm up the JIT compiler, because the benchmark measures a long-running service.
   for (const [, run] of ways) await perSecond(clients, WARM_UP_MS, run)
   for (let turn = 0; turn < turns; turn++) {
     for (const [name, run] of turn % 2 ? [...ways].reverse() : ways) {

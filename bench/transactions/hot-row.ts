@@ -8,7 +8,7 @@ import type { BenchOptions } from '../main.ts'
 
 const CLIENTS = 16
 
-/** The bank exercise: 16 clients add one to the same row; what was lost is what the row lacks at the end. */
+/** 16 clients increment the same row concurrently. The final balance shows how many updates were lost. */
 export async function hotRow({ serverUrl, scale }: BenchOptions): Promise<Sample[]> {
   const increments = Math.round(2000 * scale)
   const samples: Sample[] = []
@@ -35,7 +35,7 @@ export async function hotRow({ serverUrl, scale }: BenchOptions): Promise<Sample
         unit: 'increments/s',
         value: increments / seconds,
         duplicated: 0,
-        // Naive ways are meant to lose; the count is shown and is no failure of the run.
+        // The naive variant is expected to lose updates, so its losses are not reported as failures.
         ...(system.startsWith('naive') ? {} : { lost: increments - Number(rows[0].balance) }),
       })
       await pool.end()

@@ -9,9 +9,9 @@ const PAGE = Buffer.alloc(4096)
 const PAGES = 1_000
 
 /**
- * What a transaction on SQLite runs besides its statements: on a driver that does nothing, called again and again, and after
- * each wait for the disk, when the processor's caches are cold. Medians of single calls, which other work on the machine
- * distorts little; beside it a loop that lasts as long and touches little memory, which stays what it is.
+ * Measures Holdfast's own time per SQLite transaction, with a driver that does nothing. Calls run both in a tight
+ * loop and after a disk sync, when the CPU caches are cold. Reports medians, which other load affects little.
+ * A busy loop of similar length is the control: it uses little memory, so cold caches do not slow it down.
  */
 export async function ownCode(folder: string, scale: number): Promise<Sample[]> {
   const statement = { all: () => [{ journal_mode: 'wal' }], run: () => ({ changes: 1 }), reader: false }

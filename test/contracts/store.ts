@@ -1,22 +1,22 @@
-/** What every store must do, written once; each adapter runs it. */
+/** The contract suite that every store adapter must pass. */
 import { setFailpointHook } from '../../src/core/failpoint.ts'
 import { migrate, storeTables } from '../../src/store/index.ts'
 import { checkSuite, type TestKit } from '../../src/testing/test-kit.ts'
-import { describeBoundsAndAborts } from './store/bounds-and-aborts.ts'
 import { describeCommitAndRollback } from './store/commit-and-rollback.ts'
+import type { StoreFixture, StoreUnderTest } from './store/fixture.ts'
 import { describeHooks } from './store/hooks.ts'
 import { describeMigrations } from './store/migrations.ts'
 import { describeNestedTransactions } from './store/nested-transactions.ts'
 import { describeRetries } from './store/retries.ts'
 import { describeRowLocks } from './store/row-locks.ts'
-import type { StoreScene, StoreUnderTest } from './store/scene.ts'
+import { describeTimeoutsAndAborts } from './store/timeouts-and-aborts.ts'
 import { describeUnknownCommits } from './store/unknown-commits.ts'
 
-export type { StoreUnderTest } from './store/scene.ts'
+export type { StoreUnderTest } from './store/fixture.ts'
 
 /**
- * Registers the tests that every store passes. `open` gives an empty database with two stores on it; each test closes
- * what it opened.
+ * Registers the tests. `open` must return two stores on one empty database. It is called before each test, and
+ * its result is closed afterwards.
  */
 export function describeStoreContract(kit: TestKit, name: string, open: () => Promise<StoreUnderTest>): void {
   checkSuite('describeStoreContract', kit, name, open, 'beforeEach', 'afterEach')
@@ -31,7 +31,7 @@ export function describeStoreContract(kit: TestKit, name: string, open: () => Pr
       setFailpointHook(undefined)
       await opened.close()
     })
-    const scene: StoreScene = {
+    const fixture: StoreFixture = {
       get store() {
         return opened.store
       },
@@ -43,13 +43,13 @@ export function describeStoreContract(kit: TestKit, name: string, open: () => Pr
         return rows.map((row) => row.id)
       },
     }
-    describeCommitAndRollback(kit, scene)
-    describeNestedTransactions(kit, scene)
-    describeHooks(kit, scene)
-    describeRetries(kit, scene)
-    describeBoundsAndAborts(kit, scene)
-    describeUnknownCommits(kit, scene)
-    describeRowLocks(kit, scene)
-    describeMigrations(kit, scene)
+    describeCommitAndRollback(kit, fixture)
+    describeNestedTransactions(kit, fixture)
+    describeHooks(kit, fixture)
+    describeRetries(kit, fixture)
+    describeTimeoutsAndAborts(kit, fixture)
+    describeUnknownCommits(kit, fixture)
+    describeRowLocks(kit, fixture)
+    describeMigrations(kit, fixture)
   })
 }

@@ -1,4 +1,4 @@
-/** `npm test` runs this with the libraries among the development dependencies, and `npm run test:libraries` with all. */
+/** `npm test` covers the libraries in devDependencies. `npm run test:libraries` covers all supported ones. */
 import { randomUUID } from 'node:crypto'
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { migrate, type Store, silentLog } from 'holdfast'
@@ -44,7 +44,7 @@ describe.each(versions.flatMap((version) => storeKinds.map((kind) => [version, k
     let store: Store
     let at: string
     let close: () => PromiseLike<void>
-    /** The schema of the topic `slow` waits for this. */
+    /** Validation of the topic `slow` awaits this function. */
     let pause: () => Promise<unknown>
     const validate = (value: unknown) =>
       pause().then(() => (value === 'bad' ? { issues: [{ message: 'bad' }] } : { value }))
@@ -462,7 +462,7 @@ describe.each(versions.flatMap((version) => storeKinds.map((kind) => [version, k
           expect(await Promise.all(TABLES.map(count))).toEqual([1, 1, 0, 1, 1, 1])
         })
 
-        it('does not commit without a call that has to wait, and keeps it out of the next transaction', async () => {
+        it('blocks COMMIT during an asynchronous call, and keeps the call out of the next transaction', async () => {
           let late: unknown
           expect(() =>
             withItem((tx) => {

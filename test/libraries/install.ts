@@ -5,7 +5,7 @@ import { fileURLToPath } from 'node:url'
 /** Installs the libraries of one folder and generates Prisma's clients, unless they are up to date. */
 export function install(version: string): void {
   const cwd = fileURLToPath(new URL(`${version}/`, import.meta.url))
-  // Generating does not run the schema engine. Naming any program prevents its download.
+  // `prisma generate` does not need the schema engine. Pointing to any executable prevents its download.
   const env = { ...process.env, PRISMA_SCHEMA_ENGINE_BINARY: process.execPath, CHECKPOINT_DISABLE: '1' }
   const run = (command: string, ...given: string[]) =>
     execFileSync(command, given, { cwd, env, stdio: ['ignore', 2, 2] })

@@ -1,4 +1,4 @@
-/** Each library behind one interface. Every pool has one connection, so a call that needs a second one hangs. */
+/** A common interface for all libraries. Pools have size 1, so a call that needs a second connection hangs. */
 import { createRequire } from 'node:module'
 import type { Foreign } from '../../src/store/libraries/watch.ts'
 
@@ -14,7 +14,7 @@ export interface Library {
   raw(tx: Foreign, text: string, values?: unknown[]): Promise<unknown>
   /** Wraps `tx.client` as the documentation shows. */
   adopt?: ((client: Foreign, work: Work) => Promise<unknown>) | undefined
-  /** The next transaction has the same object. */
+  /** True if the library uses the same object for successive transactions. */
   readonly reusesHandle?: boolean
   close(): Promise<unknown>
 }

@@ -28,7 +28,7 @@ const RESERVED = new Set(
   variadic varying virtual when where while window with write xor year_month zerofill`.split(/\s+/),
 )
 
-it('names no column with a reserved word', async () => {
+it('does not use reserved words as column names', async () => {
   await using opened = await freshStore('sqlite')
   const columns = await opened.store.query<{ place: string; name: string }>(
     `select t.name || '.' || c.name as place, c.name from sqlite_schema as t, pragma_table_info(t.name) as c

@@ -14,7 +14,7 @@ function deadline(ms: number, caller?: AbortSignal): Deadline {
   return made
 }
 
-it('is given a timer when it has lived for a while, and not before', async () => {
+it('creates a timer only for deadlines that are not cleared quickly', async () => {
   const timers = timersOf(60_001)
   const old = deadline(60_001)
   for (let i = 0; i < 100; i++) new Deadline(60_001, () => 'never', undefined).clear()
@@ -27,7 +27,7 @@ it('is given a timer when it has lived for a while, and not before', async () =>
   expect(timers.running()).toBe(1)
 })
 
-it('fires in its time, whether it is short or long', async () => {
+it('fires after the given time, for short and long timeouts', async () => {
   for (const ms of [20, 1_000]) {
     const began = performance.now()
     const one = deadline(ms)
@@ -37,7 +37,7 @@ it('fires in its time, whether it is short or long', async () => {
   }
 })
 
-it('with timers that a test replaced, has one of its own from the start', () => {
+it('creates its timer immediately under fake timers', () => {
   vi.useFakeTimers()
   const one = deadline(60_000)
   vi.advanceTimersByTime(59_999)
@@ -46,7 +46,7 @@ it('with timers that a test replaced, has one of its own from the start', () => 
   expect(one.fired).toBe(true)
 })
 
-it('calls who listens to its signal in the context in which that was asked for', async () => {
+it('calls abort listeners in the asynchronous context that requested the signal', async () => {
   const context = new AsyncLocalStorage<string>()
   context.run('of another', () => deadline(60_000))
   const seen = await context.run('mine', () => {
@@ -56,7 +56,7 @@ it('calls who listens to its signal in the context in which that was asked for',
   expect(seen).toBe('mine')
 })
 
-it("the caller's signal ends it at once, also when that has fired before", async () => {
+it("fires immediately if the caller's signal aborts or is already aborted", async () => {
   const abort = new AbortController()
   const one = deadline(60_000, abort.signal)
   const racing = one.race(new Promise(() => {}))

@@ -19,6 +19,6 @@ it.each(storeKinds)('returns the statements that upgrade one part and add anothe
   expect(await migrate(store, sets)).toEqual([])
 })
 
-it('reaches every table through a part', () => {
+it('assigns every table to at least one part', () => {
   expect(tablesFor(partNames)).toEqual(allTables)
 })

@@ -15,14 +15,14 @@ afterEach(() => database.drop())
 const READY = Buffer.from('Z\0\0\0\x05')
 
 /** A FATAL message, as a server sends it before it closes a connection. */
-function farewell(): Buffer {
+function fatalMessage(): Buffer {
   const body = Buffer.from('SFATAL\0VFATAL\0C57P01\0Mterminating connection\0\0')
   const head = Buffer.from('E\0\0\0\0')
   head.writeInt32BE(body.length + 4, 1)
   return Buffer.concat([head, body])
 }
 
-/** Passes everything on, but closes the first connections in the same packet that reports them as ready. */
+/** A proxy that appends a FATAL message to the first `count` ReadyForQuery packets, and then disconnects. */
 async function closeWhenReady(
   to: URL,
   count: number,
@@ -34,7 +34,7 @@ async function closeWhenReady(
     server.on('data', (bytes) => {
       if (ended >= count || !bytes.subarray(-6, -1).equals(READY)) return void client.write(bytes)
       ended++
-      client.end(Buffer.concat([bytes, farewell()]))
+      client.end(Buffer.concat([bytes, fatalMessage()]))
       server.destroy()
     })
     for (const [one, other] of [

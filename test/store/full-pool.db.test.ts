@@ -35,7 +35,7 @@ it('runs the urgent statements of all stores on one connection outside a full po
   expect(full.pool).toMatchObject({ totalCount: 1, waitingCount: 1 })
 })
 
-it("opens that connection with the pool's options and listeners", async () => {
+it("opens the extra connection with the pool's options and listeners", async () => {
   await using full = await fullPool({ application_name: 'shop' })
   full.pool.on('connect', (client) => void client.query('set search_path = tenant'))
   const settings = sql`select current_setting('application_name') as name, current_setting('search_path') as path`
@@ -51,7 +51,7 @@ it('ends a prepared transaction for which the whole pool waits', async () => {
   await waiting
 })
 
-it('uses a connection of the pool that becomes free while the own one is busy', async () => {
+it('uses a pooled connection that becomes free while the extra connection is busy', async () => {
   await using full = await fullPool()
   await full.store.transaction(async () => {
     await expect(full.store.autocommit(PID, { ...URGENT, timeoutMs: 20 })).rejects.toMatchObject({
@@ -75,7 +75,7 @@ it('reports the error if neither the pool nor the server has a connection', asyn
   })
 })
 
-it('replaces the own connection after the server has ended it', async () => {
+it('replaces the extra connection after the server has closed it', async () => {
   await using full = await fullPool()
   const [first] = await full.store.autocommit(PID, URGENT)
   const removed = new Promise((resolve) => full.pool.once('remove', resolve))
@@ -84,7 +84,7 @@ it('replaces the own connection after the server has ended it', async () => {
   expect(await full.store.autocommit(PID, URGENT)).not.toEqual([first])
 })
 
-it('closes the own connection with the store', async () => {
+it('closes the extra connection when the store closes', async () => {
   await using full = await fullPool()
   const [first] = await full.store.autocommit(PID, URGENT)
   await full.store.close()
@@ -109,13 +109,13 @@ it('does not bypass a connect method that is replaced later', async () => {
   await expect(full.store.autocommit(PID, URGENT)).rejects.toMatchObject({ cause: { message: 'no tenant' } })
 })
 
-it('retries the own connection after a refusal', async () => {
+it('retries if the extra connection is refused', async () => {
   await using full = await fullPool()
   Object.assign(full.pool.options, { onConnect: vi.fn().mockRejectedValueOnce(new Error('refused')) })
   expect(await full.store.autocommit(PID, { ...URGENT, timeoutMs: 10_000 })).toHaveLength(1)
 })
 
-it('closes the own connection with the last connection of the pool, whose end then has no event', async () => {
+it('closes the extra connection when the pool becomes empty', async () => {
   await using full = await fullPool({ maxUses: 3 })
   const opened = once(full.pool, 'connect')
   await full.store.autocommit(PID, URGENT)

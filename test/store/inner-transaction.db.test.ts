@@ -6,13 +6,13 @@ import { tempFolder } from '../support/files.ts'
 import { freshPool } from '../support/postgres.ts'
 import { openSqlite } from '../support/sqlite.ts'
 
-/** The store called inside its own transaction, where only one connection is to be had. */
+/** The callback calls `store` instead of `tx`, and no second connection is available. */
 describe('a transaction that waits for its own connection', () => {
   it.each([
     ['SQLite', onSqlite],
     ['PostgreSQL with a pool of one', onPostgres],
     ['PostgreSQL with a pool of four, all in use', (test: Test) => onPostgres(test, 4)],
-  ])('%s: ends at its deadline, is told why, and leaves nothing behind', (_, on) =>
+  ])('%s: times out, explains the cause, and rolls back', (_, on) =>
     on(async (store, connections) => {
       await store.execute('create table item (id integer primary key)')
       const holding: (() => void)[] = []
@@ -33,7 +33,7 @@ describe('a transaction that waits for its own connection', () => {
       await expect(failed).rejects.toThrow(/waited for a connection.*inside a transaction use its `tx`/)
       for (const end of holding) end()
       await Promise.all(others)
-      // The inner one was on its own, and is applied once the outer one has let go.
+      // The inner call is a separate transaction. It commits after the outer transaction has rolled back.
       await expect.poll(() => store.query('select id from item')).toEqual([{ id: 2 }])
     }),
   )
@@ -51,6 +51,6 @@ async function onSqlite(test: Test): Promise<void> {
 
 async function onPostgres(test: Test, max = 1): Promise<void> {
   await using database = await freshPool({ max })
-  // Of four, one is kept back for urgent transactions.
+  // A pool of four reserves one connection for urgent transactions.
   await test(postgres(database.pool), max === 1 ? 1 : max - 1)
 }

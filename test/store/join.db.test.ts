@@ -16,7 +16,7 @@ interface Schema {
   mine: { id: number }
 }
 
-/** What a capability does: a statement at once, and one that is queued until the callback ends. */
+/** Writes the items that `publish` below has queued until the end of the callback. */
 const queued = async (
   tx: { execute: JoinedTransaction['execute'] },
   items: readonly number[],
@@ -45,7 +45,7 @@ describe('join on PostgreSQL', () => {
   ]
 
   const mine = pgTable('mine', { id: pgInteger('id').primaryKey() })
-  /** Opens a transaction of the library, inserts a row of the user's, joins, and ends as the library does. */
+  /** Each function opens a library transaction, inserts an application row, and passes its handle to `work`. */
   const libraries: Readonly<Record<string, (work: (handle: unknown) => Promise<void>) => Promise<void>>> = {
     pg: (work) =>
       inTransaction(database.pool, async (client) => {
@@ -74,7 +74,7 @@ describe('join on PostgreSQL', () => {
   }
 
   describe.each(Object.entries(libraries))('with %s', (_name, open) => {
-    it('what was written commits with the rows of the user', async () => {
+    it("commits together with the application's rows", async () => {
       await open(async (handle) => {
         expect(await store.join(handle, (tx) => publish(tx).then(() => 'result'))).toBe('result')
         expect(await stored()).toEqual([0, 0])
@@ -82,7 +82,7 @@ describe('join on PostgreSQL', () => {
       expect(await stored()).toEqual([1, 3])
     })
 
-    it('and vanishes with them', async () => {
+    it("rolls back together with the application's rows", async () => {
       const failed = open(async (handle) => {
         await store.join(handle, publish)
         throw new Error('undo')
@@ -91,7 +91,7 @@ describe('join on PostgreSQL', () => {
       expect(await stored()).toEqual([0, 0])
     })
 
-    it('reads what the user wrote, locks rows, and gives our errors', async () => {
+    it("reads the application's writes, locks rows, and translates errors", async () => {
       await open(async (handle) => {
         await store.join(handle, async (tx) => {
           expect(tx.joined).toBe(true)
@@ -107,7 +107,7 @@ describe('join on PostgreSQL', () => {
       await expect(failed).rejects.toMatchObject({ code: 'CONSTRAINT_VIOLATED', details: { kind: 'unique' } })
     })
 
-    it('a callback that throws queues nothing, and its tx is over afterwards', async () => {
+    it('discards queued items and ends tx if the callback throws', async () => {
       let leaked: JoinedTransaction | undefined
       await open(async (handle) => {
         await store
@@ -141,7 +141,7 @@ describe('join on PostgreSQL', () => {
     expect(await stored()).toEqual([0, 0])
   })
 
-  it('a statement that waits for its turn when another one fails is not sent after the ROLLBACK', async () => {
+  it('does not send queued statements after ROLLBACK', async () => {
     const client = await database.pool.connect()
     await client.query('begin')
     const failed = store.join(client, (tx) =>
@@ -169,7 +169,7 @@ describe('join on PostgreSQL', () => {
     expect(rows).toEqual([{ lease_epoch: 1 }])
   })
 
-  it('each joined transaction has a signal of its own, on which listeners cannot pile up', async () => {
+  it('creates a separate signal for each joined transaction', async () => {
     const client = await database.pool.connect()
     await client.query('begin')
     const signal = () => store.join(client, async (tx) => tx.signal)
@@ -178,7 +178,7 @@ describe('join on PostgreSQL', () => {
     client.release()
   })
 
-  it('a client of an older pg, which does not tell its state, is asked', async () => {
+  it('asks the server whether a transaction is open if pg is too old to report it', async () => {
     const client = await database.pool.connect()
     const old = { query: client.query.bind(client), escapeIdentifier: client.escapeIdentifier }
     const failed = store.join(old, publish)
@@ -190,11 +190,11 @@ describe('join on PostgreSQL', () => {
     expect(await stored()).toEqual([0, 3])
   })
 
-  it.each([[undefined], [null], [{}], ['client'], [42]])('%j is no handle', async (handle) => {
+  it.each([[undefined], [null], [{}], ['client'], [42]])('rejects %j as a handle', async (handle) => {
     await expect(store.join(handle, publish)).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
   })
 
-  it('joinSync is refused as unsupported', () => {
+  it('throws UNSUPPORTED for joinSync', () => {
     expect(() => store.joinSync({}, () => {})).toThrow(expect.objectContaining({ code: 'UNSUPPORTED' }))
   })
 })
@@ -237,7 +237,7 @@ describe('join on SQLite, with better-sqlite3', () => {
     }
   }
 
-  it('Kysely: commits with the rows of the user, and vanishes with them', async () => {
+  it('commits and rolls back with a Kysely transaction', async () => {
     await kysely((trx) => store.join(trx, publish))
     expect(await stored()).toEqual([1, 3])
     db.exec('delete from mine; delete from theirs')
@@ -249,14 +249,14 @@ describe('join on SQLite, with better-sqlite3', () => {
     expect(await stored()).toEqual([0, 0])
   })
 
-  it('Kysely: booleans and dates travel as everywhere else', async () => {
+  it('converts booleans and dates in a Kysely transaction', async () => {
     await kysely(async (trx) => {
       const [row] = await store.join(trx, (tx) => tx.query(sql`select ${true} as yes, ${new Date(0)} as day`))
       expect(row).toEqual({ yes: 1, day: '1970-01-01T00:00:00.000Z' })
     })
   })
 
-  it('a plain handle in an open transaction, asynchronously', async () => {
+  it('joins a manually opened transaction with an asynchronous callback', async () => {
     db.exec('begin')
     await store.join(db, publish)
     db.exec('rollback')
@@ -273,7 +273,7 @@ describe('join on SQLite, with better-sqlite3', () => {
       return tx.querySync<{ id: number }>('select id from mine')
     })
 
-  it("better-sqlite3's own synchronous transaction", async () => {
+  it('joins a synchronous better-sqlite3 transaction', async () => {
     const run = db.transaction((fail: boolean) => {
       db.exec('insert into mine values (1)')
       expect(syncWrite(db)).toEqual([{ id: 1 }])
@@ -285,7 +285,7 @@ describe('join on SQLite, with better-sqlite3', () => {
     expect(await stored()).toEqual([1, 1])
   })
 
-  it("Drizzle's synchronous transaction", async () => {
+  it('joins a synchronous Drizzle transaction', async () => {
     const drizzle = drizzleSqlite(db)
     const run = (fail: boolean) =>
       drizzle.transaction((trx) => {
@@ -299,7 +299,7 @@ describe('join on SQLite, with better-sqlite3', () => {
     expect(await stored()).toEqual([1, 1])
   })
 
-  it('an asynchronous callback in joinSync is refused, and so is its tx afterwards', () => {
+  it('rejects an asynchronous callback in joinSync', () => {
     db.exec('begin')
     try {
       expect(() => store.joinSync(db, async () => {})).toThrow(/must be synchronous/)
@@ -308,7 +308,7 @@ describe('join on SQLite, with better-sqlite3', () => {
     }
   })
 
-  it('without an open transaction each handle is refused', async () => {
+  it('rejects handles that have no open transaction', async () => {
     for (const handle of [db, drizzleSqlite(db)]) {
       await expect(store.join(handle, publish)).rejects.toThrow(/no transaction is open/)
       expect(() => syncWrite(handle)).toThrow(/no transaction is open/)

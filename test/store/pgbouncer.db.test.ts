@@ -1,4 +1,4 @@
-/** Behind a proxy that pools by transaction: what the documentation says works, works, and the rest is refused. */
+/** Checks the documented behavior behind a transaction-pooling proxy. */
 import { migrate, type Store, sql } from 'holdfast'
 import { createInbox } from 'holdfast/inbox'
 import { createLocks } from 'holdfast/lock'
@@ -47,7 +47,7 @@ describeWith(await pgbouncerServer(), 'behind PgBouncer in transaction mode', (p
     return { store: connect(), other: connect(), withClock: (clock) => connect({ clock }), close }
   })
 
-  it('carries an order from its transaction to its handler, each once, with locks that hold', async () => {
+  it('delivers each order once to a handler that acquires a lock', async () => {
     const { connect, close } = await open()
     try {
       const store = connect()
@@ -79,7 +79,7 @@ describeWith(await pgbouncerServer(), 'behind PgBouncer in transaction mode', (p
     }
   })
 
-  it('doctor sees the proxy', async () => {
+  it('is detected by the doctor command', async () => {
     const database = await freshDatabase()
     const pool = new pg.Pool({ connectionString: `${proxy}${new URL(database.url).pathname}` })
     try {
@@ -90,7 +90,7 @@ describeWith(await pgbouncerServer(), 'behind PgBouncer in transaction mode', (p
     }
   })
 
-  it('refuses two-phase commit, and says what to do', async () => {
+  it('rejects two-phase commit and explains the remedy', async () => {
     const { connect, close } = await open()
     try {
       const log = connect()

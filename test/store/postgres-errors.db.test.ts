@@ -29,7 +29,7 @@ type Case = readonly [
 const once = { retries: 0 } as const
 const failed = (provoke: () => Promise<unknown>): Promise<Record<string, unknown>> =>
   provoke().then(
-    () => expect.unreachable('it went through'),
+    () => expect.unreachable('expected an error'),
     (error) => error,
   )
 const inTransaction = (...texts: string[]) =>
@@ -48,7 +48,7 @@ const login = (change: (url: URL) => void) => async () => {
     await pool.end()
   }
 }
-/** Ends the connection in the middle of a transaction with a setting of the server. */
+/** Makes the server close the connection during a transaction, by setting the given timeout. */
 const endedBy = (setting: string) => () =>
   store.transaction(async (tx) => {
     await tx.query(`set local ${setting} = '30ms'`)
@@ -78,7 +78,7 @@ const CASES: readonly Case[] = [
     },
     { code: 'SERIALIZATION_FAILURE', outcome: 'not-applied' },
   ],
-  ['40P01', raise('40P01'), { code: 'DEADLOCK' }], // a real one: postgres-locks.db.test.ts
+  ['40P01', raise('40P01'), { code: 'DEADLOCK' }], // postgres-locks.db.test.ts has a real deadlock
   ['40003', raise('40003'), UNAVAILABLE],
   [
     '55P03',
@@ -216,7 +216,7 @@ describe('the error table of PostgreSQL', () => {
     ['Client has encountered a connection error and is not queryable'],
     ['timeout exceeded when trying to connect'],
     ['Query read timeout'],
-  ])('"%s", which the driver says without a code, is a lost connection', (message) => {
+  ])('treats the driver message "%s" as a lost connection', (message) => {
     expect(translatePostgresError(new Error(message), 'statement', 'holdfast_')).toMatchObject(UNAVAILABLE)
     expect(translatePostgresError(new Error(message), 'commit', 'holdfast_')).toMatchObject({
       code: 'STORE_UNAVAILABLE',
@@ -224,12 +224,12 @@ describe('the error table of PostgreSQL', () => {
     })
   })
 
-  it('what is no error of the database passes unchanged', () => {
+  it('returns errors from other sources unchanged', () => {
     const mine = new TypeError('mine')
     expect(translatePostgresError(mine, 'statement', 'holdfast_')).toBe(mine)
   })
 
-  it('options that cannot work are refused', () => {
+  it('rejects invalid options', () => {
     expect(() => postgres({} as PgPoolLike)).toThrow(/must be a pg.Pool/)
     expect(() => postgres(new pg.Client() as never)).toThrow(/must be a pg.Pool/)
     expect(() => postgres(database.pool, { prefx: 'x' } as object)).toThrow(/unknown option "prefx"/)
@@ -240,7 +240,7 @@ describe('the error table of PostgreSQL', () => {
     }
   })
 
-  it('an ended pool is a closed store, and whatever else keeps the driver from connecting is said to be that', async () => {
+  it('reports an ended pool as STORE_CLOSED and other connect errors as STORE_UNAVAILABLE', async () => {
     const ended = new pg.Pool({ connectionString: database.url })
     await ended.end()
     await expect(postgres(ended).query('select 1')).rejects.toMatchObject({ code: 'STORE_CLOSED' })
@@ -249,7 +249,7 @@ describe('the error table of PostgreSQL', () => {
     await withTls.end()
   })
 
-  it('our tables are known in any language, and under any prefix and schema', () => {
+  it('recognizes a missing Holdfast table with any server language, prefix and schema', () => {
     const missing = (message: string, prefix: string) =>
       translatePostgresError(
         Object.assign(new Error(message), { code: '42P01', severity: 'ERROR' }),

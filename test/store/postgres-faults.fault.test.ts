@@ -25,7 +25,7 @@ const put = (tx: Pick<Store, 'execute'>, id: number) => tx.execute(sql`insert in
 const ids = async (): Promise<number[]> =>
   (await direct.query<{ id: number }>('select id from item order by id')).map((row) => row.id)
 
-/** Backends of this database that are in a transaction or wait for a lock, this query's own left out. */
+/** Counts the other backends of this database that are not idle. */
 const busyBackends = async (): Promise<number> => {
   const { rows } = await database.pool.query(
     `select count(*)::int as n from pg_stat_activity
@@ -40,7 +40,7 @@ const lockWaits = async (): Promise<number> => {
   return rows[0].n
 }
 
-describe('a connection cut around COMMIT', () => {
+describe('a connection failure around COMMIT', () => {
   let proxy: TcpProxy
   let pool: pg.Pool
   let store: Store
@@ -67,17 +67,17 @@ describe('a connection cut around COMMIT', () => {
     await pool.end()
   })
 
-  it('autocommit without an answer is unknown, and has no COMMIT of its own', async () => {
+  it('reports COMMIT_UNKNOWN if the reply to an autocommit statement is lost', async () => {
     await store.read('select 1 as connected')
     cutReply = true
     const error = await store
       .autocommit(sql`insert into item (id) values (7) returning id`)
       .catch((e: unknown) => e)
     expect(error).toMatchObject({ code: 'COMMIT_UNKNOWN', outcome: 'unknown' })
-    await until(async () => (await ids()).includes(7), { what: 'the row that was written all the same' })
+    await until(async () => (await ids()).includes(7), { what: 'the row to be committed' })
   })
 
-  it('autocommit that found no connection has sent nothing, so it is not applied', async () => {
+  it('reports not-applied if an autocommit statement gets no connection', async () => {
     const ended = new pg.Pool({ connectionString: database.url })
     await ended.end()
     const error = await postgres(ended)
@@ -95,7 +95,7 @@ describe('a connection cut around COMMIT', () => {
       )
   const UNKNOWN = { code: 'COMMIT_UNKNOWN', outcome: 'unknown', details: { witnessed: true } }
 
-  it('before COMMIT reached the server: unknown, resolve says not-applied', async () => {
+  it('resolves to not-applied if COMMIT did not reach the server', async () => {
     onCommit = () => 'cut'
     const error = await attempt()
     expect(error).toMatchObject(UNKNOWN)
@@ -103,7 +103,7 @@ describe('a connection cut around COMMIT', () => {
     expect(await ids()).toEqual([])
   })
 
-  it('after COMMIT reached the server, before the answer: unknown, resolve says applied', async () => {
+  it('resolves to applied if only the reply to COMMIT was lost', async () => {
     onCommit = () => {
       cutReply = true
       return undefined
@@ -114,14 +114,14 @@ describe('a connection cut around COMMIT', () => {
     expect(await ids()).toEqual([1])
   })
 
-  it('while COMMIT is delivered: unknown, and resolve agrees with what is stored', async () => {
+  it('resolves to the stored outcome if the connection breaks right after COMMIT is sent', async () => {
     onCommit = () => 'cut-after'
     const error = await attempt()
     expect(error).toMatchObject(UNKNOWN)
     expect(await direct.resolve(error)).toBe((await ids()).length === 1 ? 'applied' : 'not-applied')
   })
 
-  it('an answer that never comes is bounded by timeoutMs, and is unknown', async () => {
+  it('reports COMMIT_UNKNOWN if no reply arrives within timeoutMs', async () => {
     onCommit = () => {
       proxy.blackHole('down')
       return undefined
@@ -131,7 +131,7 @@ describe('a connection cut around COMMIT', () => {
     expect(await direct.resolve(error)).toBe('applied')
   })
 
-  it('an abort while COMMIT is under way is unknown, with the reason as cause', async () => {
+  it('reports COMMIT_UNKNOWN with the abort reason as cause if aborted during COMMIT', async () => {
     const abort = new AbortController()
     const reason = new Error('stop')
     onCommit = () => {
@@ -144,9 +144,9 @@ describe('a connection cut around COMMIT', () => {
     expect(error.cause).toBe(reason)
   })
 
-  it('while the lost transaction is still open at the server, resolve decides that it never will', async () => {
+  it('resolves to not-applied while the transaction is still open on the server', async () => {
     onCommit = () => {
-      proxy.blackHole() // COMMIT is swallowed, and the witness with it; the server keeps the transaction open
+      proxy.blackHole() // drops the witness and COMMIT, so the transaction stays open on the server
       return undefined
     }
     const error = await attempt({ timeoutMs: 300 })
@@ -156,7 +156,7 @@ describe('a connection cut around COMMIT', () => {
     expect(await ids()).toEqual([])
   })
 
-  it('while the witness is there and COMMIT still to come, resolve waits', async () => {
+  it('waits in resolve if the witness is inserted but not yet committed', async () => {
     const lost = await database.pool.connect()
     const error = new HoldfastError(
       'COMMIT_UNKNOWN',
@@ -174,7 +174,7 @@ describe('a connection cut around COMMIT', () => {
     expect(await answer).toBe('applied')
   })
 
-  it('a connection lost in the middle of the work is not-applied, and is not tried again', async () => {
+  it('reports not-applied without a retry if the connection breaks during the callback', async () => {
     let runs = 0
     const failed = store.transaction(async (tx) => {
       runs++
@@ -188,7 +188,7 @@ describe('a connection cut around COMMIT', () => {
     expect(await store.query('select 1 as one')).toEqual([{ one: 1 }])
   })
 
-  it('a connection known to be lost before COMMIT was sent is not-applied', async () => {
+  it('reports not-applied if the connection is known to be broken before COMMIT', async () => {
     const failed = store.transaction(async (tx) => {
       await put(tx, 1)
       const [row] = await tx.query<{ pid: number }>('select pg_backend_pid() as pid')
@@ -201,7 +201,7 @@ describe('a connection cut around COMMIT', () => {
     expect(await ids()).toEqual([])
   })
 
-  it('a server that cannot be reached is said so', async () => {
+  it('reports an unreachable server as STORE_UNAVAILABLE', async () => {
     proxy.refuse()
     await expect(store.query('select 1')).rejects.toMatchObject({
       code: 'STORE_UNAVAILABLE',
@@ -211,7 +211,7 @@ describe('a connection cut around COMMIT', () => {
     expect(await store.query('select 1 as one')).toEqual([{ one: 1 }])
   })
 
-  it('a server that no longer answers ends the transaction after timeoutMs, and its connection is dropped', async () => {
+  it('times out and discards the connection if the server stops replying', async () => {
     const failed = store.transaction(
       async (tx) => {
         await put(tx, 1)
@@ -228,7 +228,7 @@ describe('a connection cut around COMMIT', () => {
 const backendAlive = async (pid: number | undefined): Promise<boolean> =>
   (await database.pool.query('select 1 from pg_stat_activity where pid = $1', [pid])).rowCount === 1
 
-describe('stopping a statement at the server', () => {
+describe('cancelling a statement on the server', () => {
   /** Holds row 1 in a connection of its own. */
   async function holdRow(): Promise<() => Promise<void>> {
     await direct.execute('insert into item (id) values (1) on conflict do nothing')
@@ -247,8 +247,8 @@ describe('stopping a statement at the server', () => {
   it.each([
     ['a timeout', { timeoutMs: 150 }, { code: 'TRANSACTION_TIMEOUT' }],
     ['an abort', undefined, { message: 'stop' }],
-  ] as const)('%s leaves no backend that waits or holds', async (_name, given, expected) => {
-    const letGo = await holdRow()
+  ] as const)('%s cancels the blocked statement and releases its locks', async (_name, given, expected) => {
+    const release = await holdRow()
     const abort = new AbortController()
     const failed = stuck(given ?? { signal: abort.signal })
     const ended = expect(failed).rejects.toMatchObject(expected)
@@ -257,14 +257,14 @@ describe('stopping a statement at the server', () => {
     await ended
     expect(await lockWaits()).toBe(0)
     expect(await busyBackends()).toBe(1) // the holder
-    await put(direct, 2) // its key is free again
-    await letGo()
+    await put(direct, 2) // the rollback has released this key
+    await release()
   })
 
-  it('the connection of a stopped statement is used again, and no cancel reaches its next user', async () => {
+  it('reuses the connection without cancelling a statement of its next user', async () => {
     const pool = new pg.Pool({ connectionString: database.url, max: 1 })
     const store = postgres(pool)
-    const letGo = await holdRow()
+    const release = await holdRow()
     const pids = new Set<number>()
     for (let i = 0; i < 60; i++) {
       const abort = new AbortController()
@@ -279,49 +279,49 @@ describe('stopping a statement at the server', () => {
       pids.add(rows[0].pid)
     }
     expect(pids.size).toBeLessThan(10)
-    await letGo()
+    await release()
     await pool.end()
   })
 
-  it('a cancel request that is slow is waited for before the connection has another user', async () => {
+  it('waits for a slow cancel request before it releases the connection', async () => {
     const target = new URL(database.url)
     await using slow = await tcpProxy({ target: { host: target.hostname, port: Number(target.port) } })
     slow.delay(100)
     const pool = new pg.Pool({ connectionString: database.url, max: 1 })
-    // Only the cancel request takes the slow way.
+    // Only the cancel request goes through the slow proxy.
     const store = postgres({ connect: async () => Object.assign(await pool.connect(), { port: slow.port }) })
-    const letGo = await holdRow()
+    const release = await holdRow()
     const abort = new AbortController()
     const stopped = store
       .transaction((tx) => tx.execute('update item set n = 1 where id = 1'), { signal: abort.signal })
       .catch((error) => error)
     await until(async () => (await lockWaits()) === 1)
     abort.abort(new Error('stop'))
-    await letGo() // the statement ends by itself, before the request arrives
+    await release() // the statement ends by itself, before the request arrives
     const next = pool.query('select pg_sleep(0.3)')
     expect((await stopped).message).toBe('stop')
     await next
     await pool.end()
   })
 
-  it('when the cancel request cannot be made, the connection is dropped, within a bound', async () => {
+  it('discards the connection if the cancel request cannot be sent', async () => {
     const pool = new pg.Pool({ connectionString: database.url, max: 1 })
     const store = postgres({
       connect: async () => Object.assign(await pool.connect(), { port: 1 }),
     })
-    const letGo = await holdRow()
+    const release = await holdRow()
     const failed = store.transaction((tx) => tx.execute('update item set n = 1 where id = 1'), {
       timeoutMs: 100,
     })
     await expect(failed).rejects.toMatchObject({ code: 'TRANSACTION_TIMEOUT' })
     expect(pool.totalCount).toBe(0)
-    await letGo()
+    await release()
     await pool.end()
   })
 })
 
 describe('the pool', () => {
-  it('that is exhausted is bounded by timeoutMs, and what arrives late is given back', async () => {
+  it('times out if it is exhausted, and gets back a connection that arrives too late', async () => {
     const pool = new pg.Pool({ connectionString: database.url, max: 1 })
     const store = postgres(pool)
     const taken = await pool.connect()
@@ -333,7 +333,7 @@ describe('the pool', () => {
     await pool.end()
   })
 
-  it('keeps its last connection back for what is urgent, and lets the others wait', async () => {
+  it('reserves its last connection for urgent transactions', async () => {
     const pool = new pg.Pool({ connectionString: database.url, max: 4 })
     const store = postgres(pool)
     let open = (): void => {}
@@ -359,7 +359,7 @@ describe('the pool', () => {
     await pool.end()
   })
 
-  it('gives the turn of a transaction that could not be opened, or whose time was over, to the next', async () => {
+  it('stays usable after transactions have timed out while waiting for a connection', async () => {
     const pool = new pg.Pool({ connectionString: database.url, max: 4 })
     const store = postgres(pool)
     const taken = await Promise.all([1, 2, 3, 4].map(() => pool.connect()))
@@ -373,7 +373,7 @@ describe('the pool', () => {
     await pool.end()
   })
 
-  it('survives a checked-out connection that dies: no crash, an error, a fresh connection', async () => {
+  it('reports an error and reconnects if a checked-out connection dies', async () => {
     const pool = new pg.Pool({ connectionString: database.url, max: 1 })
     const store = postgres(pool)
     const failed = store.transaction(async (tx) => {
@@ -387,7 +387,7 @@ describe('the pool', () => {
     await pool.end()
   })
 
-  it('of another make (without Client) and one in pipeline mode work too', async () => {
+  it('can be a custom pool without Client, or a pool in pipeline mode', async () => {
     const plain = postgres({ connect: () => database.pool.connect() })
     await plain.transaction((tx) => put(tx, 1))
     const pool = new pg.Pool({ connectionString: database.url, ...{ pipeline: true } })
@@ -410,9 +410,9 @@ describe('BEGIN with the first statement', () => {
   })
   afterEach(() => pool.end())
 
-  it('a first statement that fails, at any stage, leaves the connection as good as before', async () => {
+  it('keeps the connection usable if the first statement fails at any stage', async () => {
     const stages = [
-      [sql`insert into item (id) values (${1})`, { code: 'CONSTRAINT_VIOLATED' }], // executes, and the key refuses it
+      [sql`insert into item (id) values (${1})`, { code: 'CONSTRAINT_VIOLATED' }], // violates the primary key
       [sql`insert into nowhere (id) values (${1})`, { details: { sqlState: '42P01' } }], // fails to parse
       [sql`select id from item where id = ${'x'}::text::int`, { details: { sqlState: '22P02' } }], // fails to execute
       [sql`select id from item where n = ${'not a number'}`, { details: { sqlState: '22P02' } }], // fails to bind
@@ -428,7 +428,7 @@ describe('BEGIN with the first statement', () => {
     expect(await ids()).toEqual([1, 2])
   })
 
-  it('a rollback undoes the first statement, so BEGIN was there before it', async () => {
+  it('runs the first statement inside the transaction', async () => {
     for (const first of ['insert into item (id) values (1)', sql`insert into item (id) values (${1})`]) {
       await store
         .transaction(async (tx) => {
@@ -440,7 +440,7 @@ describe('BEGIN with the first statement', () => {
     expect(await ids()).toEqual([])
   })
 
-  it('when BEGIN itself is refused, the statement does not run', async () => {
+  it('does not run the statement if BEGIN fails', async () => {
     const client = await pool.connect()
     const deadline = new Deadline(30_000, () => new Error('late'), undefined)
     const session = new PostgresSession(
@@ -465,7 +465,7 @@ describe('BEGIN with the first statement', () => {
     expect(await store.execute(sql`insert into item (id) values (${1})`)).toBe(1)
   })
 
-  it('several statements in one text run inside the transaction, and the last one answers', async () => {
+  it('runs a text with several statements inside the transaction, and returns the last result', async () => {
     const failed = store.transaction(async (tx) => {
       const rows = await tx.query('insert into item (id) values (1); select count(*)::int as n from item')
       expect(rows).toEqual([{ n: 1 }])
@@ -475,7 +475,7 @@ describe('BEGIN with the first statement', () => {
     expect(await ids()).toEqual([])
   })
 
-  it('a table that changed under a prepared statement costs a run, not the connection for ever', async () => {
+  it('retries successfully if a table changes after a statement was prepared', async () => {
     await store.execute('create table plan (id int, v int)')
     const read = () => store.query(sql`select id, v from plan where id = ${1}`)
     expect(await read()).toEqual([])

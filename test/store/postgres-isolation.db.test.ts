@@ -60,7 +60,7 @@ const withdraw = (tx: OwnTransaction, bothRead: () => Promise<void>): Promise<vo
     await write(tx, 'a', balance - 30)
   })
 
-/** The rule "a + b >= 100" is checked by each against what it read; each takes from its own account. */
+/** Each transaction checks that a + b >= 100 will still hold, and then empties a different account. */
 const withdrawIfCovered = async (
   tx: OwnTransaction,
   who: 0 | 1,
@@ -79,7 +79,7 @@ describe('isolation levels of PostgreSQL', () => {
   })
 
   it.each<[Isolation]>([['read-committed'], ['repeatable-read'], ['serializable']])(
-    '%s is what the server is told, read-only too',
+    'sends the level %s and the read-only flag to the server',
     async (isolation) => {
       const rows = await store.transaction(
         (tx) =>
@@ -92,13 +92,13 @@ describe('isolation levels of PostgreSQL', () => {
     },
   )
 
-  it('read committed: the lost update happens', async () => {
+  it('read committed allows a lost update', async () => {
     const ends = await race('read-committed', (tx, _who, bothRead) => withdraw(tx, bothRead))
     expect(ends.map((end) => end.status)).toEqual(['fulfilled', 'fulfilled'])
     expect((await balances()).a).toBe(70) // two withdrawals of 30, one is lost
   })
 
-  it('repeatable read refuses the lost update, and a retry applies both', async () => {
+  it('repeatable read prevents a lost update, and retries apply every update', async () => {
     const ends = await race('repeatable-read', (tx, _who, bothRead) => withdraw(tx, bothRead))
     expect(ends[0]?.status).toBe('fulfilled')
     expect(ends[1]).toMatchObject({ reason: { code: 'SERIALIZATION_FAILURE', outcome: 'not-applied' } })
@@ -115,13 +115,13 @@ describe('isolation levels of PostgreSQL', () => {
     expect((await balances()).a).toBe(70 - 120)
   })
 
-  it('repeatable read: write skew happens', async () => {
+  it('repeatable read allows write skew', async () => {
     const ends = await race('repeatable-read', withdrawIfCovered)
     expect(ends.map((end) => end.status)).toEqual(['fulfilled', 'fulfilled'])
     expect(await balances()).toEqual({ a: 0, b: 0 })
   })
 
-  it('serializable refuses write skew', async () => {
+  it('serializable prevents write skew', async () => {
     const ends = await race('serializable', withdrawIfCovered)
     expect(ends[0]?.status).toBe('fulfilled')
     expect(ends[1]).toMatchObject({ reason: { code: 'SERIALIZATION_FAILURE', outcome: 'not-applied' } })
@@ -129,7 +129,7 @@ describe('isolation levels of PostgreSQL', () => {
     expect(a + b).toBe(100)
   })
 
-  it('migrate by many at once does the work once, whatever level the database has by default', async () => {
+  it('concurrent migrations run once even if the default level is serializable', async () => {
     const strict = await freshPool({ options: '-c default_transaction_isolation=serializable' })
     try {
       const done = await Promise.all(
@@ -141,7 +141,7 @@ describe('isolation levels of PostgreSQL', () => {
     }
   })
 
-  it('a serialization failure gives its connection back to the pool', async () => {
+  it('releases the connection after a serialization failure', async () => {
     const before = database.pool.totalCount
     await race('serializable', withdrawIfCovered)
     expect(database.pool.totalCount).toBeGreaterThanOrEqual(Math.min(before, 2))

@@ -18,14 +18,14 @@ beforeEach(async () => {
   await store.execute(`insert into job select i, 'ready' from generate_series(1, 6) i`)
 })
 
-/** Starts a transaction that locks the rows and keeps them until `letGo`. */
+/** Locks the rows in a new transaction. Returns a function that releases them. */
 async function hold(
   where: Parameters<OwnTransaction['lockRows']>[1],
   strength: LockStrength = 'update',
 ): Promise<() => Promise<void>> {
-  let letGo!: () => void
+  let release!: () => void
   const end = new Promise<void>((resolve) => {
-    letGo = resolve
+    release = resolve
   })
   let taken!: () => void
   const locked = new Promise<void>((resolve) => {
@@ -38,7 +38,7 @@ async function hold(
   })
   await Promise.race([locked, done])
   return () => {
-    letGo()
+    release()
     return done
   }
 }
@@ -60,9 +60,9 @@ const compatible = (held: LockStrength, wanted: LockStrength): boolean => {
 
 describe('row locks of PostgreSQL', () => {
   it.each(STRENGTHS.flatMap((held) => STRENGTHS.map((wanted) => [held, wanted] as const)))(
-    'held for %s, wanted for %s: each way to wait',
+    'applies every wait mode to a row locked for %s and requested for %s',
     async (held, wanted) => {
-      const letGo = await hold({ id: 1 }, held)
+      const release = await hold({ id: 1 }, held)
       const free = compatible(held, wanted)
       try {
         const nowait = store.transaction((tx) =>
@@ -85,18 +85,18 @@ describe('row locks of PostgreSQL', () => {
         const block = store.transaction((tx) => tx.lockRows('job', { id: 1 }, { strength: wanted }))
         if (!free) {
           await until(async () => (await waiting()) > 0, { what: 'the blocked lock' })
-          await letGo()
+          await release()
         }
         expect(await block).toHaveLength(1)
       } finally {
-        await letGo()
+        await release()
       }
     },
   )
 
-  it('one deadline bounds the whole statement, though each row would stay within it', async () => {
-    const letGo = await Promise.all([1, 2, 3, 4].map((id) => hold({ id })))
-    // The holders leave one after another, so that no single row is waited for longer than waitMs.
+  it('applies waitMs to the whole statement, not to each row', async () => {
+    const release = await Promise.all([1, 2, 3, 4].map((id) => hold({ id })))
+    // Release the rows one by one, so that the wait for each row is shorter than waitMs.
     const failed = store.transaction((tx) =>
       tx.lockRows('job', sql`id <= ${4}`, { orderBy: ['id'], wait: { waitMs: 400 } }),
     )
@@ -107,7 +107,7 @@ describe('row locks of PostgreSQL', () => {
     const leaving = (async () => {
       await until(async () => (await waiting()) > 0)
       const startMs = performance.now()
-      for (const [i, leave] of letGo.entries()) {
+      for (const [i, leave] of release.entries()) {
         await until(() => performance.now() - startMs > 250 * (i + 1))
         await leave()
       }
@@ -116,7 +116,7 @@ describe('row locks of PostgreSQL', () => {
     await leaving
   })
 
-  it('after a bounded lock the statement timeout is what it was', async () => {
+  it('restores statement_timeout after a lock with waitMs', async () => {
     await store.transaction(async (tx) => {
       await tx.query("set local statement_timeout = '7s'")
       await tx.lockRows('job', { id: 1 }, { wait: { waitMs: 50 } })
@@ -125,15 +125,15 @@ describe('row locks of PostgreSQL', () => {
     expect(await store.query('show statement_timeout')).toEqual([{ statement_timeout: '0' }])
   })
 
-  it('a lock refused in a nested transaction leaves the outer one usable', async () => {
-    const letGo = await hold({ id: 1 })
+  it('keeps the outer transaction usable after a lock times out in a nested transaction', async () => {
+    const release = await hold({ id: 1 })
     await store.transaction(async (tx) => {
       const refused = tx.transaction((inner) => inner.lockRows('job', { id: 1 }, { wait: { waitMs: 20 } }))
       await expect(refused).rejects.toMatchObject({ code: 'LOCK_TIMEOUT' })
       expect(await tx.query('show statement_timeout')).toEqual([{ statement_timeout: '0' }])
       await tx.execute(`update job set state = 'done' where id = 2`)
     })
-    await letGo()
+    await release()
     expect(await store.query(`select id from job where state = 'done'`)).toEqual([{ id: 2 }])
   })
 
@@ -159,8 +159,8 @@ describe('row locks of PostgreSQL', () => {
     expect(taken.sort()).toEqual([1, 2, 3, 4, 5, 6])
   })
 
-  it('a throw while another statement waits gives the locks back at once', async () => {
-    const letGo = await hold({ id: 1 })
+  it('releases locks immediately if the callback throws while a statement is blocked', async () => {
+    const release = await hold({ id: 1 })
     const failed = store.transaction(async (tx) => {
       await tx.lockRows('job', { id: 2 })
       const stuck = tx.lockRows('job', { id: 1 })
@@ -171,11 +171,11 @@ describe('row locks of PostgreSQL', () => {
     await expect(failed).rejects.toThrow('mine')
     expect(await store.transaction((tx) => tx.lockRows('job', { id: 2 }, { wait: 'nowait' }))).toHaveLength(1)
     expect(await waiting()).toBe(0)
-    await letGo()
+    await release()
   })
 
-  it('so does a time-out while a statement of a nested transaction waits', async () => {
-    const letGo = await hold({ id: 1 })
+  it('releases locks immediately on timeout while a nested statement is blocked', async () => {
+    const release = await hold({ id: 1 })
     const failed = store.transaction(
       async (tx) => {
         await tx.lockRows('job', { id: 2 })
@@ -186,10 +186,10 @@ describe('row locks of PostgreSQL', () => {
     await expect(failed).rejects.toMatchObject({ code: 'TRANSACTION_TIMEOUT' })
     expect(await store.transaction((tx) => tx.lockRows('job', { id: 2 }, { wait: 'nowait' }))).toHaveLength(1)
     expect(await waiting()).toBe(0)
-    await letGo()
+    await release()
   })
 
-  it('a bounded lock bounds no statement that is sent beside it, and keeps its place', async () => {
+  it('does not apply waitMs to a concurrent statement, and keeps the call order', async () => {
     const order = await store.transaction(async (tx) => {
       const done: string[] = []
       await Promise.all([
@@ -201,7 +201,7 @@ describe('row locks of PostgreSQL', () => {
     expect(order).toEqual(['lock', 'sleep'])
   })
 
-  it('a deadlock is broken by the server and the loser runs again', async () => {
+  it('retries the transaction that the server aborts to break a deadlock', async () => {
     const attempts: number[] = []
     const cross = (first: number, second: number, gate: () => Promise<void>) =>
       store.transaction(async (tx, attempt) => {
@@ -219,7 +219,7 @@ describe('row locks of PostgreSQL', () => {
     expect(attempts.sort()).toEqual([1, 1, 2])
   })
 
-  it('a killed process gives its lock back once the server sees it', async () => {
+  it('releases the locks of a killed process', async () => {
     const child = startFixture(new URL('./fixtures/lock-holder.ts', import.meta.url), {
       args: [database.url],
     })

@@ -1,4 +1,4 @@
-/** A line's text is put together once, and found again only where nothing in it has changed. */
+/** The compiled text of a template is cached. These tests check that the cache never returns a wrong text. */
 import { type Sql, sql } from 'holdfast'
 import { describe, expect, it } from 'vitest'
 import { compileSql, type Spelling } from '../../src/store/sql.ts'
@@ -6,7 +6,7 @@ import { compileSql, type Spelling } from '../../src/store/sql.ts'
 const dollars: Spelling = { quoteName: (name) => `"${name}"`, placeholder: (position) => `$${position}` }
 const marks: Spelling = { quoteName: (name) => `\`${name}\``, placeholder: () => '?' }
 
-/** One line for all of them, as a statement of a capability is for all stores. */
+/** All tests share this call site, just as all stores share the statements of a capability. */
 const find = (table: Sql, id: number, tail: Sql) => sql`select ${7} from ${table} where id = ${id}${tail}`
 
 const jobs = sql.ident('a_jobs')
@@ -14,8 +14,8 @@ const others = sql.ident('b_jobs')
 const nothing = sql.raw('')
 const locked = sql.raw(' for update')
 
-describe('the text of one line', () => {
-  it('follows the fragments that it is given, in whatever order they come', () => {
+describe('the compiled text of a template', () => {
+  it('depends on the fragments, not on earlier calls', () => {
     const cases: [Sql, Sql, string][] = [
       [jobs, nothing, 'select $1 from "a_jobs" where id = $2'],
       [others, nothing, 'select $1 from "b_jobs" where id = $2'],
@@ -27,12 +27,12 @@ describe('the text of one line', () => {
       expect(compileSql(find(table, 5, tail), dollars)).toEqual({ text, values: [7, 5] })
   })
 
-  it('follows the dialect', () => {
+  it('depends on the dialect', () => {
     expect(compileSql(find(jobs, 1, nothing), dollars).text).toBe('select $1 from "a_jobs" where id = $2')
     expect(compileSql(find(jobs, 1, nothing), marks).text).toBe('select ? from `a_jobs` where id = ?')
   })
 
-  it('follows fragments with values in them, which may be as many as they like', () => {
+  it('includes fragments with any number of parameters', () => {
     const among = (ids: number[]) =>
       find(jobs, 1, sql` and kind in (${sql.join(ids.map((id) => sql`${id}`))}) and x = ${'y'}`)
     for (const ids of [[3], [3, 4, 5], [6]])
@@ -42,7 +42,7 @@ describe('the text of one line', () => {
       })
   })
 
-  it('is a fragment of another line, with its own fragments', () => {
+  it('includes nested fragments', () => {
     const inner = sql`(select 1 from ${others})`
     expect(compileSql(find(jobs, 2, sql` and exists ${inner}`), dollars).text).toBe(
       'select $1 from "a_jobs" where id = $2 and exists (select 1 from "b_jobs")',
@@ -51,7 +51,7 @@ describe('the text of one line', () => {
   })
 })
 
-it('compiles a line again if a hole changes between a value and a fragment', () => {
+it('recompiles a template if a substitution changes between a value and a fragment', () => {
   const now = sql.raw('now()')
   const text = (from: number | Sql, to: number | Sql) =>
     compileSql(sql`insert into ${jobs} values (${from}, ${to})`, dollars).text

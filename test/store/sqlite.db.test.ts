@@ -56,7 +56,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
   const pragma = (handle: SqliteDatabaseLike, name: string) =>
     Object.values(handle.prepare(`pragma ${name}`).all()[0] as object)[0]
 
-  it('every connection, readers too, has WAL, synchronous=FULL and no waiting of the driver', async () => {
+  it('sets WAL, synchronous=FULL and busy_timeout=0 on every connection', async () => {
     await Promise.all([1, 2, 3].map(() => store.transaction((tx) => ids(tx), { readOnly: true })))
     expect(opened.length).toBeGreaterThan(2)
     for (const handle of opened) {
@@ -70,7 +70,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     await fast.close()
   })
 
-  it('when SQLite itself rolls back, nothing more is written, though the error is swallowed', async () => {
+  it('rejects further statements after SQLite rolls back, even if the error is caught', async () => {
     await put(store, 'a')
     const failed = store.transaction(async (tx) => {
       await put(tx, 'b')
@@ -81,10 +81,10 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     expect(await ids()).toBe('a')
   })
 
-  it('a joined transaction that read before another one wrote is refused as a serialization failure', async () => {
+  it('reports a serialization failure if a joined transaction writes from an outdated snapshot', async () => {
     await put(store, 'a')
     const mine = openSqlite(path(), driver)
-    mine.exec('begin') // deferred: its snapshot is that of the first read, and it cannot become a writer later
+    mine.exec('begin') // a deferred transaction takes its snapshot at the first read
     const joined = (work: (tx: JoinedTransaction) => Promise<unknown>) => store.join(mine, work)
     expect(await joined((tx) => ids(tx))).toBe('a')
     await put(store, 'b')
@@ -97,14 +97,14 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     expect(await ids()).toBe('ab')
   })
 
-  it('NaN and arrays are refused, since a driver would store something else', async () => {
+  it('rejects NaN and arrays as parameters', async () => {
     for (const value of [Number.NaN, [1, 2]]) {
       await expect(store.query(sql`select ${value} as x`)).rejects.toMatchObject({ code: 'PAYLOAD_INVALID' })
     }
   })
 
-  it('a driver that tells neither its state nor what a statement gives (node:sqlite before 22.16)', async () => {
-    const old = make({ open: () => withoutWord(openSqlite(path(), driver)) as never })
+  it('supports a driver without isTransaction and columns (node:sqlite before 22.16)', async () => {
+    const old = make({ open: () => asOldNodeSqlite(openSqlite(path(), driver)) as never })
     const failed = old.transaction(async (tx) => {
       await put(tx, 'a')
       throw new Error('undo')
@@ -120,7 +120,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     await old.close()
   })
 
-  it('writers of one process go in order of arrival', async () => {
+  it('runs the writers of one process in order of arrival', async () => {
     const order: number[] = []
     await Promise.all(
       Array.from({ length: 20 }, (_, i) =>
@@ -134,7 +134,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     expect(order).toEqual(Array.from({ length: 20 }, (_, i) => i))
   })
 
-  it('a reader sees one snapshot beside a writer, and neither waits', async () => {
+  it('lets a reader keep its snapshot without blocking a writer', async () => {
     await put(store, 'a')
     await store.transaction(
       async (reader) => {
@@ -168,7 +168,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
   })
 
   describe('BEGIN at the first statement', () => {
-    it('work that touches nothing holds nothing', async () => {
+    it('does not lock the file before the first statement', async () => {
       await store.transaction(async () => {
         await put(store, 'a')
       })
@@ -176,14 +176,14 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     })
 
     it('a transaction that failed while its statement waited for BEGIN writes nothing later', async () => {
-      let letGo = (): void => {}
+      let release = (): void => {}
       let holder: Promise<void> | undefined
       await new Promise<void>((held) => {
         holder = store.transaction(async (tx) => {
           await put(tx, 'h')
           held()
           await new Promise<void>((resolve) => {
-            letGo = resolve
+            release = resolve
           })
         })
       })
@@ -192,13 +192,13 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
         throw new Error('changed my mind')
       })
       await expect(failed).rejects.toThrow('changed my mind')
-      letGo()
+      release()
       await holder
       await put(store, 'x')
       expect(await ids()).toBe('hx')
     })
 
-    it('a throw beside a statement that is not awaited, at every distance, writes nothing', async () => {
+    it('commits nothing if the callback throws at any moment after starting a statement', async () => {
       for (let ticks = 0; ticks < 30; ticks++) {
         const failed = store.transaction(async (tx) => {
           void put(tx, `t${ticks}`)
@@ -212,7 +212,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
       expect(await ids()).not.toContain('t')
     })
 
-    it('statements keep their order, also one that is sent in the moment when BEGIN is done', async () => {
+    it('keeps statements in order, even if one is sent just as BEGIN completes', async () => {
       for (let ticks = 0; ticks < 12; ticks++) {
         await store.execute('delete from item')
         await put(store, 'a', 1)
@@ -225,7 +225,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
       }
     })
 
-    it('an abort while waiting for the turn leaves the queue', async () => {
+    it('removes an aborted transaction from the queue of writers', async () => {
       const stop = new AbortController()
       let waiting: Promise<unknown> | undefined
       await store.transaction(async (tx) => {
@@ -252,7 +252,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     const lock = (tx: OwnTransaction, wait: 'nowait' | { waitMs: number }) =>
       tx.lockRows('item', { id: 'a' }, { wait })
 
-    it('nowait and waitMs, within one process and between connections of two stores', async () => {
+    it('applies nowait and waitMs within one store and between two stores', async () => {
       const other = make()
       await whileHeld(async () => {
         for (const at of [store, other]) {
@@ -266,7 +266,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
       await other.close()
     })
 
-    it('a lone statement that ran out of time before BEGIN was not sent, and so is not applied', async () => {
+    it('reports not-applied if an autocommit statement times out before BEGIN', async () => {
       const other = make()
       await whileHeld(async () => {
         for (const at of [store, other]) {
@@ -280,7 +280,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
       await other.close()
     })
 
-    it('a waitMs longer than busyWaitMs bounds the wait within the process too', async () => {
+    it('applies waitMs within one process even if it exceeds busyWaitMs', async () => {
       await store.close()
       store = make({ busyWaitMs: 20 })
       await whileHeld(async () => {
@@ -290,7 +290,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
       })
     })
 
-    it('a long queue in this process does not use up the wait for other processes', async () => {
+    it('does not count the wait for writers of this process against busyWaitMs', async () => {
       await store.close()
       store = make({ busyWaitMs: 200 })
       const other = make()
@@ -305,7 +305,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     })
   })
 
-  it('while another process holds the file, the event loop goes on, and the wait is bounded', async () => {
+  it('waits for another process for at most busyWaitMs, without blocking the event loop', async () => {
     const holder = startFixture<{ held?: boolean }>(worker, { args: [path(), 'hold', '0', driver] })
     await holder.line((line) => line.held === true)
     const short = make({ busyWaitMs: 300 })
@@ -324,12 +324,12 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
 
     const waiting = put(store, 'a')
     await holder.kill()
-    await waiting // SIGKILL within a transaction gives the file back, and its writes are gone
+    await waiting // killing the holder releases the file and discards its writes
     expect(await ids()).toBe('a')
     await short.close()
   })
 
-  it('a database in memory has one connection, whose readers cannot write', async () => {
+  it('supports read-only and write transactions on an in-memory database', async () => {
     const memory = sqlite({ open: () => openSqlite(':memory:', driver) as never })
     const first = memory.transaction((tx) => tx.query('select 1 as one'), { readOnly: true })
     await memory.execute('create table item (id text primary key, amount integer not null)')
@@ -350,7 +350,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     await memory.close()
   })
 
-  it('a full disk is an error whose outcome is known, and the store works on', async () => {
+  it('reports a full disk as not-applied, and stays usable', async () => {
     await put(store, 'a')
     const [{ page_count: pages }] = (await store.query<{ page_count: number }>('pragma page_count')) as [
       { page_count: number },
@@ -366,9 +366,9 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     expect(await ids()).toBe('ac')
   })
 
-  it('what is no connection, and values that the driver cannot take, are told as ours', async () => {
+  it('reports an invalid connection or parameter as a Holdfast error', async () => {
     expect(() => sqlite(undefined as never)).toThrow(/open must be a function/)
-    // @ts-expect-error: the types ask for the options
+    // @ts-expect-error: the options argument is required
     expect(() => sqlite()).toThrow(/open must be a function/)
     const none = make({ open: () => undefined as never })
     expect(await none.query('select 1').catch((e) => e)).toMatchObject({ code: 'CONFIG_INVALID' })
@@ -380,7 +380,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     expect(await store.query('select * from item')).toEqual([])
   })
 
-  it('a file that cannot be opened, or is no database, is an error that says so, and is tried again', async () => {
+  it('reports a missing or invalid database file, and reopens it on the next call', async () => {
     let missing = true
     const late = make({
       open: () => openSqlite(missing ? folder.file('no/such/db') : path(), driver) as never,
@@ -403,7 +403,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     await text.close()
   })
 
-  it('a file that may only be read refuses writes and gives reads', async () => {
+  it('allows reads but rejects writes on a read-only connection', async () => {
     await put(store, 'a')
     const frozen = make({
       open: () => {
@@ -417,7 +417,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     await frozen.close()
   })
 
-  it('close waits for work in hand, refuses what comes later, and can be called twice', async () => {
+  it('close waits for running transactions, rejects new ones, and is idempotent', async () => {
     let closing: Promise<void> | undefined
     let behind: Promise<unknown> | undefined
     await store.transaction(async (tx) => {
@@ -434,7 +434,7 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     await again.close()
   })
 
-  it('close while connections are being opened leaves none behind', async () => {
+  it('can close while connections are being opened', async () => {
     const fresh = make()
     const work = Promise.allSettled([put(fresh, 'a'), fresh.transaction((tx) => ids(tx), { readOnly: true })])
     await fresh.close()
@@ -442,23 +442,20 @@ describe.each(sqliteDrivers)('sqlite with %s', (driver) => {
     expect(await codeOf(put(fresh, 'b'))).toBe('STORE_CLOSED')
   })
 
-  it.each(['before', 'after'])(
-    'a COMMIT that got no answer (%s) is unknown, and resolve tells',
-    async (when) => {
-      await migrate(store, [storeTables])
-      failpoints.arm(`store.commit.${when}`, 'throw', { times: 1 })
-      const error = await store.transaction((tx) => put(tx, 'a'), { witness: true }).catch((e) => e)
-      expect(error).toMatchObject({ code: 'COMMIT_UNKNOWN', outcome: 'unknown' })
-      expect(await store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe(
-        when === 'after' ? 'applied' : 'not-applied',
-      )
-      expect(await ids()).toBe(when === 'after' ? 'a' : '')
-    },
-  )
+  it.each(['before', 'after'])('resolves the unknown outcome of a failure %s COMMIT', async (when) => {
+    await migrate(store, [storeTables])
+    failpoints.arm(`store.commit.${when}`, 'throw', { times: 1 })
+    const error = await store.transaction((tx) => put(tx, 'a'), { witness: true }).catch((e) => e)
+    expect(error).toMatchObject({ code: 'COMMIT_UNKNOWN', outcome: 'unknown' })
+    expect(await store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe(
+      when === 'after' ? 'applied' : 'not-applied',
+    )
+    expect(await ids()).toBe(when === 'after' ? 'a' : '')
+  })
 })
 
 describe('sqlite across processes', () => {
-  it('four processes of 250 read-modify-writes each lose none', async () => {
+  it('loses no update when four processes each increment a row 250 times', async () => {
     using folder = tempFolder('sqlite')
     const path = folder.file('db.sqlite')
     const store = sqlite({ open: () => openSqlite(path) as never })
@@ -473,8 +470,8 @@ describe('sqlite across processes', () => {
   })
 })
 
-/** The handle as node:sqlite was before Node 22.16: without `isTransaction` and `columns`. */
-function withoutWord(db: SqliteDatabaseLike): SqliteDatabaseLike {
+/** Imitates node:sqlite before Node 22.16, which lacks `isTransaction` and `columns`. */
+function asOldNodeSqlite(db: SqliteDatabaseLike): SqliteDatabaseLike {
   return {
     exec: (text) => db.exec(text),
     close: () => db.close(),

@@ -6,7 +6,7 @@ const TRIGGER = `create trigger t after insert on a begin
   delete from b;
 end`
 
-/** Each text, and what it is refused for on SQLite and on PostgreSQL: `control`, `several` or nothing. */
+/** Each text with the reason for its rejection on SQLite and on PostgreSQL. An empty string means accepted. */
 const TEXTS: readonly (readonly [text: string, sqlite: string, postgres: string])[] = [
   ['select 1', '', ''],
   ['select 1;', '', ''],
@@ -48,12 +48,12 @@ const TEXTS: readonly (readonly [text: string, sqlite: string, postgres: string]
   ['-- a\nbegin; create trigger t after insert on a begin delete from b; end', 'control', 'control'],
 ]
 
-describe('what a statement may be', () => {
+describe('refuseTransactionControl', () => {
   it.each(TEXTS)('%j', (text, sqlite, postgres) => {
     expect([refusal(text, 'sqlite'), refusal(text, 'postgres')]).toEqual([sqlite, postgres])
   })
 
-  it('says the same of a text that it has seen, to each database for itself', () => {
+  it('caches its results separately for each database', () => {
     for (const [text, sqlite, postgres] of [...TEXTS].reverse())
       expect([refusal(text, 'postgres'), refusal(text, 'sqlite'), refusal(text, 'sqlite')], text).toEqual([
         postgres,

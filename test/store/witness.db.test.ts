@@ -56,7 +56,7 @@ describe.each(Object.entries(stores))('witnesses on %s', (_, open) => {
   const count = async () =>
     Number((await store.query<{ n: number }>(sql`select count(*) as n from ${store.table('witness')}`))[0]?.n)
 
-  it('that cannot be deleted cause a warning', async () => {
+  it('logs a warning if old witnesses cannot be deleted', async () => {
     const lines: string[] = []
     const warn = (message: string) => lines.push(message)
     store = opened.make({ clock, witnessWindowMs: DAY_MS, log: { warn, error: warn } })
@@ -67,7 +67,7 @@ describe.each(Object.entries(stores))('witnesses on %s', (_, open) => {
     await expect.poll(() => lines).toEqual(['could not delete old witnesses; retrying later'])
   })
 
-  it('older than the window are removed beside a later transaction, and the rest stay', async () => {
+  it('prunes only expired witnesses after a later transaction', async () => {
     await write()
     await clock.advance(DAY_MS / 2)
     await write()
@@ -80,7 +80,7 @@ describe.each(Object.entries(stores))('witnesses on %s', (_, open) => {
     await until(async () => (await count()) === 2, { what: 'the next one to be removed' })
   })
 
-  it('more than a thousand are removed in several transactions', async () => {
+  it('prunes more witnesses than fit in one batch', async () => {
     const rows = Array.from({ length: 2_500 }, (_, i) => [`w${i}`, 'applied', clock.now() - 2 * DAY_MS])
     const columns = [
       { name: 'id', type: 'text' },
@@ -97,7 +97,7 @@ describe.each(Object.entries(stores))('witnesses on %s', (_, open) => {
     await until(async () => (await count()) === 2, { what: '2 500 old ones to be removed' })
   })
 
-  it('a lost COMMIT is resolved within half of the window, and refused later', async () => {
+  it('resolves an unknown outcome only within half of the window', async () => {
     failpoints.arm('store.commit.after', () => {
       throw new Error('the answer is lost')
     })
@@ -112,7 +112,7 @@ describe.each(Object.entries(stores))('witnesses on %s', (_, open) => {
     })
   })
 
-  it('a window that is no span of time is refused', () => {
+  it('rejects an invalid witnessWindowMs', () => {
     for (const witnessWindowMs of [0, -1, Number.NaN, '7d' as never])
       expect(() => opened.make({ witnessWindowMs })).toThrow(/witnessWindowMs/)
   })

@@ -1,4 +1,4 @@
-/** Two updates with one version never both succeed, whatever the column and its triggers are. */
+/** Two updates that expect the same version must never both succeed, with any column type or trigger. */
 import type { Store } from 'holdfast'
 import { readVersioned, updateVersioned, type Version } from 'holdfast/version'
 import { afterAll, beforeAll, expect, it } from 'vitest'
@@ -21,7 +21,7 @@ afterAll(() => Promise.all(Object.values(opened).map((one) => one[Symbol.asyncDi
 const KEY = { id: 1 }
 let tables = 0
 
-/** Creates a table with one row. `$T` in a further statement is the name of the table. */
+/** Creates a table with one row, then runs `statements` with `$T` replaced by the table's name. */
 async function tableWith(database: StoreKind, column: string, ...statements: string[]) {
   const { store } = opened[database]
   const table = `note_${++tables}`
@@ -183,7 +183,7 @@ it('undoes only the refused update in a synchronous transaction', async () => {
 const SETS_NOW = trigger('before', 'new.version = now(); return new')
 
 it.each(['timestamptz', 'timestamp(3)'])(
-  'retries if a now() trigger stores an earlier %s than a younger transaction did',
+  'retries if a now() trigger would move a %s version backwards',
   async (type) => {
     const { store, table, update } = await tableWith('postgres', `${type} default '${INSTANT}'`, SETS_NOW)
     const stored = await store.transaction(async (tx) => {

@@ -35,7 +35,7 @@ const put = (ifMatch: string | undefined, body: unknown = { name: 'stew', price:
   })
 
 describe('the ETag handler', () => {
-  it('takes an update of the version that was read, once', async () => {
+  it('accepts only the first update with a given ETag', async () => {
     const { etag } = await get()
     expect(etag).toBe('"1"')
     const first = await put(etag as string)
@@ -57,13 +57,13 @@ describe('the ETag handler', () => {
     expect((await put(header)).status).toBe(status)
   })
 
-  it('of twenty at once from one version, one wins', async () => {
+  it('accepts exactly one of twenty concurrent updates with the same ETag', async () => {
     const answers = await Promise.all(Array.from({ length: 20 }, () => put('"1"')))
     expect(answers.map((a) => a.status).sort()).toEqual([200, ...Array.from({ length: 19 }, () => 412)])
     expect((await get()).etag).toBe('"2"')
   })
 
-  it('what is no dish, or not there, changes nothing', async () => {
+  it('responds with 400 for an invalid dish and 404 for an unknown dish', async () => {
     expect((await put('"1"', { name: 'stew' })).status).toBe(400)
     expect((await fetch(`${url}/none`)).status).toBe(404)
     expect((await get()).etag).toBe('"1"')

@@ -9,23 +9,23 @@ describe('mergeFields', () => {
     expect(Object.entries(changes)).toEqual([[name, { price: 1 }]])
     expect(Object.getPrototypeOf(changes)).toBe(Object.prototype)
   })
-  it('changes of different columns both stand', () => {
+  it('keeps changes to different columns', () => {
     const changes = mergeFields({ base, mine: { ...base, name: 'b' }, theirs: { ...base, price: 2 } })
     expect(changes).toEqual({ name: 'b' })
   })
-  it('the same change on both sides is one, and nothing is left to write', () => {
+  it('returns no changes if both sides made the same change', () => {
     expect(mergeFields({ base, mine: { price: 2 }, theirs: { ...base, price: 2 } })).toEqual({})
   })
-  it('a column that is not in mine, or equal in content, counts as unchanged', () => {
+  it('treats a column as unchanged if it is missing from mine or deeply equal to base', () => {
     expect(mergeFields({ base, mine: { tags: ['x'] }, theirs: { ...base, name: 'c' } })).toEqual({})
   })
-  it('different changes of one column are refused, with all their names', () => {
+  it('throws MERGE_CONFLICT with the names of all conflicting columns', () => {
     const theirs = { name: 'c', price: 3, tags: ['x'] }
     expect(() => mergeFields({ base, mine: { name: 'b', price: 2 }, theirs })).toThrow(
       expect.objectContaining({ code: 'MERGE_CONFLICT', details: { columns: ['name', 'price'] } }),
     )
   })
-  it('or decided by onConflict', () => {
+  it('lets onConflict resolve a conflict', () => {
     const sides = { base, mine: { price: 4 }, theirs: { ...base, price: 9 } }
     expect(mergeFields(sides, { onConflict: (_c, { mine }) => mine as number })).toEqual({ price: 4 })
     expect(mergeFields(sides, { onConflict: (_c, { theirs }) => theirs as number })).toEqual({})
@@ -54,18 +54,18 @@ describe('entity tags', () => {
       },
     ],
     ['""', { kind: 'tags', tags: [{ value: '', weak: false }] }],
-  ])('%j is read', (header, expected) => {
+  ])('parses %j', (header, expected) => {
     expect(parseIfMatch(header)).toEqual(expected)
   })
 
   it.each([['1'], ['"1'], ['"1" "2"'], ['w/"1"'], ['"1", *'], ['*, "1"'], ['"a b"'], ['"1"x']])(
-    '%j is refused',
+    'rejects %j',
     (header) => {
       expect(() => parseIfMatch(header)).toThrow(expect.objectContaining({ code: 'PAYLOAD_INVALID' }))
     },
   )
 
-  it('is found again, above 2^53 and for a timestamp too', () => {
+  it('matches the tag of a version, including large counters and timestamps', () => {
     for (const version of [1n, 2n ** 53n + 1n, '2024-05-06 07:08:09.123456+00']) {
       expect(fulfilsIfMatch(parseIfMatch(toEtag(version)), version)).toBe(true)
       expect(fulfilsIfMatch(parseIfMatch(`"other", ${toEtag(version)}`), version)).toBe(true)
@@ -83,7 +83,7 @@ describe('entity tags', () => {
     },
   )
 
-  it('any needs a row; absent is fulfilled', () => {
+  it('matches * only if the row exists, and always accepts an absent header', () => {
     expect(fulfilsIfMatch(parseIfMatch('*'), undefined)).toBe(false)
     expect(fulfilsIfMatch(parseIfMatch('*'), 1n)).toBe(true)
     expect(fulfilsIfMatch(parseIfMatch(undefined), undefined)).toBe(true)

@@ -62,7 +62,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
       (error) => error.code,
     )
 
-  it('of two updates from one version, one is applied and the other learns the version there is', async () => {
+  it('rejects a second update of the same version and reports the current version', async () => {
     const first = await read()
     expect(first).toMatchObject({ version: 1n, row: { name: 'soup', price: 5 } })
     expect(await store.transaction((tx) => updateVersioned(tx, 'dish', key, 1n, { price: 6 }))).toBe(2n)
@@ -77,7 +77,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
     expect(await read()).toMatchObject({ version: 2n, row: { price: 6 } })
   })
 
-  it('a row that is gone is a conflict without an actual version; reading it gives undefined', async () => {
+  it('reports a conflict when updating a missing row, and undefined when reading it', async () => {
     const gone = store.transaction((tx) => updateVersioned(tx, 'dish', { id: 'none' }, 1n, { price: 7 }))
     await expect(gone).rejects.toMatchObject({ code: 'VERSION_CONFLICT', details: { actual: undefined } })
     expect(await store.transaction((tx) => readVersioned(tx, 'dish', { id: 'none' }))).toBeUndefined()
@@ -91,7 +91,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
     expect(await read()).toMatchObject({ row: { price: 8 } })
   })
 
-  it('versions above 2^53 stay whole', async () => {
+  it('preserves versions above 2^53', async () => {
     const big = 2n ** 53n + 1n
     await store.execute(sql`update dish set version = ${big}`)
     expect(await read()).toMatchObject({ version: big })
@@ -102,7 +102,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
     )
   })
 
-  it('an update that changes the key itself gives the new version, of either kind', async () => {
+  it('returns the new counter or timestamp if the update changes the key', async () => {
     const options = { column: 'updated_at', kind: 'timestamp' } as const
     await store.transaction(async (tx) => {
       const before = await readVersioned(tx, 'dish', key, options)
@@ -112,7 +112,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
     })
   })
 
-  it('a timestamp serves as version, to the last digit, and always moves on', async () => {
+  it('stores a distinct timestamp version for every update', async () => {
     const options = { column: 'updated_at', kind: 'timestamp' } as const
     const seen = new Set<unknown>()
     for (let i = 0; i < 20; i++) {
@@ -134,7 +134,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
     expect(seen.size).toBe(20)
   })
 
-  it('what cannot work is refused before anything is written', async () => {
+  it('rejects invalid arguments and commits nothing', async () => {
     await store.execute(`insert into dish (id, name, price) values ('b', 'soup', 5)`)
     await store.transaction(async (tx) => {
       for (const attempt of [
@@ -164,7 +164,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
     expect(await read()).toMatchObject({ version: 11n, row: { price: 15 } })
   })
 
-  it('updates of different columns both stand', async () => {
+  it('merges updates of different columns', async () => {
     const base = await read()
     if (base === undefined) return expect.unreachable()
     await store.transaction((tx) => updateVersioned(tx, 'dish', key, 1n, { name: 'stew' }))
@@ -180,9 +180,9 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
     await expect(again).rejects.toMatchObject({ code: 'MERGE_CONFLICT', details: { columns: ['name'] } })
   })
 
-  it('merging is bounded, reads again each time, and gives the conflict when it gives up', async () => {
+  it('rereads the row for each attempt, and throws the conflict after attemptsMax', async () => {
     const seen: number[] = []
-    // Inside one transaction, so that the other writer cannot be kept out by SQLite's file lock.
+    // The competing write uses the same transaction, because SQLite's file lock would block a second one.
     const failed = store.transaction((tx) =>
       mergeVersioned<{ price: number }>(
         tx,
@@ -203,7 +203,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
     expect(seen).toEqual([5, 6, 7])
   })
 
-  it('nothing to write is no update; a missing row is said so', async () => {
+  it('skips the update if merge returns nothing, and reports a missing row', async () => {
     expect(await mergeVersioned(store, 'dish', key, () => undefined)).toMatchObject({ version: 1n })
     expect(await codeOf(mergeVersioned(store, 'dish', { id: 'none' }, () => ({ price: 1 })))).toBe(
       'ROW_NOT_FOUND',
@@ -211,7 +211,7 @@ describe.each(stores)('versioned updates on %s', (_name, open, timestamp) => {
   })
 })
 
-it('a driver that rounds versions is caught', async () => {
+it('detects a driver that rounds versions', async () => {
   await using database = await freshPool({ types: { getTypeParser: () => (text: string) => Number(text) } })
   const store = postgres(database.pool)
   await store.execute('create table t (id int, version bigint)')

@@ -1,13 +1,13 @@
 import type { TestKit } from '../../../src/testing/test-kit.ts'
 import { codeOf } from '../code-of.ts'
-import { put, type StoreScene } from './scene.ts'
+import { put, type StoreFixture } from './fixture.ts'
 
-export function describeNestedTransactions({ describe, it, expect }: TestKit, scene: StoreScene): void {
-  const ids = (): Promise<string[]> => scene.ids()
+export function describeNestedTransactions({ describe, it, expect }: TestKit, fixture: StoreFixture): void {
+  const ids = (): Promise<string[]> => fixture.ids()
 
   describe('nested transactions', () => {
-    it('what an inner one did vanishes when it throws, and the outer one goes on', async () => {
-      await scene.store.transaction(async (tx) => {
+    it('undoes only the nested transaction if its callback throws', async () => {
+      await fixture.store.transaction(async (tx) => {
         await put(tx, 'before')
         await tx
           .transaction(async (inner) => {
@@ -20,8 +20,8 @@ export function describeNestedTransactions({ describe, it, expect }: TestKit, sc
       expect(await ids()).toEqual(['after', 'before'])
     })
 
-    it('a failed statement in an inner one does not spoil the outer one', async () => {
-      await scene.store.transaction(async (tx) => {
+    it('keeps the outer transaction usable after a nested statement fails', async () => {
+      await fixture.store.transaction(async (tx) => {
         await put(tx, 'a')
         await tx.transaction((inner) => put(inner, 'a')).catch(() => {})
         await put(tx, 'b')
@@ -29,9 +29,9 @@ export function describeNestedTransactions({ describe, it, expect }: TestKit, sc
       expect(await ids()).toEqual(['a', 'b'])
     })
 
-    it('an inner one that swallows the error of a statement may fail, but does not spoil the outer one', async () => {
+    it('keeps the outer transaction usable if the nested callback catches a statement error', async () => {
       let inside: unknown
-      await scene.store.transaction(async (tx) => {
+      await fixture.store.transaction(async (tx) => {
         await put(tx, 'a')
         inside = await codeOf(tx.transaction((inner) => put(inner, 'a').catch(() => {})))
         await put(tx, 'b')
@@ -40,17 +40,17 @@ export function describeNestedTransactions({ describe, it, expect }: TestKit, sc
       expect(await ids()).toEqual(['a', 'b'])
     })
 
-    it('an inner one that goes on after the whole was ended writes nothing', async () => {
+    it('rejects nested statements after the outer transaction was aborted', async () => {
       const abort = new AbortController()
       let end: unknown
-      const failed = scene.store.transaction(
+      const failed = fixture.store.transaction(
         (tx) =>
           tx.transaction(async (inner) => {
             await put(inner, 'first')
             abort.abort(new Error('enough'))
             for (let i = 0; end === undefined; i++) {
               await put(inner, `late${i}`).catch((error) => {
-                // One that was under way is stopped at the server; it is those after it that are refused.
+                // The server cancels the statement in flight. Only later statements are rejected.
                 if (error.code !== 'TRANSACTION_TIMEOUT') end = error.code
               })
             }
@@ -62,8 +62,8 @@ export function describeNestedTransactions({ describe, it, expect }: TestKit, sc
       expect(await ids()).toEqual([])
     })
 
-    it('they nest: the middle one takes the innermost with it', async () => {
-      await scene.store.transaction(async (tx) => {
+    it('rolls back a nested transaction together with the transactions inside it', async () => {
+      await fixture.store.transaction(async (tx) => {
         await tx
           .transaction(async (middle) => {
             await middle.transaction((inner) => put(inner, 'inner'))
@@ -76,12 +76,12 @@ export function describeNestedTransactions({ describe, it, expect }: TestKit, sc
       expect(await ids()).toEqual(['kept'])
     })
 
-    it('hooks and queued flushes of an undone inner one vanish; those of a fulfilled one stay', async () => {
+    it('keeps hooks and queued items only if their nested transaction succeeds', async () => {
       const hooks: string[] = []
       const flushed: string[][] = []
       const flush = async (_tx: unknown, items: readonly string[]): Promise<void> =>
         void flushed.push([...items])
-      await scene.store.transaction(async (tx) => {
+      await fixture.store.transaction(async (tx) => {
         tx.afterCommit(() => void hooks.push('outer'))
         tx.beforeCommit(flush, 'outer')
         await tx
@@ -102,8 +102,8 @@ export function describeNestedTransactions({ describe, it, expect }: TestKit, sc
       expect(flushed).toEqual([['outer', 'inner']])
     })
 
-    it('the outer tx is refused while an inner one is open', async () => {
-      await scene.store.transaction(async (tx) => {
+    it('rejects use of the outer tx while a nested transaction is open', async () => {
+      await fixture.store.transaction(async (tx) => {
         await tx.transaction(async (inner) => {
           expect(await codeOf(put(tx, 'outer'))).toBe('TRANSACTION_STATE')
           expect(await codeOf(tx.transaction(async () => {}))).toBe('TRANSACTION_STATE')
@@ -113,16 +113,16 @@ export function describeNestedTransactions({ describe, it, expect }: TestKit, sc
       expect(await ids()).toEqual(['inner'])
     })
 
-    it('an inner tx is refused once it is over', async () => {
-      await scene.store.transaction(async (tx) => {
+    it('rejects use of a nested tx after it has ended', async () => {
+      await fixture.store.transaction(async (tx) => {
         const leaked = await tx.transaction(async (inner) => inner)
         expect(await codeOf(put(leaked, 'late'))).toBe('TRANSACTION_STATE')
       })
       expect(await ids()).toEqual([])
     })
 
-    it('an inner one that nobody awaited fails the transaction', async () => {
-      const failed = scene.store.transaction(async (tx) => {
+    it('fails if the callback returns while a nested transaction is open', async () => {
+      const failed = fixture.store.transaction(async (tx) => {
         void tx.transaction(() => new Promise(() => {})).catch(() => {})
       })
       expect(await codeOf(failed)).toBe('TRANSACTION_STATE')

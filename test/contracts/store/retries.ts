@@ -2,15 +2,15 @@ import { HoldfastError } from '../../../src/core/errors.ts'
 import { type OwnTransaction, type Store, sql } from '../../../src/store/index.ts'
 import type { TestKit } from '../../../src/testing/test-kit.ts'
 import { codeOf } from '../code-of.ts'
-import { put, type StoreScene } from './scene.ts'
+import { put, type StoreFixture } from './fixture.ts'
 
-export function describeRetries({ describe, it, expect }: TestKit, scene: StoreScene): void {
-  const ids = (): Promise<string[]> => scene.ids()
+export function describeRetries({ describe, it, expect }: TestKit, fixture: StoreFixture): void {
+  const ids = (): Promise<string[]> => fixture.ids()
 
   describe('retries', () => {
-    it('what the database calls retriable runs again, with the attempt number, and commits once', async () => {
+    it('retries after retriable errors, passes the attempt number, and commits once', async () => {
       const attempts: number[] = []
-      await scene.store.transaction(async (tx, attempt) => {
+      await fixture.store.transaction(async (tx, attempt) => {
         attempts.push(attempt)
         expect(tx.attempt).toBe(attempt)
         await put(tx, 'a')
@@ -24,9 +24,9 @@ export function describeRetries({ describe, it, expect }: TestKit, scene: StoreS
       expect(await ids()).toEqual(['a'])
     })
 
-    it('retries are bounded, and the last error comes out', async () => {
+    it('throws the last error when the retries are exhausted', async () => {
       let runs = 0
-      const failed = scene.store.transaction(
+      const failed = fixture.store.transaction(
         async () => {
           runs++
           throw new HoldfastError('DEADLOCK', undefined, {})
@@ -37,15 +37,15 @@ export function describeRetries({ describe, it, expect }: TestKit, scene: StoreS
       expect(runs).toBe(3)
     })
 
-    it('nothing else runs again', async () => {
+    it('does not retry after other errors', async () => {
       let runs = 0
-      await put(scene.store, 'a')
+      await put(fixture.store, 'a')
       for (const fail of [
         () => Promise.reject(new Error('mine')),
         (tx: OwnTransaction) => put(tx, 'a'),
         (tx: OwnTransaction) => tx.query('selec'),
       ]) {
-        await scene.store
+        await fixture.store
           .transaction(async (tx) => {
             runs++
             await fail(tx)
@@ -56,7 +56,7 @@ export function describeRetries({ describe, it, expect }: TestKit, scene: StoreS
     })
 
     it('concurrent read-modify-writes under serializable lose no update', async () => {
-      await put(scene.store, 'a', 0)
+      await put(fixture.store, 'a', 0)
       const add = (through: Store): Promise<unknown> =>
         through.transaction(
           async (tx) => {
@@ -65,8 +65,8 @@ export function describeRetries({ describe, it, expect }: TestKit, scene: StoreS
           },
           { isolation: 'serializable', retries: 100 },
         )
-      await Promise.all(Array.from({ length: 12 }, (_, i) => add(i % 2 ? scene.store : scene.other)))
-      const [row] = await scene.store.query<{ amount: unknown }>('select amount from item')
+      await Promise.all(Array.from({ length: 12 }, (_, i) => add(i % 2 ? fixture.store : fixture.other)))
+      const [row] = await fixture.store.query<{ amount: unknown }>('select amount from item')
       expect(Number(row?.amount)).toBe(12)
     })
   })

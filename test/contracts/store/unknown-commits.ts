@@ -3,10 +3,10 @@ import { setFailpointHook } from '../../../src/core/failpoint.ts'
 import { pruneWitnesses, sql } from '../../../src/store/index.ts'
 import type { TestKit } from '../../../src/testing/test-kit.ts'
 import { codeOf } from '../code-of.ts'
-import { put, type StoreScene } from './scene.ts'
+import { put, type StoreFixture } from './fixture.ts'
 
-export function describeUnknownCommits({ describe, it, expect }: TestKit, scene: StoreScene): void {
-  const ids = (): Promise<string[]> => scene.ids()
+export function describeUnknownCommits({ describe, it, expect }: TestKit, fixture: StoreFixture): void {
+  const ids = (): Promise<string[]> => fixture.ids()
 
   describe('unknown commits', () => {
     const failAt = (place: string): void =>
@@ -14,9 +14,9 @@ export function describeUnknownCommits({ describe, it, expect }: TestKit, scene:
         if (at === place) throw new Error('cut')
       })
 
-    it('a commit that got no answer is unknown; resolve finds that it happened', async () => {
+    it('resolves to applied if the failure came after COMMIT', async () => {
       failAt('store.commit.after')
-      const error = await scene.store
+      const error = await fixture.store
         .transaction((tx) => put(tx, 'a'), { witness: true })
         .catch((e) => e as HoldfastError<'COMMIT_UNKNOWN'>)
       setFailpointHook(undefined)
@@ -25,28 +25,28 @@ export function describeUnknownCommits({ describe, it, expect }: TestKit, scene:
         outcome: 'unknown',
         details: { witnessed: true },
       })
-      expect(await scene.store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe('applied')
-      expect(await scene.other.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe('applied')
+      expect(await fixture.store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe('applied')
+      expect(await fixture.other.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe('applied')
       expect(await ids()).toEqual(['a'])
     })
 
-    it('or that it never will', async () => {
+    it('resolves to not-applied if the failure came before COMMIT', async () => {
       failAt('store.commit.before')
-      const error = await scene.store
+      const error = await fixture.store
         .transaction((tx) => put(tx, 'a'), { witness: true })
         .catch((e) => e as HoldfastError<'COMMIT_UNKNOWN'>)
       setFailpointHook(undefined)
       expect(error).toMatchObject({ code: 'COMMIT_UNKNOWN' })
-      expect(await scene.store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe('not-applied')
-      expect(await scene.store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe('not-applied')
+      expect(await fixture.store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe('not-applied')
+      expect(await fixture.store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>)).toBe('not-applied')
       expect(await ids()).toEqual([])
     })
 
-    it('it is not run again, and no hook runs', async () => {
+    it('neither retries nor runs hooks after COMMIT_UNKNOWN', async () => {
       let runs = 0
       let hooks = 0
       failAt('store.commit.after')
-      const failed = scene.store.transaction(async (tx) => {
+      const failed = fixture.store.transaction(async (tx) => {
         runs++
         tx.afterCommit(() => void hooks++)
         await put(tx, 'a')
@@ -55,26 +55,26 @@ export function describeUnknownCommits({ describe, it, expect }: TestKit, scene:
       expect([runs, hooks]).toEqual([1, 0])
     })
 
-    it('witnesses are kept for as long as one likes, and pruned when they are older', async () => {
-      await scene.store.transaction((tx) => put(tx, 'a'), { witness: true })
+    it('prunes only witnesses that are older than olderThanMs', async () => {
+      await fixture.store.transaction((tx) => put(tx, 'a'), { witness: true })
       const month = 30 * 86_400_000
-      expect(await pruneWitnesses(scene.store, { olderThanMs: month + 0.5 })).toBe(0)
-      await scene.store.execute(
-        sql`update ${scene.store.table('witness')} set decided_at_ms = ${Date.now() - 2 * month}`,
+      expect(await pruneWitnesses(fixture.store, { olderThanMs: month + 0.5 })).toBe(0)
+      await fixture.store.execute(
+        sql`update ${fixture.store.table('witness')} set decided_at_ms = ${Date.now() - 2 * month}`,
       )
-      expect(await pruneWitnesses(scene.store, { olderThanMs: month })).toBe(1)
+      expect(await pruneWitnesses(fixture.store, { olderThanMs: month })).toBe(1)
       for (const olderThanMs of [-1, Number.NaN, Number.POSITIVE_INFINITY]) {
-        expect(await codeOf(pruneWitnesses(scene.store, { olderThanMs }))).toBe('CONFIG_INVALID')
+        expect(await codeOf(pruneWitnesses(fixture.store, { olderThanMs }))).toBe('CONFIG_INVALID')
       }
     })
 
-    it('resolve without a witness is refused', async () => {
+    it('rejects resolve if the transaction had no witness', async () => {
       failAt('store.commit.after')
-      const error = await scene.store
+      const error = await fixture.store
         .transaction((tx) => put(tx, 'a'))
         .catch((e) => e as HoldfastError<'COMMIT_UNKNOWN'>)
       setFailpointHook(undefined)
-      expect(await codeOf(scene.store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>))).toBe(
+      expect(await codeOf(fixture.store.resolve(error as HoldfastError<'COMMIT_UNKNOWN'>))).toBe(
         'CONFIG_INVALID',
       )
     })

@@ -7,11 +7,11 @@ export interface StoreUnderTest {
   close(): Promise<void>
 }
 
-/** What the tests of all sections stand on: two stores on a database of the test's own, and `item(id, amount)` in it. */
-export interface StoreScene {
+/** The fixture of every test: two stores on a fresh database with the table `item(id, amount)`. */
+export interface StoreFixture {
   readonly store: Store
   readonly other: Store
-  /** Of the rows in `item`, as other connections see them, in order. */
+  /** Returns the sorted ids of the committed rows in `item`. */
   ids(): Promise<string[]>
 }
 

@@ -2,14 +2,14 @@ import { HoldfastError } from '../../../src/core/errors.ts'
 import type { Isolation } from '../../../src/store/index.ts'
 import type { TestKit } from '../../../src/testing/test-kit.ts'
 import { codeOf } from '../code-of.ts'
-import { put, type StoreScene } from './scene.ts'
+import { put, type StoreFixture } from './fixture.ts'
 
-export function describeBoundsAndAborts({ describe, it, expect }: TestKit, scene: StoreScene): void {
-  const ids = (): Promise<string[]> => scene.ids()
+export function describeTimeoutsAndAborts({ describe, it, expect }: TestKit, fixture: StoreFixture): void {
+  const ids = (): Promise<string[]> => fixture.ids()
 
-  describe('bounds and aborts', () => {
-    it('a transaction that takes too long is rolled back, and the store works on', async () => {
-      const failed = scene.store.transaction(
+  describe('timeouts and aborts', () => {
+    it('rolls back a transaction that times out, and stays usable', async () => {
+      const failed = fixture.store.transaction(
         async (tx) => {
           await put(tx, 'a')
           await new Promise((resolve) => tx.signal.addEventListener('abort', resolve))
@@ -21,26 +21,26 @@ export function describeBoundsAndAborts({ describe, it, expect }: TestKit, scene
         outcome: 'not-applied',
         details: { timeoutMs: 50 },
       })
-      await put(scene.store, 'b')
+      await put(fixture.store, 'b')
       expect(await ids()).toEqual(['b'])
     })
 
-    it('an abort before the start passes its reason on and runs nothing', async () => {
+    it('rejects without running the callback if the signal is already aborted', async () => {
       const reason = new Error('stop')
       let ran = false
       const work = async (): Promise<void> => {
         ran = true
       }
-      const failed = scene.store.transaction(work, { signal: AbortSignal.abort(reason) })
+      const failed = fixture.store.transaction(work, { signal: AbortSignal.abort(reason) })
       expect(await codeOf(failed)).toBe(reason)
       expect(ran).toBe(false)
     })
 
-    it('an abort during the work passes its reason on, rolls back, and fires tx.signal', async () => {
+    it('rolls back, aborts tx.signal and rejects with the reason after an abort', async () => {
       const reason = new Error('stop')
       const abort = new AbortController()
       let seen: unknown
-      const failed = scene.store.transaction(
+      const failed = fixture.store.transaction(
         async (tx) => {
           await put(tx, 'a')
           tx.signal.addEventListener('abort', () => {
@@ -60,7 +60,7 @@ export function describeBoundsAndAborts({ describe, it, expect }: TestKit, scene
       const reason = new Error('stop')
       const abort = new AbortController()
       let runs = 0
-      const failed = scene.store.transaction(
+      const failed = fixture.store.transaction(
         async () => {
           if (++runs === 2) queueMicrotask(() => abort.abort(reason))
           throw new HoldfastError('DEADLOCK', undefined, {})
@@ -71,25 +71,25 @@ export function describeBoundsAndAborts({ describe, it, expect }: TestKit, scene
       expect(runs).toBeLessThan(4)
     })
 
-    it('one signal may serve many transactions at once', async () => {
+    it('shares one signal among many transactions without a listener warning', async () => {
       const { signal } = new AbortController()
       const warnings: unknown[] = []
       const listen = (warning: unknown): void => void warnings.push(warning)
       process.on('warning', listen)
       await Promise.all(
-        Array.from({ length: 30 }, (_, i) => scene.store.transaction((tx) => put(tx, `${i}`), { signal })),
+        Array.from({ length: 30 }, (_, i) => fixture.store.transaction((tx) => put(tx, `${i}`), { signal })),
       )
       await new Promise(setImmediate)
       process.off('warning', listen)
       expect(warnings).toEqual([])
     })
 
-    it('options that cannot work are refused, all problems at once', async () => {
+    it('reports all invalid options in one error', async () => {
       const options = { timeoutMs: -1, retries: 1.5, isolation: 'chaos' as Isolation, timeout: 5 }
-      const error = await scene.store.transaction(async () => {}, options).catch((e) => e)
+      const error = await fixture.store.transaction(async () => {}, options).catch((e) => e)
       expect(error).toMatchObject({ code: 'CONFIG_INVALID', outcome: 'not-applied' })
       expect(error.details.problems).toHaveLength(4)
-      const both = scene.store.transaction(async () => {}, { readOnly: true, witness: true })
+      const both = fixture.store.transaction(async () => {}, { readOnly: true, witness: true })
       expect(await codeOf(both)).toBe('CONFIG_INVALID')
     })
   })
