@@ -4,14 +4,14 @@ export function isStore(store: unknown): Check {
   return hasMethods('store', store, STORE, 'transaction', 'read', 'table')
 }
 
-const STORE = 'a store, which postgres(pool) or sqlite({ open }) makes'
+const STORE = 'a store created by postgres(pool) or sqlite({ open })'
 
 /** Checks that the argument is a transaction. Testing for `query` is not enough, because a store has it too. */
 export function isTransaction(tx: unknown): Check {
   const given = tx as { query?: unknown; store?: unknown } | null | undefined
   return (
     (typeof given?.query === 'function' && typeof given.store === 'object' && 'joined' in given) ||
-    `tx must be the transaction that store.transaction or store.join gives to its callback, got ${show(tx)}`
+    `tx must be the transaction that store.transaction or store.join passes to its callback, got ${show(tx)}`
   )
 }
 

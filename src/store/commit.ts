@@ -72,7 +72,10 @@ export async function commitTransaction(
  * Cancels the statement that was sent together with COMMIT, because it may be waiting for a lock. Returns the
  * outcome that the server then reports, or undefined if no reply arrives.
  */
-async function cancelLast(session: Session, sent: Promise<StatementResult>): Promise<KnownOutcome | undefined> {
+async function cancelLast(
+  session: Session,
+  sent: Promise<StatementResult>,
+): Promise<KnownOutcome | undefined> {
   const outcome = sent.then(
     () => 'applied' as const,
     (error) => ((error as HoldfastError).outcome === 'not-applied' ? ('not-applied' as const) : undefined),

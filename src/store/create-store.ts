@@ -58,7 +58,7 @@ export const storeEntries = {
   clock: v.optional(clock, systemClock),
   witnessWindowMs: v.optional(
     valueThat<number>(
-      'a number of milliseconds from 1000',
+      'at least 1000 milliseconds',
       (value) => Number.isFinite(value) && (value as number) >= 1_000,
     ),
     WITNESS_WINDOW_MS,
@@ -70,7 +70,7 @@ export const storeEntries = {
 export function createStore(engine: Engine, options: StoreOptions): Store {
   checkArguments(
     'createStore',
-    hasMethods('engine', engine, 'an adapter of a database', 'begin', 'adopt', 'close'),
+    hasMethods('engine', engine, 'a database adapter', 'begin', 'adopt', 'close'),
     isObject('options', options),
   )
   const { prefix = 'holdfast_', schema, clock = systemClock, witnessWindowMs = WITNESS_WINDOW_MS } = options

@@ -95,7 +95,7 @@ function isTableSet(name: string, set: unknown): Check {
   const { capability, migrations } = (set ?? {}) as Partial<TableSet>
   return (
     (typeof capability === 'string' && Array.isArray(migrations) && migrations.length > 0) ||
-    `${name} must be one that holdfast/tables exports, got ${show(set)}`
+    `${name} must be a table set exported by holdfast/tables, got ${show(set)}`
   )
 }
 

@@ -29,7 +29,7 @@ export function preparedTransactions(ground: StoreContext, prepared: PreparedEng
       return Promise.reject(
         new HoldfastError('CONFIG_INVALID', {
           subject: how,
-          problems: [`"${gid}" is no name of a prepared transaction`],
+          problems: [`"${gid}" is not a valid name for a prepared transaction`],
         }),
       )
     return withDeadline(options, (signal) => prepared.end(gid, how, signal))
@@ -55,7 +55,7 @@ async function runPrepared<T>(
   if (!isGid(gid))
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'prepare',
-      problems: [`"${gid}" cannot be the name of a prepared transaction`],
+      problems: [`"${gid}" is not a valid name for a prepared transaction`],
     })
   throwIfAborted(signal)
   const deadline = new Deadline(
@@ -86,7 +86,10 @@ async function runPrepared<T>(
   async function prepare(session: Session): Promise<boolean> {
     await failpoint('store.prepare.before')
     const kept = await deadline.race(
-      session.prepare?.(gid) ?? Promise.reject(new HoldfastError('UNSUPPORTED', { reason: 'no prepare' })),
+      session.prepare?.(gid) ??
+        Promise.reject(
+          new HoldfastError('UNSUPPORTED', { reason: 'this store cannot prepare transactions' }),
+        ),
     )
     await failpoint('store.prepare.after')
     return kept

@@ -222,7 +222,7 @@ export abstract class Scope implements TransactionBase {
         return
       case 'ended':
         throw new HoldfastError('TRANSACTION_STATE', {
-          reason: 'the transaction is over; its `tx` cannot be used any more',
+          reason: 'the transaction has ended; its `tx` can no longer be used',
         })
       case 'doomed':
         throw new HoldfastError('TRANSACTION_ABORTED', undefined, { cause: this.#doom })
@@ -415,7 +415,7 @@ export class JoinedScope extends Scope implements JoinedTransaction {
   /** Not part of the public type. It exists so that JavaScript callers get a helpful error. */
   transaction(): never {
     throw new HoldfastError('UNSUPPORTED', {
-      reason: 'a joined transaction has no nested ones: use the savepoints of the library it is from',
+      reason: 'a joined transaction does not support tx.transaction; use a savepoint of your library',
     })
   }
 
@@ -423,7 +423,7 @@ export class JoinedScope extends Scope implements JoinedTransaction {
   afterCommit(): never {
     throw new HoldfastError('UNSUPPORTED', {
       reason:
-        'a joined transaction does not see its COMMIT, so it has no afterCommit: call what is to follow after your own',
+        'a joined transaction does not support afterCommit; run the code after your library has committed',
     })
   }
 
@@ -461,7 +461,7 @@ export class SyncScope implements SyncTransaction {
   #run(statement: Sql | string, values?: readonly SqlValue[]): { rows: Row[]; changes: number } {
     if (this.#ended)
       throw new HoldfastError('TRANSACTION_STATE', {
-        reason: 'the transaction is over; its `tx` cannot be used any more',
+        reason: 'the transaction has ended; its `tx` can no longer be used',
       })
     return this.membership.runSync(toStatement(this.store, statement, values))
   }

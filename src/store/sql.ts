@@ -47,8 +47,7 @@ export function sql(strings: TemplateStringsArray, ...holes: readonly (SqlValue 
   return new Sql({ strings, holes })
 }
 
-const NOT_A_TEMPLATE =
-  'it is a tag, so write sql`select …`; a text that the program holds as a constant goes into sql.raw(text)'
+const NOT_A_TEMPLATE = 'use it as a template tag: sql`select …`; for a constant string, use sql.raw(text)'
 
 function isSql(hole: SqlValue | Sql): hole is Sql {
   return hole instanceof Sql
@@ -125,7 +124,7 @@ sql.join = (fragments: readonly Sql[], separator = ', '): Sql => {
 function areFragments(fragments: unknown): Check {
   return (
     (Array.isArray(fragments) && fragments.every(isStatement)) ||
-    `fragments must be an array of what sql\`…\` makes, got ${show(fragments)}`
+    `fragments must be an array of sql\`…\` templates, got ${show(fragments)}`
   )
 }
 

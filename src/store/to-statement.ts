@@ -30,6 +30,6 @@ function checked(statement: Statement, dialect: DialectName): Statement {
   if (missing < 0) return statement
   throw new HoldfastError('PAYLOAD_INVALID', {
     subject: 'parameters of a statement',
-    issues: [{ path: `$[${missing}]`, message: 'undefined is no value; write null' }],
+    issues: [{ path: `$[${missing}]`, message: 'undefined is not a valid parameter; pass null instead' }],
   })
 }

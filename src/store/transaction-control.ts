@@ -58,12 +58,12 @@ function refuseControl(statement: string): void {
   const [, words] = CONTROL.exec(statement) ?? []
   if (words === undefined) return
   throw new HoldfastError('UNSUPPORTED', {
-    reason: `${words.toUpperCase().replaceAll(/\s+/g, ' ')} is not for statements of your own: store.transaction begins and commits, a throw in its function rolls back, and tx.transaction is a savepoint`,
+    reason: `${words.toUpperCase().replaceAll(/\s+/g, ' ')} is not allowed, because Holdfast begins and commits the transaction; throw an error to roll back, or use tx.transaction for a savepoint`,
   })
 }
 
 function onlyTheFirst(): HoldfastError<'UNSUPPORTED'> {
   return new HoldfastError('UNSUPPORTED', {
-    reason: 'the text holds several statements, and SQLite would run only the first: send each by itself',
+    reason: 'the text contains several statements, but SQLite would run only the first; send them separately',
   })
 }

@@ -28,7 +28,7 @@ export function parseIfMatch(header: string | undefined): IfMatch {
   if (header !== undefined && header !== null && typeof header !== 'string')
     throw new HoldfastError('PAYLOAD_INVALID', {
       subject: 'If-Match',
-      issues: [{ path: '$', message: `must be one text, got ${show(header)}` }],
+      issues: [{ path: '$', message: `must be a single string, got ${show(header)}` }],
     })
   const text = header?.trim()
   if (text === undefined || text === '') return { kind: 'absent' }

@@ -133,7 +133,7 @@ function* update(
     if (updated === undefined) return undefined
     // An INSTEAD OF trigger does not compare the version again after it has waited for the row.
     if (updated.trigger_kind === 'instead')
-      throw unfit(at, 'an INSTEAD OF trigger replaces the update; name the table below the view')
+      throw unfit(at, 'an INSTEAD OF trigger replaces the update; update the base table of the view instead')
     const stored =
       updated.trigger_kind === null
         ? updated
@@ -223,7 +223,7 @@ function keyAfter(key: Key, changes: Changes): Key {
 function onlyRow<R>({ table }: VersionColumn, rows: readonly R[]): R | undefined {
   checkArguments(
     'version',
-    rows.length <= 1 || `the key fits ${rows.length} rows of "${table}"; it must name one`,
+    rows.length <= 1 || `the key matches ${rows.length} rows of "${table}"; it must be unique`,
   )
   return rows[0]
 }

@@ -206,7 +206,7 @@ it('what is not a database is told in one sentence', async () => {
   const damaged = await holdfast(['status', '--store', `sqlite:${text}`])
   expect([damaged.code, damaged.err]).toEqual([
     2,
-    expect.stringMatching(/^holdfast: SQLite found that the file is no database.*\n$/),
+    expect.stringMatching(/^holdfast: SQLite reported that the file is not a database.*\n$/),
   ])
 })
 

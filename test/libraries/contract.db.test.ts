@@ -226,7 +226,7 @@ describe.each(versions.flatMap((version) => storeKinds.map((kind) => [version, k
       it('refuses the root object and a finished transaction', async () => {
         const refuses = (tx: Foreign) =>
           expect(async () => outbox().publish(tx, event)).rejects.toThrow(
-            name === 'holdfast' ? /is over|must be/ : /no transaction is open/,
+            name === 'holdfast' ? /has ended|must be/ : /no transaction is open/,
           )
         let finished: unknown
         await withItem((tx) => {

@@ -50,7 +50,7 @@ describe('acquire on PostgreSQL', () => {
   it.each([
     [{ username: 'unknown_user' }, /refused the login/, 'STORE_UNAVAILABLE'],
     [{ pathname: '/unknown_database' }, /no database/, 'STORE_UNAVAILABLE'],
-    [{ search: 'options=-c%20role%3Dpg_monitor' }, /lacks a right/, 'STATEMENT_FAILED'],
+    [{ search: 'options=-c%20role%3Dpg_monitor' }, /lacks a privilege/, 'STATEMENT_FAILED'],
   ])('fails without a retry with %o', async (change, message, code) => {
     await using opened = await freshStore('postgres')
     await using wrong = openStoreAt(Object.assign(new URL(opened.at), change).href)

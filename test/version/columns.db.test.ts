@@ -174,7 +174,7 @@ it('undoes only the refused update in a synchronous transaction', async () => {
   const { store, table, update } = await tableWith('sqlite', 'integer default 1', SECOND_ROW)
   const db = openSqlite(opened.sqlite.at)
   db.exec(`begin; update ${table} set body = 'earlier'`)
-  expect(() => update(db, 1n)).toThrow('the key fits 2 rows')
+  expect(() => update(db, 1n)).toThrow('the key matches 2 rows')
   db.exec('commit')
   db.close()
   expect(await store.query(`select distinct body from ${table}`)).toEqual([{ body: 'earlier' }])

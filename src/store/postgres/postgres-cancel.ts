@@ -23,7 +23,7 @@ export async function cancelStatement(client: PgClientLike): Promise<void> {
   if (typeof processID !== 'number' || typeof secretKey !== 'number' || !host || !port) {
     throw new HoldfastError(
       'STORE_UNAVAILABLE',
-      { reason: 'the driver gives no key to cancel a statement with' },
+      { reason: 'cannot cancel the statement because the driver does not expose a cancel key' },
       { outcome: 'not-applied' },
     )
   }
@@ -41,7 +41,7 @@ export async function cancelStatement(client: PgClientLike): Promise<void> {
       plain.once('connect', () => {
         if (!ssl) return send(plain)
         plain.once('data', ([answer]) => {
-          if (answer !== 'S'.charCodeAt(0)) return reject(new Error('the server takes no TLS'))
+          if (answer !== 'S'.charCodeAt(0)) return reject(new Error('the server does not accept TLS'))
           const servername = isIP(host) ? undefined : host
           wire = connectTls({
             ...(ssl === true ? {} : ssl),

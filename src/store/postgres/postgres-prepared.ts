@@ -118,10 +118,10 @@ async function limitObstacles(client: PgClientLike): Promise<string[]> {
   return [
     ...(row?.max === 0
       ? [
-          'the server takes no prepared transactions (max_prepared_transactions = 0): set it to at least max_connections in postgresql.conf, and restart the server',
+          'prepared transactions are disabled (max_prepared_transactions = 0): set it to at least max_connections in postgresql.conf, and restart the server',
         ]
       : []),
-    ...(row?.standby ? ['this server is a standby and takes no writes: connect to the primary'] : []),
+    ...(row?.standby ? ['this server is a standby and does not accept writes: connect to the primary'] : []),
   ]
 }
 
@@ -154,7 +154,7 @@ async function proxyObstacles(client: PgClientLike, pool: PgPoolLike): Promise<s
     throw error
   }
   return [
-    'a proxy that pools by transaction stands before the server: connect to the server itself, or to a proxy that pools by session',
+    'the server is behind a proxy that pools by transaction: connect to the server itself, or to a proxy that pools by session',
   ]
 }
 

@@ -36,7 +36,7 @@ export class SqliteConnection {
         'STATEMENT_FAILED',
         {
           sqlState: 'SQLITE_MISUSE',
-          hint: 'the driver refuses its text or one of its values; see the cause',
+          hint: 'the driver rejected the SQL text or a parameter; see the cause',
         },
         { cause: error },
       )

@@ -220,7 +220,7 @@ function openHandle(open: () => SqliteDatabaseLike, prefix: string): SqliteDatab
   if (typeof handle?.exec === 'function' && typeof handle.prepare === 'function') return handle
   throw new HoldfastError('CONFIG_INVALID', {
     subject: 'sqlite',
-    problems: ['open must give a connection of node:sqlite, libsql or better-sqlite3'],
+    problems: ['open must return a connection of node:sqlite, libsql or better-sqlite3'],
   })
 }
 

@@ -40,11 +40,11 @@ const TABLE: Readonly<Record<number, Make>> = {
       { sqlState: 'SQLITE_READONLY', hint: 'the transaction or the file is read-only' },
       { cause },
     ),
-  10: unavailable('met an I/O error'),
-  11: unavailable('found the file damaged'),
-  13: unavailable('found the disk full'),
+  10: unavailable('reported an I/O error'),
+  11: unavailable('reported that the file is corrupt'),
+  13: unavailable('reported that the disk is full'),
   14: unavailable('could not open the file'),
-  26: unavailable('found that the file is no database'),
+  26: unavailable('reported that the file is not a database'),
   275: constraint('check'), // SQLITE_CONSTRAINT_CHECK
   787: constraint('foreign-key'), // SQLITE_CONSTRAINT_FOREIGNKEY
   1299: constraint('not-null'), // SQLITE_CONSTRAINT_NOTNULL

@@ -102,7 +102,7 @@ export class SqliteSession implements Session {
     if (stillOpen || isFull(error)) throw translateSqliteError(error, prefix)
     throw new HoldfastError(
       'STORE_UNAVAILABLE',
-      { reason: 'SQLite met an error while COMMIT was under way' },
+      { reason: 'SQLite reported an error during COMMIT' },
       { outcome: 'unknown', cause: error },
     )
   }
@@ -280,6 +280,6 @@ export class SqliteSession implements Session {
 
 function over(): HoldfastError<'TRANSACTION_STATE'> {
   return new HoldfastError('TRANSACTION_STATE', {
-    reason: 'the transaction was over before the statement could begin',
+    reason: 'the transaction ended before the statement could run',
   })
 }
