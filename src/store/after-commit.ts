@@ -1,5 +1,5 @@
 import { HoldfastError } from '../core/errors.ts'
-import type { OwnScope } from './scope.ts'
+import type { OwnScope } from './own-scope.ts'
 
 /** Runs all `afterCommit` hooks in order, even if some fail. @throws AFTER_COMMIT_FAILED with their errors */
 export async function runHooks(scope: OwnScope, result: unknown): Promise<void> {

@@ -6,7 +6,9 @@ export function isStore(store: unknown): Check {
 
 const STORE = 'a store created by postgres(pool) or sqlite({ open })'
 
-/** Checks that the argument is a transaction. Testing for `query` is not enough, because a store has it too. */
+/**
+ * Checks that the argument is a transaction. Testing for `query` is not enough, because a store has it too.
+ */
 export function isTransaction(tx: unknown): Check {
   const given = tx as { query?: unknown; store?: unknown } | null | undefined
   return (

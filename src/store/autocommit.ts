@@ -3,8 +3,8 @@ import { throwIfAborted } from '../core/abort.ts'
 import { checkArguments, isObject } from '../core/arguments.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import type { StoreContext } from './open-transaction.ts'
+import type { OwnScope } from './own-scope.ts'
 import { runTransaction } from './run-transaction.ts'
-import type { OwnScope } from './scope.ts'
 import type { Store, TransactionOptions } from './store.ts'
 
 /**
@@ -12,7 +12,7 @@ import type { Store, TransactionOptions } from './store.ts'
  * @throws COMMIT_UNKNOWN if the statement was sent but no reply arrived
  */
 export async function autocommit<T>(
-  ground: StoreContext,
+  context: StoreContext,
   run: (tx: OwnScope) => Promise<T>,
   given: NonNullable<Parameters<Store['autocommit']>[1]>,
 ): Promise<T> {
@@ -24,12 +24,12 @@ export async function autocommit<T>(
     return run(tx)
   }
   try {
-    return await runTransaction(ground, send, given, true)
+    return await runTransaction(context, send, given, true)
   } catch (error) {
-    if (!scope?.mayStand || !isUnanswered(error, given)) throw error
+    if (!scope?.mayHaveCommitted || !isUnanswered(error, given)) throw error
     throw new HoldfastError(
       'COMMIT_UNKNOWN',
-      { transactionId: randomUUID(), witnessed: false, atMs: ground.store.clock.now() },
+      { transactionId: randomUUID(), witnessed: false, atMs: context.store.clock.now() },
       { cause: error },
     )
   }

@@ -2,15 +2,17 @@ import { show } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { isTransaction } from './arguments.ts'
 import type { Engine } from './engine.ts'
+import { JoinedScope } from './joined-scope.ts'
 import { findTransaction } from './libraries/find.ts'
 import type { DetectedTransaction } from './libraries/link.ts'
 import { enterGate } from './libraries/membership.ts'
 import { loans } from './loan.ts'
 import { onlyStore, type StoreNeed } from './open-stores.ts'
-import { JoinedScope, Scope, SyncScope } from './scope.ts'
+import { Scope } from './scope.ts'
 import { finished, StatementPromise, unwrap } from './statement-promise.ts'
 import { runSteps, type Steps } from './steps.ts'
 import type { Store } from './store.ts'
+import { SyncScope } from './sync-scope.ts'
 import type { AnyTransaction, SyncTransaction, Transaction } from './transaction.ts'
 
 /** The property of a store that holds its engine. */
@@ -31,9 +33,9 @@ type Body<Tx, T> = (tx: Tx) => T | Promise<T>
 /**
  * Runs a public function, such as `publish`, in a transaction that Holdfast or a database library began.
  *
- * Guarantee: the transaction does not commit before the call has finished. It rolls back if the call fails and
- * the application does not handle the error. In a library's transaction, an error that occurs before the first
- * asynchronous step is thrown synchronously.
+ * Guarantee: the transaction does not commit before the call has finished. It rolls back if the call fails
+ * and the application does not handle the error. In a library's transaction, an error that occurs before the
+ * first asynchronous step is thrown synchronously.
  */
 export function callIn<T>(
   given: AnyTransaction,
@@ -65,12 +67,14 @@ export function stepsIn<T>(
   return callIn(given, options, (tx) => runSteps(steps(tx)))
 }
 
-/** Runs `wake` after the COMMIT. In a library's transaction it may also run if the writes were rolled back. */
+/**
+ * Runs `wake` after the COMMIT. In a library's transaction it may also run if the writes were rolled back.
+ */
 export function wakeAfter(tx: Transaction | SyncTransaction, wake: () => void): void {
   if (tx instanceof JoinedScope || tx instanceof SyncScope) {
     // A synchronous driver blocks the process while it waits for SQLite's write lock. Wake the worker in a
-    // separate turn of the event loop, so that it does not hold that lock when the application begins its next
-    // transaction.
+    // separate turn of the event loop, so that it does not hold that lock when the application begins its
+    // next transaction.
     tx.membership.afterCommit(tx.store.dialect.singleWriter ? () => void setImmediate(wake) : wake)
   } else if (!tx.joined) tx.afterCommit(wake)
 }
@@ -128,7 +132,7 @@ export function joinIn<T>(
       return result
     } finally {
       end()
-      if (scope.busy) await scope.quiet()
+      if (scope.busy) await scope.waitForStatements()
     }
   }
 

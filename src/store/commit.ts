@@ -4,12 +4,13 @@
  * - applied: the database confirmed COMMIT. The connection is released, and the caller runs the hooks.
  * - not applied: the database reported a rollback, or COMMIT was never sent. The error is rethrown, and
  *   `run-transaction.ts` retries if the error is retriable.
- * - unknown: the reply to COMMIT was lost, or the deadline fired before it arrived. The connection is discarded,
- *   and the application receives COMMIT_UNKNOWN. The transaction is not retried, because it could be applied
- *   twice. Its `afterCommit` hooks do not run.
+ * - unknown: the reply to COMMIT was lost, or the deadline fired before it arrived. The connection is
+ *   discarded, and the application receives COMMIT_UNKNOWN. The transaction is not retried, because it could
+ *   be applied twice. Its `afterCommit` hooks do not run.
  *
- * After COMMIT_UNKNOWN, `store.resolve(error)` returns the final outcome if the transaction used `witness: true`
- * (see `witness.ts`). Without a witness, the application must check its own data or use an idempotent retry.
+ * After COMMIT_UNKNOWN, `store.resolve(error)` returns the final outcome if the transaction used `witness:
+ * true` (see `witness.ts`). Without a witness, the application must check its own data or use an idempotent
+ * retry.
  */
 import { randomUUID } from 'node:crypto'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
@@ -17,7 +18,7 @@ import { failpoint } from '../core/failpoint.ts'
 import { awaitReply } from './await-reply.ts'
 import type { Deadline } from './deadline.ts'
 import type { Session, Statement, StatementResult } from './engine.ts'
-import { type StoreContext, UNDO_WAIT_MS } from './open-transaction.ts'
+import { ROLLBACK_TIMEOUT_MS, type StoreContext } from './open-transaction.ts'
 
 interface CommitOptions {
   /** A statement to send in the same round trip as COMMIT. */
@@ -81,5 +82,5 @@ async function cancelLast(
     (error) => ((error as HoldfastError).outcome === 'not-applied' ? ('not-applied' as const) : undefined),
   )
   const cancelled = Promise.resolve(session.cancel()).then(() => outcome)
-  return awaitReply(UNDO_WAIT_MS, cancelled).catch(() => undefined)
+  return awaitReply(ROLLBACK_TIMEOUT_MS, cancelled).catch(() => undefined)
 }

@@ -8,14 +8,14 @@ import { autocommit } from './autocommit.ts'
 import { ENGINE, joinIn, requireTransaction } from './call-in.ts'
 import type { Engine } from './engine.ts'
 import { findTransaction } from './libraries/find.ts'
-import { noTransactionToLockIn, refuseLoneLock } from './lock-clause.ts'
+import { noTransactionToLockIn, refuseLockOnlyStatement } from './lock-clause.ts'
 import { addOpenStore } from './open-stores.ts'
 import type { StoreContext } from './open-transaction.ts'
 import { preparedTransactions } from './prepared-transactions.ts'
 import { runTransaction } from './run-transaction.ts'
-import { SyncScope } from './scope.ts'
 import { compileSql, Sql, sql } from './sql.ts'
 import type { Store } from './store.ts'
+import { SyncScope } from './sync-scope.ts'
 import { DEFAULTS, READ_ONLY } from './transaction-options.ts'
 import { resolveWitness } from './witness.ts'
 import { witnessPruner } from './witness-pruner.ts'
@@ -75,7 +75,7 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
   )
   const { prefix = 'holdfast_', schema, clock = systemClock, witnessWindowMs = WITNESS_WINDOW_MS } = options
 
-  const ground: StoreContext = {
+  const context: StoreContext = {
     engine,
     witnessed: () => pruneOldWitnesses(),
     get store() {
@@ -97,20 +97,21 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
     },
     tableName: (name) => prefix + name,
 
-    transaction: (work, given = DEFAULTS) => runTransaction(ground, work, given),
+    transaction: (work, given = DEFAULTS) => runTransaction(context, work, given),
 
-    read: (statement, values) => runTransaction(ground, (tx) => tx.query(statement, values), READ_ONLY, true),
+    read: (statement, values) =>
+      runTransaction(context, (tx) => tx.query(statement, values), READ_ONLY, true),
 
-    autocommit: (statement, given = DEFAULTS) => autocommit(ground, (tx) => tx.query(statement), given),
+    autocommit: (statement, given = DEFAULTS) => autocommit(context, (tx) => tx.query(statement), given),
     autocommitExecute: (statement, given = DEFAULTS) =>
-      autocommit(ground, (tx) => tx.execute(statement), given),
+      autocommit(context, (tx) => tx.execute(statement), given),
 
     async query(statement, values) {
-      refuseLoneLock(textOf(statement), engine.dialect.name)
+      refuseLockOnlyStatement(textOf(statement), engine.dialect.name)
       return store.transaction((tx) => tx.query(statement, values))
     },
     async execute(statement, values) {
-      refuseLoneLock(textOf(statement), engine.dialect.name)
+      refuseLockOnlyStatement(textOf(statement), engine.dialect.name)
       return store.transaction((tx) => tx.execute(statement, values))
     },
     lockRows: () => Promise.reject(noTransactionToLockIn()),
@@ -149,7 +150,7 @@ export function createStore(engine: Engine, options: StoreOptions): Store {
     },
 
     resolve: (error) => resolveWitness(store, error, witnessWindowMs),
-    prepared: engine.prepared && preparedTransactions(ground, engine.prepared),
+    prepared: engine.prepared && preparedTransactions(context, engine.prepared),
     close,
     [Symbol.asyncDispose]: close,
   }

@@ -1,7 +1,7 @@
 import type { Migration, MigrationNames } from './migrations.ts'
 
 /** The parts of CREATE TABLE that differ between databases. */
-export interface TableWords {
+export interface TableSyntax {
   readonly dialect: 'postgres' | 'sqlite'
   /** The type of a 64-bit integer. */
   readonly bigint: string
@@ -11,7 +11,7 @@ export interface TableWords {
   readonly updated: string
 }
 
-const WORDS: Readonly<Record<TableWords['dialect'], TableWords>> = {
+const SYNTAX: Readonly<Record<TableSyntax['dialect'], TableSyntax>> = {
   postgres: { dialect: 'postgres', bigint: 'bigint', clustered: '', updated: ' with (fillfactor = 50)' },
   sqlite: {
     dialect: 'sqlite',
@@ -23,10 +23,10 @@ const WORDS: Readonly<Record<TableWords['dialect'], TableWords>> = {
 
 /** Builds a migration's statements for every database from one definition. */
 export function createTables(
-  create: (names: MigrationNames, words: TableWords) => readonly string[],
+  create: (names: MigrationNames, syntax: TableSyntax) => readonly string[],
 ): Migration['statements'] {
   return {
-    postgres: (names) => create(names, WORDS.postgres),
-    sqlite: (names) => create(names, WORDS.sqlite),
+    postgres: (names) => create(names, SYNTAX.postgres),
+    sqlite: (names) => create(names, SYNTAX.sqlite),
   }
 }

@@ -1,23 +1,23 @@
 /**
  * How to add a database, for example MySQL. Paths are relative to `src/`.
  *
- * 1. Write the adapter in `store/mysql/`, with `store/postgres/` as the model: a `Dialect` (below), an `Engine`
- *    and a `Session` (`store/engine.ts`), a table that translates the driver's errors, and a function that
- *    passes the engine to `createStore`. `DialectName` already includes `mysql`.
- * 2. Define the tables. Add the database to `store/create-tables.ts`. In `store/migrations.ts`, remove the two
- *    exclusions of `mysql` and extend `lockSchema`; `migrate` assumes transactional DDL. Then review the
+ * 1. Write the adapter in `store/mysql/`, with `store/postgres/` as the model: a `Dialect` (below), an
+ *    `Engine` and a `Session` (`store/engine.ts`), a table that translates the driver's errors, and a
+ *    function that passes the engine to `createStore`. `DialectName` already includes `mysql`.
+ * 2. Define the tables. Add the database to `store/create-tables.ts`. In `store/migrations.ts`, remove the
+ *    two exclusions of `mysql` and extend `lockSchema`; `migrate` assumes transactional DDL. Then review the
  *    `tables.ts` of each capability (`tables/index.ts` lists them). Several have SQL for each database.
  * 3. Extend the code that inspects SQL text: `store/strip-quoted.ts` (quotes and comments),
  *    `store/transaction-control.ts` and `store/lock-clause.ts`.
  * 4. Recognize the driver in the transactions of database libraries: `drivers.ts`, `find.ts`, `kysely.ts` and
  *    `prisma.ts` in `store/libraries/`.
- * 5. Extend the code that tests `dialect.name`. The compiler does not report these places, and most would send
- *    PostgreSQL's or SQLite's SQL to a third database. `git grep 'dialect\.name'` finds them:
+ * 5. Extend the code that tests `dialect.name`. The compiler does not report these places, and most would
+ *    send PostgreSQL's or SQLite's SQL to a third database. `git grep 'dialect\.name'` finds them:
  *    - `fence/sql.ts`, `lock/store/statements.ts`, `outbox/outbox.ts`, `version/column.ts`
  *    - `operations/groups.ts`, `operations/reader.ts`, `operations/sagas.ts`, `operations/scan.ts`
  *    - `cli/missing-tables.ts`, `cli/status/measure-rates.ts`
- * 6. Review the SQL that capabilities write directly. It uses syntax that PostgreSQL and SQLite share but MySQL
- *    lacks: RETURNING, ON CONFLICT, partial indexes and primary keys of type `text`.
+ * 6. Review the SQL that capabilities write directly. It uses syntax that PostgreSQL and SQLite share but
+ *    MySQL lacks: RETURNING, ON CONFLICT, partial indexes and primary keys of type `text`.
  * 7. Accept the new address in `cli/open-store.ts`, and extend the commands that test its `kind`
  *    (`doctor`, `locks` and `race`).
  * 8. Add the entry point to `exports` and `typesVersions` in package.json and to scripts/check-imports.mjs.
@@ -101,8 +101,8 @@ export interface Dialect {
   readonly limitSilence: ((ms: number) => Sql) | undefined
 
   /**
-   * Builds one statement that deletes the rows that match `where` and whose `key` is in `rows`. The columns of
-   * `where` and `key` together must form a unique index. The statement uses that index even if the planner
+   * Builds one statement that deletes the rows that match `where` and whose `key` is in `rows`. The columns
+   * of `where` and `key` together must form a unique index. The statement uses that index even if the planner
    * estimates that the table is small.
    */
   deleteRows(
@@ -131,7 +131,8 @@ export interface Dialect {
 
   /**
    * An expression that makes the current transaction commit durably, even if the connection has a weaker
-   * setting. It keeps a stronger setting. Ignore its value. SQL NULL if durability cannot be set per transaction.
+   * setting. It keeps a stronger setting. Ignore its value. SQL NULL if durability cannot be set per
+   * transaction.
    */
   readonly insistOnDurability: Sql
   /**

@@ -96,8 +96,8 @@ export interface Session extends Statements {
   /** The translated error of the last statement of `tx.client`, if it has failed. */
   readonly lentFailure?: unknown
   /**
-   * Prepares the transaction for two-phase commit under the name `gid`, which needs no escaping. Returns false
-   * if the transaction ran no statement, so that there is nothing to prepare.
+   * Prepares the transaction for two-phase commit under the name `gid`, which needs no escaping. Returns
+   * false if the transaction ran no statement, so that there is nothing to prepare.
    */
   prepare?(gid: string): Promise<boolean>
   /** Commits or rolls back the transaction that this session prepared. */
@@ -109,7 +109,7 @@ export interface Session extends Statements {
    */
   cancel(): void | Promise<void>
   /** True once an autocommit statement has been sent. It may have committed even if no reply arrives. */
-  readonly mayStand?: boolean
+  readonly mayHaveCommitted?: boolean
   /** Returns the connection to the pool, or discards it if `broken` is true. */
   release(broken: boolean): void
 }

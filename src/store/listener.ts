@@ -36,7 +36,7 @@ const REOPEN_BACKOFF = { baseMs: 50, capMs: 5_000 }
 const CHECK_EVERY_MS = 15_000
 
 /** The timeout for connecting, for LISTEN and for each health check. */
-const ANSWER_MS = 5_000
+const REPLY_TIMEOUT_MS = 5_000
 
 /** NOTIFY rejects longer channel names, and LISTEN truncates them. */
 const CHANNEL_BYTES_MAX = 63
@@ -131,11 +131,11 @@ export class NotificationListener {
 
   /** Rejects if the listener stops or the reply takes too long. */
   async #within<T>(promise: Promise<T>): Promise<T> {
-    const over = new AbortController()
-    const signal = AbortSignal.any([this.#halt.signal, over.signal])
-    const late = this.#options.clock.sleep(ANSWER_MS, signal).then(() => {
+    const finished = new AbortController()
+    const signal = AbortSignal.any([this.#halt.signal, finished.signal])
+    const late = this.#options.clock.sleep(REPLY_TIMEOUT_MS, signal).then(() => {
       throw new HoldfastError('STORE_UNAVAILABLE', {
-        reason: `the listening connection did not reply within ${ANSWER_MS} ms`,
+        reason: `the listening connection did not reply within ${REPLY_TIMEOUT_MS} ms`,
       })
     })
     late.catch(() => {})
@@ -143,7 +143,7 @@ export class NotificationListener {
     try {
       return await Promise.race([promise, late])
     } finally {
-      over.abort()
+      finished.abort()
     }
   }
 }

@@ -1,12 +1,14 @@
 import { HoldfastError } from '../core/errors.ts'
 import { type Control, controlOf } from './libraries/control.ts'
-import type { OwnScope } from './scope.ts'
+import type { OwnScope } from './own-scope.ts'
 import { refuseTransactionControl } from './transaction-control.ts'
 
 /** Maps each `tx.client` to its loan. */
 export const loans = new WeakMap<object, Loan>()
 
-/** After an error with this reason, `store.transaction` retries and sends BEGIN before it runs the callback. */
+/**
+ * After an error with this reason, `store.transaction` retries and sends BEGIN before it runs the callback.
+ */
 export const NOT_BEGUN =
   'tx.client needs the write lock of SQLite; await a statement first, such as tx.query("select 1")'
 
@@ -40,7 +42,10 @@ export class Loan {
     return this.hasBegun || this.#hasOwnSavepoints
   }
 
-  /** Returns the text that replaces BEGIN, COMMIT or ROLLBACK, or undefined for other statements. @throws UNSUPPORTED */
+  /**
+   * Returns the text that replaces BEGIN, COMMIT or ROLLBACK, or undefined for other statements. @throws
+   * UNSUPPORTED
+   */
   replace(text: string): string | undefined {
     const control = controlOf(text, this.owner.store.dialect.name)
     if (control === undefined) return undefined

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../core/errors.ts'
 import type { DialectName } from './dialect.ts'
-import { ownWords } from './own-words.ts'
+import { stripQuoted } from './strip-quoted.ts'
 
 const LOCK =
   /\bfor\s+(?:no\s+key\s+update|update|key\s+share|share)\b|\block\s+in\s+share\s+mode\b|^\s*lock\s|\bpg_(?:try_)?advisory_xact_lock/gi
@@ -8,16 +8,16 @@ const LOCK =
 const WRITE = /\b(?:insert|update|delete|merge)\b/i
 
 /**
- * Rejects a statement that runs in its own transaction and only acquires a lock. The database would accept the
- * statement but release the lock immediately, so the lock would protect nothing.
+ * Rejects a statement that runs in its own transaction and only acquires a lock. The database would accept
+ * the statement but release the lock immediately, so the lock would protect nothing.
  *
- * Searches the text for row lock clauses such as FOR UPDATE, LOCK TABLE, and transaction-level advisory locks.
- * Allows a statement that also writes: `with t as (select … for update skip locked) delete …`.
+ * Searches the text for row lock clauses such as FOR UPDATE, LOCK TABLE, and transaction-level advisory
+ * locks. Allows a statement that also writes: `with t as (select … for update skip locked) delete …`.
  * @throws UNSUPPORTED
  */
-export function refuseLoneLock(text: string, dialect: DialectName): void {
+export function refuseLockOnlyStatement(text: string, dialect: DialectName): void {
   if (!/\b(?:for|lock|pg_\w*lock)\b/i.test(text)) return
-  const bare = ownWords(text, dialect)
+  const bare = stripQuoted(text, dialect)
   const rest = bare.replace(LOCK, ' ')
   if (rest === bare || WRITE.test(rest)) return
   throw noTransactionToLockIn()

@@ -11,8 +11,9 @@ import type { Transaction } from './transaction.ts'
 /**
  * The tables of one capability. Revisions count from 1 and are never edited once released.
  *
- * A migration's `readableFrom` is the oldest revision whose code still works with the migrated tables. It lets
- * old and new code run together during a deploy. For a breaking migration, `readableFrom` equals `revision`.
+ * A migration's `readableFrom` is the oldest revision whose code still works with the migrated tables. It
+ * lets old and new code run together during a deploy. For a breaking migration, `readableFrom` equals
+ * `revision`.
  */
 export interface TableSet {
   readonly capability: string
@@ -49,8 +50,9 @@ const MigrateOptions = v.object({ signal: v.optional(abortSignal) })
 /**
  * Migrates the tables of each set to the newest revision, all in one transaction.
  *
- * Many processes can call this concurrently: one migrates, and the others wait for it. This is the only function
- * that needs the privilege to create tables. It accepts tables of a newer revision if they are compatible.
+ * Many processes can call this concurrently: one migrates, and the others wait for it. This is the only
+ * function that needs the privilege to create tables. It accepts tables of a newer revision if they are
+ * compatible.
  * @throws SCHEMA_REVISION if the tables are too new for this code
  */
 export async function migrate(

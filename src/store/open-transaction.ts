@@ -10,11 +10,11 @@ import { awaitReply, isLateReply } from './await-reply.ts'
 import type { Deadline } from './deadline.ts'
 import type { Engine, Session } from './engine.ts'
 import { isRetriable } from './is-retriable.ts'
-import { OwnScope } from './scope.ts'
+import { OwnScope } from './own-scope.ts'
 import type { Store, TransactionOptions } from './store.ts'
 
 /** The timeout for ROLLBACK. After this time, the connection is discarded. */
-export const UNDO_WAIT_MS = 2_000
+export const ROLLBACK_TIMEOUT_MS = 2_000
 
 /** The parts of a store that are needed to run a transaction. */
 export interface StoreContext {
@@ -47,7 +47,7 @@ export async function openTransaction<T>(
 ): Promise<UncommittedTransaction<T>> {
   const { isolation, readOnly = false, urgent = false } = mode
   const beginning = engine.begin({ isolation, readOnly, alone, urgent, deadline })
-  const session = beginning instanceof Promise ? await inTime(beginning, deadline) : beginning
+  const session = beginning instanceof Promise ? await awaitSession(beginning, deadline) : beginning
   const scope = new OwnScope(store, session, attempt, deadline)
   try {
     const result = await deadline.race(work(scope, session))
@@ -57,16 +57,16 @@ export async function openTransaction<T>(
   } catch (thrown) {
     // Libraries wrap the driver's errors. Use the original error, so that a retriable failure is recognized.
     const { lentFailure } = session
-    const isOfStore = isRetriable(lentFailure) || isHoldfastError(lentFailure, 'STORE_UNAVAILABLE')
-    const error = isOfStore && !deadline.fired ? lentFailure : thrown
+    const isStoreFailure = isRetriable(lentFailure) || isHoldfastError(lentFailure, 'STORE_UNAVAILABLE')
+    const error = isStoreFailure && !deadline.fired ? lentFailure : thrown
     scope.end()
-    await undo(session, scope, error)
+    await rollBackAndRelease(session, scope, error)
     throw error
   }
 }
 
 /** Waits for a session until the deadline. Releases a session that arrives later. */
-async function inTime(beginning: Promise<Session>, deadline: Deadline): Promise<Session> {
+async function awaitSession(beginning: Promise<Session>, deadline: Deadline): Promise<Session> {
   try {
     return await deadline.race(beginning)
   } catch (error) {
@@ -75,7 +75,7 @@ async function inTime(beginning: Promise<Session>, deadline: Deadline): Promise<
   }
 }
 
-async function undo(session: Session, scope: OwnScope, first: unknown): Promise<void> {
+async function rollBackAndRelease(session: Session, scope: OwnScope, first: unknown): Promise<void> {
   const lost = isHoldfastError(first) && first.code === 'STORE_UNAVAILABLE'
   try {
     if (!lost) await rollBack(session, scope)
@@ -87,18 +87,18 @@ async function undo(session: Session, scope: OwnScope, first: unknown): Promise<
 }
 
 /**
- * Cancels a running statement first, because ROLLBACK would wait for it while the locks remain held. Repeats the
- * cancel request, because it has no effect if it reaches the server before the statement does.
+ * Cancels a running statement first, because ROLLBACK would wait for it while the locks remain held. Repeats
+ * the cancel request, because it has no effect if it reaches the server before the statement does.
  */
 async function rollBack(session: Session, scope: OwnScope): Promise<void> {
-  if (!scope.busy) return awaitReply(UNDO_WAIT_MS, session.rollback())
+  if (!scope.busy) return awaitReply(ROLLBACK_TIMEOUT_MS, session.rollback())
   await session.cancel()
   const rolledBack = session.rollback()
   for (let waitMs = 50; ; waitMs *= 2) {
     try {
       return await awaitReply(waitMs, rolledBack)
     } catch (error) {
-      if (!isLateReply(error) || waitMs > UNDO_WAIT_MS / 4) throw error
+      if (!isLateReply(error) || waitMs > ROLLBACK_TIMEOUT_MS / 4) throw error
       await session.cancel()
     }
   }

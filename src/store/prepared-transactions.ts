@@ -7,6 +7,7 @@ import { awaitReply } from './await-reply.ts'
 import { Deadline } from './deadline.ts'
 import type { Session } from './engine.ts'
 import { openTransaction, type StoreContext } from './open-transaction.ts'
+import type { OwnScope } from './own-scope.ts'
 import {
   type EndOptions,
   isGid,
@@ -16,14 +17,13 @@ import {
   type PreparedWork,
   type PrepareOptions,
 } from './prepared.ts'
-import type { OwnScope } from './scope.ts'
 import { resolveTransactionOptions } from './transaction-options.ts'
 
 /** The timeout for COMMIT PREPARED and ROLLBACK PREPARED. After a timeout, the outcome is unknown. */
 const END_WAIT_MS = 10_000
 
 /** Implements `store.prepared`. */
-export function preparedTransactions(ground: StoreContext, prepared: PreparedEngine): PreparedTransactions {
+export function preparedTransactions(context: StoreContext, prepared: PreparedEngine): PreparedTransactions {
   const end = (gid: string, how: 'commit' | 'rollback', options: EndOptions): Promise<PreparedEnd> => {
     if (!isGid(gid))
       return Promise.reject(
@@ -35,7 +35,7 @@ export function preparedTransactions(ground: StoreContext, prepared: PreparedEng
     return withDeadline(options, (signal) => prepared.end(gid, how, signal))
   }
   return {
-    prepare: (gid, work, options = {}) => runPrepared(ground, gid, work, options),
+    prepare: (gid, work, options = {}) => runPrepared(context, gid, work, options),
     commit: (gid, options = {}) => end(gid, 'commit', options),
     rollback: (gid, options = {}) => end(gid, 'rollback', options),
     list: (like, options = {}) => withDeadline(options, (signal) => prepared.list(like, signal)),
@@ -45,7 +45,7 @@ export function preparedTransactions(ground: StoreContext, prepared: PreparedEng
 
 /** Runs `work` once and prepares the transaction. It may be prepared even after an error: look up `gid`. */
 async function runPrepared<T>(
-  ground: StoreContext,
+  context: StoreContext,
   gid: string,
   work: (tx: OwnScope) => Promise<T>,
   given: PrepareOptions,
@@ -65,7 +65,7 @@ async function runPrepared<T>(
   )
   try {
     const { session, scope, result } = await openTransaction(
-      ground,
+      context,
       { mode: given, attempt: 1, deadline },
       async (tx) => {
         const result = await work(tx)

@@ -12,8 +12,9 @@ export interface PrepareOptions {
 export type PreparedEnd = 'done' | 'absent'
 
 /**
- * A prepared transaction. It survives restarts of this process and of the server, and holds its locks until it
- * is committed or rolled back. Call exactly one of `commit`, `rollback` and `leave` to release the connection.
+ * A prepared transaction. It survives restarts of this process and of the server, and holds its locks until
+ * it is committed or rolled back. Call exactly one of `commit`, `rollback` and `leave` to release the
+ * connection.
  */
 export interface PreparedWork<Result> {
   readonly result: Result
@@ -51,11 +52,15 @@ export interface PreparedTransactions {
     options?: PrepareOptions,
   ): Promise<PreparedWork<Result>>
 
-  /** Commits a transaction that any process prepared. Does not queue behind the store's other transactions. */
+  /**
+   * Commits a transaction that any process prepared. Does not queue behind the store's other transactions.
+   */
   commit(gid: string, options?: EndOptions): Promise<PreparedEnd>
   rollback(gid: string, options?: EndOptions): Promise<PreparedEnd>
 
-  /** Lists the prepared transactions of this database and role whose names start with `prefix`, oldest first. */
+  /**
+   * Lists the prepared transactions of this database and role whose names start with `prefix`, oldest first.
+   */
   list(prefix: string, options?: EndOptions): Promise<PreparedTransaction[]>
 
   /** Returns the problems that prevent prepared transactions on this server, each with its remedy. */

@@ -5,18 +5,18 @@ import type { Expiry } from './deadline.ts'
  * because each waiting transaction has a deadline.
  */
 export class PrioritySemaphore {
-  readonly #places: number
-  #inside = 0
+  readonly #permits: number
+  #inUse = 0
   readonly #queue: (() => void)[] = []
   /** The number of urgent waiters. They are at the head of the queue. */
   #urgent = 0
 
-  constructor(places = 1) {
-    this.#places = places
+  constructor(permits = 1) {
+    this.#permits = permits
   }
 
   get free(): boolean {
-    return this.#inside < this.#places && this.#queue.length === 0
+    return this.#inUse < this.#permits && this.#queue.length === 0
   }
 
   get waiting(): number {
@@ -26,7 +26,7 @@ export class PrioritySemaphore {
   /** Acquires a permit if one is free. Returns an idempotent function that releases the permit. */
   tryEnter(): (() => void) | undefined {
     if (!this.free) return undefined
-    this.#inside += 1
+    this.#inUse += 1
     return this.#leaveOnce()
   }
 
@@ -37,13 +37,13 @@ export class PrioritySemaphore {
     if (leave !== undefined) return leave
     return new Promise((resolve, reject) => {
       const admit = (): void => {
-        forget?.()
+        removeListener?.()
         resolve(this.#leaveOnce())
       }
-      const forget = expiry?.whenFired(() => {
-        const place = this.#queue.indexOf(admit)
-        this.#queue.splice(place, 1)
-        if (place < this.#urgent) this.#urgent -= 1
+      const removeListener = expiry?.whenFired(() => {
+        const index = this.#queue.indexOf(admit)
+        this.#queue.splice(index, 1)
+        if (index < this.#urgent) this.#urgent -= 1
         reject(expiry.reason)
       })
       if (urgent) this.#queue.splice(this.#urgent++, 0, admit)
@@ -59,7 +59,7 @@ export class PrioritySemaphore {
       left = true
       const next = this.#queue.shift()
       if (this.#urgent > 0) this.#urgent -= 1
-      if (next === undefined) this.#inside -= 1
+      if (next === undefined) this.#inUse -= 1
       else next()
     }
   }

@@ -9,7 +9,8 @@
  * Serialization failures, deadlocks and a busy SQLite file are retried. All attempts share one deadline.
  *
  * If the reply to COMMIT is lost, the connection is discarded and the call throws COMMIT_UNKNOWN. There is no
- * retry, and no hook runs. If the transaction used `witness: true`, `store.resolve(error)` returns the outcome.
+ * retry, and no hook runs. If the transaction used `witness: true`, `store.resolve(error)` returns the
+ * outcome.
  */
 import { randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'
@@ -24,7 +25,7 @@ import type { Session, Statement } from './engine.ts'
 import { isRetriable } from './is-retriable.ts'
 import { NOT_BEGUN } from './loan.ts'
 import { openTransaction, type StoreContext } from './open-transaction.ts'
-import type { OwnScope } from './scope.ts'
+import type { OwnScope } from './own-scope.ts'
 import type { TransactionOptions } from './store.ts'
 import { resolveTransactionOptions } from './transaction-options.ts'
 import { writeWitness } from './witness.ts'
@@ -36,24 +37,24 @@ const RETRY_BACKOFF: Backoff = { baseMs: 4, capMs: 250 }
  * @throws the error of `work`, COMMIT_UNKNOWN, AFTER_COMMIT_FAILED, TRANSACTION_TIMEOUT, CONFIG_INVALID
  */
 export function runTransaction<T>(
-  ground: StoreContext,
+  context: StoreContext,
   work: (tx: OwnScope, attempt: number) => Promise<T>,
   given: TransactionOptions,
   alone = false,
 ): Promise<T> {
-  if (!channels.transaction.hasSubscribers) return runAttempts(ground, work, given, alone)
+  if (!channels.transaction.hasSubscribers) return runAttempts(context, work, given, alone)
   // The options are not checked yet.
   const call = {
-    dialect: ground.engine.dialect.name,
+    dialect: context.engine.dialect.name,
     isolation: given?.isolation,
     readOnly: given?.readOnly === true,
     attempts: 0,
   }
-  return channels.transaction.trace(call, () => runAttempts(ground, work, given, alone, call))
+  return channels.transaction.trace(call, () => runAttempts(context, work, given, alone, call))
 }
 
 async function runAttempts<T>(
-  ground: StoreContext,
+  context: StoreContext,
   work: (tx: OwnScope, attempt: number) => Promise<T>,
   given: TransactionOptions,
   alone: boolean,
@@ -67,14 +68,14 @@ async function runAttempts<T>(
   const { timeoutMs, retries, signal } = resolveTransactionOptions(given)
   throwIfAborted(signal)
   const timedOut = () =>
-    new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs, waiting: ground.engine.waiting })
+    new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs, waiting: context.engine.waiting })
   const deadline = new Deadline(timeoutMs, timedOut, signal)
   let run = work
   try {
     for (let attempt = 1; ; attempt++) {
       if (call !== undefined) call.attempts = attempt
       try {
-        return await runOnce(ground, run, { mode: given, attempt, alone, deadline })
+        return await runOnce(context, run, { mode: given, attempt, alone, deadline })
       } catch (error) {
         if (
           attempt <= retries &&
@@ -84,8 +85,8 @@ async function runAttempts<T>(
           run = (tx, number) => tx.query('select 1').then(() => work(tx, number))
           continue
         }
-        if (attempt > retries || !mayRunAgain(error) || deadline.fired) throw error
-        const { clock } = ground.store
+        if (attempt > retries || !mayRetry(error) || deadline.fired) throw error
+        const { clock } = context.store
         await clock.sleep(backoffMs(attempt, RETRY_BACKOFF, clock), deadline.signal)
       }
     }
@@ -95,16 +96,16 @@ async function runAttempts<T>(
 }
 
 async function runOnce<T>(
-  ground: StoreContext,
+  context: StoreContext,
   work: (tx: OwnScope, attempt: number) => Promise<T>,
   options: { mode: TransactionOptions; attempt: number; alone: boolean; deadline: Deadline },
 ): Promise<T> {
   const { mode, attempt, alone, deadline } = options
   const transactionId = mode.witness ? randomUUID() : undefined
   let last: Statement | undefined
-  const { session, scope, result } = await openTransaction(ground, options, run)
-  await commitTransaction(ground, session, { last, alone, deadline, transactionId })
-  if (transactionId !== undefined) ground.witnessed()
+  const { session, scope, result } = await openTransaction(context, options, run)
+  await commitTransaction(context, session, { last, alone, deadline, transactionId })
+  if (transactionId !== undefined) context.witnessed()
   if (scope.hooks.length > 0) await runHooks(scope, result)
   return result
 
@@ -122,7 +123,7 @@ async function runOnce<T>(
 }
 
 /** A transaction that has committed, or may have committed, is never retried. */
-function mayRunAgain(error: unknown): boolean {
+function mayRetry(error: unknown): boolean {
   const outcome = (error as Partial<HoldfastError> | undefined)?.outcome
   return outcome !== 'applied' && outcome !== 'unknown' && isRetriable(error)
 }

@@ -1,23 +1,11 @@
 import { HoldfastError } from '../core/errors.ts'
-import type { Deadline } from './deadline.ts'
-import type { Membership, Session, Statement, StatementResult, Statements, SyncMembership } from './engine.ts'
-import { Loan, loans } from './loan.ts'
+import type { Statement, Statements } from './engine.ts'
 import { lockRequest } from './lock-request.ts'
 import type { Sql, SqlValue } from './sql.ts'
 import { finished, StatementPromise, unwrap } from './statement-promise.ts'
 import type { Store } from './store.ts'
 import { toStatement } from './to-statement.ts'
-import type {
-  Flush,
-  JoinedTransaction,
-  LockRowsOptions,
-  OwnTransaction,
-  Row,
-  SyncTransaction,
-  Transaction,
-  TransactionBase,
-  Where,
-} from './transaction.ts'
+import type { Flush, LockRowsOptions, Row, Transaction, TransactionBase, Where } from './transaction.ts'
 
 /**
  * The state of one transaction object.
@@ -120,8 +108,8 @@ export abstract class Scope implements TransactionBase {
   }
 
   /**
-   * Waits for statements that were not awaited, then runs all queued functions, which may queue more. Returns the last
-   * statement, which the caller runs or sends together with COMMIT.
+   * Waits for statements that were not awaited, then runs all queued functions, which may queue more. Returns
+   * the last statement, which the caller runs or sends together with COMMIT.
    */
   async flush(): Promise<Statement | undefined> {
     if (!this.#isSettled) await this.settleInFlight()
@@ -190,7 +178,7 @@ export abstract class Scope implements TransactionBase {
   }
 
   /** Waits until no statement is in flight. Ignores their errors. */
-  async quiet(): Promise<void> {
+  async waitForStatements(): Promise<void> {
     while (this.#inFlight.size > 0) await Promise.all([...this.#inFlight].map((held) => held.settled()))
   }
 
@@ -198,7 +186,7 @@ export abstract class Scope implements TransactionBase {
   async settleInFlight(): Promise<void> {
     do {
       await this.#settleCalls()
-      await this.quiet()
+      await this.waitForStatements()
     } while (this.#calls?.size)
     for (const { observed, failure } of this.#failed) if (!observed) throw failure?.error
     this.assertComplete()
@@ -233,7 +221,9 @@ export abstract class Scope implements TransactionBase {
     }
   }
 
-  /** Sends and tracks a statement. Errors before sending count as failures too, unless the scope has ended. */
+  /**
+   * Sends and tracks a statement. Errors before sending count as failures too, unless the scope has ended.
+   */
   #start<A, B>(send: () => Promise<A>, pick: (answer: A) => B): Promise<B> {
     let sent: Promise<A>
     try {
@@ -260,209 +250,5 @@ export abstract class Scope implements TransactionBase {
     })
     this.#inFlight.add(held)
     return held
-  }
-}
-
-/** The `tx` of a transaction that Holdfast began. Each nested transaction has its own instance. */
-export class OwnScope extends Scope implements OwnTransaction {
-  readonly joined = false
-  readonly attempt: number
-  hooks: (() => void | Promise<void>)[] = []
-  readonly #session: Session
-  readonly #deadline: Deadline
-  readonly #depth: number
-  #inner: OwnScope | undefined
-  #client: object | undefined
-
-  constructor(store: Store, session: Session, attempt: number, deadline: Deadline, depth = 0) {
-    super(store, session)
-    this.#deadline = deadline
-    this.#session = session
-    this.attempt = attempt
-    this.#depth = depth
-  }
-
-  get signal(): AbortSignal {
-    return this.#deadline.signal
-  }
-
-  get client(): object {
-    if (this.#client !== undefined) return this.#client
-    this.assertOpen()
-    const loan = new Loan(this)
-    this.#client = this.#session.lend?.(loan)
-    if (this.#client === undefined)
-      throw new HoldfastError('UNSUPPORTED', { reason: 'this store has no tx.client' })
-    loans.set(this.#client, loan)
-    return this.#client
-  }
-
-  override mark(): () => void {
-    const discard = super.mark()
-    const { length } = this.hooks
-    return () => {
-      discard()
-      this.hooks.splice(length)
-    }
-  }
-
-  protected override assertComplete(): void {
-    super.assertComplete()
-    if (this.#client === undefined || !loans.get(this.#client)?.hasBegun) return
-    throw new HoldfastError('TRANSACTION_STATE', {
-      reason: 'a transaction on tx.client is still open; await it',
-    })
-  }
-
-  /** True once an autocommit statement has been sent. It may have committed even if no reply arrives. */
-  get mayStand(): boolean {
-    return this.#session.mayStand === true
-  }
-
-  override get busy(): boolean {
-    return super.busy || (this.#inner?.busy ?? false)
-  }
-
-  override end(): void {
-    super.end()
-    this.#inner?.end()
-  }
-
-  async transaction<T>(work: (tx: OwnTransaction) => Promise<T>): Promise<T> {
-    this.assertOpen()
-    this.setNested(true)
-    const savepoint = `holdfast_${this.#depth + 1}`
-    const inner = new OwnScope(this.store, this.#session, this.attempt, this.#deadline, this.#depth + 1)
-    this.#inner = inner
-    try {
-      await this.#run(`savepoint ${savepoint}`)
-      let result: T
-      try {
-        result = await work(inner)
-        await inner.settleInFlight()
-        inner.end()
-        // PostgreSQL rejects RELEASE if a statement failed and `work` caught the error.
-        await this.#run(`release savepoint ${savepoint}`)
-      } catch (error) {
-        inner.end()
-        await this.#undo(savepoint, inner)
-        throw error
-      }
-      this.setNested(false)
-      this.adoptFlushes(inner)
-      this.hooks.push(...inner.hooks)
-      return result
-    } finally {
-      this.setNested(false)
-    }
-  }
-
-  afterCommit(hook: () => void | Promise<void>): void {
-    this.assertOpen()
-    if (typeof hook !== 'function')
-      throw new HoldfastError('CONFIG_INVALID', {
-        subject: 'afterCommit',
-        problems: ['the hook must be a function'],
-      })
-    this.hooks.push(hook)
-  }
-
-  /** If the rollback fails, dooms the whole transaction: later statements might run outside a transaction. */
-  async #undo(savepoint: string, inner: OwnScope): Promise<void> {
-    try {
-      if (inner.busy) await this.#session.cancel()
-      await this.#run(`rollback to savepoint ${savepoint}`)
-      await this.#run(`release savepoint ${savepoint}`)
-    } catch (cause) {
-      this.doom(cause)
-    }
-  }
-
-  async #run(text: string): Promise<void> {
-    await this.#session.run({ text, values: [], prepare: false })
-  }
-}
-
-/** The `tx` of one Holdfast call inside a transaction that the application's library began. */
-export class JoinedScope extends Scope implements JoinedTransaction {
-  readonly joined = true
-  readonly membership: Membership
-  /** Whether writes should be queued and sent as a batch. That helps only in an asynchronous callback. */
-  readonly batches: boolean
-  #never: AbortSignal | undefined
-
-  constructor(store: Store, membership: Membership, hasCallback: boolean) {
-    super(store, membership.statements)
-    this.membership = membership
-    this.batches = hasCallback && !this.isSync
-  }
-
-  get isSync(): boolean {
-    return this.membership.runSync !== undefined
-  }
-
-  override doom(cause: unknown): void {
-    super.doom(cause)
-    this.membership.doom?.(cause)
-  }
-
-  /** Returns undefined, and runs nothing, if the driver is asynchronous. */
-  tryRunSync(statement: Sql): StatementResult | undefined {
-    this.assertOpen()
-    return this.membership.runSync?.(toStatement(this.store, statement, undefined))
-  }
-
-  /** Not part of the public type. It exists so that JavaScript callers get a helpful error. */
-  transaction(): never {
-    throw new HoldfastError('UNSUPPORTED', {
-      reason: 'a joined transaction does not support tx.transaction; use a savepoint of your library',
-    })
-  }
-
-  /** Not part of the public type. It exists so that JavaScript callers get a helpful error. */
-  afterCommit(): never {
-    throw new HoldfastError('UNSUPPORTED', {
-      reason:
-        'a joined transaction does not support afterCommit; run the code after your library has committed',
-    })
-  }
-
-  /** Never aborts. Each transaction has its own signal, because listeners would accumulate on a shared one. */
-  get signal(): AbortSignal {
-    this.#never ??= new AbortController().signal
-    return this.#never
-  }
-}
-
-/** The `tx` that `store.joinSync` passes to its callback. */
-export class SyncScope implements SyncTransaction {
-  readonly joined = 'sync'
-  readonly store: Store
-  readonly membership: SyncMembership
-  #ended = false
-
-  constructor(store: Store, membership: SyncMembership) {
-    this.store = store
-    this.membership = membership
-  }
-
-  querySync<R extends object = Row>(statement: Sql | string, values?: readonly SqlValue[]): R[] {
-    return this.#run(statement, values).rows as R[]
-  }
-
-  executeSync(statement: Sql | string, values?: readonly SqlValue[]): number {
-    return this.#run(statement, values).changes
-  }
-
-  end(): void {
-    this.#ended = true
-  }
-
-  #run(statement: Sql | string, values?: readonly SqlValue[]): { rows: Row[]; changes: number } {
-    if (this.#ended)
-      throw new HoldfastError('TRANSACTION_STATE', {
-        reason: 'the transaction has ended; its `tx` can no longer be used',
-      })
-    return this.membership.runSync(toStatement(this.store, statement, values))
   }
 }

@@ -2,8 +2,8 @@ import { type Check, checkArguments, hasMethods, isList, isText, show } from '..
 import { HoldfastError } from '../core/errors.ts'
 
 /**
- * An SQL statement or fragment. Text, values and names are stored separately, so that values are always sent as
- * parameters and each dialect can use its own placeholders and quotes.
+ * An SQL statement or fragment. Text, values and names are stored separately, so that values are always sent
+ * as parameters and each dialect can use its own placeholders and quotes.
  */
 export class Sql {
   /** Set if the statement comes from a tagged template. Its compiled text can then be cached. */
@@ -42,7 +42,10 @@ export type SqlPart =
 /** A statement parameter. Only PostgreSQL accepts arrays. */
 export type SqlValue = string | number | bigint | boolean | null | Uint8Array | Date | readonly SqlValue[]
 
-/** Builds a statement: `${value}` becomes a parameter, `${sql.ident('t')}` a quoted name, `${fragment}` is spliced in. */
+/**
+ * Builds a statement: `${value}` becomes a parameter, `${sql.ident('t')}` a quoted name, `${fragment}` is
+ * spliced in.
+ */
 export function sql(strings: TemplateStringsArray, ...holes: readonly (SqlValue | Sql)[]): Sql {
   return new Sql({ strings, holes })
 }
@@ -139,49 +142,50 @@ export interface CompiledSql {
   readonly values: readonly SqlValue[]
 }
 
-export function compileSql(statement: Sql, spelling: Spelling): CompiledSql {
+export function compileSql(statement: Sql, syntax: SqlSyntax): CompiledSql {
   if (!isStatement(statement))
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'the statement',
       problems: [`it must be a string, or made by sql\`…\`, got ${show(statement)}`],
     })
-  if (typeof spelling?.quoteName !== 'function')
-    checkArguments('compileSql', hasMethods('spelling', spelling, 'a dialect', 'quoteName', 'placeholder'))
+  if (typeof syntax?.quoteName !== 'function')
+    checkArguments('compileSql', hasMethods('syntax', syntax, 'a dialect', 'quoteName', 'placeholder'))
   const { template } = statement
-  if (template === undefined) return compileParts(statement.parts, spelling)
+  if (template === undefined) return compileParts(statement.parts, syntax)
   const { holes } = template
   const fragments = holes.filter(isSql)
-  if (!fragments.every((fragment) => fragment.constant)) return compileParts(statement.parts, spelling)
+  if (!fragments.every((fragment) => fragment.constant)) return compileParts(statement.parts, syntax)
   return {
-    text: textIn(spelling, template, () => compileParts(statement.parts, spelling).text),
+    text: cachedText(syntax, template, () => compileParts(statement.parts, syntax).text),
     values: fragments.length === 0 ? (holes as readonly SqlValue[]) : holes.filter(isValue),
   }
 }
 
-function compileParts(parts: readonly SqlPart[], spelling: Spelling): CompiledSql {
+function compileParts(parts: readonly SqlPart[], syntax: SqlSyntax): CompiledSql {
   const values: SqlValue[] = []
   let text = ''
   for (const part of parts) {
     if (part.kind === 'text') text += part.text
-    else if (part.kind === 'name') text += part.path.map((n) => spelling.quoteName(n)).join('.')
-    else text += spelling.placeholder(values.push(part.value))
+    else if (part.kind === 'name') text += part.path.map((n) => syntax.quoteName(n)).join('.')
+    else text += syntax.placeholder(values.push(part.value))
   }
   return { text, values }
 }
 
 /** How a dialect writes names and parameters. */
-export interface Spelling {
+export interface SqlSyntax {
   quoteName(name: string): string
   placeholder(position: number): string
 }
 
 /**
  * Returns the cached text of a template whose fragments have no parameters. The cache key is the dialect, the
- * call site and the first fragment. That fragment is usually a store's table name, so each store gets an entry.
+ * call site and the first fragment. That fragment is usually a store's table name, so each store gets an
+ * entry.
  */
-function textIn(spelling: Spelling, { strings, holes }: Template, compose: () => string): string {
-  const byLine = entryOf(spelled, spelling, newMap<TemplateStringsArray, WeakMap<object, Spelled>>)
-  const byFragment = entryOf(byLine, strings, newMap<object, Spelled>)
+function cachedText(syntax: SqlSyntax, { strings, holes }: Template, compose: () => string): string {
+  const byCallSite = getOrCreate(textCache, syntax, newMap<TemplateStringsArray, WeakMap<object, CachedText>>)
+  const byFragment = getOrCreate(byCallSite, strings, newMap<object, CachedText>)
   const fragments = holes.map((hole) => (isSql(hole) ? hole : undefined))
   const first = holes.find(isSql) ?? strings
   const known = byFragment.get(first)
@@ -191,19 +195,19 @@ function textIn(spelling: Spelling, { strings, holes }: Template, compose: () =>
   return text
 }
 
-interface Spelled {
+interface CachedText {
   /** One entry per template substitution: the fragment, or undefined for a parameter. */
   readonly fragments: readonly (Sql | undefined)[]
   readonly text: string
 }
 
-const spelled = new WeakMap<Spelling, WeakMap<TemplateStringsArray, WeakMap<object, Spelled>>>()
+const textCache = new WeakMap<SqlSyntax, WeakMap<TemplateStringsArray, WeakMap<object, CachedText>>>()
 
 function newMap<K extends WeakKey, V>(): WeakMap<K, V> {
   return new WeakMap()
 }
 
-function entryOf<K extends WeakKey, V>(map: WeakMap<K, V>, key: K, make: () => V): V {
+function getOrCreate<K extends WeakKey, V>(map: WeakMap<K, V>, key: K, make: () => V): V {
   let entry = map.get(key)
   if (entry === undefined) {
     entry = make()

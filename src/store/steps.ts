@@ -1,11 +1,12 @@
 /**
  * Code that runs in synchronous and in asynchronous transactions.
  *
- * The callback of a synchronous SQLite transaction cannot await, so a call must finish, or throw, before it returns. Such a
- * call is a generator in which `yield* wait(x)` replaces `await x`. It pauses only if `x` is a promise.
+ * The callback of a synchronous SQLite transaction cannot await, so a call must finish, or throw, before it
+ * returns. Such a call is a generator in which `yield* wait(x)` replaces `await x`. It pauses only if `x` is
+ * a promise.
  */
 
-import { JoinedScope } from './scope.ts'
+import { JoinedScope } from './joined-scope.ts'
 import type { Sql } from './sql.ts'
 import { unwrap } from './statement-promise.ts'
 import type { Row, Transaction } from './transaction.ts'

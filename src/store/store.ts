@@ -12,12 +12,15 @@ import type {
 } from './transaction.ts'
 
 export interface TransactionOptions {
-  /** The minimum isolation level. Default: read committed on an unconfigured PostgreSQL, serializable on SQLite. */
+  /**
+   * The minimum isolation level. Default: read committed on an unconfigured PostgreSQL, serializable on
+   * SQLite.
+   */
   readonly isolation?: Isolation | undefined
   readonly readOnly?: boolean | undefined
   /**
-   * The time limit for all attempts together, including the wait for a connection. Default 30,000. The call can
-   * take up to two seconds longer if the server replies to neither the cancel request nor ROLLBACK.
+   * The time limit for all attempts together, including the wait for a connection. Default 30,000. The call
+   * can take up to two seconds longer if the server replies to neither the cancel request nor ROLLBACK.
    */
   readonly timeoutMs?: number | undefined
   /** The maximum number of retries after a serialization failure, a deadlock or a busy file. Default 10. */
@@ -26,8 +29,9 @@ export interface TransactionOptions {
   /** Writes a witness row in the transaction, so that `resolve` can find the outcome after COMMIT_UNKNOWN. */
   readonly witness?: boolean | undefined
   /**
-   * For short transactions that others wait for, such as releasing a lock or renewing a lease. If the PostgreSQL
-   * pool is full, they share one extra connection outside the pool. On SQLite, they go before other writers.
+   * For short transactions that others wait for, such as releasing a lock or renewing a lease. If the
+   * PostgreSQL pool is full, they share one extra connection outside the pool. On SQLite, they go before
+   * other writers.
    */
   readonly urgent?: boolean | undefined
 }
@@ -44,8 +48,8 @@ export interface Store extends AsyncDisposable {
   /**
    * Runs `work` in a transaction. Commits if `work` resolves, and rolls back if it rejects.
    *
-   * Guarantee: if this resolves, the transaction is durable. If it rejects, `error.outcome` reports whether the
-   * transaction was applied. An error that `work` throws is rethrown unchanged after the rollback.
+   * Guarantee: if this resolves, the transaction is durable. If it rejects, `error.outcome` reports whether
+   * the transaction was applied. An error that `work` throws is rethrown unchanged after the rollback.
    *
    * `work` runs up to `1 + retries` times within `timeoutMs`, with a random delay between attempts. It must
    * therefore have no side effects outside the transaction.
@@ -90,8 +94,9 @@ export interface Store extends AsyncDisposable {
   lockRows(...lock: Parameters<TransactionBase['lockRows']>): Promise<never>
 
   /**
-   * Runs `work` in the open transaction of your own library, which commits it. Most functions take that transaction
-   * directly. Use `join` for `tx.query` and `tx.lockRows`, or to name the store if the process has several.
+   * Runs `work` in the open transaction of your own library, which commits it. Most functions take that
+   * transaction directly. Use `join` for `tx.query` and `tx.lockRows`, or to name the store if the process
+   * has several.
    * @throws CONFIG_INVALID if the handle belongs to an unknown library or has no open transaction
    */
   join<T>(handle: unknown, work: (tx: JoinedTransaction) => Promise<T>): Promise<T>
@@ -109,8 +114,8 @@ export interface Store extends AsyncDisposable {
   readonly prepared: PreparedTransactions | undefined
 
   /**
-   * Closes the connections that the store opened itself. The application's pool stays open. Later transactions
-   * fail with STORE_CLOSED, so stop relays, consumers and other workers first.
+   * Closes the connections that the store opened itself. The application's pool stays open. Later
+   * transactions fail with STORE_CLOSED, so stop relays, consumers and other workers first.
    */
   close(): Promise<void>
 }

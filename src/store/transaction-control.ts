@@ -1,6 +1,6 @@
 import { HoldfastError } from '../core/errors.ts'
 import type { DialectName } from './dialect.ts'
-import { ownWords } from './own-words.ts'
+import { stripQuoted } from './strip-quoted.ts'
 
 /** Excludes savepoint commands and COMMIT PREPARED, because they do not end the current transaction. */
 const CONTROL =
@@ -13,9 +13,9 @@ const SKIPPED = /^\s*(?:--|\/\*|;)/
 const WITH_BODY = /^\s*create\b.*\b(?:trigger|function|procedure)\b/is
 
 /**
- * Rejects an application's statement that would begin or end a transaction. After a manual ROLLBACK, Holdfast's
- * COMMIT could still succeed, and the transaction would be reported as applied. Also finds such a statement
- * after a comment or another statement.
+ * Rejects an application's statement that would begin or end a transaction. After a manual ROLLBACK,
+ * Holdfast's COMMIT could still succeed, and the transaction would be reported as applied. Also finds such a
+ * statement after a comment or another statement.
  *
  * On SQLite, also rejects a text with several statements, because drivers silently run only the first.
  * @throws UNSUPPORTED
@@ -23,7 +23,7 @@ const WITH_BODY = /^\s*create\b.*\b(?:trigger|function|procedure)\b/is
 export function refuseTransactionControl(text: string, dialect: DialectName): void {
   const passed = dialect === 'sqlite' ? passedOnSqlite : passedElsewhere
   if (passed.has(text)) return
-  look(text, dialect)
+  checkText(text, dialect)
   if (passed.size < PASSED_MAX && text.length <= PASSED_LENGTH_MAX) passed.add(text)
 }
 
@@ -33,19 +33,19 @@ const passedElsewhere = new Set<string>()
 const PASSED_MAX = 1_000
 const PASSED_LENGTH_MAX = 10_000
 
-function look(text: string, dialect: DialectName): void {
+function checkText(text: string, dialect: DialectName): void {
   if (!SKIPPED.test(text) && !hasMore(text)) {
     refuseControl(text)
     return
   }
-  const parts = ownWords(text, dialect).split(';')
+  const parts = stripQuoted(text, dialect).split(';')
   const [first = '', ...more] = parts.filter((part) => part.trim() !== '')
   refuseControl(first)
   const hasBody = WITH_BODY.test(first)
   if (!hasBody) for (const statement of more) refuseControl(statement)
   if (dialect !== 'sqlite') return
   const isOne = hasBody ? /^\s*end\s*$/i.test(more.at(-1) ?? 'end') : more.length === 0
-  if (!isOne || parts[0] !== first) throw onlyTheFirst()
+  if (!isOne || parts[0] !== first) throw severalStatementsError()
 }
 
 /** Returns whether any text follows the first semicolon. */
@@ -62,7 +62,7 @@ function refuseControl(statement: string): void {
   })
 }
 
-function onlyTheFirst(): HoldfastError<'UNSUPPORTED'> {
+function severalStatementsError(): HoldfastError<'UNSUPPORTED'> {
   return new HoldfastError('UNSUPPORTED', {
     reason: 'the text contains several statements, but SQLite would run only the first; send them separately',
   })

@@ -12,7 +12,9 @@ export interface LockRowsOptions {
   readonly strength?: LockStrength | undefined
   /** Default `block`: waits until the `timeoutMs` of the transaction. */
   readonly wait?: LockWait | undefined
-  /** The rows are locked in the order of these columns. Transactions that use the same order cannot deadlock. */
+  /**
+   * The rows are locked in the order of these columns. Transactions that use the same order cannot deadlock.
+   */
   readonly orderBy?: readonly string[] | undefined
   readonly limit?: number | undefined
 }
@@ -42,8 +44,9 @@ export interface TransactionBase {
   lockRows<R extends object = Row>(table: string, where: Where, options?: LockRowsOptions): Promise<R[]>
 
   /**
-   * Queues `item` for `flush`. Just before COMMIT, each `flush` function runs once with all of its items. In a
-   * joined transaction, it runs when the callback ends. A nested transaction that rolls back discards its items.
+   * Queues `item` for `flush`. Just before COMMIT, each `flush` function runs once with all of its items. In
+   * a joined transaction, it runs when the callback ends. A nested transaction that rolls back discards its
+   * items.
    */
   beforeCommit<Item>(flush: Flush<Item>, item: Item): void
 }
@@ -62,14 +65,16 @@ export interface OwnTransaction extends TransactionBase {
   readonly attempt: number
 
   /**
-   * A driver connection that lets your database library write in this transaction (docs/how-to/your-library.md).
-   * A transaction on this client becomes a savepoint. Releasing or closing the client does nothing. It rejects
-   * statements after this transaction has ended.
+   * A driver connection that lets your database library write in this transaction
+   * (docs/how-to/your-library.md). A transaction on this client becomes a savepoint. Releasing or closing the
+   * client does nothing. It rejects statements after this transaction has ended.
    */
   // biome-ignore lint/suspicious/noExplicitAny: the type depends on the driver, and each library declares its own
   readonly client: any
 
-  /** Runs `work` in a savepoint. If `work` throws, its writes are undone and this transaction stays usable. */
+  /**
+   * Runs `work` in a savepoint. If `work` throws, its writes are undone and this transaction stays usable.
+   */
   transaction<T>(work: (tx: OwnTransaction) => Promise<T>): Promise<T>
 
   /** Runs `hook` after COMMIT, in order of registration. Skips it after a rollback or an unknown outcome. */
@@ -83,7 +88,10 @@ export interface JoinedTransaction extends TransactionBase {
 
 export type Transaction = OwnTransaction | JoinedTransaction
 
-/** The object that a library passes to the callback of its transaction. Holdfast checks at run time that it is open. */
+/**
+ * The object that a library passes to the callback of its transaction. Holdfast checks at run time that it is
+ * open.
+ */
 export type LibraryTransaction =
   | { readonly escapeIdentifier: unknown } // pg
   | { readonly isTransaction: unknown } // Kysely
@@ -98,7 +106,9 @@ export type LibraryTransaction =
 /** An open transaction of Holdfast or of your own library. */
 export type AnyTransaction = Transaction | LibraryTransaction
 
-/** The user's own open transaction in a synchronous driver (node:sqlite, better-sqlite3, Drizzle over them). */
+/**
+ * The user's own open transaction in a synchronous driver (node:sqlite, better-sqlite3, Drizzle over them).
+ */
 export interface SyncTransaction {
   readonly joined: 'sync'
   readonly store: Store

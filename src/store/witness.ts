@@ -2,7 +2,8 @@
  * Determines whether a transaction committed, after the reply to COMMIT was lost.
  *
  * In that case, `commit.ts` discards the connection and throws COMMIT_UNKNOWN, without a retry and without
- * running hooks. The application can then call `store.resolve(error)` if the transaction used `witness: true`.
+ * running hooks. The application can then call `store.resolve(error)` if the transaction used `witness:
+ * true`.
  *
  * Such a transaction inserts a witness row (id, 'applied') just before COMMIT. Reading that row would not be
  * enough: the COMMIT may be delayed in the network and succeed after the read. So `resolve` inserts
@@ -87,8 +88,8 @@ export type PruneWitnessesOptions = v.InferInput<typeof PruneWitnessesOptions>
  * Deletes witnesses older than `olderThanMs` by this process's clock, 1,000 rows per transaction. Returns the
  * number of deleted rows. Stores prune automatically, so call this only if your processes are short-lived.
  *
- * Without its witness, a committed transaction would be resolved as `not-applied`. Keep witnesses for at least
- * twice the longest delay before `resolve` is called.
+ * Without its witness, a committed transaction would be resolved as `not-applied`. Keep witnesses for at
+ * least twice the longest delay before `resolve` is called.
  */
 export async function pruneWitnesses(store: Store, options: PruneWitnessesOptions): Promise<number> {
   checkArguments('pruneWitnesses', isStore(store))
@@ -96,16 +97,16 @@ export async function pruneWitnesses(store: Store, options: PruneWitnessesOption
   const before = Math.floor(store.clock.now() - olderThanMs)
   for (let removed = 0; ; ) {
     throwIfAborted(signal)
-    const some = await pruneSome(store, before, signal)
-    removed += some
-    if (some < PRUNE_ROWS) return removed
+    const count = await pruneBatch(store, before, signal)
+    removed += count
+    if (count < PRUNE_ROWS) return removed
   }
 }
 
 const PRUNE_ROWS = 1_000
 
 /** Skips locked rows, so that processes that prune concurrently do not block each other. */
-function pruneSome(store: Store, beforeMs: number, signal: AbortSignal | undefined): Promise<number> {
+function pruneBatch(store: Store, beforeMs: number, signal: AbortSignal | undefined): Promise<number> {
   const table = store.table('witness')
   const old = sql`select id from ${table} where decided_at_ms < ${beforeMs} order by decided_at_ms, id limit ${PRUNE_ROWS}`
   const lock = store.dialect.skipLocked ? store.dialect.forUpdate({ skipLocked: true }) : sql``

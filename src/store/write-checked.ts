@@ -1,15 +1,16 @@
-import { JoinedScope, type Scope } from './scope.ts'
+import { JoinedScope } from './joined-scope.ts'
+import type { Scope } from './scope.ts'
 import { sql } from './sql.ts'
 import { execute, type Steps } from './steps.ts'
 import type { Transaction } from './transaction.ts'
 
 /**
- * Runs a write whose result can only be checked afterwards. If `check` throws, the write never commits, even if the caller
- * catches the error.
+ * Runs a write whose result can only be checked afterwards. If `check` throws, the write never commits, even
+ * if the caller catches the error.
  *
- * In an asynchronous transaction, a failed check makes the whole transaction roll back. A savepoint would cost
- * two round trips, and its rollback would undo the writes of concurrent calls. A synchronous transaction does
- * use a savepoint: it has neither problem, and Holdfast cannot intercept its COMMIT.
+ * In an asynchronous transaction, a failed check makes the whole transaction roll back. A savepoint would
+ * cost two round trips, and its rollback would undo the writes of concurrent calls. A synchronous transaction
+ * does use a savepoint: it has neither problem, and Holdfast cannot intercept its COMMIT.
  */
 export function* writeChecked<Written, T>(
   tx: Transaction,

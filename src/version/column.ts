@@ -1,4 +1,7 @@
-/** The SQL for a version column. The Python package computes the same values, because both may update one table. */
+/**
+ * The SQL for a version column. The Python package computes the same values, because both may update one
+ * table.
+ */
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { compileSql, type Sql, sql } from '../store/sql.ts'
 import { query, type Steps } from '../store/steps.ts'
@@ -11,24 +14,29 @@ export interface VersionColumn {
   readonly kind: 'counter' | 'timestamp'
 }
 
-/** Expressions for one update. The database compares versions, because the text of an instant depends on the time zone. */
+/**
+ * Expressions for one update. The database compares versions, because the text of an instant depends on the
+ * time zone.
+ */
 export interface VersionSql {
   readonly next: Sql
   readonly isExpected: Sql
   readonly isGreater: Sql
   /**
-   * True if a trigger stored `now()`, which is this transaction's start time, but the expected version came from
-   * a transaction that started later. A retry then stores a greater version.
+   * True if a trigger stored `now()`, which is this transaction's start time, but the expected version came
+   * from a transaction that started later. A retry then stores a greater version.
    */
   readonly isOvertaken?: Sql | undefined
   /**
-   * Evaluates to `after` if a trigger may change the row after RETURNING, to `instead` if a trigger replaces the
-   * update, and to null otherwise.
+   * Evaluates to `after` if a trigger may change the row after RETURNING, to `instead` if a trigger replaces
+   * the update, and to null otherwise.
    */
   readonly trigger: Sql
 }
 
-/** Builds the expressions. For a PostgreSQL timestamp, first queries the column type. @throws CONFIG_INVALID */
+/**
+ * Builds the expressions. For a PostgreSQL timestamp, first queries the column type. @throws CONFIG_INVALID
+ */
 export function* versionSql(
   tx: Transaction,
   at: VersionColumn,
@@ -76,7 +84,10 @@ export function tableOf({ table }: VersionColumn): Sql {
   return sql.ident(...table.split('.'))
 }
 
-/** Runs a statement that uses the column. @throws CONFIG_INVALID if the database rejects it because of that column */
+/**
+ * Runs a statement that uses the column. @throws CONFIG_INVALID if the database rejects it because of that
+ * column
+ */
 export function* queryColumn<R extends object>(
   tx: Transaction,
   at: VersionColumn,
@@ -89,13 +100,13 @@ export function* queryColumn<R extends object>(
     const { sqlState } = cause.details
     const { message } = cause.cause
     if (sqlState === '42883' && message.endsWith(' = numeric'))
-      throw unfit(at, 'its type is not a counter', { cause })
+      throw invalidColumn(at, 'its type is not a counter', { cause })
     const missing = (sqlState === '42703' ? /"(.+?)"/ : /no such column: "?([^"]+)/).exec(message)?.[1]
-    throw missing === at.column ? unfit(at, 'the column does not exist', { cause }) : cause
+    throw missing === at.column ? invalidColumn(at, 'the column does not exist', { cause }) : cause
   }
 }
 
-export function unfit(
+export function invalidColumn(
   { table, column }: VersionColumn,
   reason: string,
   options?: ErrorOptions,
@@ -117,9 +128,9 @@ function* postgresTimestamp(
         union all select typbasetype, typtypmod from chain join pg_type on oid = id where typtype = 'd')
       select typname::text as name, modifier from chain join pg_type on oid = id where typtype <> 'd'`,
   )
-  if (found === undefined) throw unfit(at, 'the column does not exist')
+  if (found === undefined) throw invalidColumn(at, 'the column does not exist')
   if (found.name !== 'timestamp' && found.name !== 'timestamptz')
-    throw unfit(at, `the type ${found.name} is not a timestamp`)
+    throw invalidColumn(at, `the type ${found.name} is not a timestamp`)
   const digits = found.modifier < 0 ? 6 : Number(found.modifier)
   const now = sql.raw(`clock_timestamp()::${found.name}(${digits})`)
   const step = sql.raw(`interval '${10 ** (6 - digits)} microseconds'`)
@@ -127,8 +138,8 @@ function* postgresTimestamp(
 }
 
 function inSqlite(name: Sql, expected: bigint | string): VersionSql {
-  // RETURNING does not show changes made by SQLite's triggers. Always assume a trigger, because reading the row
-  // again is cheaper than searching the schema.
+  // RETURNING does not show changes made by SQLite's triggers. Always assume a trigger, because reading the
+  // row again is cheaper than searching the schema.
   const common = { isExpected: sql`${name} = ${expected}`, trigger: sql`'after'` }
   if (typeof expected === 'bigint')
     return { ...common, next: sql`${name} + 1`, isGreater: sql`${name} > ${expected}` }

@@ -9,7 +9,10 @@ export type IfMatch =
   | { readonly kind: 'any' }
   | { readonly kind: 'tags'; readonly tags: readonly { readonly value: string; readonly weak: boolean }[] }
 
-/** Proxies append the content coding to a tag: `-gzip` (Apache, Caddy), `--gzip` (Jetty). A chain appends several. */
+/**
+ * Proxies append the content coding to a tag: `-gzip` (Apache, Caddy), `--gzip` (Jetty). A chain appends
+ * several.
+ */
 const CODING_SUFFIX = /(?:(?:--?|;)(?:gzip|br|brotli|deflate|zstd|compress)){1,3}$/i
 
 /** Returns the ETag of a version, for example `"42"`. A timestamp is percent-encoded. */
@@ -19,8 +22,8 @@ export function toEtag(version: Version): string {
 }
 
 /**
- * Parses an `If-Match` or `If-None-Match` header. Removes suffixes such as `-gzip`, which compressing proxies add to
- * tags.
+ * Parses an `If-Match` or `If-None-Match` header. Removes suffixes such as `-gzip`, which compressing proxies
+ * add to tags.
  * @throws PAYLOAD_INVALID if it is neither `*` nor a list of entity tags
  * @see RFC 9110, 8.8.3, 13.1.1 and 13.1.2
  */
@@ -54,8 +57,8 @@ export function parseIfMatch(header: string | undefined): IfMatch {
  * Returns whether the row's version fulfils the condition. Pass undefined if the row does not exist. Returns
  * true if the header is absent, so check for that case yourself and respond with status 428.
  *
- * Weak tags match too, although RFC 9110 prescribes strong comparison for `If-Match`. Compressing proxies weaken every
- * tag, and a version identifies one state of the row in any encoding.
+ * Weak tags match too, although RFC 9110 prescribes strong comparison for `If-Match`. Compressing proxies
+ * weaken every tag, and a version identifies one state of the row in any encoding.
  */
 export function fulfilsIfMatch(condition: IfMatch, version: Version | undefined): boolean {
   checkArguments(
@@ -89,7 +92,10 @@ function tagOf(version: Version): string {
     : encodeURIComponent(inUtc(version)).replace(/-(?=[a-z]*$)/i, '%2D')
 }
 
-/** PostgreSQL prints a `timestamptz` in the session's time zone, which can differ between two servers of one service. */
+/**
+ * PostgreSQL prints a `timestamptz` in the session's time zone, which can differ between two servers of one
+ * service.
+ */
 function inUtc(version: string): string {
   const match = /^(\d{4}-\d\d-\d\d) (\d\d:\d\d:\d\d)(\.\d+)?([+-]\d\d)(:\d\d)?$/.exec(version)
   if (match === null) return version

@@ -34,10 +34,11 @@ const FieldsOptions = v.object({
 } satisfies EntriesOf<MergeFieldsOptions>)
 
 /**
- * Merges two updates of one row, column by column, against the row that both started from. Keeps changes of different
- * columns, and equal changes of one column.
+ * Merges two updates of one row, column by column, against the row that both started from. Keeps changes of
+ * different columns, and equal changes of one column.
  *
- * Returns the columns to write over `theirs`, which may be none. Columns that are missing from `mine` count as unchanged.
+ * Returns the columns to write over `theirs`, which may be none. Columns that are missing from `mine` count
+ * as unchanged.
  * @throws MERGE_CONFLICT with all columns that the two sides changed differently
  */
 export function mergeFields(
@@ -89,8 +90,8 @@ const Options = v.object({
 const BACKOFF: Backoff = { baseMs: 2, capMs: 100 }
 
 /**
- * Reads the row, calls `merge` for the changes, and updates the row if its version is unchanged. Retries after a conflict,
- * with a jittered wait. Returns the row as it was read, and its new version.
+ * Reads the row, calls `merge` for the changes, and updates the row if its version is unchanged. Retries
+ * after a conflict, with a jittered wait. Returns the row as it was read, and its new version.
  *
  * If `on` is a store, each attempt has its own transaction. If it is a transaction, all attempts run in it.
  * `merge` may run several times, so it must have no side effects. It can return `{}` or undefined to skip the

@@ -16,7 +16,7 @@ import { query, type Steps } from '../store/steps.ts'
 import type { AnyTransaction, Row, Transaction } from '../store/transaction.ts'
 import { equalTo } from '../store/where.ts'
 import { writeChecked } from '../store/write-checked.ts'
-import { queryColumn, tableOf, unfit, type VersionColumn, versionSql, versionText } from './column.ts'
+import { invalidColumn, queryColumn, tableOf, type VersionColumn, versionSql, versionText } from './column.ts'
 
 /** A `bigint` for a counter, the database's own text for a timestamp. */
 export type Version = bigint | string
@@ -30,8 +30,8 @@ export interface VersionOptions {
   /**
    * `counter` (the default): an integer column that grows by one with each update.
    *
-   * `timestamp`: for tables that already have an `updated_at`. `updateVersioned` always stores a later instant. If another
-   * writer stores the same instant again, its update is not detected.
+   * `timestamp`: for tables that already have an `updated_at`. `updateVersioned` always stores a later
+   * instant. If another writer stores the same instant again, its update is not detected.
    */
   readonly kind?: 'counter' | 'timestamp'
 }
@@ -86,8 +86,9 @@ function* read<R extends object = Row>(
  * Updates the row if it still has the expected version. Returns the new version.
  *
  * Guarantee: if several updates expect the same version, at most one is applied. The transaction stays usable
- * after VERSION_CONFLICT. At repeatable read and above, the database reports SERIALIZATION_FAILURE instead, which
- * `store.transaction` retries. That error is also thrown if a `now()` trigger would move the version backwards.
+ * after VERSION_CONFLICT. At repeatable read and above, the database reports SERIALIZATION_FAILURE instead,
+ * which `store.transaction` retries. That error is also thrown if a `now()` trigger would move the version
+ * backwards.
  * @throws VERSION_CONFLICT with the row's current version
  * @throws STATEMENT_FAILED if a trigger or row security skipped the update
  * @throws CONFIG_INVALID if the key matches several rows or the column cannot hold versions. The update never
@@ -133,7 +134,10 @@ function* update(
     if (updated === undefined) return undefined
     // An INSTEAD OF trigger does not compare the version again after it has waited for the row.
     if (updated.trigger_kind === 'instead')
-      throw unfit(at, 'an INSTEAD OF trigger replaces the update; update the base table of the view instead')
+      throw invalidColumn(
+        at,
+        'an INSTEAD OF trigger replaces the update; update the base table of the view instead',
+      )
     const stored =
       updated.trigger_kind === null
         ? updated
@@ -144,7 +148,7 @@ function* update(
       const cause = new Error(`a trigger of "${table}" stored now(), which is not later than the version`)
       throw new HoldfastError('SERIALIZATION_FAILURE', undefined, { cause })
     }
-    throw unfit(at, "the update did not store a greater version; check the table's triggers")
+    throw invalidColumn(at, "the update did not store a greater version; check the table's triggers")
   })
   if (version !== undefined) return version
 
@@ -187,7 +191,7 @@ function toVersion(at: VersionColumn, value: unknown): Version {
       })
     }
   }
-  throw unfit(at, value === undefined ? 'the column does not exist' : `its value is not a ${at.kind}`)
+  throw invalidColumn(at, value === undefined ? 'the column does not exist' : `its value is not a ${at.kind}`)
 }
 
 function checkUpdate({ column, kind }: VersionColumn, key: Key, expected: Version, changes: Changes): void {

@@ -1,10 +1,10 @@
 /** The compiled text of a template is cached. These tests check that the cache never returns a wrong text. */
 import { type Sql, sql } from 'holdfast'
 import { describe, expect, it } from 'vitest'
-import { compileSql, type Spelling } from '../../src/store/sql.ts'
+import { compileSql, type SqlSyntax } from '../../src/store/sql.ts'
 
-const dollars: Spelling = { quoteName: (name) => `"${name}"`, placeholder: (position) => `$${position}` }
-const marks: Spelling = { quoteName: (name) => `\`${name}\``, placeholder: () => '?' }
+const dollars: SqlSyntax = { quoteName: (name) => `"${name}"`, placeholder: (position) => `$${position}` }
+const marks: SqlSyntax = { quoteName: (name) => `\`${name}\``, placeholder: () => '?' }
 
 /** All tests share this call site, just as all stores share the statements of a capability. */
 const find = (table: Sql, id: number, tail: Sql) => sql`select ${7} from ${table} where id = ${id}${tail}`

@@ -1,5 +1,5 @@
 import type { DialectName } from '../dialect.ts'
-import { ownWords } from '../own-words.ts'
+import { stripQuoted } from '../strip-quoted.ts'
 
 /** A statement that begins or ends a transaction or a savepoint. */
 export interface Control {
@@ -33,7 +33,7 @@ export function controlOf(text: unknown, dialect: DialectName): Control | undefi
   if (typeof text !== 'string' || !CANDIDATE.test(text)) return undefined
   const usual = USUAL.get(text)
   if (usual !== undefined) return usual
-  const bare = /--|\/\*|;\s*\S/.test(text) ? ownWords(text, dialect) : text
+  const bare = /--|\/\*|;\s*\S/.test(text) ? stripQuoted(text, dialect) : text
   if (WITH_BODY.test(bare)) return undefined
   const statements = bare.split(';').filter((statement) => statement.trim() !== '')
   const hasMore = statements.length > 1 || /\band\s+chain\b/i.test(bare)
@@ -49,7 +49,7 @@ export function controlOf(text: unknown, dialect: DialectName): Control | undefi
 /** Returns whether a statement produces rows. Some drivers have separate methods for rows and row counts. */
 export function returnsRows(text: string, dialect: DialectName): boolean {
   if (/^insert\b/.test(text) && !/returning/i.test(text)) return false
-  const bare = ownWords(text, dialect).trimStart()
+  const bare = stripQuoted(text, dialect).trimStart()
   if (/\breturning\b/i.test(bare)) return true
   if (/^with\b/i.test(bare))
     return !/\b(?:insert\s+(?:or|into)|replace\s+into|(?<!(?:for|key)\s+)update|delete\s+from)\b/i.test(bare)

@@ -33,7 +33,8 @@ export function ofDriver(library: string, client: Foreign): DetectedTransaction 
       return { library, gate, client, isUncertain: gate.state === 'unknown', send: direct }
     },
     revoke() {
-      // The server rolls back, and the pool replaces the connection. A client without a pool cannot be replaced.
+      // The server rolls back, and the pool replaces the connection. A client without a pool cannot be
+      // replaced.
       if (typeof client.release === 'function') client.end(() => {})
     },
   }

@@ -105,7 +105,7 @@ function ofDrizzle(tx: Foreign): DetectedTransaction {
   const isTransaction = typeof tx.rollback === 'function'
   if (isTransaction ? endedDrizzle.has(tx) : !loans.has(client)) throw noTransaction('Drizzle')
   const found = ofDriver('Drizzle', client)
-  if (isTransaction && found.dialect === 'postgres') noteEnds(Object.getPrototypeOf(tx))
+  if (isTransaction && found.dialect === 'postgres') trackTransactionEnds(Object.getPrototypeOf(tx))
   return found
 }
 
@@ -113,7 +113,7 @@ function ofDrizzle(tx: Foreign): DetectedTransaction {
  * Patches Drizzle to record when a transaction ends. An ended transaction object still refers to its client,
  * which the pool may have passed to another transaction.
  */
-function noteEnds(prototype: Foreign): void {
+function trackTransactionEnds(prototype: Foreign): void {
   if (drizzleClasses.has(prototype)) return
   drizzleClasses.add(prototype)
   const { execute } = prototype

@@ -2,15 +2,15 @@
  * Keeps a Holdfast call, such as `publish`, inside the library transaction in which it began.
  *
  * If the application forgets `await`, the library's COMMIT or ROLLBACK can overtake the call. The rest of the
- * call would then run outside a transaction, or in the next transaction on that connection. To prevent this, the
- * library's control statements pass through a gate:
+ * call would then run outside a transaction, or in the next transaction on that connection. To prevent this,
+ * the library's control statements pass through a gate:
  *
- * - COMMIT waits for the calls in flight. If one of them fails, or an earlier failure was not handled, the gate
- *   rolls back and rejects the COMMIT.
+ * - COMMIT waits for the calls in flight. If one of them fails, or an earlier failure was not handled, the
+ *   gate rolls back and rejects the COMMIT.
  * - ROLLBACK cancels the calls. Each statement is checked just before it is sent, so none runs afterwards.
  * - RELEASE waits for the calls that began inside the savepoint. ROLLBACK TO cancels those calls.
- * - SAVEPOINT waits too, because a rollback to it must not undo the writes of an earlier call. It does not wait
- *   for calls that run application code, because that code may have sent the SAVEPOINT.
+ * - SAVEPOINT waits too, because a rollback to it must not undo the writes of an earlier call. It does not
+ *   wait for calls that run application code, because that code may have sent the SAVEPOINT.
  *
  * If every call is awaited, no statement waits.
  */
@@ -57,7 +57,7 @@ export class CommitGate {
 
   /** Sends the statements of all calls one at a time, in order. */
   send<T>(call: GateCall, send: () => Promise<T>): Promise<T> {
-    const checked = () => (this.calls.has(call) ? send() : Promise.reject(outlived()))
+    const checked = () => (this.calls.has(call) ? send() : Promise.reject(transactionEndedError()))
     const sent = this.#tail === undefined ? checked() : this.#tail.then(checked)
     const done = (): void => {
       if (this.#tail === tail) this.#tail = undefined
@@ -87,7 +87,7 @@ export class CommitGate {
     if (control === undefined) return send()
     if (this.#awaitedBy(control).length === 0) return this.#forward(control, send, rollBack)
     const previous = this.#held
-    const passed = within(systemClock, WAIT_MAX_MS, this.#settle(control), outlived).then(
+    const passed = within(systemClock, WAIT_MAX_MS, this.#settle(control), transactionEndedError).then(
       () => this.#forward(control, send, rollBack),
       (error) => (kind === 'commit' ? this.#refuse(error, rollBack) : Promise.reject(error)),
     )
@@ -119,7 +119,7 @@ export class CommitGate {
       await Promise.all(calls.map((call) => call.promise?.settled()))
       // A function that was not awaited may follow its first call with a second one.
       await new Promise(setImmediate)
-      if (this.state === 'idle') throw outlived()
+      if (this.state === 'idle') throw transactionEndedError()
     }
   }
 
@@ -167,7 +167,7 @@ export class CommitGate {
   }
 }
 
-export function outlived(): HoldfastError<'TRANSACTION_STATE'> {
+export function transactionEndedError(): HoldfastError<'TRANSACTION_STATE'> {
   return new HoldfastError('TRANSACTION_STATE', {
     reason: 'the transaction ended before the call had finished; await the call inside the transaction',
   })

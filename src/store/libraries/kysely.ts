@@ -1,6 +1,6 @@
 import { deferred } from '../../core/deferred.ts'
 import type { DialectName } from '../dialect.ts'
-import { outlived } from './gate.ts'
+import { transactionEndedError } from './gate.ts'
 import { type DetectedTransaction, type LibraryLink, noTransaction, unsupportedDriver } from './link.ts'
 import { type Foreign, watch } from './watch.ts'
 
@@ -24,7 +24,7 @@ export function ofKysely(trx: Foreign): DetectedTransaction {
     adapter.supportsTransactionalDdl && !/sqlite/i.test(adapter.constructor.name) ? 'postgres' : 'sqlite'
   // In newer Kysely versions, the executor itself rejects statements after the transaction has ended.
   const isUnguarded = executor.constructor.name === 'DefaultQueryExecutor'
-  noteEnds(trx)
+  trackTransactionEnds(trx)
   return {
     dialect,
     link() {
@@ -33,7 +33,7 @@ export function ofKysely(trx: Foreign): DetectedTransaction {
       throw noTransaction(library)
     },
     revoke() {
-      if (isUnguarded) executor.provideConnection = () => Promise.reject(outlived())
+      if (isUnguarded) executor.provideConnection = () => Promise.reject(transactionEndedError())
     },
   }
 }
@@ -82,10 +82,10 @@ function linkTo(connection: Foreign, dialect: DialectName): KyselyLink {
 }
 
 /**
- * Patches Kysely to record when a transaction ends, and to delay COMMIT until `requestLink` has its connection.
- * Older versions do not do this themselves.
+ * Patches Kysely to record when a transaction ends, and to delay COMMIT until `requestLink` has its
+ * connection. Older versions do not do this themselves.
  */
-function noteEnds(example: Foreign): void {
+function trackTransactionEnds(example: Foreign): void {
   const kysely = Object.getPrototypeOf(Object.getPrototypeOf(example))
   if (classes.has(kysely) || !Object.hasOwn(kysely, 'getExecutor')) return
   classes.add(kysely)

@@ -25,7 +25,9 @@ export interface LibraryLink {
   send(statement: DriverStatement): Promise<DriverResult>
 }
 
-/** A library's open transaction. A synchronous SQLite connection has no link, because its COMMIT cannot wait. */
+/**
+ * A library's open transaction. A synchronous SQLite connection has no link, because its COMMIT cannot wait.
+ */
 export interface DetectedTransaction {
   readonly dialect: DialectName
   readonly client?: Foreign

@@ -15,8 +15,9 @@ export interface WatchedMethod {
 const watched = new WeakMap<object, WatchedMethod & { readonly wrapper: unknown }>()
 
 /**
- * Wraps `target[method]` so that its statements pass through a gate. The method must return a promise or take a
- * callback as its last argument. The argument at index `at` is the SQL text, or an object with `text` or `sql`.
+ * Wraps `target[method]` so that its statements pass through a gate. The method must return a promise or take
+ * a callback as its last argument. The argument at index `at` is the SQL text, or an object with `text` or
+ * `sql`.
  */
 export function watch(
   target: Foreign,

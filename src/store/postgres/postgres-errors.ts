@@ -11,10 +11,10 @@ interface PgErrorLike extends Error {
 /** The request that failed. If the reply to COMMIT is missing, the outcome is unknown. */
 export type RequestPhase = 'connect' | 'statement' | 'commit'
 
-type Make = (error: PgErrorLike, phase: RequestPhase) => Error
+type ErrorFactory = (error: PgErrorLike, phase: RequestPhase) => Error
 
 const unavailable =
-  (what: string): Make =>
+  (what: string): ErrorFactory =>
   (cause, phase) =>
     new HoldfastError(
       'STORE_UNAVAILABLE',
@@ -23,11 +23,11 @@ const unavailable =
     )
 
 const constraint =
-  (kind: ConstraintKind): Make =>
+  (kind: ConstraintKind): ErrorFactory =>
   (cause) =>
     new HoldfastError('CONSTRAINT_VIOLATED', { kind, constraint: cause.constraint }, { cause })
 
-const unprepared: Make = (cause) =>
+const unprepared: ErrorFactory = (cause) =>
   new HoldfastError(
     'STATEMENT_FAILED',
     {
@@ -42,7 +42,7 @@ const unprepared: Make = (cause) =>
  * contain row values. The driver's error is the `cause`.
  * @see PostgreSQL manual, Appendix A, Error Codes
  */
-const TABLE: Readonly<Record<string, Make>> = {
+const TABLE: Readonly<Record<string, ErrorFactory>> = {
   '40001': (cause) => new HoldfastError('SERIALIZATION_FAILURE', undefined, { cause }),
   '40P01': (cause) => new HoldfastError('DEADLOCK', undefined, { cause }),
   '40003': unavailable('does not know whether the statement was completed'),
@@ -72,7 +72,8 @@ const TABLE: Readonly<Record<string, Make>> = {
   '23P01': constraint('exclusion'),
   '26000': unprepared,
   '42P05': unprepared,
-  // "cached plan" means that a table changed after the statement was prepared. A retry on a new connection works.
+  // "cached plan" means that a table changed after the statement was prepared. A retry on a new connection
+  // works.
   '0A000': (cause) =>
     /cached plan/.test(cause.message)
       ? new HoldfastError('SERIALIZATION_FAILURE', undefined, { cause })

@@ -23,9 +23,9 @@ interface PgQuery {
 }
 
 type PgQueryClass = new (text: string, values: PgStatement['values']) => PgQuery
-type FlightClass = new (config: PgStatement, companions: PipelinedControl) => PgQuery
+type PipelinedQueryClass = new (config: PgStatement, control: PipelinedControl) => PgQuery
 
-const made = new WeakMap<object, FlightClass>()
+const subclasses = new WeakMap<object, PipelinedQueryClass>()
 
 /**
  * Sends a statement together with BEGIN, COMMIT or both, in one round trip with a single Sync. If a command
@@ -39,18 +39,18 @@ export function sendTogether(
   pool: PgPoolLike,
   client: PgClientLike,
   statement: PgStatement,
-  companions: PipelinedControl,
+  control: PipelinedControl,
 ): Promise<PgResultLike> | undefined {
   if (statement.values.length === 0 && statement.text.includes(';')) return undefined
   const Query = pool.Client?.Query as PgQueryClass | undefined
   if (typeof Query?.prototype?.prepare !== 'function' || typeof Query.prototype._getRows !== 'function')
     return undefined
-  let Flight = made.get(Query)
-  if (Flight === undefined) {
-    Flight = flightOf(Query)
-    made.set(Query, Flight)
+  let PipelinedQuery = subclasses.get(Query)
+  if (PipelinedQuery === undefined) {
+    PipelinedQuery = pipelinedQueryClass(Query)
+    subclasses.set(Query, PipelinedQuery)
   }
-  const query = new Flight(statement, companions)
+  const query = new PipelinedQuery(statement, control)
   return new Promise((resolve, reject) => {
     query.callback = (error, result) => (error ? reject(error) : resolve(result))
     client.query(query)
@@ -58,24 +58,24 @@ export function sendTogether(
 }
 
 /**
- * Returns a subclass of pg's Query that also sends BEGIN and COMMIT. It ignores the replies to those two commands
- * (ParseComplete, BindComplete, CommandComplete).
+ * Returns a subclass of pg's Query that also sends BEGIN and COMMIT. It ignores the replies to those two
+ * commands (ParseComplete, BindComplete, CommandComplete).
  */
-function flightOf(Query: PgQueryClass): FlightClass {
-  return class Flight extends Query {
+function pipelinedQueryClass(Query: PgQueryClass): PipelinedQueryClass {
+  return class PipelinedQuery extends Query {
     readonly [PIPELINED_CONTROL]: PipelinedControl
     /** Hidden from pg until BEGIN completes, or pg would attribute BEGIN's ParseComplete to this name. */
     #name: string | undefined
     /** The command to which the next CommandComplete belongs. */
     #next: 'before' | 'statement' | 'after' = 'statement'
 
-    constructor({ name, text, values }: PgStatement, companions: PipelinedControl) {
+    constructor({ name, text, values }: PgStatement, control: PipelinedControl) {
       // Separate arguments are faster, because pg copies a config object with all its property descriptors.
       super(text, values)
-      // The empty name selects the unnamed statement. If the name were undefined, tracers that add SQL comments
-      // would replace this query with a plain copy, which lacks BEGIN and COMMIT.
+      // The empty name selects the unnamed statement. If the name were undefined, tracers that add SQL
+      // comments would replace this query with a plain copy, which lacks BEGIN and COMMIT.
       this.name = name ?? ''
-      this[PIPELINED_CONTROL] = companions
+      this[PIPELINED_CONTROL] = control
     }
 
     override requiresPreparation(): boolean {

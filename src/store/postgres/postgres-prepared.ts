@@ -62,9 +62,9 @@ export function postgresPrepared(
 }
 
 /**
- * Commits or rolls back a prepared transaction. The client must be connected to the same database, as the owner
- * or a superuser, with no transaction open. SQLSTATE 42704 means that the name does not exist, for example
- * because another process has already ended the transaction.
+ * Commits or rolls back a prepared transaction. The client must be connected to the same database, as the
+ * owner or a superuser, with no transaction open. SQLSTATE 42704 means that the name does not exist, for
+ * example because another process has already ended the transaction.
  * @see PostgreSQL manual, COMMIT PREPARED
  */
 export async function endPrepared(
@@ -126,10 +126,12 @@ async function limitObstacles(client: PgClientLike): Promise<string[]> {
 }
 
 /**
- * Detects a transaction-pooling proxy, which could send COMMIT PREPARED or session settings to the wrong server.
+ * Detects a transaction-pooling proxy, which could send COMMIT PREPARED or session settings to the wrong
+ * server.
  *
  * Reads the backend's process id twice on one connection. During the second read, another connection keeps a
- * transaction open. If the ids differ, a proxy has switched backends. Direct connections skip the second read.
+ * transaction open. If the ids differ, a proxy has switched backends. Direct connections skip the second
+ * read.
  */
 async function proxyObstacles(client: PgClientLike, pool: PgPoolLike): Promise<string[]> {
   const first = await backend(client)

@@ -22,9 +22,11 @@ import {
  * BEGIN is delayed until the first statement, so a transaction without statements sends nothing:
  * - `#begin` is the usual case. It sends BEGIN and the statement in one round trip.
  * - `#beginAlone` sends BEGIN separately if the first statement comes from `tx.client`.
- * - `commitWith` sends the last queued statement together with COMMIT, and adds BEGIN if it is also the first.
+ * - `commitWith` sends the last queued statement together with COMMIT, and adds BEGIN if it is also the
+ *   first.
  *
- * `store.read` and `store.autocommit` send no BEGIN. In a joined transaction, the application's library sends it.
+ * `store.read` and `store.autocommit` send no BEGIN. In a joined transaction, the application's library sends
+ * it.
  */
 export class PostgresSession extends PostgresStatements implements Session {
   readonly #client: PgClientLike
@@ -35,7 +37,7 @@ export class PostgresSession extends PostgresStatements implements Session {
   readonly #leave: () => void
   #begun = false
   #stale = false
-  #mayStand = false
+  #mayHaveCommitted = false
   lentFailure: unknown
 
   /** `leave` releases this transaction's permit to use the pool. */
@@ -49,7 +51,7 @@ export class PostgresSession extends PostgresStatements implements Session {
     const { alone } = begin
     super(options, (statement) => {
       if (!this.#begun && !alone) return this.#begin(statement)
-      this.#mayStand ||= alone
+      this.#mayHaveCommitted ||= alone
       return client.query(statement)
     })
     this.#client = client
@@ -74,8 +76,8 @@ export class PostgresSession extends PostgresStatements implements Session {
     return new LentClient(loan, this.#client, async (config, values) => {
       try {
         const [, result] = await Promise.all([
-          this.#begun || this.inTurn(() => this.#beginAlone()),
-          this.inTurn(async () => {
+          this.#begun || this.enqueue(() => this.#beginAlone()),
+          this.enqueue(async () => {
             if (!this.#begun) throw new HoldfastError('TRANSACTION_ABORTED', undefined)
             return this.#client.query(config, values)
           }),
@@ -94,17 +96,17 @@ export class PostgresSession extends PostgresStatements implements Session {
     this.#begun = true
   }
 
-  get mayStand(): boolean {
-    return this.#mayStand
+  get mayHaveCommitted(): boolean {
+    return this.#mayHaveCommitted
   }
 
   async commitWith(statement: Statement): Promise<StatementResult> {
-    this.#refuseLost()
+    this.#assertConnected()
     const before = this.#begun ? undefined : this.#beginText
-    const companions = { before, after: 'commit' }
-    const together = sendTogether(this.#pool, this.#client, this.named(statement), companions)
+    const control = { before, after: 'commit' }
+    const together = sendTogether(this.#pool, this.#client, this.named(statement), control)
     if (together === undefined) {
-      const result = await this.run(statement).catch((error) => this.#endFailed(error))
+      const result = await this.run(statement).catch((error) => this.#rollBackAndThrow(error))
       await this.commit()
       return result
     }
@@ -112,19 +114,19 @@ export class PostgresSession extends PostgresStatements implements Session {
     try {
       return resultOf(await together)
     } catch (error) {
-      return this.#endFailed(this.translate(error, 'commit'))
+      return this.#rollBackAndThrow(this.translate(error, 'commit'))
     }
   }
 
   /** Rolls back if the server rejected the last statement or COMMIT, and then rethrows the error. */
-  async #endFailed(error: unknown): Promise<never> {
+  async #rollBackAndThrow(error: unknown): Promise<never> {
     if ((error as { outcome?: string }).outcome === 'not-applied') await this.rollback()
     throw error
   }
 
   async commit(): Promise<void> {
     if (!this.#begun) return
-    this.#refuseLost()
+    this.#assertConnected()
     let command: string
     try {
       command = await this.#send('commit', 'commit')
@@ -140,7 +142,7 @@ export class PostgresSession extends PostgresStatements implements Session {
     if (command === 'ROLLBACK') throw new HoldfastError('TRANSACTION_ABORTED', undefined)
   }
 
-  #refuseLost(): void {
+  #assertConnected(): void {
     const { error: cause } = this.#health
     if (cause === undefined) return
     throw new HoldfastError(
@@ -165,7 +167,7 @@ export class PostgresSession extends PostgresStatements implements Session {
 
   async endPrepared(gid: string, how: 'commit' | 'rollback'): Promise<PreparedEnd> {
     try {
-      return await this.inTurn(() => endPrepared(this.#client, gid, how), true)
+      return await this.enqueue(() => endPrepared(this.#client, gid, how), true)
     } catch (error) {
       throw this.translate(error, 'commit')
     }
@@ -189,7 +191,7 @@ export class PostgresSession extends PostgresStatements implements Session {
     this.#stale ||= code === '0A000'
     if (code === '25006' && !this.#readOnly) {
       this.#stale = true // even if the application catches or replaces the error
-      this.#mayStand = false
+      this.#mayHaveCommitted = false
       return new HoldfastError(
         'STORE_UNAVAILABLE',
         { reason: 'PostgreSQL rejects writes: the server is a standby, or read-only by default' },
@@ -211,7 +213,7 @@ export class PostgresSession extends PostgresStatements implements Session {
   /** Sends COMMIT or ROLLBACK after the statements in flight. */
   async #send(text: string, phase: RequestPhase): Promise<string> {
     try {
-      return await this.inTurn(async () => {
+      return await this.enqueue(async () => {
         if (!this.#begun) return ''
         return ((await this.#client.query(text)) as PgResultLike).command
       }, true)

@@ -35,19 +35,21 @@ export class PostgresStatements implements Statements {
 
   async run(statement: Statement): Promise<StatementResult> {
     try {
-      return resultOf(await this.inTurn(() => this.#query(this.named(statement))))
+      return resultOf(await this.enqueue(() => this.#query(this.named(statement))))
     } catch (error) {
       throw this.translate(error, 'statement')
     }
   }
 
-  /** Runs as one queue entry, so that the temporary statement timeout cannot affect a concurrent statement. */
+  /**
+   * Runs as one queue entry, so that the temporary statement timeout cannot affect a concurrent statement.
+   */
   async lockRows(request: RowLockRequest): Promise<Row[]> {
     const { wait } = request
     const waitMs = typeof wait === 'object' ? wait.waitMs : undefined
     const lock = { ...compileSql(lockStatement(request), postgresDialect), prepare: false }
     try {
-      return await this.inTurn(async () => {
+      return await this.enqueue(async () => {
         const before =
           waitMs === undefined ? undefined : await this.#setStatementTimeout(`${Math.ceil(waitMs)}ms`)
         const { rows } = await this.#send(lock)
@@ -72,7 +74,7 @@ export class PostgresStatements implements Statements {
    * Sends statements one at a time, in call order, because pg has deprecated its own queue.
    * Set `last` for COMMIT and ROLLBACK, which are still sent after `close`.
    */
-  protected inTurn<T>(send: () => Promise<T>, last = false): Promise<T> {
+  protected enqueue<T>(send: () => Promise<T>, last = false): Promise<T> {
     const sendOpen = (): Promise<T> => {
       if (!this.#closed || last) return send()
       return Promise.reject(
@@ -101,8 +103,8 @@ export class PostgresStatements implements Statements {
   }
 
   /**
-   * Sets the timeout for this transaction only, and returns the previous value. `lock_timeout` would not limit
-   * the total wait, because it restarts for each row.
+   * Sets the timeout for this transaction only, and returns the previous value. `lock_timeout` would not
+   * limit the total wait, because it restarts for each row.
    */
   async #setStatementTimeout(value: string): Promise<string> {
     const { rows } = await this.#send({
@@ -144,8 +146,9 @@ function lockError(error: unknown, { table, wait }: RowLockRequest, waitMs: numb
  * Maps SQL texts to the names of their prepared statements. A name is a hash of the text, because pg rejects
  * one name for two texts, even if they come from different copies of this package.
  *
- * At most NAMES_MAX texts are prepared, because each uses server memory on every connection. Texts that select
- * `*` are never prepared: once a column is added, they fail with "cached plan must not change result type".
+ * At most NAMES_MAX texts are prepared, because each uses server memory on every connection. Texts that
+ * select `*` are never prepared: once a column is added, they fail with "cached plan must not change result
+ * type".
  */
 const names = new Map<string, string | undefined>()
 const NAMES_MAX = 1000

@@ -47,17 +47,17 @@ export function postgres(pool: PgPoolLike, given: PostgresOptions = {}): Store {
 }
 
 /**
- * In a pool of at least this size, the store reserves one connection for urgent transactions. They can then run
- * even if the extra connection (see postgres-urgent.ts) is busy or cannot be opened.
+ * In a pool of at least this size, the store reserves one connection for urgent transactions. They can then
+ * run even if the extra connection (see postgres-urgent.ts) is busy or cannot be opened.
  */
 const POOL_WITH_RESERVE = 4
 
 const watched = new WeakSet<PgPoolLike>()
 
 /**
- * An 'error' event without a listener crashes the process. The pool emits this event for idle connections, and
- * a checked-out connection emits it itself. The pool removes its own listener right after 'acquire', before
- * `connect` resolves. Holdfast therefore adds a listener during 'acquire'.
+ * An 'error' event without a listener crashes the process. The pool emits this event for idle connections,
+ * and a checked-out connection emits it itself. The pool removes its own listener right after 'acquire',
+ * before `connect` resolves. Holdfast therefore adds a listener during 'acquire'.
  */
 function survivePoolErrors(pool: PgPoolLike): void {
   if (watched.has(pool)) return
@@ -72,7 +72,7 @@ class PostgresEngine implements Engine {
   readonly #pool: PgPoolLike
   readonly #options: StatementOptions
   /** Limits the transactions that are not urgent. Undefined if no connection is reserved. */
-  readonly #turns: PrioritySemaphore | undefined
+  readonly #permits: PrioritySemaphore | undefined
   readonly #urgent: UrgentConnections
   #closed = false
 
@@ -82,14 +82,15 @@ class PostgresEngine implements Engine {
     this.#urgent = urgentConnections(pool)
     this.prepared = postgresPrepared(pool, this.#urgent, options.prefix)
     const max = pool.options?.max ?? 0
-    this.#turns = max >= POOL_WITH_RESERVE ? new PrioritySemaphore(max - 1) : undefined
+    this.#permits = max >= POOL_WITH_RESERVE ? new PrioritySemaphore(max - 1) : undefined
     survivePoolErrors(pool)
   }
 
   async begin(options: BeginOptions): Promise<Session> {
     if (this.#closed) throw new HoldfastError('STORE_CLOSED', undefined)
-    const turns = options.urgent ? undefined : this.#turns
-    const leave = turns === undefined ? () => {} : (turns.tryEnter() ?? (await turns.enter(options.deadline)))
+    const permits = options.urgent ? undefined : this.#permits
+    const leave =
+      permits === undefined ? () => {} : (permits.tryEnter() ?? (await permits.enter(options.deadline)))
     try {
       const client = await (options.urgent ? this.#urgent.connect(options.deadline) : this.#pool.connect())
       return new PostgresSession(client, this.#pool, this.#options, options, leave)
@@ -100,7 +101,7 @@ class PostgresEngine implements Engine {
   }
 
   get waiting(): number {
-    return (this.#turns?.waiting ?? 0) + (this.#pool.waitingCount ?? 0)
+    return (this.#permits?.waiting ?? 0) + (this.#pool.waitingCount ?? 0)
   }
 
   adopt(send: LibraryLink['send']): Statements {

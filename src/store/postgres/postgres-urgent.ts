@@ -2,8 +2,9 @@
  * Connections for short statements that others wait for, such as releasing a lock or renewing a lease.
  *
  * Such a statement must not queue at a full pool, because every connection's user may be waiting for it.
- * Holdfast then opens one extra connection outside the pool. The statement uses the extra connection or a pooled
- * one, whichever is free first. With only the extra connection, one blocked statement would delay all renewals.
+ * Holdfast then opens one extra connection outside the pool. The statement uses the extra connection or a
+ * pooled one, whichever is free first. With only the extra connection, one blocked statement would delay all
+ * renewals.
  *
  * A request to a pool cannot be cancelled. Callers therefore wait in a queue here, and at most one request is
  * pending for the pool and one for the extra connection.
@@ -44,25 +45,28 @@ const ofPool = new WeakMap<PgPoolLike, UrgentConnections>()
 export function urgentConnections(pool: PgPoolLike): UrgentConnections {
   const Pool = classOf(pool)
   if (Pool === undefined) return { connect: () => pool.connect(), close() {} }
-  const connections = ofPool.get(pool) ?? new PoolOrOwnConnection(pool as PgPool, Pool)
+  const connections = ofPool.get(pool) ?? new PoolOrExtraConnection(pool as PgPool, Pool)
   ofPool.set(pool, connections)
   return connections
 }
 
-/** Returns undefined if the application has replaced `connect`: its code may choose the database, the role or the schema. */
+/**
+ * Returns undefined if the application has replaced `connect`: its code may choose the database, the role or
+ * the schema.
+ */
 function classOf(pool: PgPoolLike): PoolClass | undefined {
   let base = Object.getPrototypeOf(pool)
   while (base !== null && !Object.hasOwn(base, 'idleCount')) base = Object.getPrototypeOf(base)
   return base?.connect === pool.connect && typeof pool.Client === 'function' ? base.constructor : undefined
 }
 
-class PoolOrOwnConnection implements UrgentConnections {
+class PoolOrExtraConnection implements UrgentConnections {
   readonly #pool: PgPool
   readonly #Pool: PoolClass
   readonly #waiters = new Set<Waiter>()
   readonly #requested = new Set<PgPool>()
   /** A pool of one connection. */
-  #own: PgPool | undefined
+  #extra: PgPool | undefined
   #retry: NodeJS.Timeout | undefined
 
   constructor(pool: PgPool, Pool: PoolClass) {
@@ -93,13 +97,13 @@ class PoolOrOwnConnection implements UrgentConnections {
   }
 
   close(): void {
-    const own = this.#own
-    if (own === undefined) return
-    this.#own = undefined
+    const extra = this.#extra
+    if (extra === undefined) return
+    this.#extra = undefined
     // A pool that is ending never settles its pending requests.
-    this.#requested.delete(own)
+    this.#requested.delete(extra)
     if (this.#pool.ending) this.#requested.clear()
-    own.end().catch(() => {})
+    extra.end().catch(() => {})
     this.#serveWaiters()
   }
 
@@ -107,8 +111,8 @@ class PoolOrOwnConnection implements UrgentConnections {
     if (this.#waiters.size === 0) return
     this.#request(this.#pool)
     if (this.#pool.ending) return
-    this.#own ??= this.#openOwn()
-    this.#request(this.#own)
+    this.#extra ??= this.#openExtra()
+    this.#request(this.#extra)
   }
 
   #request(source: PgPool): void {
@@ -140,9 +144,9 @@ class PoolOrOwnConnection implements UrgentConnections {
     }, RETRY_MS).unref()
   }
 
-  #openOwn(): PgPool {
+  #openExtra(): PgPool {
     const pool = this.#pool
-    const own = new this.#Pool({
+    const extra = new this.#Pool({
       ...pool.options,
       // The client reads the original options, because a copy lacks the hidden password and later changes.
       Client: pool.Client.bind(undefined, pool.options),
@@ -153,7 +157,7 @@ class PoolOrOwnConnection implements UrgentConnections {
     })
     // Applications set the search path or the role in these listeners.
     for (const event of ['connect', 'acquire', 'release', 'remove', 'error'])
-      own.on(event, (...values) => pool.emit(event, ...values))
-    return own
+      extra.on(event, (...values) => pool.emit(event, ...values))
+    return extra
   }
 }

@@ -62,7 +62,7 @@ export class SqliteConnection {
     const known = this.#prepared.get(text)
     if (known !== undefined) return known
     const statement = this.db.prepare(text)
-    const reads = givesRows(statement, text)
+    const reads = hasResultRows(statement, text)
     // Read integers as bigint. Otherwise some drivers round 2^53 + 1 to 2^53.
     if (reads) {
       statement.safeIntegers?.(true)
@@ -81,14 +81,16 @@ interface Prepared {
   readonly reads: boolean
 }
 
-function givesRows(statement: SqliteStatementLike, text: string): boolean {
+function hasResultRows(statement: SqliteStatementLike, text: string): boolean {
   if (statement.reader !== undefined) return statement.reader
   if (statement.columns !== undefined) return statement.columns().length > 0
   // Before Node 22.16, node:sqlite has neither `reader` nor `columns`.
   return returnsRows(text, 'sqlite')
 }
 
-/** Passes one array if the driver allows it, because libsql treats a lone null or blob as named parameters. */
+/**
+ * Passes one array if the driver allows it, because libsql treats a lone null or blob as named parameters.
+ */
 function toArguments(statement: SqliteStatementLike, values: readonly unknown[]): readonly unknown[] {
   return statement.safeIntegers === undefined ? values : [values]
 }

@@ -100,13 +100,13 @@ export class SqliteEngine implements Engine {
     return reader
   }
 
-  giveBackReader(reader: SqliteConnection, broken: boolean): void {
+  releaseReader(reader: SqliteConnection, broken: boolean): void {
     if (!broken && !this.#closed && endTransaction(reader)) this.#idleReaders.push(reader)
     else discard(reader)
   }
 
   /** Discards the connection if it is broken or cannot roll back. The caller must hold the write permit. */
-  giveBackWriter(writer: SqliteConnection, broken: boolean): void {
+  releaseWriter(writer: SqliteConnection, broken: boolean): void {
     if (endTransaction(writer) && !broken) return
     // Closing the connection would destroy an in-memory database.
     if (this.#inMemory === true) return
@@ -121,11 +121,11 @@ export class SqliteEngine implements Engine {
   }
 
   async #end(): Promise<void> {
-    const places = [
+    const permits = [
       this.writers.enter(),
       ...Array.from({ length: this.options.readersMax }, () => this.readers.enter()),
     ]
-    const leaves = await Promise.all(places)
+    const leaves = await Promise.all(permits)
     this.#closed = true
     for (const reader of this.#idleReaders.splice(0)) discard(reader)
     if (this.#writer !== undefined) discard(this.#writer)
@@ -153,7 +153,8 @@ export class SqliteEngine implements Engine {
     let connection: SqliteConnection | undefined
     try {
       connection = new SqliteConnection(openHandle(open, prefix), prefix)
-      // The driver's busy timeout would block the event loop, which the lock holder may need in order to finish.
+      // The driver's busy timeout would block the event loop, which the lock holder may need in order to
+      // finish.
       connection.exec('pragma busy_timeout = 0')
       await this.#useWal(connection)
       // Set this on every connection, because some drivers default to NORMAL for a file in WAL mode.
@@ -166,8 +167,8 @@ export class SqliteEngine implements Engine {
   }
 
   /**
-   * Enables WAL mode, and retries while the file is busy. The first switch to WAL and crash recovery both need a
-   * brief exclusive lock, and several processes may start at the same time.
+   * Enables WAL mode, and retries while the file is busy. The first switch to WAL and crash recovery both
+   * need a brief exclusive lock, and several processes may start at the same time.
    */
   async #useWal(connection: SqliteConnection): Promise<void> {
     const { clock, busyWaitMs } = this.options

@@ -8,10 +8,10 @@ interface SqliteErrorLike extends Error {
   readonly errcode?: number
 }
 
-type Make = (error: SqliteErrorLike) => Error
+type ErrorFactory = (error: SqliteErrorLike) => Error
 
 const constraint =
-  (kind: ConstraintKind): Make =>
+  (kind: ConstraintKind): ErrorFactory =>
   (cause) =>
     new HoldfastError(
       'CONSTRAINT_VIOLATED',
@@ -19,10 +19,11 @@ const constraint =
       { cause },
     )
 
-const BUSY: Make = (cause) => new HoldfastError('STORE_BUSY', { heldBy: 'another process' }, { cause })
+const BUSY: ErrorFactory = (cause) =>
+  new HoldfastError('STORE_BUSY', { heldBy: 'another process' }, { cause })
 
 const unavailable =
-  (what: string): Make =>
+  (what: string): ErrorFactory =>
   (cause) =>
     new HoldfastError('STORE_UNAVAILABLE', { reason: `SQLite ${what}` }, { outcome: 'not-applied', cause })
 
@@ -30,7 +31,7 @@ const unavailable =
  * Maps extended result codes to Holdfast errors. The primary code (the low byte) is the fallback.
  * @see https://www.sqlite.org/rescode.html
  */
-const TABLE: Readonly<Record<number, Make>> = {
+const TABLE: Readonly<Record<number, ErrorFactory>> = {
   5: BUSY, // SQLITE_BUSY
   6: BUSY, // SQLITE_LOCKED
   517: (cause) => new HoldfastError('SERIALIZATION_FAILURE', undefined, { cause }), // SQLITE_BUSY_SNAPSHOT
@@ -66,7 +67,9 @@ function codeOfOpening(message: string): number | undefined {
   return code === undefined ? undefined : Number(code)
 }
 
-/** better-sqlite3 reports only a name. Unlisted names, such as SQLITE_IOERR_READ, map to their primary code. */
+/**
+ * better-sqlite3 reports only a name. Unlisted names, such as SQLITE_IOERR_READ, map to their primary code.
+ */
 function codeOfName(name: string): number | undefined {
   if (!name.startsWith('SQLITE_')) return undefined
   return CODE_NAMES[name] ?? CODE_NAMES[name.split('_', 2).join('_')] ?? 1

@@ -1,6 +1,6 @@
 import { HoldfastError } from '../../core/errors.ts'
 import type { Statement, StatementResult, Statements, SyncMembership } from '../engine.ts'
-import { outlived } from '../libraries/gate.ts'
+import { transactionEndedError } from '../libraries/gate.ts'
 import { type LibraryLink, noTransaction } from '../libraries/link.ts'
 import { loans } from '../loan.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
@@ -30,8 +30,8 @@ let lastMarker = 0
  * Registers one call in the transaction of a synchronous connection.
  *
  * Most calls finish synchronously. An asynchronous call inserts a marker: a row in a temporary table that
- * violates a deferred foreign key. SQLite rejects COMMIT while the marker exists. A rollback removes the marker,
- * and the call's next statement then fails.
+ * violates a deferred foreign key. SQLite rejects COMMIT while the marker exists. A rollback removes the
+ * marker, and the call's next statement then fails.
  */
 export function adoptSqliteSync(db: SqliteDatabaseLike, prefix: string): SyncMembership {
   if (!inTransaction(db)) throw noTransaction('SQLite')
@@ -46,7 +46,7 @@ export function adoptSqliteSync(db: SqliteDatabaseLike, prefix: string): SyncMem
     read('select 1 from temp.holdfast_call where id = ?', id).length > 0
 
   function runSync(statement: Statement): StatementResult {
-    if (!inTransaction(db) || (marker !== undefined && !isMarked(marker))) throw outlived()
+    if (!inTransaction(db) || (marker !== undefined && !isMarked(marker))) throw transactionEndedError()
     return connection.run(statement)
   }
 
@@ -92,8 +92,8 @@ const END_POLLS_MAX = 200
 const waiting = new WeakMap<object, (() => void)[]>()
 
 /**
- * Runs `hook` after the transaction ends. Polls, because the drivers have no COMMIT event. The first poll is in
- * the next microtask, when a synchronous transaction has already ended.
+ * Runs `hook` after the transaction ends. Polls, because the drivers have no COMMIT event. The first poll is
+ * in the next microtask, when a synchronous transaction has already ended.
  */
 function afterEnd(db: SqliteDatabaseLike, hook: () => void): void {
   const hooks = waiting.get(db) ?? []

@@ -4,7 +4,10 @@ import type { Foreign } from '../libraries/watch.ts'
 import type { Loan } from '../loan.ts'
 import { inTransaction, type SqliteDatabaseLike } from './sqlite-client.ts'
 
-/** Returns `tx.client` on SQLite: the driver's connection, whose methods and statements work only during the transaction. */
+/**
+ * Returns `tx.client` on SQLite: the driver's connection, whose methods and statements work only during the
+ * transaction.
+ */
 export function lendSqlite(db: SqliteDatabaseLike, loan: Loan): object {
   function checked<T>(use: () => T): T {
     loan.owner.assertOpen()

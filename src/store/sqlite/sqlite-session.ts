@@ -11,31 +11,31 @@ import { lendSqlite } from './sqlite-lent-client.ts'
 import { toLockStatement } from './sqlite-lock.ts'
 
 /** The connection of an open transaction, with the function that releases it. */
-interface Open {
+interface HeldConnection {
   readonly connection: SqliteConnection
-  giveBack(broken: boolean): void
+  release(broken: boolean): void
 }
 
 /**
  * One transaction. This class sends BEGIN, COMMIT and ROLLBACK to SQLite.
  * `../postgres/postgres-session.ts` does the same for PostgreSQL.
  *
- * BEGIN is delayed until the first statement, so the file is not locked earlier than necessary. This also lets
- * `lockRows` apply `nowait` to the write lock, if it is the first statement.
+ * BEGIN is delayed until the first statement, so the file is not locked earlier than necessary. This also
+ * lets `lockRows` apply `nowait` to the write lock, if it is the first statement.
  * - `#tryBeginSync` sends BEGIN IMMEDIATE if the write lock is free.
  * - `#beginWrite` waits for the write lock and retries BEGIN IMMEDIATE.
  * - `#beginRead` sends a plain BEGIN for a read-only transaction.
  *
- * The drivers are synchronous, so other code can run only during an `await`. That code may release the session,
- * so the methods check `#released` again after they have waited.
+ * The drivers are synchronous, so other code can run only during an `await`. That code may release the
+ * session, so the methods check `#released` again after they have waited.
  */
 export class SqliteSession implements Session {
   readonly #engine: SqliteEngine
   readonly #options: BeginOptions
-  #open: Open | undefined
+  #open: HeldConnection | undefined
   #opening: Promise<void> | undefined
   /** The number of statements that are waiting for BEGIN. A later statement must not overtake them. */
-  #behind = 0
+  #waitingForBegin = 0
   #released = false
   /** Set after a rollback. Later statements throw this error, because they would otherwise autocommit. */
   #ended: HoldfastError<'TRANSACTION_STATE'> | HoldfastError<'TRANSACTION_ABORTED'> | undefined
@@ -46,7 +46,7 @@ export class SqliteSession implements Session {
   }
 
   async run(statement: Statement): Promise<StatementResult> {
-    if (!this.#readyAtOnce()) await this.#ready(undefined)
+    if (!this.#tryBeginSync()) await this.#ready(undefined)
     return this.#runOpen(statement)
   }
 
@@ -72,7 +72,7 @@ export class SqliteSession implements Session {
   }
 
   lend(loan: Loan): object {
-    this.#readyAtOnce()
+    this.#tryBeginSync()
     if (this.#open === undefined) throw new HoldfastError('TRANSACTION_STATE', { reason: NOT_BEGUN })
     return lendSqlite(this.#open.connection.db, loan)
   }
@@ -84,18 +84,18 @@ export class SqliteSession implements Session {
     try {
       connection.control('commit')
     } catch (error) {
-      return this.#commitAgain(connection, error)
+      return this.#handleCommitError(connection, error)
     }
   }
 
   /** Handles a failed COMMIT: retries if the file was busy, and throws otherwise. */
-  async #commitAgain(connection: SqliteConnection, error: unknown): Promise<void> {
+  async #handleCommitError(connection: SqliteConnection, error: unknown): Promise<void> {
     const { clock, prefix } = this.#engine.options
     const stillOpen = inTransaction(connection.db)
     // Outside WAL mode, a reader can block COMMIT. SQLite allows a retry in that case.
     if (stillOpen && isBusy(error) && !this.#options.deadline.fired) {
       await clock.sleep(1 + clock.random() * 5)
-      if (this.#released) throw over()
+      if (this.#released) throw endedError()
       return this.commit()
     }
     if (stillOpen) connection.exec('rollback')
@@ -108,7 +108,7 @@ export class SqliteSession implements Session {
   }
 
   async rollback(): Promise<void> {
-    this.#ended ??= over()
+    this.#ended ??= endedError()
     // SQLite itself rolls back on some errors (disk full, I/O).
     if (this.#open !== undefined && inTransaction(this.#open.connection.db))
       this.#open.connection.exec('rollback')
@@ -120,13 +120,13 @@ export class SqliteSession implements Session {
 
   release(broken: boolean): void {
     this.#released = true
-    this.#open?.giveBack(broken)
+    this.#open?.release(broken)
     this.#open = undefined
   }
 
   /** Also detects errors after which SQLite rolls back by itself (`insert or rollback`, disk full). */
   #runOpen(statement: Statement): StatementResult {
-    if (this.#open === undefined) throw over()
+    if (this.#open === undefined) throw endedError()
     if (this.#ended !== undefined) throw this.#ended
     const { connection } = this.#open
     try {
@@ -139,9 +139,9 @@ export class SqliteSession implements Session {
   }
 
   /** The fast path. Begins the transaction if that needs no wait. Returns whether a statement can run now. */
-  #readyAtOnce(): boolean {
-    if (this.#released) throw over()
-    if (this.#open !== undefined) return this.#behind === 0
+  #tryBeginSync(): boolean {
+    if (this.#released) throw endedError()
+    if (this.#open !== undefined) return this.#waitingForBegin === 0
     if (this.#opening !== undefined || this.#options.readOnly) return false
     const connection = this.#engine.openWriter
     const leave = connection && this.#engine.writers.tryEnter()
@@ -159,10 +159,10 @@ export class SqliteSession implements Session {
 
   /** Statements sent together share one BEGIN, and run in the order of the calls. */
   async #ready(waitMs: number | undefined): Promise<void> {
-    if (this.#released) throw over()
-    if (this.#open !== undefined && this.#behind === 0) return
+    if (this.#released) throw endedError()
+    if (this.#open !== undefined && this.#waitingForBegin === 0) return
     this.#opening ??= this.#begin(waitMs)
-    this.#behind += 1
+    this.#waitingForBegin += 1
     try {
       await this.#opening
     } catch (error) {
@@ -170,7 +170,7 @@ export class SqliteSession implements Session {
       this.#opening = undefined
       throw error
     } finally {
-      this.#behind -= 1
+      this.#waitingForBegin -= 1
     }
   }
 
@@ -179,12 +179,12 @@ export class SqliteSession implements Session {
       this.#options.readOnly && !(await this.#engine.inMemory())
         ? await this.#beginRead()
         : await this.#beginWrite(waitMs)
-    if (this.#released) open.giveBack(false)
+    if (this.#released) open.release(false)
     else this.#open = open
   }
 
   /** In WAL mode, a reader sees one snapshot. Readers and the writer do not block each other. */
-  async #beginRead(): Promise<Open> {
+  async #beginRead(): Promise<HeldConnection> {
     const engine = this.#engine
     const leave = engine.readers.tryEnter() ?? (await engine.readers.enter(this.#options.deadline))
     try {
@@ -192,8 +192,8 @@ export class SqliteSession implements Session {
       connection.exec('begin')
       return {
         connection,
-        giveBack: (broken) => {
-          engine.giveBackReader(connection, broken)
+        release: (broken) => {
+          engine.releaseReader(connection, broken)
           leave()
         },
       }
@@ -209,7 +209,7 @@ export class SqliteSession implements Session {
    * `waitMs` limits the total wait. Without it, the transaction waits for this process's writers until its
    * deadline, and then for other processes for at most `busyWaitMs`.
    */
-  async #beginWrite(waitMs: number | undefined): Promise<Open> {
+  async #beginWrite(waitMs: number | undefined): Promise<HeldConnection> {
     const engine = this.#engine
     const { clock, prefix, busyWaitMs } = engine.options
     const startMs = clock.monotonic()
@@ -242,13 +242,13 @@ export class SqliteSession implements Session {
     }
   }
 
-  #writing(connection: SqliteConnection, leave: () => void): Open {
+  #writing(connection: SqliteConnection, leave: () => void): HeldConnection {
     return {
       connection,
-      giveBack: (broken) => {
+      release: (broken) => {
         try {
           if (this.#options.readOnly) connection.exec('pragma query_only = off')
-          this.#engine.giveBackWriter(connection, broken)
+          this.#engine.releaseWriter(connection, broken)
         } finally {
           leave()
         }
@@ -278,7 +278,7 @@ export class SqliteSession implements Session {
   }
 }
 
-function over(): HoldfastError<'TRANSACTION_STATE'> {
+function endedError(): HoldfastError<'TRANSACTION_STATE'> {
   return new HoldfastError('TRANSACTION_STATE', {
     reason: 'the transaction ended before the statement could run',
   })

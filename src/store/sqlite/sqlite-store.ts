@@ -14,18 +14,21 @@ import type { SqliteDatabaseLike } from './sqlite-client.ts'
 import { SqliteEngine } from './sqlite-engine.ts'
 
 export interface SqliteOptions extends Omit<StoreOptions, 'schema'> {
-  /** Opens another connection to the file with `node:sqlite`, `libsql` or `better-sqlite3`. Called again after a failure. */
+  /**
+   * Opens another connection to the file with `node:sqlite`, `libsql` or `better-sqlite3`. Called again after
+   * a failure.
+   */
   readonly open: () => SqliteDatabaseLike
   /**
-   * How long a writer waits for a writer of another process before STORE_BUSY. Default 5,000. The wait does not block the
-   * event loop.
+   * How long a writer waits for a writer of another process before STORE_BUSY. Default 5,000. The wait does
+   * not block the event loop.
    */
   readonly busyWaitMs?: number | undefined
   /** The maximum number of concurrent read-only transactions. Each uses its own connection. Default 4. */
   readonly readersMax?: number | undefined
   /**
-   * `full` (default): each commit survives a power failure. `normal`: a power failure may undo the last commits, although
-   * their messages may have been sent. A killed process loses nothing in either mode.
+   * `full` (default): each commit survives a power failure. `normal`: a power failure may undo the last
+   * commits, although their messages may have been sent. A killed process loses nothing in either mode.
    */
   readonly synchronous?: 'full' | 'normal' | undefined
 }
@@ -40,7 +43,8 @@ const Options = v.object({
 } satisfies EntriesOf<SqliteOptions>)
 
 /**
- * Returns a store on one SQLite file, which several processes can use. Writers of one process queue in memory.
+ * Returns a store on one SQLite file, which several processes can use. Writers of one process queue in
+ * memory.
  * @throws CONFIG_INVALID
  */
 export function sqlite(given: SqliteOptions): Store {

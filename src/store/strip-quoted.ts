@@ -13,22 +13,22 @@ const ESCAPES = /(?<![\w$\u0080-\uffff])e$/i
  * Replaces each string, quoted name and comment with a space, so that callers can search for keywords.
  *
  * PostgreSQL has nested comments, escape strings and dollar quotes. SQLite allows names in brackets and
- * backticks. Assumes that `standard_conforming_strings` is on, which is the default. An unterminated string or
- * comment extends to the end of the text.
+ * backticks. Assumes that `standard_conforming_strings` is on, which is the default. An unterminated string
+ * or comment extends to the end of the text.
  */
-export function ownWords(text: string, dialect: DialectName): string {
+export function stripQuoted(text: string, dialect: DialectName): string {
   const isSqlite = dialect === 'sqlite'
   const opener = OPENERS[isSqlite ? 'sqlite' : 'postgres']
-  let words = ''
+  let stripped = ''
   let from = 0
   opener.lastIndex = 0
   for (let match = opener.exec(text); match !== null; match = opener.exec(text)) {
     const { 0: begin, index } = match
-    words += `${text.slice(from, index)} `
+    stripped += `${text.slice(from, index)} `
     from = endOf(text, { begin, index, isSqlite })
     opener.lastIndex = from
   }
-  return words + text.slice(from)
+  return stripped + text.slice(from)
 }
 
 function endOf(
@@ -36,12 +36,12 @@ function endOf(
   { begin, index, isSqlite }: { readonly begin: string; readonly index: number; readonly isSqlite: boolean },
 ): number {
   const inside = index + begin.length
-  if (begin === '--') return behind(text, '\n', inside)
-  if (begin === '/*') return isSqlite ? behind(text, '*/', inside) : endOfNested(text, inside)
-  if (begin === '[') return behind(text, ']', inside)
+  if (begin === '--') return indexAfter(text, '\n', inside)
+  if (begin === '/*') return isSqlite ? indexAfter(text, '*/', inside) : endOfNested(text, inside)
+  if (begin === '[') return indexAfter(text, ']', inside)
   // A doubled quote needs no special case: 'it''s' is stripped as two adjacent strings.
   if (begin !== "'" || isSqlite || !ESCAPES.test(text.slice(Math.max(0, index - 2), index)))
-    return behind(text, begin, inside)
+    return indexAfter(text, begin, inside)
   for (let at = inside; at < text.length; at++) {
     if (text[at] === '\\') at++
     else if (text[at] === "'") {
@@ -63,7 +63,7 @@ function endOfNested(text: string, inside: number): number {
   return text.length
 }
 
-function behind(text: string, end: string, from: number): number {
+function indexAfter(text: string, end: string, from: number): number {
   const at = text.indexOf(end, from)
   return at < 0 ? text.length : at + end.length
 }

@@ -1,0 +1,60 @@
+import { HoldfastError } from '../core/errors.ts'
+import type { Membership, StatementResult } from './engine.ts'
+import { Scope } from './scope.ts'
+import type { Sql } from './sql.ts'
+import type { Store } from './store.ts'
+import { toStatement } from './to-statement.ts'
+import type { JoinedTransaction } from './transaction.ts'
+
+/** The `tx` of one Holdfast call inside a transaction that the application's library began. */
+export class JoinedScope extends Scope implements JoinedTransaction {
+  readonly joined = true
+  readonly membership: Membership
+  /** Whether writes should be queued and sent as a batch. That helps only in an asynchronous callback. */
+  readonly batches: boolean
+  #never: AbortSignal | undefined
+
+  constructor(store: Store, membership: Membership, hasCallback: boolean) {
+    super(store, membership.statements)
+    this.membership = membership
+    this.batches = hasCallback && !this.isSync
+  }
+
+  get isSync(): boolean {
+    return this.membership.runSync !== undefined
+  }
+
+  override doom(cause: unknown): void {
+    super.doom(cause)
+    this.membership.doom?.(cause)
+  }
+
+  /** Returns undefined, and runs nothing, if the driver is asynchronous. */
+  tryRunSync(statement: Sql): StatementResult | undefined {
+    this.assertOpen()
+    return this.membership.runSync?.(toStatement(this.store, statement, undefined))
+  }
+
+  /** Not part of the public type. It exists so that JavaScript callers get a helpful error. */
+  transaction(): never {
+    throw new HoldfastError('UNSUPPORTED', {
+      reason: 'a joined transaction does not support tx.transaction; use a savepoint of your library',
+    })
+  }
+
+  /** Not part of the public type. It exists so that JavaScript callers get a helpful error. */
+  afterCommit(): never {
+    throw new HoldfastError('UNSUPPORTED', {
+      reason:
+        'a joined transaction does not support afterCommit; run the code after your library has committed',
+    })
+  }
+
+  /**
+   * Never aborts. Each transaction has its own signal, because listeners would accumulate on a shared one.
+   */
+  get signal(): AbortSignal {
+    this.#never ??= new AbortController().signal
+    return this.#never
+  }
+}

@@ -1,0 +1,127 @@
+import { HoldfastError } from '../core/errors.ts'
+import type { Deadline } from './deadline.ts'
+import type { Session } from './engine.ts'
+import { Loan, loans } from './loan.ts'
+import { Scope } from './scope.ts'
+import type { Store } from './store.ts'
+import type { OwnTransaction } from './transaction.ts'
+
+/** The `tx` of a transaction that Holdfast began. Each nested transaction has its own instance. */
+export class OwnScope extends Scope implements OwnTransaction {
+  readonly joined = false
+  readonly attempt: number
+  hooks: (() => void | Promise<void>)[] = []
+  readonly #session: Session
+  readonly #deadline: Deadline
+  readonly #depth: number
+  #inner: OwnScope | undefined
+  #client: object | undefined
+
+  constructor(store: Store, session: Session, attempt: number, deadline: Deadline, depth = 0) {
+    super(store, session)
+    this.#deadline = deadline
+    this.#session = session
+    this.attempt = attempt
+    this.#depth = depth
+  }
+
+  get signal(): AbortSignal {
+    return this.#deadline.signal
+  }
+
+  get client(): object {
+    if (this.#client !== undefined) return this.#client
+    this.assertOpen()
+    const loan = new Loan(this)
+    this.#client = this.#session.lend?.(loan)
+    if (this.#client === undefined)
+      throw new HoldfastError('UNSUPPORTED', { reason: 'this store has no tx.client' })
+    loans.set(this.#client, loan)
+    return this.#client
+  }
+
+  override mark(): () => void {
+    const discard = super.mark()
+    const { length } = this.hooks
+    return () => {
+      discard()
+      this.hooks.splice(length)
+    }
+  }
+
+  protected override assertComplete(): void {
+    super.assertComplete()
+    if (this.#client === undefined || !loans.get(this.#client)?.hasBegun) return
+    throw new HoldfastError('TRANSACTION_STATE', {
+      reason: 'a transaction on tx.client is still open; await it',
+    })
+  }
+
+  /** True once an autocommit statement has been sent. It may have committed even if no reply arrives. */
+  get mayHaveCommitted(): boolean {
+    return this.#session.mayHaveCommitted === true
+  }
+
+  override get busy(): boolean {
+    return super.busy || (this.#inner?.busy ?? false)
+  }
+
+  override end(): void {
+    super.end()
+    this.#inner?.end()
+  }
+
+  async transaction<T>(work: (tx: OwnTransaction) => Promise<T>): Promise<T> {
+    this.assertOpen()
+    this.setNested(true)
+    const savepoint = `holdfast_${this.#depth + 1}`
+    const inner = new OwnScope(this.store, this.#session, this.attempt, this.#deadline, this.#depth + 1)
+    this.#inner = inner
+    try {
+      await this.#run(`savepoint ${savepoint}`)
+      let result: T
+      try {
+        result = await work(inner)
+        await inner.settleInFlight()
+        inner.end()
+        // PostgreSQL rejects RELEASE if a statement failed and `work` caught the error.
+        await this.#run(`release savepoint ${savepoint}`)
+      } catch (error) {
+        inner.end()
+        await this.#rollBackTo(savepoint, inner)
+        throw error
+      }
+      this.setNested(false)
+      this.adoptFlushes(inner)
+      this.hooks.push(...inner.hooks)
+      return result
+    } finally {
+      this.setNested(false)
+    }
+  }
+
+  afterCommit(hook: () => void | Promise<void>): void {
+    this.assertOpen()
+    if (typeof hook !== 'function')
+      throw new HoldfastError('CONFIG_INVALID', {
+        subject: 'afterCommit',
+        problems: ['the hook must be a function'],
+      })
+    this.hooks.push(hook)
+  }
+
+  /** If the rollback fails, dooms the whole transaction: later statements might run outside a transaction. */
+  async #rollBackTo(savepoint: string, inner: OwnScope): Promise<void> {
+    try {
+      if (inner.busy) await this.#session.cancel()
+      await this.#run(`rollback to savepoint ${savepoint}`)
+      await this.#run(`release savepoint ${savepoint}`)
+    } catch (cause) {
+      this.doom(cause)
+    }
+  }
+
+  async #run(text: string): Promise<void> {
+    await this.#session.run({ text, values: [], prepare: false })
+  }
+}
