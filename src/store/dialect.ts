@@ -11,11 +11,11 @@
  *    `store/transaction-control.ts` and `store/lock-clause.ts`.
  * 4. Recognize the driver in the transactions of database libraries: `drivers.ts`, `find.ts`, `kysely.ts` and
  *    `prisma.ts` in `store/libraries/`.
- * 5. Extend the code that tests `dialect.name`. The compiler does not report these places, and most would
- *    send PostgreSQL's or SQLite's SQL to a third database. `git grep 'dialect\.name'` finds them:
+ * 5. Extend the code that tests `dialect.name`. The compiler reports few of these places, and most would
+ *    send PostgreSQL's or SQLite's SQL to a third database. `git grep 'dialect\.name'` finds most:
  *    - `fence/sql.ts`, `lock/store/statements.ts`, `outbox/outbox.ts`, `version/column.ts`
  *    - `operations/groups.ts`, `operations/reader.ts`, `operations/sagas.ts`, `operations/scan.ts`
- *    - `cli/missing-tables.ts`, `cli/status/measure-rates.ts`
+ *    - `cli/missing-tables.ts`, `cli/revisions.ts`, `cli/status/measure-rates.ts`
  * 6. Review the SQL that capabilities write directly. It uses syntax that PostgreSQL and SQLite share but
  *    MySQL lacks: RETURNING, ON CONFLICT, partial indexes and primary keys of type `text`.
  * 7. Accept the new address in `cli/open-store.ts`, and extend the commands that test its `kind`

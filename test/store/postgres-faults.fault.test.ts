@@ -229,7 +229,7 @@ const backendAlive = async (pid: number | undefined): Promise<boolean> =>
   (await database.pool.query('select 1 from pg_stat_activity where pid = $1', [pid])).rowCount === 1
 
 describe('cancelling a statement on the server', () => {
-  /** Holds row 1 in a connection of its own. */
+  /** Holds row 1 in a separate connection. */
   async function holdRow(): Promise<() => Promise<void>> {
     await direct.execute('insert into item (id) values (1) on conflict do nothing')
     const client = new pg.Client({ connectionString: database.url })

@@ -2,7 +2,7 @@ import { type Store, sql } from '../../../src/store/index.ts'
 
 export interface StoreUnderTest {
   readonly store: Store
-  /** A second store on the same database, with connections of its own. */
+  /** A second store on the same database, with separate connections. */
   readonly other: Store
   close(): Promise<void>
 }
