@@ -34,8 +34,8 @@ const MEASURES: Readonly<Record<string, Measure>> = {
   relays: manyRelays,
 }
 
-/** What LISTEN/NOTIFY can change. */
-const ABOUT_WAKING = ['latency', 'latency-other', 'idle']
+/** The measurements that LISTEN/NOTIFY can affect. */
+const AFFECTED_BY_NOTIFY = ['latency', 'latency-other', 'idle']
 
 export const bench: Bench = {
   async run(options) {
@@ -44,9 +44,10 @@ export const bench: Bench = {
       if (options.only === 'standstill') samples.push(...(await standstill(options)))
       for (const [name, measure] of Object.entries(MEASURES)) {
         if (options.only !== undefined && !name.includes(options.only)) continue
-        // In turn forwards and backwards: a disk that gets slower must not always meet the same system.
+        // Reverse the order in every second round, so that a disk that slows down does not always penalize
+        // the same system.
         for (const system of round % 2 === 1 ? SYSTEMS : [...SYSTEMS].reverse()) {
-          if (system === holdfastNotify && !ABOUT_WAKING.includes(name)) continue
+          if (system === holdfastNotify && !AFFECTED_BY_NOTIFY.includes(name)) continue
           for (const sample of await measure(system, options)) {
             samples.push({ system: system.name, ...sample })
             options.progress(
@@ -157,8 +158,8 @@ function live(system: OutboxSystem, options: BenchOptions): ReturnType<Measure> 
 }
 
 /**
- * 200 transactions a second at even distances; the time from the reply to COMMIT to the handler. The first second does not
- * count, for any system: whoever is measured first would pay for the warming up of a process that has just started.
+ * Measures the time from the reply to COMMIT until the handler runs, at a steady 200 transactions per second.
+ * The first second is discarded, so that warm-up does not penalize the first system.
  */
 function latency(
   system: OutboxSystem,
@@ -191,7 +192,7 @@ function latency(
       60_000,
     )
     await consumer.stop()
-    // A handler can be quicker than the publisher's own event loop; less than no time counts as none.
+    // The handler can run before the publisher sees the reply to COMMIT. Negative latencies count as zero.
     const times = committedAt.map((at, n) => Math.max(0, (handledAt.get(n) as number) - at)).slice(warmUp)
     return [
       { metric: `latency p50, ${where}`, unit: 'ms', value: quantile(times, 0.5) },
@@ -200,7 +201,7 @@ function latency(
   })
 }
 
-/** One clock for all processes of the machine. */
+/** Returns a timestamp that is comparable between processes on this machine. */
 function now(): number {
   return performance.timeOrigin + performance.now()
 }
@@ -230,7 +231,7 @@ async function consumeElsewhere(
   }
 }
 
-/** Transactions a second that an idle consumer costs the server, all housekeeping included. */
+/** Measures how many transactions per second an idle consumer runs, including maintenance. */
 function idle(system: OutboxSystem, options: BenchOptions): ReturnType<Measure> {
   return withSystem(system, options, async (open, url) => {
     const consumer = await open.consume(() => {})
@@ -256,7 +257,7 @@ function idle(system: OutboxSystem, options: BenchOptions): ReturnType<Measure> 
   })
 }
 
-/** Draining with several consumer processes; only systems whose order or claims make it interesting. */
+/** Measures how fast several processes drain a backlog, for the systems that divide work among processes. */
 async function manyRelays(system: OutboxSystem, options: BenchOptions): ReturnType<Measure> {
   if (system !== holdfast && system !== pgBossPolling && system !== graphileWorker) return []
   const samples: Omit<Sample, 'system'>[] = []

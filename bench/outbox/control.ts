@@ -5,7 +5,8 @@ const CLAIM = 500
 const POLL_MS = 2
 
 /**
- * Bare SQL that does less than any product: no order, no retries, no dead letters, no lease. A ceiling.
+ * A minimal outbox in plain SQL, without ordering, retries, dead letters or leases. It is the baseline for
+ * the other systems.
  */
 export const control: OutboxSystem = {
   name: 'control',

@@ -2,7 +2,7 @@ import { Logger, makeWorkerUtils, run } from 'graphile-worker'
 import { openPool } from '../lib/server.ts'
 import { type BenchPayload, inTransaction, type OutboxSystem } from './system.ts'
 
-/** Its fastest way: a local queue of 500 with batched completion. */
+/** graphile-worker in its fastest configuration: a local queue of 500 jobs with batched completion. */
 export const graphileWorker: OutboxSystem = {
   name: 'graphile-worker',
   ordered: false,

@@ -7,7 +7,7 @@ import pg from 'pg'
 import { openPool } from '../lib/server.ts'
 import type { BenchPayload, OutboxSystem } from './system.ts'
 
-/** The defaults; `notify` announces commits to relays of other processes. */
+/** Holdfast with default options. `notify` enables LISTEN/NOTIFY. */
 const system = (name: string, notify: boolean): OutboxSystem => ({
   name,
   ordered: true,

@@ -4,7 +4,10 @@ import { type BenchPayload, inTransaction, type OutboxSystem } from './system.ts
 
 const QUEUE = 'bench'
 
-/** Its fastest ways: batches of 500, fetching on while batches come back full; half a second is its least poll. */
+/**
+ * pg-boss in its fastest configuration: batches of 500, no pause after a full batch, and its minimum poll
+ * interval of 0.5 s.
+ */
 const pgBoss = (name: string, notify: boolean): OutboxSystem => ({
   name,
   ordered: false,

@@ -1,4 +1,4 @@
-/** The latency of healthy keys beside each kind of blocked work, and without it. */
+/** Measures the latency of healthy keys with and without each kind of blocked work. */
 import { setTimeout as sleep } from 'node:timers/promises'
 import { migrate, silentLog } from 'holdfast'
 import { directBroker } from 'holdfast/broker'
@@ -13,9 +13,9 @@ import { atMost, pairedRatio, quantile, type Sample } from '../lib/report.ts'
 import { openPool, withDatabase } from '../lib/server.ts'
 import type { BenchOptions } from '../main.ts'
 
-interface Scene {
+interface Scenario {
   readonly name: string
-  /** Where the latency ends: at the relay's broker, or in the handler of a consumer. */
+  /** The point at which latency is measured: the relay's broker, or the handler of a consumer. */
   readonly end: 'relay' | 'consumer'
   readonly count: number
   readonly message?: (n: number) => Partial<OutboundMessage>
@@ -23,7 +23,7 @@ interface Scene {
 
 const HOUR_MS = 3_600_000
 
-const SCENES: readonly Scene[] = [
+const SCENARIOS: readonly Scenario[] = [
   { name: 'undisturbed', end: 'relay', count: 0 },
   { name: 'waitingKey', end: 'relay', count: 200_000, message: () => ({ key: 'bad' }) },
   { name: 'refusedTopic', end: 'relay', count: 50_000, message: (n) => ({ topic: 'new', key: `bad${n}` }) },
@@ -39,30 +39,32 @@ const SCENES: readonly Scene[] = [
 
 export async function standstill(options: BenchOptions): Promise<Sample[]> {
   const samples: Sample[] = []
-  for (const scene of SCENES) {
-    const value = await withDatabase(options.serverUrl, (url) => measure(url, scene, options.scale))
-    options.progress(`${metricOf(scene)}: ${scene.name}: ${value.toFixed(2)} ms`)
-    samples.push({ system: scene.name, metric: metricOf(scene), unit: 'ms', value })
+  for (const scenario of SCENARIOS) {
+    const value = await withDatabase(options.serverUrl, (url) => measure(url, scenario, options.scale))
+    options.progress(`${metricOf(scenario)}: ${scenario.name}: ${value.toFixed(2)} ms`)
+    samples.push({ system: scenario.name, metric: metricOf(scenario), unit: 'ms', value })
   }
   return samples
 }
 
 export function standstillTargets(samples: readonly Sample[]) {
-  return SCENES.filter(({ count }) => count > 0).map((scene) =>
+  return SCENARIOS.filter(({ count }) => count > 0).map((scenario) =>
     atMost(
-      `outbox.standstill.${scene.name}`,
-      pairedRatio(samples, metricOf(scene), scene.name, 'undisturbed'),
+      `outbox.standstill.${scenario.name}`,
+      pairedRatio(samples, metricOf(scenario), scenario.name, 'undisturbed'),
       3,
     ),
   )
 }
 
-function metricOf({ end }: Scene): string {
+function metricOf({ end }: Scenario): string {
   return `p99 of healthy keys at the ${end}`
 }
 
-/** Sends 200 healthy messages per second. Returns the p99 from the start of the transaction to the handler. */
-async function measure(url: string, { end, count, message }: Scene, scale: number): Promise<number> {
+/**
+ * Sends 200 healthy messages per second. Returns the p99 from the start of the transaction to the handler.
+ */
+async function measure(url: string, { end, count, message }: Scenario, scale: number): Promise<number> {
   const pool = openPool(url, 20)
   const store = postgres(pool)
   await migrate(store, allTables)
@@ -105,7 +107,7 @@ async function measure(url: string, { end, count, message }: Scene, scale: numbe
         for (let n = first; n < first + 1_000; n++)
           await outbox.publish(tx, { topic: 't', payload: n, ...message?.(n) })
       })
-    // Ends when each partition has met its blocked work once.
+    // Warm up until the relay has read past the blocked messages in every partition.
     await sendHealthy(200)
     await makeDue(pool)
     return quantile(await sendHealthy(Math.round(1_000 * scale)), 0.99)
@@ -118,13 +120,16 @@ async function measure(url: string, { end, count, message }: Scene, scale: numbe
   }
 }
 
-/** Returns at the moment when all delayed messages are due. The database has finished with the update by then. */
+/**
+ * Makes all delayed messages due at the same time, and waits until then. The wait lets the database finish
+ * writing the update.
+ */
 async function makeDue(pool: Pool): Promise<void> {
   const dueAtMs = Date.now() + 15_000
   const { rowCount } = await pool.query('update holdfast_outbox_later set due_at_ms = $1', [dueAtMs])
   await pool.query('vacuum holdfast_outbox_later')
-  // The fill has left unwritten pages and has used up the spare WAL files. Without a checkpoint, the kernel writes the
-  // pages or PostgreSQL creates a file during the measurement. Either stops every COMMIT for about 100 ms.
+  // Filling the tables has left dirty pages and used up the spare WAL files. Without a checkpoint, flushing
+  // those pages or creating a WAL file would stall every COMMIT for about 100 ms during the measurement.
   await pool.query('checkpoint')
   if (rowCount !== 0) await sleep(Math.max(0, dueAtMs - Date.now()))
 }

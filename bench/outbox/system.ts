@@ -1,6 +1,6 @@
 import type { PoolClient } from 'pg'
 
-/** One way to publish in a transaction and have a handler called afterwards. */
+/** A system under test. It publishes messages in a transaction and calls a handler after the commit. */
 export interface OutboxSystem {
   readonly name: string
   /** Messages of one key reach the handler in order. */
@@ -9,7 +9,7 @@ export interface OutboxSystem {
 }
 
 export interface OpenSystem {
-  /** Makes tables. Called once per database, before anything else. */
+  /** Creates the tables. Called once per database, before the other methods. */
   setup(): Promise<void>
   /** Runs one transaction that publishes `messages`, the way this system's users would write it. */
   publish(messages: readonly BenchMessage[]): Promise<void>
@@ -28,7 +28,7 @@ export interface BenchPayload {
   readonly sentAt: number
 }
 
-/** BEGIN, `work`, COMMIT on one client of the pool: what each peer's users write. */
+/** Runs `work` between BEGIN and COMMIT on one pooled client, as users of the compared libraries do. */
 export async function inTransaction(
   connect: () => Promise<PoolClient>,
   work: (client: PoolClient) => Promise<unknown>,

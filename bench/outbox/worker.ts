@@ -1,4 +1,4 @@
-// A consumer in a process of its own: reports what its handler was given, in batches, to the parent.
+// A consumer in a child process. It reports the handled messages to its parent in batches.
 import { SYSTEMS } from './systems.ts'
 
 const [, , name, url] = process.argv

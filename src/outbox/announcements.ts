@@ -1,8 +1,8 @@
 /**
- * Announcements of commits to relays of other processes, through LISTEN/NOTIFY.
+ * Announces commits to relays in other processes through LISTEN/NOTIFY.
  *
- * The publisher announces after the COMMIT and outside of the transaction, because commits that notify wait for each
- * other. Announcements can be lost. Relays therefore keep polling, less often while they listen.
+ * The NOTIFY is sent after the COMMIT, because PostgreSQL serializes the commits of transactions that contain
+ * a NOTIFY. An announcement can therefore be lost, so a listening relay still polls, but less often.
  */
 
 import { asOwnWork } from '../core/channels.ts'
@@ -12,7 +12,7 @@ import type { Notify } from '../store/dialect.ts'
 import { channelOf, NotificationListener, type OpenListenClient } from '../store/listener.ts'
 import type { Store } from '../store/store.ts'
 
-/** Announces commits, one statement at a time. Commits during a statement share the next one. */
+/** Sends one NOTIFY at a time. All commits that happen meanwhile are combined into the next NOTIFY. */
 export class Announcer {
   readonly #store: Store
   readonly #notify: Notify
@@ -20,7 +20,7 @@ export class Announcer {
   readonly #log: Log
   #isSending = false
   #isFailing = false
-  /** The partitions to announce next, `'all'` if any may have messages. */
+  /** The partitions for the next NOTIFY. `'all'` means that any partition may have new messages. */
   #next: Set<number> | 'all' | undefined
 
   /** @throws UNSUPPORTED */
@@ -31,14 +31,14 @@ export class Announcer {
     this.#log = log
   }
 
-  /** Undefined means all partitions. */
+  /** Announces a commit in these partitions. Undefined means all partitions. */
   announce(partitions: readonly number[] | undefined): void {
     if (partitions === undefined || this.#next === 'all') this.#next = 'all'
     else this.#next = new Set([...(this.#next ?? []), ...partitions])
     if (!this.#isSending) void asOwnWork(() => this.#send())
   }
 
-  /** Never rejects. Logs the first failure of a series. */
+  /** Sends the pending announcements. Logs only the first of consecutive failures, and never rejects. */
   async #send(): Promise<void> {
     this.#isSending = true
     while (this.#next !== undefined) {
@@ -64,11 +64,11 @@ export interface ListenOptions {
   readonly name: string
   readonly open: OpenListenClient
   readonly log: Log
-  /** Called with the partitions of a commit; with undefined if announcements may have been lost. */
+  /** Receives the partitions of a commit, or undefined if any partition may have new messages. */
   readonly onHeard: (partitions: readonly number[] | undefined) => void
 }
 
-/** Returns a listener, which is not started. @throws UNSUPPORTED */
+/** Creates a listener without starting it. @throws UNSUPPORTED */
 export function listenForCommits(
   store: Store,
   { name, open, log, onHeard }: ListenOptions,
@@ -98,7 +98,10 @@ export function listenForCommits(
   return listener
 }
 
-/** Every user of the database may notify, so an unknown payload means all partitions. */
+/**
+ * Parses a notification. Any database user can send one, so a malformed payload is treated as "all
+ * partitions".
+ */
 function toPartitions(payload: string | undefined): readonly number[] | undefined {
   return payload !== undefined && /^\d+(,\d+)*$/.test(payload) ? payload.split(',').map(Number) : undefined
 }

@@ -2,7 +2,10 @@ import { channels } from '../core/channels.ts'
 import { encodeHeaders, type OutboundMessage, type OutboxRow, prepareMessage } from './message.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
 
-/** `checkMessage` for a message that is published: subscribers of `holdfast:publish` see it and may add headers. */
+/**
+ * Validates and encodes a message, and reports it on the tracing channel `holdfast:publish`. Subscribers of
+ * the channel may add headers.
+ */
 export function createRow(
   options: ResolvedOutboxOptions,
   message: OutboundMessage,
@@ -14,7 +17,7 @@ export function createRow(
     try {
       return { ...row, headers: encodeHeaders(row.topic, { ...headers, ...message.headers }) }
     } catch {
-      return row // added headers that are invalid or too large must not fail a valid message
+      return row // a subscriber's invalid or oversized headers must not make a valid message fail
     }
   }
   return channels.publish.trace(

@@ -1,3 +1,14 @@
+/**
+ * Lists, retries and purges the dead letters of outboxes and inboxes.
+ *
+ * A retried dead letter returns in one of two ways:
+ * - Outbox: one transaction moves it back to the end of the `outbox` table. The relay publishes it like a new
+ *   message, with its original id.
+ * - Inbox: its row gets `retry_requested = 1`. The consumer polls for such rows (every 5 s by default) and
+ *   runs the handler once, without the broker. The handler's transaction deletes the row. If the handler
+ *   fails, the row stays, with the new reason (inbox/dead-letter-retries.ts).
+ */
+
 import * as v from 'valibot'
 import { checkArguments, isName, isObject } from '../core/arguments.ts'
 import {
@@ -32,10 +43,10 @@ export interface DeadLetter {
   readonly errorCode: string | null
   readonly stack: string | null
   readonly attempts: number
-  /** On the store's clock. */
+  /** The time of the last failure, on the store's clock. */
   readonly failedAtMs: number
   readonly publishedAtMs: number | null
-  /** True while a dead letter of an inbox waits for its consumer, which handles it again. */
+  /** True if a retry was requested and the consumer has not started it yet. Applies only to inboxes. */
   readonly retryRequested: boolean
 }
 
@@ -47,7 +58,10 @@ export interface DeadLetterFilter {
   readonly key?: string
   /** Minimum age on the store's clock. 0 matches all. */
   readonly olderThanMs?: number
-  /** Selects the oldest. Default 100 for `list`; no limit for `retry` and `purge`. */
+  /**
+   * The maximum number of dead letters, oldest first. Default: 100 for `list`, unlimited for `retry` and
+   * `purge`.
+   */
   readonly limit?: number
 }
 
@@ -57,20 +71,20 @@ export interface DeadLetterChange {
 }
 
 export interface DeadLetters {
-  /** Returns the oldest first. */
+  /** Returns the matching dead letters, oldest first. */
   list(filter?: DeadLetterFilter): Promise<DeadLetter[]>
   show(id: string): Promise<DeadLetter | undefined>
   /**
-   * Retries the messages, with all their attempts again. A dead letter of an outbox returns to it, behind the waiting
-   * messages of its key. A dead letter of an inbox is marked, and its consumer handles the message again.
+   * Retries the matching dead letters. A dead letter of an outbox moves to the end of that outbox, and its
+   * attempt count is reset. A dead letter of an inbox is marked, and its consumer makes one more attempt.
    *
-   * Changes 500 per transaction, and only dead letters that exist at the time of the call. If it rejects, earlier
-   * transactions stay committed.
+   * Each transaction changes up to 500 dead letters. The call changes at most as many as matched when it
+   * started. If it rejects, its earlier transactions stay committed.
    */
   retry(filter: DeadLetterFilter, options?: { readonly dryRun?: boolean }): Promise<DeadLetterChange>
   /**
    * Deletes the dead letters.
-   * @throws CONFIG_INVALID for an empty filter; `{ olderThanMs: 0 }` means all
+   * @throws CONFIG_INVALID if the filter is empty. Pass `{ olderThanMs: 0 }` to delete all dead letters.
    */
   purge(filter: DeadLetterFilter, options?: { readonly dryRun?: boolean }): Promise<DeadLetterChange>
 }
@@ -213,7 +227,6 @@ export function toDeadLetter(row: LetterRow): DeadLetter {
 }
 
 type Locked = Pick<LetterRow, 'id' | 'source'>
-type Act = (tx: Transaction, letters: readonly Locked[]) => Promise<void>
 
 async function change(
   store: Store,
@@ -224,12 +237,13 @@ async function change(
   const [row] = await store.query<{ letters: unknown }>(
     sql`select count(*) as letters from ${store.table('dead_letter')} where ${where}`,
   )
-  // A message that is retried and fails again meanwhile is not retried a second time.
-  const meant = Math.min(limit, Number(row?.letters))
-  if (dryRun) return { count: meant }
+  // Stop at the initial count. Otherwise, messages that fail again immediately would keep the loop running
+  // forever.
+  const total = Math.min(limit, Number(row?.letters))
+  if (dryRun) return { count: total }
   let count = 0
-  while (count < meant) {
-    const wanted = Math.min(BATCH_MAX, meant - count)
+  while (count < total) {
+    const wanted = Math.min(BATCH_MAX, total - count)
     const found = await changeLetters(store, verb, where, wanted)
     count += found.length
     if (found.length < wanted) break
@@ -237,7 +251,7 @@ async function change(
   return { count }
 }
 
-/** Changes the oldest matches in one transaction, and returns their ids. */
+/** Retries or purges the oldest matching dead letters in one transaction, and returns their ids. */
 export async function changeLetters(
   store: Store,
   verb: 'retry' | 'purge',
@@ -247,7 +261,7 @@ export async function changeLetters(
   const found = await store.transaction(
     async (tx) => {
       const letters = await lockLetters(tx, where, limit)
-      if (letters.length > 0) await (verb === 'retry' ? sendAgain : remove)(tx, letters)
+      if (letters.length > 0) await (verb === 'retry' ? retryLetters : remove)(tx, letters)
       return letters
     },
     { isolation: 'read-committed' },
@@ -266,11 +280,11 @@ function lockLetters(tx: Transaction, where: Sql, limit: number): Promise<Locked
   )
 }
 
-const sendAgain: Act = async (tx, letters) => {
+async function retryLetters(tx: Transaction, letters: readonly Locked[]): Promise<void> {
   const ofOutboxes = letters.filter((letter) => outboxOf(letter.source) !== undefined)
   const others = letters.filter((letter) => outboxOf(letter.source) === undefined)
   if (ofOutboxes.length > 0) {
-    await putBack(tx, ofOutboxes)
+    await copyToOutboxes(tx, ofOutboxes)
     await remove(tx, ofOutboxes)
   }
   if (others.length > 0) {
@@ -285,8 +299,11 @@ const NAMED: readonly InsertColumn[] = [
   { name: 'name', type: 'text' },
 ]
 
-/** Copies within the database, so that no payload travels to this process. */
-async function putBack(tx: Transaction, letters: readonly Locked[]): Promise<void> {
+/**
+ * Copies dead letters back to their outboxes. INSERT ... SELECT avoids loading the payloads into this
+ * process.
+ */
+async function copyToOutboxes(tx: Transaction, letters: readonly Locked[]): Promise<void> {
   const { store } = tx
   const columns = sql.raw('partition_no, message_id, topic, message_key, payload, headers')
   const named = store.dialect.rowsAs(

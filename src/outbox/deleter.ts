@@ -4,63 +4,72 @@ import { Wakeup } from '../core/wakeup.ts'
 import type { Activity } from '../worker/background.ts'
 import type { RelayPartition } from './partition.ts'
 import type { RelayContext } from './relay-context.ts'
-import { deleteMessages, findOutboxRows, nameOfRow, type ReadyRow, type RowName } from './relay-statements.ts'
+import {
+  deleteMessages,
+  findOutboxRows,
+  identityOfRow,
+  type OutboxRowIdentity,
+  type ReadyRow,
+} from './relay-statements.ts'
 
-/** Limit of the rows that one transaction deletes, unless a single batch has more. */
+/** A transaction takes no further batches once it has this many rows to delete. */
 const DELETE_MAX = 5_000
 
 /**
- * Minimum time between the starts of two deletes, unless a whole batch of rows waits. Each delete is a COMMIT, so
- * thousands of messages per second share them. Rows that a crash leaves undeleted are published again.
+ * The minimum interval between two deletes, unless a full batch is waiting. It lets many messages share one
+ * COMMIT. If the process crashes before a delete, the messages are published again.
  */
 const DELETE_EVERY_MS = 10
 
-/** Wait before another attempt at rows that another transaction has locked. */
+/** The pause before retrying to delete rows that another transaction has locked. */
 const DELETE_AGAIN_MS = 1_000
 
-/** Limited, because a suspended process may hold locks on the rows. */
+/** The delete has a timeout, because a suspended process may hold locks on the rows. */
 const DELETE_OPTIONS = { isolation: 'read-committed', timeoutMs: 2_000 } as const
 
 /** Messages of one partition that the broker has stored. */
 interface Stored {
   readonly partition: RelayPartition
-  readonly rows: readonly RowName[]
-  /** Another transaction had locked some of them during the last attempt. */
+  readonly rows: readonly OutboxRowIdentity[]
+  /** True if another transaction had locked these rows during the last attempt. */
   readonly isContended: boolean
 }
 
 const NONE: ReadonlySet<string> = new Set()
 
-/** Deletes messages that the broker has stored, concurrently with reads and publishes, so that a slow COMMIT delays neither. */
+/**
+ * Deletes messages that the broker has stored. It runs in the background, so that a slow COMMIT does not
+ * delay reading or publishing.
+ */
 export class Deleter {
   readonly #context: RelayContext
   readonly #deleting: Activity
   readonly #queue: Stored[] = []
-  readonly #enough = new Wakeup()
+  readonly #batchFull = new Wakeup()
   #running: Promise<void> | undefined
   #waiting = 0
   #nextAtMs = 0
 
   constructor(context: RelayContext) {
     this.#context = context
-    // Below the usual limit, because `stop` waits for the deletes.
+    // The back-off is shorter than usual, because `stop` waits for the deletes.
     this.#deleting = context.life.activity('delete published messages', { capMs: 1_000 })
   }
 
   /** Excludes `rows` from all further reads, and deletes them soon. */
   add(partition: RelayPartition, rows: readonly ReadyRow[]): void {
-    // Only the names, so that the payloads do not stay in memory until the delete.
-    const names = rows.map(({ partition_no, sequence, message_id, published_at_ms, server_run }) => ({
+    // Keep only the identifying columns, so that the payloads can be garbage-collected.
+    const identities = rows.map(({ partition_no, sequence, message_id, published_at_ms, server_run }) => ({
       server_run,
       partition_no,
       sequence,
       message_id,
       published_at_ms,
     }))
-    for (const name of names) partition.deleting.add(name)
-    this.#waiting += names.length
-    if (this.#waiting >= this.#context.options.batchSize) this.#enough.ring()
-    this.#push({ partition, rows: names, isContended: false })
+    for (const row of identities) partition.deleting.add(row)
+    this.#waiting += identities.length
+    if (this.#waiting >= this.#context.options.batchSize) this.#batchFull.ring()
+    this.#push({ partition, rows: identities, isContended: false })
   }
 
   /** Resolves when the queue is empty. */
@@ -73,11 +82,11 @@ export class Deleter {
     this.#running ??= this.#run()
   }
 
-  /** One transaction deletes all rows that were added since the start of the last one. Never rejects. */
+  /** Deletes the queued rows in batches until the queue is empty. Never rejects. */
   async #run(): Promise<void> {
-    const { life, bell } = this.#context
+    const { life, wakeup } = this.#context
     while (this.#queue.length > 0) {
-      await this.#gather()
+      await this.#waitForMoreRows()
       const batch = this.#nextBatch()
       const rows = batch.flatMap((stored) => stored.rows)
       let locked: ReadonlySet<string>
@@ -87,7 +96,8 @@ export class Deleter {
         await failpoint('outbox.relay.deleted')
         this.#deleting.succeeded()
       } catch (error) {
-        // The rows stay excluded. The next holder of the partition publishes them again.
+        // Abandon the delete. This relay no longer reads these rows, and the next holder of the partition
+        // publishes them again.
         if (isPermanent(error) || batch.every(({ partition }) => partition.signal.aborted)) {
           this.#drop(batch)
           continue
@@ -97,16 +107,16 @@ export class Deleter {
       }
       this.#queue.splice(0, batch.length)
       for (const stored of batch) this.#deleted(stored, locked)
-      bell.ring()
+      wakeup.ring()
     }
     this.#running = undefined
   }
 
   /** Waits for more rows if the last delete has just started. */
-  async #gather(): Promise<void> {
+  async #waitForMoreRows(): Promise<void> {
     const { life, options } = this.#context
     const waitMs = this.#nextAtMs - life.clock.monotonic()
-    if (waitMs > 0 && this.#waiting < options.batchSize) await this.#enough.wait(waitMs, life.stopping)
+    if (waitMs > 0 && this.#waiting < options.batchSize) await this.#batchFull.wait(waitMs, life.stopping)
     this.#nextAtMs = life.clock.monotonic() + DELETE_EVERY_MS
     this.#waiting = 0
   }
@@ -129,13 +139,15 @@ export class Deleter {
 
   #deleted({ partition, rows, isContended }: Stored, locked: ReadonlySet<string>): void {
     if (!isContended) this.#context.inFlight -= rows.length
-    const isLocked = (row: RowName): boolean => locked.size > 0 && locked.has(nameOfRow(row))
+    const isLocked = (row: OutboxRowIdentity): boolean => locked.size > 0 && locked.has(identityOfRow(row))
     const left = rows.filter(isLocked)
     partition.deleted(left.length === 0 ? rows : rows.filter((row) => !isLocked(row)))
     if (left.length > 0) void this.#retryLater({ partition, rows: left, isContended: true })
   }
 
-  /** Locked rows do not count as in flight, but stay excluded from the reads while this relay holds the partition. */
+  /**
+   * Queues locked rows again after a pause. Meanwhile, reads skip them, and they do not count as in flight.
+   */
   async #retryLater(stored: Stored): Promise<void> {
     const { clock, stopping } = this.#context.life
     await clock.sleep(DELETE_AGAIN_MS, stopping).catch(() => {})
@@ -144,13 +156,13 @@ export class Deleter {
   }
 
   /**
-   * Deletes the rows and returns the names of the rows that remain.
+   * Deletes the rows. Returns the identities of the rows that could not be deleted.
    *
-   * A process may be suspended during this transaction. If another relay then takes over the partition and publishes the
-   * rows again, the suspended process still holds locks on them. With `skipLocked`, the delete leaves such rows alone
-   * instead of waiting for the locks.
+   * A process may be suspended during this transaction. If another relay then takes over the partition and
+   * publishes the rows again, the suspended process still holds locks on them. With `skipLocked`, the delete
+   * leaves such rows alone instead of waiting for the locks.
    */
-  async #delete(rows: readonly RowName[], skipLocked: boolean): Promise<ReadonlySet<string>> {
+  async #delete(rows: readonly OutboxRowIdentity[], skipLocked: boolean): Promise<ReadonlySet<string>> {
     const { store, outbox } = this.#context
     return store.transaction(async (tx) => {
       if (!skipLocked) {
@@ -159,9 +171,13 @@ export class Deleter {
         return NONE
       }
       const find = async (lock: boolean): Promise<ReadonlySet<string>> =>
-        new Set((await tx.query<RowName>(findOutboxRows(store, outbox.name, rows, { lock }))).map(nameOfRow))
+        new Set(
+          (await tx.query<OutboxRowIdentity>(findOutboxRows(store, outbox.name, rows, { lock }))).map(
+            identityOfRow,
+          ),
+        )
       const locked = await find(true)
-      const free = rows.filter((row) => locked.has(nameOfRow(row)))
+      const free = rows.filter((row) => locked.has(identityOfRow(row)))
       if (free.length > 0) await tx.execute(deleteMessages(store, outbox.name, free))
       return find(false)
     }, DELETE_OPTIONS)

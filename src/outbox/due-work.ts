@@ -1,11 +1,12 @@
 /**
- * Work that becomes due: delayed messages, and retries of parked messages. It runs beside the reads, in portions that are
- * too small to delay new messages.
+ * Handles delayed messages and retries of parked messages when they become due. This work runs concurrently
+ * with the relay's reads, in small batches, so that it does not hold up new messages.
  *
- * - Delayed messages move to `outbox`. A partition receives the next portion after the relay has read the last one, so a
- *   new message waits behind one portion at most, however many are due.
- * - Partitions take turns with their retries. A retry that achieves nothing is followed by a rest, so a refused
- *   topic does not occupy the process and the database.
+ * Each round reads the due times of all held partitions and then does two things:
+ * - It moves due messages from `outbox_later` to `outbox`. A partition gets its next batch only after the
+ *   relay has read the previous one. A new message thus waits behind at most one batch.
+ * - It starts retries, serving the partitions in turn. If a retry makes no progress, a pause follows. A topic
+ *   that the broker keeps refusing thus cannot overload the process or the database.
  */
 import { CLOCK_TOLERANCE_MS } from '../core/clock-tolerance.ts'
 import { failpoint } from '../core/failpoint.ts'
@@ -13,36 +14,37 @@ import { replanned } from '../store/replanned.ts'
 import { type SqlValue, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Activity } from '../worker/background.ts'
-import { advanceLanes, moveInTransaction, type PartitionName } from './parking.ts'
+import { advanceLanes, moveInTransaction } from './parking.ts'
 import type { RelayPartition } from './partition.ts'
+import { DUE_POLL_MS } from './polling.ts'
 import type { RelayPublisher } from './publisher.ts'
 import type { RelayContext } from './relay-context.ts'
-import { type DueTimes, MOVED_COLUMNS, readDueTimes } from './relay-statements.ts'
+import { type DueTimes, MOVED_COLUMNS, type PartitionName, readDueTimes } from './relay-statements.ts'
 
-/** A delayed message of another process is noticed within this time, or within the pause between two polls. */
-export const DUE_POLL_MS = 1_000
-
-/** Delayed messages that one transaction makes ready. */
+/** The maximum number of delayed messages that one transaction moves to `outbox`. */
 const MOVE_MAX = 50
 
-/** The rest after a full portion, or after a retry that achieved nothing, as a multiple of its duration. */
-const REST_FACTOR = 4
+/**
+ * After moving a full batch, or after a retry without progress, the relay pauses this many times as long as
+ * the work took.
+ */
+const PAUSE_FACTOR = 4
 
-/** The longest rest, and the longest time for which a slow retry delays those of other partitions. */
-const REST_MAX_MS = 100
+/** The maximum pause. It also limits how long a slow retry delays the retries of other partitions. */
+const PAUSE_MAX_MS = 100
 
 const NEVER = Number.POSITIVE_INFINITY
 
 export class DueWork {
-  /** The round that runs now. Never rejects. */
+  /** The running round, if any. Never rejects. */
   running: Promise<void> | undefined
   readonly #context: RelayContext
   readonly #publisher: RelayPublisher
   readonly #activity: Activity
-  #restUntilMs = 0
+  #pausedUntilMs = 0
   #drainStartedMs: number
-  #owesRetry = false
-  /** The retries that run now, and when each became due. */
+  #hasPendingRetry = false
+  /** The partitions with a running retry, and the time at which each retry became due. */
   readonly #retrying = new Map<RelayPartition, number>()
 
   constructor(context: RelayContext, publisher: RelayPublisher) {
@@ -52,16 +54,19 @@ export class DueWork {
     this.#drainStartedMs = this.#now()
   }
 
-  /** False while a round runs, or while a retry that was due at the start of the last drain has not ended. */
+  /** True if no round is running and all retries that were due when the last drain started have finished. */
   get isIdle(): boolean {
     return (
       this.running === undefined &&
-      !this.#owesRetry &&
+      !this.#hasPendingRetry &&
       Math.min(...this.#retrying.values()) > this.#drainStartedMs
     )
   }
 
-  /** A lane that waits longer was postponed while the store's clock was ahead. */
+  /**
+   * The longest valid wait for a retry. A longer wait means that the store's clock was ahead when the retry
+   * was scheduled.
+   */
   get waitMaxMs(): number {
     return Math.ceil(this.#context.options.retry.capMs) + CLOCK_TOLERANCE_MS
   }
@@ -70,12 +75,13 @@ export class DueWork {
     this.#drainStartedMs = this.#now()
   }
 
-  /** Starts a round, which sets the time of the next one. */
+  /** Starts a round, which also schedules the next round. */
   start(): void {
     const context = this.#context
-    // Before the read, because a message that is parked meanwhile asks for an earlier round.
+    // Set this before the read. If a message is parked during the read, its earlier time must not be
+    // overwritten.
     context.nextDueAtMs = this.#now() + DUE_POLL_MS
-    this.#owesRetry = false
+    this.#hasPendingRetry = false
     this.running = this.#round()
       .then(
         () => this.#activity.succeeded(),
@@ -87,7 +93,7 @@ export class DueWork {
       )
       .finally(() => {
         this.running = undefined
-        context.bell.ring()
+        context.wakeup.ring()
       })
   }
 
@@ -107,7 +113,7 @@ export class DueWork {
     for (const { partition, moveAtMs } of times) await this.#move(partition, moveAtMs)
   }
 
-  /** Corrects lanes that wait too long before it returns their times. */
+  /** Reads the due times. Lanes that are scheduled more than `waitMaxMs` ahead are first made due. */
   async #readDueTimes(): Promise<readonly DueTimes[]> {
     const { store, outbox, partitions } = this.#context
     const statement = readDueTimes(store, outbox.name, [...partitions.keys()])
@@ -124,40 +130,40 @@ export class DueWork {
     if (dueAtMs === NEVER) route.clear()
     const nowMs = this.#now()
     const readyAtMs = Math.max(dueAtMs, route.pausedUntilMs)
-    // A drain that also ran the retries of its own failures might never end.
+    // A manual drain skips retries that became due after it started. Otherwise it might never end.
     if (this.#context.options.manual && readyAtMs > this.#drainStartedMs) return
-    if (!this.#isDue(Math.max(readyAtMs, this.#restUntilMs))) {
-      this.#owesRetry ||= readyAtMs <= this.#drainStartedMs
+    if (!this.#isDue(Math.max(readyAtMs, this.#pausedUntilMs))) {
+      this.#hasPendingRetry ||= readyAtMs <= this.#drainStartedMs
       return
     }
-    this.#restUntilMs = nowMs + REST_MAX_MS
+    this.#pausedUntilMs = nowMs + PAUSE_MAX_MS
     partition.retriedAtMs = nowMs
     this.#retrying.set(partition, readyAtMs)
     void this.#publisher.retry(partition).then((hasAdvanced) => {
-      this.#restUntilMs = hasAdvanced ? 0 : this.#now() + this.#restMs(nowMs)
+      this.#pausedUntilMs = hasAdvanced ? 0 : this.#now() + this.#pauseMs(nowMs)
       this.#retrying.delete(partition)
       this.#context.nextDueAtMs = 0
-      this.#context.bell.ring()
+      this.#context.wakeup.ring()
     })
   }
 
   async #move(partition: RelayPartition, dueAtMs: number): Promise<void> {
-    const { store, outbox, bell } = this.#context
+    const { store, outbox, wakeup } = this.#context
     if (!partition.isOpen || partition.lastMovedId !== undefined || !this.#isDue(dueAtMs)) return
     const startedMs = this.#now()
     const ids = await moveDue(store, { name: outbox.name, partition: partition.id, signal: partition.signal })
     partition.lastMovedId = ids.at(-1)
     await failpoint('outbox.relay.moved')
     partition.dirty = true
-    bell.ring()
-    if (ids.length === MOVE_MAX) await store.clock.sleep(this.#restMs(startedMs))
+    wakeup.ring()
+    if (ids.length === MOVE_MAX) await store.clock.sleep(this.#pauseMs(startedMs))
   }
 
-  #restMs(startedMs: number): number {
-    return Math.min(REST_FACTOR * (this.#now() - startedMs), REST_MAX_MS)
+  #pauseMs(startedMs: number): number {
+    return Math.min(PAUSE_FACTOR * (this.#now() - startedMs), PAUSE_MAX_MS)
   }
 
-  /** Returns true if the time has come. Otherwise it asks for a round at that time. */
+  /** Returns true if `atMs` has been reached. Otherwise schedules a round for that time. */
   #isDue(atMs: number): boolean {
     if (atMs <= this.#now()) return true
     this.#context.nextDueAtMs = Math.min(this.#context.nextDueAtMs, atMs)
@@ -170,8 +176,8 @@ export class DueWork {
 }
 
 /**
- * Makes the first delayed messages ready that are due, in the order of their times. Skips rows that another relay is
- * moving. Returns the ids of the messages.
+ * Moves one batch of due messages from `outbox_later` to `outbox`, earliest first. Skips rows that another
+ * relay is moving. Returns the ids of the moved messages.
  */
 export function moveDue(store: Store, at: PartitionName): Promise<string[]> {
   const { name, partition } = at

@@ -10,20 +10,20 @@ export interface Refusal {
   readonly isFinal?: boolean | undefined
 }
 
-/** The results of one batch. Later messages of a key whose message failed are in none of the lists. */
-export interface Settled {
+/** The messages of one batch, grouped by result. Only the first failure of each key is included. */
+export interface ClassifiedBatch {
   readonly stored: ReadyRow[]
   /** Failed attempts, at most one per key. */
   readonly refused: Refusal[]
-  /** The first message without a reply, unless an earlier message of its key failed. The broker may be unavailable. */
+  /** The first message that got no reply, which may mean that the broker is unavailable. */
   readonly unknown: Refusal | undefined
 }
 
-/** Sorts the messages of a batch by result. Uses no clock and no I/O. */
+/** Groups the messages of a batch by result. Uses no clock and no I/O. */
 export function classifyPublishResults(
   rows: readonly ReadyRow[],
   results: readonly PublishResult[],
-): Settled {
+): ClassifiedBatch {
   const stored: ReadyRow[] = []
   const refused: Refusal[] = []
   let unknown: Refusal | undefined
@@ -47,21 +47,21 @@ export function classifyPublishResults(
   return { stored, refused, unknown }
 }
 
-/** A message that the broker has not stored, and the decision about it. */
+/** A message that the broker has not stored, and the relay's next action for it. */
 export interface PublishFailure extends Refusal {
   /**
-   * - `wait`: it stays the first message of its key until the next attempt.
-   * - `aside`: later messages of its key overtake it.
-   * - `dead-letter`: it had its last attempt, or the broker will never accept it.
+   * - `wait`: retry the message. Later messages of its key wait.
+   * - `aside`: retry the message. Later messages of its key overtake it.
+   * - `dead-letter`: the message has used all attempts, or the broker will never accept it.
    */
   readonly fate: 'wait' | 'aside' | 'dead-letter'
-  /** The counted attempts, including this one if it counts. */
+  /** The number of attempts that count towards `attemptsMax` so far. */
   readonly attempts: number
-  /** Wait before the next attempt; 0 for a dead letter. */
+  /** The pause before the next attempt. 0 for a dead letter. */
   readonly delayMs: number
 }
 
-/** Counts the attempt and decides about the next one. */
+/** Counts the failed attempt and decides whether and when the message is retried. */
 export function countedFailure({ life, outbox, options }: RelayContext, refusal: Refusal): PublishFailure {
   const { row, isFinal } = refusal
   const topic = outbox.topics.get(row.topic)
@@ -74,16 +74,22 @@ export function countedFailure({ life, outbox, options }: RelayContext, refusal:
   return { ...refusal, fate: waits ? 'wait' : 'aside', attempts, delayMs }
 }
 
-/** Lets other keys overtake a message without counting its attempt, because the broker may be at fault. */
+/**
+ * Postpones a message, so that other keys go first. The attempt is not counted, because the broker may be at
+ * fault.
+ */
 export function uncountedFailure(refusal: Refusal, delayMs: number): PublishFailure {
   const { message_key, attempts = 0 } = refusal.row
   return { ...refusal, fate: message_key === null ? 'aside' : 'wait', attempts, delayMs: Math.ceil(delayMs) }
 }
 
-/** Interval between two warnings about refused messages: if a queue is missing, the broker refuses every message. */
+/**
+ * The minimum interval between warnings about refused messages. Without it, a missing queue would cause one
+ * warning per message.
+ */
 const LOG_AGAIN_MS = 30_000
 
-/** Logs a stored failure and adds it to the figures. */
+/** Logs a failure and adds it to the relay's totals. Ignores failures that did not count as an attempt. */
 export function reportFailure(context: RelayContext, { row, error, fate, attempts }: PublishFailure): void {
   if (attempts === (row.attempts ?? 0)) return
   const { counts, life } = context

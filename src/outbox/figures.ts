@@ -3,22 +3,22 @@ import type { Clock } from '../core/clock.ts'
 /** The state of a relay, and its totals since it was created. */
 export interface RelayFigures {
   readonly owner: string
-  /** Partitions that this relay holds now. */
+  /** The number of partitions that this relay currently holds. */
   readonly partitions: number
-  /** Messages that the broker stored. */
+  /** The number of messages that the broker has stored. */
   readonly relayed: number
   readonly relayedPerSecond: number
-  /** Attempts that the broker refused. */
+  /** The number of failed attempts that led to a retry. */
   readonly retries: number
   readonly deadLetters: number
-  /** Messages in flight now: being published, or stored by the broker and not yet deleted. */
+  /** The number of messages that are being published, or are published but not yet deleted. */
   readonly inFlight: number
-  /** Reads of the outbox, including `emptyReads`. */
+  /** The number of reads of the outbox, including `emptyReads`. */
   readonly reads: number
   readonly emptyReads: number
 }
 
-/** The rates of an outbox, which all its relays in this process share. */
+/** The rates of one outbox object, shared by all of its relays. */
 export interface RelayRates {
   readonly relayed: Rate
   readonly retries: Rate
@@ -56,7 +56,7 @@ const WINDOW_SECONDS = 10
 
 /** Counts events and returns their recent rate. */
 export class Rate {
-  /** Since the process started. */
+  /** The number of events since this object was created. */
   total = 0
   readonly #clock: Clock
   readonly #startedMs: number

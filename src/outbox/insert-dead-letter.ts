@@ -15,7 +15,7 @@ export interface NewDeadLetter {
   }
   readonly attempts: number
   readonly error: unknown
-  /** The partition of the outbox to which a retry returns the message. Null for an inbox. */
+  /** The partition in which the message is retried. Required for an outbox, optional for an inbox. */
   readonly partition?: number | null
 }
 
@@ -81,7 +81,10 @@ export async function putDeadLetters(tx: Transaction, letters: readonly NewDeadL
   return rows.map(([id]) => id as string)
 }
 
-/** Replaces words with digits by `#`, so that the same failure of different messages has the same text. */
+/**
+ * Replaces each word that contains a digit with `#`, so that errors which differ only in ids or numbers can
+ * be grouped.
+ */
 export function patternOf(reason: string): string {
   return reason.replace(/[\w-]+/g, (word) => (/\d/.test(word) ? '#' : word)) || 'no reason is recorded'
 }
@@ -90,7 +93,10 @@ const REASON_MAX = 1_000
 const STACK_MAX = 8_000
 const CAUSES_MAX = 5
 
-/** Describes an error as text that any database can store: of limited length, without NUL and unpaired surrogates. */
+/**
+ * Converts an error to text that any database can store. Truncates it, and replaces NUL and unpaired
+ * surrogates.
+ */
 export function describeError(error: unknown): {
   reason: string
   errorCode: string | null

@@ -20,15 +20,18 @@ export interface OutboundMessage<Name extends string = string, Payload = unknown
   /** Messages with the same key keep their order, across topics. Messages without a key have no order. */
   readonly key?: string | null
   readonly payload: Payload
-  /** Passed on unchanged, including `traceparent` and `baggage`. */
+  /** Consumers receive the headers unchanged, including `traceparent` and `baggage`. */
   readonly headers?: Readonly<Record<string, string>>
   /** Consumers drop duplicates by this id. Default: a random UUID. */
   readonly id?: string
-  /** Delay on the store's clock. A delayed message is outside the order of its key. Default 0. */
+  /**
+   * Delays delivery by this time, on the store's clock. Later messages of the key can overtake a delayed
+   * message. Default 0.
+   */
   readonly deliverAfterMs?: number
 }
 
-/** A checked message, as it is stored. */
+/** A validated message, encoded for the `outbox` table. */
 export interface OutboxRow {
   readonly partition: number
   readonly id: string
@@ -37,17 +40,18 @@ export interface OutboxRow {
   readonly payload: string
   readonly headers: string | null
   readonly delayMs: number
-  /** Set if the topic has `order: 'commit'`. */
+  /** The id of the advisory lock for the key. Set only if the topic has `order: 'commit'`. */
   readonly lockId: bigint | undefined
 }
 
-const KNOWN = new Set(['topic', 'key', 'payload', 'headers', 'id', 'deliverAfterMs'])
+const KNOWN_FIELDS = new Set(['topic', 'key', 'payload', 'headers', 'id', 'deliverAfterMs'])
 const TEN_YEARS_MS = 315_576_000_000
 const HEADERS_LIMIT_BYTES = 16_384
 
 /**
- * Checks a message and encodes it. Returns a promise only if the schema does.
- * @throws PAYLOAD_INVALID for an invalid payload or headers; CONFIG_INVALID for anything else, with all problems
+ * Validates and encodes a message. Returns a promise only if the topic's schema is asynchronous.
+ * @throws PAYLOAD_INVALID if the payload or the headers are invalid; CONFIG_INVALID if another field is
+ * invalid
  */
 export function prepareMessage(
   options: ResolvedOutboxOptions,
@@ -70,7 +74,8 @@ function checkEnvelope(options: ResolvedOutboxOptions, message: OutboundMessage)
   const { topic, key, id, deliverAfterMs } = message
   const problems: Check[] = []
   for (const name of Object.keys(message)) {
-    if (!KNOWN.has(name)) problems.push(`unknown field "${name}" (known: ${[...KNOWN].join(', ')})`)
+    if (!KNOWN_FIELDS.has(name))
+      problems.push(`unknown field "${name}" (known: ${[...KNOWN_FIELDS].join(', ')})`)
   }
   problems.push(isName('topic', topic))
   if (options.otherTopics === 'refuse' && isName('topic', topic) === true && !options.topics.has(topic)) {
@@ -84,7 +89,7 @@ function checkEnvelope(options: ResolvedOutboxOptions, message: OutboundMessage)
     throw new HoldfastError('CONFIG_INVALID', { subject: 'outbox.publish', problems: found })
 }
 
-/** Delays may be long, because the table keeps them and no timer waits. */
+/** A delay may exceed the range of a timer, because the due time is stored in the database. */
 function isDelay(value: number): Check {
   return (
     (typeof value === 'number' && value >= 0 && value <= TEN_YEARS_MS) ||
@@ -93,8 +98,8 @@ function isDelay(value: number): Check {
 }
 
 /**
- * Stores the payload as it was given, and not the output of the schema. A schema may transform its input, and the consumer
- * checks the payload with the same schema.
+ * Encodes the original payload, not the schema's output. The consumer applies the same schema, so a
+ * transformation would otherwise run twice.
  */
 function toRow(options: ResolvedOutboxOptions, message: OutboundMessage): OutboxRow {
   const { topic, key = null, id = randomUUID(), payload, headers, deliverAfterMs = 0 } = message
@@ -115,7 +120,7 @@ export function encodeHeaders(topic: string, headers: Readonly<Record<string, st
   const subject = `headers of "${topic}"`
   if (typeof headers !== 'object' || headers === null || Array.isArray(headers)) {
     throw new HoldfastError('PAYLOAD_INVALID', {
-      subject: subject,
+      subject,
       issues: [{ path: '$', message: 'must be an object of strings' }],
     })
   }
@@ -127,11 +132,14 @@ export function encodeHeaders(topic: string, headers: Readonly<Record<string, st
       path: `$[${JSON.stringify(name)}]`,
       message: `must be a string, got ${typeof value}`,
     }))
-  if (issues.length > 0) throw new HoldfastError('PAYLOAD_INVALID', { subject: subject, issues: issues })
+  if (issues.length > 0) throw new HoldfastError('PAYLOAD_INVALID', { subject, issues })
   return encodeJson(subject, headers, HEADERS_LIMIT_BYTES)
 }
 
-/** A 64-bit hash. Two keys with the same hash wait for each other, which costs time but does not affect the order. */
+/**
+ * Returns a 64-bit hash of the key. If two keys collide, their writers wait for each other, which is slower
+ * but still correct.
+ */
 function lockIdOf(name: string, key: string): bigint {
   const digest = createHash('sha256').update(`holdfast/outbox\0${name}\0${key}`).digest()
   return BigInt.asIntN(64, digest.readBigUInt64BE(0))

@@ -14,17 +14,17 @@ import { type TopicOptions, type Topics, topicsOption } from '../core/topics.ts'
 export interface OutboxOptions<T extends Topics = Topics> {
   readonly topics?: T | undefined
   /**
-   * What `publish` does with a topic that is not in `topics`. Default: `refuse` if `topics` is given, because the name may
-   * be misspelled, else `allow`.
+   * Whether `publish` accepts topics that are not in `topics`. If `topics` is set, the default is `refuse`,
+   * which catches misspelled names. Otherwise it is `allow`.
    */
   readonly otherTopics?: 'allow' | 'refuse' | undefined
   /** Distinguishes several outboxes in one store. Default `default`. */
   readonly name?: string | undefined
-  /** Limit of one payload as JSON, in UTF-8 bytes. Default 1 MiB. */
+  /** The maximum size of a payload as JSON, in UTF-8 bytes. Default 1 MiB. */
   readonly payloadLimitBytes?: number | undefined
   /**
-   * PostgreSQL: notifies relays with `listen` in other processes of each commit. The NOTIFY follows the COMMIT, outside of
-   * the transaction. Default false: other processes find the messages by polling.
+   * PostgreSQL only. If true, a NOTIFY after each COMMIT wakes the relays of other processes that use the
+   * `listen` option. Default false: those relays find the messages by polling.
    */
   readonly notify?: boolean | undefined
   /** Receives a warning if notifications fail. */

@@ -32,16 +32,19 @@ export interface Published {
   readonly id: string
 }
 
-/** The state of an outbox. Counts and ages come from the store. Rates and totals are those of this process. */
+/**
+ * The state of an outbox. The numbers of waiting messages and their age come from the store. Rates and totals
+ * cover only this process.
+ */
 export interface OutboxFigures {
   readonly name: string
-  /** Messages that are ready and that the broker does not have yet, including those that wait for a retry. */
+  /** The number of messages that wait to be published. Includes parked messages, but not delayed messages. */
   readonly backlog: number
-  /** Age of the oldest of them on the store's clock. 0 if there is none. */
+  /** The age of the oldest message in the backlog, on the store's clock. 0 if the backlog is empty. */
   readonly oldestAgeMs: number
-  /** The part of the backlog that waits for a retry, or behind a message of its key that does. */
+  /** The number of messages that wait for a retry, or wait behind a failed message of their key. */
   readonly parked: number
-  /** Delayed messages. */
+  /** The number of delayed messages. */
   readonly later: number
   readonly deadLetters: number
   readonly published: number
@@ -51,17 +54,21 @@ export interface OutboxFigures {
   readonly retries: number
 }
 
-// biome-ignore lint/suspicious/noExplicitAny: without a type argument, an outbox of any topics is meant
+// biome-ignore lint/suspicious/noExplicitAny: the default must accept an outbox with any topics
 export interface Outbox<T extends Topics = any> {
   readonly name: string
 
   /**
-   * Checks a message and adds it to the transaction. In Holdfast's transaction, one statement inserts all messages directly
-   * before COMMIT. In your library's transaction, the call inserts the message, and throws synchronously if it is invalid.
+   * Checks a message and adds it to the transaction. In Holdfast's transaction, one statement inserts all
+   * messages directly before COMMIT. In your library's transaction, the call inserts the message, and throws
+   * synchronously if it is invalid.
    *
-   * Guarantee: if the transaction commits, the broker receives the message at least once. If it does not, never.
-   * Order: docs/explanation/ordering.md. If a schema is asynchronous, await each call to keep the order of the calls.
-   * @throws PAYLOAD_INVALID with the path of each invalid field; CONFIG_INVALID. Nothing was queued then.
+   * Guarantee: if the transaction commits, the broker receives the message at least once. If it rolls back,
+   * the broker never receives the message.
+   *
+   * See docs/explanation/ordering.md for the order of messages. If a schema is asynchronous, await each call
+   * to keep the order of the calls.
+   * @throws PAYLOAD_INVALID with the path of each invalid field, or CONFIG_INVALID. The message is not added.
    */
   publish<Name extends TopicName<T>>(
     tx: AnyTransaction,
@@ -69,8 +76,8 @@ export interface Outbox<T extends Topics = any> {
   ): Promise<Published>
 
   /**
-   * Checks a message like `publish`, without queuing it. Use it for a message that a later transaction publishes, if that
-   * transaction must not fail.
+   * Validates a message without publishing it. Use this to find an invalid message early, before a
+   * transaction that must not fail.
    * @throws the errors of `publish`
    */
   check<Name extends TopicName<T>>(
@@ -80,7 +87,9 @@ export interface Outbox<T extends Topics = any> {
 
   /**
    * Publishes in a synchronous SQLite transaction. Inserts immediately.
-   * @throws PAYLOAD_INVALID; CONFIG_INVALID, also if the schema of the topic is asynchronous; UNSUPPORTED in `store.transaction`
+   * @throws PAYLOAD_INVALID or CONFIG_INVALID if the message is invalid
+   * @throws CONFIG_INVALID if the topic's schema is asynchronous
+   * @throws UNSUPPORTED if called inside `store.transaction`
    */
   publishSync<Name extends TopicName<T>>(
     tx: SyncTransaction,
@@ -92,13 +101,14 @@ export interface Outbox<T extends Topics = any> {
   ): Published[]
 
   /**
-   * Wakes the relays of this process, and with `notify` those of other processes. `publish` does this by itself.
-   * Call it after a COMMIT on another connection, such as COMMIT PREPARED.
+   * Wakes the relays of this process. With `notify`, also wakes the relays of other processes. This normally
+   * happens automatically. Call it only if the COMMIT ran on another connection, as COMMIT PREPARED can.
    */
   committed(): void
 
   /**
-   * Starts a relay, which publishes messages to the broker until it is stopped. The database may become available later.
+   * Starts a relay, which publishes messages to the broker until it is stopped. If the database is
+   * unavailable, the relay waits for it.
    * @throws CONFIG_INVALID; UNSUPPORTED for `listen` if the database does not support it
    */
   relay(options: RelayOptions): Relay
@@ -175,7 +185,7 @@ class StoreOutbox implements Outbox {
     if (tx.executeSync === undefined) {
       throw new HoldfastError('UNSUPPORTED', {
         reason:
-          'outbox.publishSync is for the synchronous transactions of joinSync: await outbox.publish here',
+          'outbox.publishSync needs a synchronous transaction from joinSync; use "await outbox.publish" instead',
       })
     }
     const messages = Array.isArray(given) ? (given as readonly OutboundMessage[]) : [given as OutboundMessage]
@@ -190,7 +200,7 @@ class StoreOutbox implements Outbox {
       }
       return row
     })
-    const { ready, later } = byTime(rows)
+    const { ready, later } = splitByDelay(rows)
     if (ready.length > 0) tx.executeSync(insertMessages(this.#store, this.name, ready))
     if (later.length > 0) tx.executeSync(insertLater(this.#store, this.name, later))
     this.#wakeAfter(tx, rows)
@@ -236,15 +246,21 @@ class StoreOutbox implements Outbox {
     )
   }
 
-  /** One function per outbox, because the transaction groups the queued messages by this function. */
+  /**
+   * Inserts the queued messages before COMMIT. It is a field, because the transaction groups queued messages
+   * by the identity of this function.
+   */
   readonly #flush: Flush<OutboxRow> = async (tx, rows) => runSteps(this.#write(tx, rows));
 
-  /** In Holdfast's transaction, returns the last statement instead of running it. */
+  /**
+   * Inserts the rows. In a transaction that Holdfast opened, returns the last INSERT for the store to send.
+   */
   *#write(tx: Transaction, rows: readonly OutboxRow[]): Steps<Sql | undefined> {
     const { dialect } = tx.store
-    const { ready, later } = byTime(rows)
+    const { ready, later } = splitByDelay(rows)
     const lockIds = new Set(ready.flatMap((row) => (row.lockId === undefined ? [] : [row.lockId])))
-    // Before the database assigns the sequence numbers, so that the next writer of the key gets its number after this COMMIT.
+    // Lock the keys before the INSERT assigns sequence numbers. The next writer of a key then gets its number
+    // only after this transaction has committed.
     if (lockIds.size > 0 && dialect.lockIds !== undefined) yield* query(tx, dialect.lockIds([...lockIds]))
     const insertReady = ready.length > 0 ? insertMessages(tx.store, this.name, ready) : undefined
     const insertDelayed = later.length > 0 ? insertLater(tx.store, this.name, later) : undefined
@@ -285,7 +301,10 @@ class StoreOutbox implements Outbox {
   }
 }
 
-function byTime(rows: readonly OutboxRow[]): { ready: readonly OutboxRow[]; later: readonly OutboxRow[] } {
+function splitByDelay(rows: readonly OutboxRow[]): {
+  ready: readonly OutboxRow[]
+  later: readonly OutboxRow[]
+} {
   if (!rows.some((row) => row.delayMs > 0)) return { ready: rows, later: [] }
   return {
     ready: rows.filter((row) => row.delayMs === 0),

@@ -1,20 +1,26 @@
 /**
- * Moves messages that cannot be published now out of the way of all others.
+ * Parks messages that cannot be published now, so that they do not delay other messages.
  *
- * Each read starts at the first row of `outbox`, so a row that waits there slows down every later message. A message that
- * the broker refuses is therefore parked: it moves to `outbox_parked`, into a lane. A lane is a row of `outbox_lane` with
- * the time of the next attempt. It holds the messages of one key in order, or one message that needs no order.
+ * Each read starts at the first row of `outbox`, so a row that stays there slows down every later read. The
+ * relay therefore moves a refused message to `outbox_parked` and assigns it to a lane. A lane contains the
+ * messages of one key in order, or a single message that needs no ordering. Its row in `outbox_lane` stores
+ * the time of the next attempt.
  *
- * - A key without a lane is published from `outbox`. A refusal opens its lane.
- * - While the lane exists, the relay parks each further message of the key when it reads it.
- * - When the lane is due, the relay publishes its first message. After a success the lane flows: its time is 0, so it goes
- *   ahead of lanes that keep failing, with many messages at a time.
- * - The transaction that empties the lane deletes it.
+ * A key is in one of three states:
+ * - no lane: its messages are published from `outbox`. A refusal creates a failing lane.
+ * - failing lane: when the lane is due, the relay retries only its first message. If that succeeds, the lane
+ *   is recovering.
+ * - recovering lane: its due time is 0, so it is served before failing lanes, with many messages at a time.
+ *   Another refusal makes it a failing lane again.
  *
- * Invariant: each parked message has a lane. Both transactions lock the lane before they change its messages. Without
- * the lock, one could delete a lane that looks empty while the other adds a message, which would never be published.
+ * While a lane exists, the relay parks all new messages of its key. The transaction that empties a lane
+ * deletes it.
  *
- * All of this is state in the store. A relay that takes over, or whose store went back in time, has nothing to rebuild.
+ * Invariant: every parked message has a lane. To ensure this, `park` and `storeRetry` lock the lane before
+ * they change its messages. Without the lock, `storeRetry` could delete a lane that looks empty while `park`
+ * adds a message to it. That message would never be published.
+ *
+ * All of this state is in the store, so a relay has nothing to rebuild after a takeover or a restore.
  */
 import { failpoint } from '../core/failpoint.ts'
 import { replanned } from '../store/replanned.ts'
@@ -25,31 +31,28 @@ import type { PublishFailure } from './failures.ts'
 import { describeError, putDeadLetters } from './insert-dead-letter.ts'
 import {
   deleteMessages,
-  isAmong,
+  identityColumns,
+  identityOfRow,
   KEY_LANE,
   MOVED_COLUMNS,
+  matchesSequences,
   messageOfOutboxRow,
-  nameColumns,
-  nameOfRow,
-  READ_COLUMNS,
+  type OutboxRowIdentity,
+  type PartitionName,
   type ReadyRow,
-  type RowName,
+  readDueLanes,
+  readLaneMessages,
 } from './relay-statements.ts'
 import { sourceOf } from './tables.ts'
-
-/** One partition of one outbox. */
-export interface PartitionName {
-  readonly name: string
-  readonly partition: number
-  /** Fires if the relay loses the partition. */
-  readonly signal?: AbortSignal
-}
 
 const TIMEOUT_MS = 10_000
 
 /**
- * Runs a transaction that moves messages of a partition. Each statement sees the changes of the previous holder of a lock.
- * The server limits it too: the locks of a suspended process would otherwise stop the relay that takes over.
+ * Runs a transaction that moves messages between tables.
+ *
+ * It uses read committed, so that a statement which has waited for a lock sees the latest changes. The server
+ * also enforces the timeout. Otherwise, the locks of a suspended process would block the relay that takes
+ * over.
  */
 export function moveInTransaction<T>(
   store: Store,
@@ -73,8 +76,10 @@ type Placement = Pick<PublishFailure, 'row' | 'attempts' | 'delayMs'> & {
 }
 
 /**
- * Removes failed messages from `outbox`, and the messages that must wait `behind` others of their key. Returns the
- * failures that were stored: it skips rows that another relay has handled meanwhile.
+ * Moves failed messages from `outbox` to their lanes or to the dead letters. Also parks the messages in
+ * `behind`, which must wait for an earlier message of their key.
+ *
+ * Skips rows that another relay has handled meanwhile. Returns the failures that were recorded.
  */
 export function park(
   store: Store,
@@ -103,7 +108,7 @@ export function park(
   })
 }
 
-/** The result of an attempt at parked messages. */
+/** The result of retrying parked messages. */
 export interface RetryResult {
   /** The lanes that were due. */
   readonly lanes: readonly string[]
@@ -111,14 +116,16 @@ export interface RetryResult {
   readonly failures: readonly PublishFailure[]
 }
 
-/** Stores the result of a retry and deletes the lanes that are empty. Returns the failures that were stored. */
+/**
+ * Stores the result of a retry and deletes the lanes that are empty. Returns the failures that were stored.
+ */
 export function storeRetry(
   store: Store,
   at: PartitionName,
   { lanes, stored, failures }: RetryResult,
 ): Promise<readonly PublishFailure[]> {
   return moveInTransaction(store, at, async (tx) => {
-    // A lane that has advanced flows, unless its next message has failed.
+    // A lane that has made progress is recovering (delay 0), unless its next message has failed.
     const delays = new Map<string, number>()
     for (const row of [...stored, ...failures.map(({ row }) => row)]) delays.set(row.lane as string, 0)
     for (const { lane, delayMs } of failures.flatMap(toPlacement)) delays.set(lane, delayMs)
@@ -140,24 +147,32 @@ export function storeRetry(
 
 const ADVANCED_LANES_MAX = 1_000
 
-/** Makes lanes due that would wait longer than `waitMaxMs`. Skips locked lanes, so it cannot deadlock with a retry. */
+/**
+ * Finds lanes that are scheduled more than `waitMaxMs` ahead and makes them due now. Skips locked lanes to
+ * avoid a deadlock with a retry.
+ */
 export async function advanceLanes(store: Store, at: PartitionName, waitMaxMs: number): Promise<void> {
   const { dialect } = store
   const lanes = store.table('outbox_lane')
-  // 1 is the earliest time of a failing lane; 0 would mark the lane as flowing.
+  // Use 1 as the earliest due time, because 0 would mark the lane as recovering.
   const update = sql`update ${lanes} set due_at_ms = 1 where name = ${at.name} and lane in (
     select lane from ${lanes} where partition_no = ${at.partition} and name = ${at.name} and due_at_ms > (select ${dialect.nowMs} + ${waitMaxMs})
     limit ${ADVANCED_LANES_MAX}${dialect.forUpdate({ skipLocked: dialect.skipLocked })})`
   await moveInTransaction(store, at, (tx) => tx.execute(replanned(update)))
 }
 
-/** Limits of one retry. Small, because new messages share the process and the database with it. */
+/**
+ * The size limits of one retry. They are small, because retries compete with new messages for the process and
+ * the database.
+ */
 const RETRY_LANES_MAX = 50
 const RETRY_MESSAGES_MAX = 200
 
 /**
- * Returns lanes that are due, and the messages for their next attempt. Flowing and failing lanes form separate groups,
- * each with its own part of the limit in bytes, so that the large payloads of one group cannot displace the other.
+ * Returns the due lanes and the messages for their next attempt.
+ *
+ * The messages of recovering lanes and of failing lanes are returned as separate groups. Each group gets an
+ * equal part of the byte limit, so that large payloads in one group cannot starve the other.
  */
 export async function readRetry(
   store: Store,
@@ -169,20 +184,21 @@ export async function readRetry(
     readDueLanes(store, at, Math.min(RETRY_LANES_MAX, limit)),
   )
   const lanes = due.map(({ lane }) => lane)
-  const flowing = due.filter((row) => Number(row.due_at_ms) === 0).map(({ lane }) => lane)
-  const failing = lanes.slice(flowing.length)
-  const read = async (some: string[], each: number): Promise<ReadyRow[]> =>
-    some.length === 0 ? [] : store.read<ReadyRow>(readLanes(store, at.name, some, each))
-  const first = await read(flowing, Math.floor((limit - failing.length) / flowing.length))
+  const recovering = due.filter((row) => Number(row.due_at_ms) === 0).map(({ lane }) => lane)
+  const failing = lanes.slice(recovering.length)
+  const read = async (lanes: string[], limit: number): Promise<ReadyRow[]> =>
+    lanes.length === 0 ? [] : store.read<ReadyRow>(readLaneMessages(store, { name: at.name, lanes, limit }))
+  const first = await read(recovering, Math.floor((limit - failing.length) / recovering.length))
   const groups = [first, await read(failing, 1)].filter((rows) => rows.length > 0)
-  return { lanes, groups: groups.map((rows) => inTurns(rows, lanes)) }
+  return { lanes, groups: groups.map((rows) => interleaveLanes(rows, lanes)) }
 }
 
 /**
- * Orders rows for the limit in bytes, which keeps the first ones: the lanes take turns with one large payload each. Rows
- * that precede the large payloads of their lane come first. Keeps the order within each lane.
+ * Interleaves the lanes, so that the byte limit, which cuts off the end of the list, treats them fairly. The
+ * small messages at the start of each lane come first. Then the lanes alternate, with one large payload each.
+ * The order within a lane is unchanged.
  */
-function inTurns(rows: readonly ReadyRow[], lanes: readonly string[]): ReadyRow[] {
+function interleaveLanes(rows: readonly ReadyRow[], lanes: readonly string[]): ReadyRow[] {
   const turns = new Map<string, number>()
   const ranked = rows.map((row) => {
     const lane = row.lane as string
@@ -191,31 +207,6 @@ function inTurns(rows: readonly ReadyRow[], lanes: readonly string[]): ReadyRow[
     return { row, rank: turn === 0 ? 0 : turn * lanes.length + lanes.indexOf(lane) }
   })
   return ranked.sort((a, b) => a.rank - b.rank).map(({ row }) => row)
-}
-
-/** Returns the lanes that have been due longest. */
-function readDueLanes(store: Store, { name, partition }: PartitionName, limit: number): Sql {
-  return replanned(
-    sql`select lane, due_at_ms from ${store.table('outbox_lane')} where partition_no = ${partition} and name = ${name}
-      and due_at_ms <= (select ${store.dialect.nowMs}) order by due_at_ms limit ${limit}`,
-  )
-}
-
-/** Returns the first `limit` messages of each lane, in order. */
-function readLanes(store: Store, name: string, lanes: readonly string[], limit: number): Sql {
-  const parked = store.table('outbox_parked')
-  const due = store.dialect.rowsAs(
-    'due',
-    [{ name: 'id', type: 'text' }],
-    lanes.map((lane) => [lane]),
-  )
-  const first = sql`from ${parked} where lane = due.id and name = ${name} order by sequence limit ${limit}`
-  const columns = sql`${nameColumns(store)}, ${READ_COLUMNS}, attempts, lane`
-  return replanned(
-    store.dialect.lateral
-      ? sql`select found.* from ${due} cross join lateral (select ${columns} ${first}) as found order by sequence`
-      : sql`select ${columns} from ${due} cross join ${parked} as m where m.rowid in (select rowid ${first}) order by sequence`,
-  )
 }
 
 function laneOfKey(row: ReadyRow): string {
@@ -228,7 +219,10 @@ function toPlacement({ row, fate, attempts, delayMs, error }: PublishFailure): P
   return [{ row, lane, attempts, delayMs, reason: describeError(error).reason }]
 }
 
-/** Locks rows of one table. Returns a test for the rows that have not changed since they were read. */
+/**
+ * Locks the rows, which must all be from one table. Returns a predicate that is true for rows that are
+ * unchanged since they were read.
+ */
 async function lockRows(
   tx: Transaction,
   { name }: PartitionName,
@@ -237,20 +231,20 @@ async function lockRows(
   if (rows.length === 0) return () => false
   const { store } = tx
   const isParked = rows[0]?.lane !== undefined
-  const found = await tx.query<RowName & Pick<ReadyRow, 'attempts'>>(
+  const found = await tx.query<OutboxRowIdentity & Pick<ReadyRow, 'attempts'>>(
     replanned(
-      sql`select ${nameColumns(store)}${sql.raw(isParked ? ', attempts' : '')}
+      sql`select ${identityColumns(store)}${sql.raw(isParked ? ', attempts' : '')}
         from ${store.table(isParked ? 'outbox_parked' : 'outbox')}
-        where ${isAmong(store, name, rows)} order by sequence${store.dialect.forUpdate()}`,
+        where ${matchesSequences(store, name, rows)} order by sequence${store.dialect.forUpdate()}`,
     ),
   )
-  const attempts = new Map(found.map((row) => [nameOfRow(row), row.attempts ?? 0]))
-  return (row) => attempts.get(nameOfRow(row)) === (row.attempts ?? 0)
+  const attempts = new Map(found.map((row) => [identityOfRow(row), row.attempts ?? 0]))
+  return (row) => attempts.get(identityOfRow(row)) === (row.attempts ?? 0)
 }
 
 type Delays = ReadonlyMap<string, number>
 
-/** Locks the lanes that exist, without changing their times, and creates the others. */
+/** Locks the existing lanes and creates the missing lanes. Existing lanes keep their due times. */
 async function openLanes(tx: Transaction, at: PartitionName, delays: Delays): Promise<void> {
   const missing = new Map(delays)
   for (const { lane } of await tx.query<{ lane: string }>(lockLanes(tx.store, at, [...delays.keys()])))
@@ -300,7 +294,10 @@ function delayRows(store: Store, delays: Delays): Sql {
   return store.dialect.rowsAs('given', columns, [...delays])
 }
 
-/** Copies within the database, so that no payload travels. LIMIT keeps the lookup of each row from becoming a scan. */
+/**
+ * Copies messages to `outbox_parked` without loading their payloads. The LIMIT forces one index lookup per
+ * row instead of a table scan.
+ */
 function copyToLanes(
   store: Store,
   { name, partition }: PartitionName,
@@ -322,12 +319,14 @@ function updateParked(store: Store, { name }: PartitionName, placements: readonl
   return replanned(
     sql`update ${store.table('outbox_parked')}
       set (lane, attempts, error) = (select given.lane, given.attempts, given.error from ${placementRows(store, placements)} where given.id = sequence)
-      where ${isAmong(store, name, rows)}`,
+      where ${matchesSequences(store, name, rows)}`,
   )
 }
 
 function deleteParked(store: Store, { name }: PartitionName, rows: readonly ReadyRow[]): Sql {
-  return replanned(sql`delete from ${store.table('outbox_parked')} where ${isAmong(store, name, rows)}`)
+  return replanned(
+    sql`delete from ${store.table('outbox_parked')} where ${matchesSequences(store, name, rows)}`,
+  )
 }
 
 function placementRows(store: Store, placements: readonly Placement[]): Sql {

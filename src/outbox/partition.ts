@@ -2,17 +2,17 @@ import { deferred } from '../core/deferred.ts'
 import type { HeldLease } from '../lease/index.ts'
 import type { Activity, Life } from '../worker/background.ts'
 import type { LeasedPart } from '../worker/run-partitions.ts'
-import type { RowName } from './relay-statements.ts'
+import type { OutboxRowIdentity } from './relay-statements.ts'
 import { UnansweredPublishes } from './unanswered-publishes.ts'
 
-/** Carries one batch at a time from a partition to the broker. */
+/** The state of one path from a partition to the broker. A route publishes one batch at a time. */
 export class Route {
   readonly publishing: Activity
   readonly storing: Activity
-  readonly silences = new UnansweredPublishes()
-  /** True while a batch is at the broker, or its failures are being stored. */
+  readonly replies = new UnansweredPublishes()
+  /** True while a batch is being published or its failures are being recorded. */
   isBusy = false
-  /** On the monotonic clock. */
+  /** The end of the pause after a failure, on the monotonic clock. */
   pausedUntilMs = 0
   #calls = new AbortController()
 
@@ -21,17 +21,17 @@ export class Route {
     this.storing = life.activity('access parked messages')
   }
 
-  /** Forgets the failures, because the route has no more messages. */
+  /** Resets the failure state. Called when the route has no more messages to publish. */
   clear(): void {
     for (const activity of [this.publishing, this.storing]) if (activity.failures > 0) activity.ended()
   }
 
-  /** The signal for the next call of the broker. */
+  /** The abort signal for the next call of `broker.publish`. */
   get signal(): AbortSignal {
     return this.#calls.signal
   }
 
-  /** Aborts the running call of the broker. */
+  /** Aborts the running call of `broker.publish`. */
   abandon(reason: unknown): void {
     this.#calls.abort(reason)
     this.#calls = new AbortController()
@@ -41,23 +41,26 @@ export class Route {
 /**
  * The state of a partition that this relay holds.
  *
- * Invariant: the relay reads for a route again only after the route's previous batch has settled, and a key uses one route
- * at a time. This keeps the order of each key, whatever the order in which transactions commit.
+ * Invariant: the relay reads a route's next batch only after the previous batch has finished, and a key uses
+ * only one route at a time. Together, these rules keep the messages of each key in order.
  */
 export class RelayPartition implements LeasedPart {
   readonly id: number
   readonly lease: HeldLease
-  /** Fires if the lease is lost, or if the relay stops without waiting any longer. */
+  /** Fires if the lease is lost, or if `stop` has waited for `drainMs`. */
   readonly signal: AbortSignal
   /** The route of new messages. */
   readonly ready: Route
-  /** The route of parked messages, so that a slow retry does not delay new messages. */
+  /** Parked messages have their own route, so that a slow retry does not delay new messages. */
   readonly parked: Route
-  /** There may be messages that have not been read. */
+  /** True if the partition may have unread messages. */
   dirty = true
   /** Messages that the broker has stored and that are not deleted yet. */
-  readonly deleting = new Set<RowName>()
-  /** The id of the last delayed message that was made ready, until the relay has read it. */
+  readonly deleting = new Set<OutboxRowIdentity>()
+  /**
+   * The id of the last delayed message that was moved to `outbox`. Cleared when the relay has read that
+   * message.
+   */
   lastMovedId: string | undefined
   /** When the last retry started, on the monotonic clock. */
   retriedAtMs = 0
@@ -73,7 +76,7 @@ export class RelayPartition implements LeasedPart {
     this.signal.addEventListener('abort', () => this.#settle(), { once: true })
   }
 
-  /** False if the partition is lost or goes to another relay. */
+  /** False if the lease is lost or the partition is being handed over to another relay. */
   get isOpen(): boolean {
     return !this.#isLeaving && !this.signal.aborted
   }
@@ -83,8 +86,8 @@ export class RelayPartition implements LeasedPart {
   }
 
   /**
-   * Reads nothing more. Resolves when the messages in flight are published and deleted, so that the next relay does not
-   * find them, or after the lease was lost.
+   * Stops reading. Resolves when the messages in flight are published and deleted, so that the next relay
+   * does not repeat them. If the lease is lost, it does not wait for the deletes.
    */
   drain(): Promise<void> {
     this.#isLeaving = true
@@ -92,14 +95,14 @@ export class RelayPartition implements LeasedPart {
     return this.#drained.promise
   }
 
-  /** Call this when a publish and the handling of its failures have ended. */
+  /** Frees the route after a batch was published and its failures were recorded. */
   published(route: Route): void {
     route.isBusy = false
     this.#settle()
   }
 
-  /** Call this when these rows are deleted, or when the relay no longer tries to delete them. */
-  deleted(rows: readonly RowName[]): void {
+  /** Stops tracking rows that were deleted, or that the relay no longer tries to delete. */
+  deleted(rows: readonly OutboxRowIdentity[]): void {
     for (const row of rows) this.deleting.delete(row)
     this.#settle()
   }

@@ -1,4 +1,4 @@
-/** The statements of the outbox, one per function. Those of the relay are in `relay-statements.ts`. */
+/** The SQL for `outbox.publish` and `outbox.figures`. The relay's SQL is in relay-statements.ts. */
 
 import type { InsertColumn } from '../store/dialect.ts'
 import type { Statement } from '../store/engine.ts'
@@ -6,7 +6,7 @@ import { compileSql, type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { OutboxRow } from './message.ts'
 
-export const MESSAGE_COLUMNS: readonly InsertColumn[] = [
+const MESSAGE_COLUMNS: readonly InsertColumn[] = [
   { name: 'name', type: 'text' },
   { name: 'partition_no', type: 'integer' },
   { name: 'message_id', type: 'text' },
@@ -16,22 +16,25 @@ export const MESSAGE_COLUMNS: readonly InsertColumn[] = [
   { name: 'headers', type: 'text' },
 ]
 
-/** Appends messages in the order of `rows`. The database assigns their numbers. */
+/** Appends messages in the order of `rows`. The database assigns their sequence numbers. */
 export function insertMessages(store: Store, name: string, rows: readonly OutboxRow[]): Sql {
   return store.dialect.insertRows(store.table('outbox'), MESSAGE_COLUMNS, rows.map(toValues(name)))
 }
 
-const textsOfOne = new WeakMap<Store, string>()
+const insertOneTexts = new WeakMap<Store, string>()
 
-/** Appends one message. Builds the text once, and without casts, because some libraries cannot prepare it. */
+/**
+ * Appends one message. The SQL text is cached. It has no casts and is thus quick to parse, which matters for
+ * libraries that cannot prepare statements.
+ */
 export function insertOne(store: Store, name: string, row: OutboxRow): Statement {
   const values = toValues(name)(row)
-  let text = textsOfOne.get(store)
+  let text = insertOneTexts.get(store)
   if (text === undefined) {
     const parameters = sql.join(values.map((value) => sql`${value}`))
     const insert = sql`insert into ${store.table('outbox')} (${sql.names(MESSAGE_COLUMNS)}) values (${parameters})`
     text = compileSql(insert, store.dialect).text
-    textsOfOne.set(store, text)
+    insertOneTexts.set(store, text)
   }
   return { text, values, prepare: true }
 }
@@ -52,12 +55,18 @@ function toValues(name: string): (row: OutboxRow) => (string | number | null)[] 
   return (row) => [name, row.partition, row.id, row.topic, row.key, row.payload, row.headers]
 }
 
-/** Returns backlog and age on the store's clock. Counts all rows, so it is too slow for polling. */
+/**
+ * Reads the size of the backlog and the age of its oldest message. It counts all rows, so it is too slow for
+ * polling.
+ */
 export function readBacklog(store: Store, name: string): Sql {
   return sql`select count(*) as backlog, count(attempts) as parked, coalesce(${store.dialect.nowMs} - min(published_at_ms), 0) as oldest_age_ms from ${backlogRows(store)} where name = ${name}`
 }
 
-/** The ready and the parked messages of all outboxes, for a FROM clause. `attempts` is null for ready messages. */
+/**
+ * The ready and the parked messages of all outboxes, for a FROM clause. `attempts` is null for ready
+ * messages.
+ */
 export function backlogRows(store: Store): Sql {
   return sql`(select name, partition_no, published_at_ms, attempts from ${store.table('outbox_parked')}
     union all select name, partition_no, published_at_ms, null from ${store.table('outbox')}) as backlog_rows`

@@ -23,7 +23,10 @@ import type { RelayContext } from './relay-context.ts'
 import { messageOfOutboxRow, type ReadyRow } from './relay-statements.ts'
 import { sourceOf } from './tables.ts'
 
-/** A batch without a reply is abandoned after this time. The next batch is half as large, so a slow broker still succeeds. */
+/**
+ * The relay aborts a batch that takes this much longer than the broker's own timeout. The next batch is half
+ * as large, so that a slow broker can still succeed.
+ */
 const REPLY_MS = 30_000
 
 interface Attempt {
@@ -33,7 +36,10 @@ interface Attempt {
 
 const NO_ATTEMPT: Attempt = { stored: [], failures: [] }
 
-/** Publishes messages, several partitions concurrently, and acts on the result of each. */
+/**
+ * Publishes batches to the broker, concurrently for different partitions. Then deletes or parks each message,
+ * depending on its result.
+ */
 export class RelayPublisher {
   readonly #context: RelayContext
   readonly #deleter: Deleter
@@ -43,7 +49,10 @@ export class RelayPublisher {
     this.#deleter = deleter
   }
 
-  /** Publishes new messages, and parks those that fail or must wait. Never rejects. */
+  /**
+   * Publishes new messages. Parks the messages that fail or must wait for an earlier message of their key.
+   * Never rejects.
+   */
   async send({ partition, rows }: Chunk): Promise<void> {
     const context = this.#context
     const large = rows.reduce((sum, row) => sum + largeBytes(row), 0)
@@ -68,7 +77,10 @@ export class RelayPublisher {
     })
   }
 
-  /** Publishes the first messages of the lanes that are due. Returns whether any has left its lane. Never rejects. */
+  /**
+   * Retries the first messages of the due lanes. Returns true if a message was published or became a dead
+   * letter. Never rejects.
+   */
   async retry(partition: RelayPartition): Promise<boolean> {
     const { store, outbox, options } = this.#context
     const at = { name: outbox.name, partition: partition.id, signal: partition.signal }
@@ -86,7 +98,7 @@ export class RelayPublisher {
     return hasAdvanced
   }
 
-  /** Occupies the route during `work`, and pauses it if the store fails. */
+  /** Marks the route as busy while `work` runs. Pauses the route if the store fails. */
   async #onRoute(partition: RelayPartition, route: Route, work: () => Promise<void>): Promise<void> {
     const context = this.#context
     route.isBusy = true
@@ -99,7 +111,7 @@ export class RelayPublisher {
       route.pausedUntilMs = context.store.clock.monotonic() + route.storing.failed(error)
     } finally {
       partition.published(route)
-      context.bell.ring()
+      context.wakeup.ring()
     }
   }
 
@@ -109,11 +121,11 @@ export class RelayPublisher {
     this.#context.nextDueAtMs = 0
   }
 
-  /** Publishes as many of the rows as the route allows. Never rejects. */
+  /** Publishes the rows, up to the route's current batch limit. Never rejects. */
   async #attempt(partition: RelayPartition, route: Route, given: readonly ReadyRow[]): Promise<Attempt> {
     if (given.length === 0) return NO_ATTEMPT
     const context = this.#context
-    const rows = route.silences.limit(given)
+    const rows = route.replies.limit(given)
     let results: readonly PublishResult[]
     try {
       results = await this.#publish(partition, route, rows)
@@ -132,13 +144,15 @@ export class RelayPublisher {
     if (partition.signal.aborted) return { stored, failures: [] }
     const failures = refused.map((refusal) => countedFailure(context, refusal))
     if (unknown === undefined) {
-      route.silences.answered(rows)
+      route.replies.answered(rows)
       route.publishing.succeeded()
-    } else failures.push(...this.#suspect(route, unknown, rows.length))
+    } else failures.push(...this.#handleMissingReply(route, unknown, rows.length))
     return { stored, failures }
   }
 
-  /** @throws errors that state that nothing was sent */
+  /**
+   * Calls the broker with a time limit. Throws only if nothing was sent or the partition's signal has fired.
+   */
   async #publish(
     { signal, lease, id }: RelayPartition,
     route: Route,
@@ -172,19 +186,20 @@ export class RelayPublisher {
       const call = { outbox: outbox.name, broker: broker.name, messages: batch }
       return await channels.relay.trace(call, send, (results) => results)
     } catch (error) {
-      // Any other error may be the fault of one message.
+      // Other errors become `unknown` results, because a single message may have caused them.
       if (signal.aborted || (isHoldfastError(error) && error.outcome === 'not-applied')) throw error
       return batch.map(() => ({ kind: 'unknown', error }))
     }
   }
 
   /**
-   * The broker has seen a newer epoch. Either another relay holds the lease, or the outbox's store went back in time. In
-   * the second case this relay still holds the lease. It releases the lease and acquires it again under an epoch above `seen`.
+   * Reacts to a broker that has seen a newer epoch than this relay's. Either another relay has taken over, or
+   * the store was restored to an earlier state. After a restore, this relay still holds the lease, so it
+   * reacquires the lease with an epoch above `seen`.
    */
   async #raiseEpoch({ id, lease }: RelayPartition, seen: bigint): Promise<void> {
     const { store, life } = this.#context
-    // The next attempt to publish repeats this if it fails.
+    // A failure can be ignored, because the next publish leads here again.
     const isRaised = await raiseEpoch(store, lease, seen).catch(() => false)
     if (isRaised)
       life.log.warn(
@@ -201,13 +216,13 @@ export class RelayPublisher {
     return waitMs
   }
 
-  /** Handles a message without a reply: it may be at fault, or the broker may be unavailable. */
-  #suspect(route: Route, unknown: Refusal, tried: number): PublishFailure[] {
+  /** Handles a message that got no reply. The cause may be the message itself or a broker outage. */
+  #handleMissingReply(route: Route, unknown: Refusal, tried: number): PublishFailure[] {
     const { message_id: id, partition_no: partition } = unknown.row
-    const verdict = route.silences.unanswered({ id, tried, relayed: this.#context.counts.relayed })
+    const verdict = route.replies.unanswered({ id, tried, relayed: this.#context.counts.relayed })
     const waitMs = this.#pause(route, unknown.error, { partition, id, messages: tried })
     if (verdict === 'pause') return []
-    // Longer than the pause, so that the other messages go first after it.
+    // Delay the message for longer than the route's pause, so that other messages are published first.
     if (verdict === 'avoid') return [uncountedFailure(unknown, 2 * waitMs)]
     return [countedFailure(this.#context, unknown)]
   }

@@ -1,29 +1,41 @@
 import { failpoint } from '../core/failpoint.ts'
 import type { RelayPartition } from './partition.ts'
 import type { RelayContext } from './relay-context.ts'
-import { nameOfRow, type ReadyRow, type RowName, readPayloads, type readReady } from './relay-statements.ts'
+import {
+  identityOfRow,
+  type OutboxRowIdentity,
+  type ReadyRow,
+  readPayloads,
+  type readReady,
+} from './relay-statements.ts'
 import { OUTBOX_PARTITIONS } from './tables.ts'
 
-/** A read can exclude this many rows at a negligible cost. */
-const EXCEPTIONS_FEW = 200
+/** A read can exclude up to this many pending deletes without becoming noticeably slower. */
+const CHEAP_EXCLUSIONS_MAX = 200
 
-/** Limit of the large payloads that one read fetches. A single payload may be larger. */
+/**
+ * The maximum total size of the large payloads in one read. The first payload is fetched even if it exceeds
+ * this limit.
+ */
 export const LARGE_BYTES_MAX = 8_388_608
 
 /** The rows that one read found in one partition. */
 export interface Chunk {
   readonly partition: RelayPartition
-  /** Ascending by sequence, not empty. */
+  /** At least one row, in ascending order of `sequence`. */
   readonly rows: readonly ReadyRow[]
 }
 
-/** Reads the next messages of several partitions with one statement. One read at a time. */
+/**
+ * Chooses the partitions to read and fetches their next messages. The SQL is `readReady` in
+ * relay-statements.ts. Calls of `read` must not overlap.
+ */
 export class RelayReader {
   readonly #context: RelayContext
   readonly #readReady: typeof readReady
-  /** The partition at which the next read begins, so that each partition is served first in turn. */
+  /** The partition at which the next read begins. It rotates, so that no partition starves. */
   #turn = 0
-  /** Of the last row that was read. */
+  /** The `server_run` of the most recently read row. */
   #serverRun: number | undefined
 
   constructor(context: RelayContext, read: typeof readReady) {
@@ -33,9 +45,9 @@ export class RelayReader {
 
   async read(): Promise<readonly Chunk[]> {
     const { store, options, outbox, counts } = this.#context
-    const served = this.#nextServed(store.clock.monotonic())
+    const served = this.#choosePartitions(store.clock.monotonic())
     if (served.length === 0) return []
-    // Before the read, so that a commit during the read marks the partition again.
+    // Clear the flag before the read, so that a commit during the read can set it again.
     for (const partition of served) partition.dirty = false
     const moved = served.filter(({ lastMovedId }) => lastMovedId !== undefined)
     counts.reads++
@@ -51,12 +63,12 @@ export class RelayReader {
       const rows = await store.read<ReadyRow>(this.#readReady(store, request))
       this.#serverRun = rows[0]?.server_run ?? this.#serverRun
       await failpoint('outbox.relay.read')
-      const chunks = inOrder(served, rows)
+      const chunks = groupByPartition(served, rows)
       if (rows.length >= options.batchSize) this.#markRest(served, rows)
-      // A failure to publish is over if its messages are gone, for example because an operator has deleted them.
+      // Reset the failure state of empty partitions. An operator may have deleted the failing messages.
       else for (const partition of served) if (!chunks.has(partition)) partition.ready.clear()
       if (rows.length === 0) counts.emptyReads++
-      const found = rows.some(isCut) ? await this.#fetchLarge(served, chunks) : chunks
+      const found = rows.some(needsPayload) ? await this.#fetchLarge(served, chunks) : chunks
       const isAll = found === chunks && rows.length < options.batchSize
       for (const partition of moved) this.#noteMoved(partition, found.get(partition) ?? [], isAll)
       return [...found].map(([partition, rows]) => ({ partition, rows }))
@@ -66,18 +78,18 @@ export class RelayReader {
     }
   }
 
-  /** Leaves the rows that exceed the limit in bytes for the next read. */
+  /** Fetches the large payloads. Rows beyond the byte limit are left for the next read. */
   async #fetchLarge(
     served: readonly RelayPartition[],
     chunks: ReadonlyMap<RelayPartition, readonly ReadyRow[]>,
   ): Promise<ReadonlyMap<RelayPartition, readonly ReadyRow[]>> {
-    const fitting = inOrder(served, await withPayloads(this.#context, [...chunks.values()].flat()))
+    const fitting = groupByPartition(served, await withPayloads(this.#context, [...chunks.values()].flat()))
     for (const [partition, rows] of chunks)
       if (fitting.get(partition)?.length !== rows.length) partition.dirty = true
     return fitting
   }
 
-  /** Asks for more delayed messages if the reads have passed the last ones. */
+  /** Schedules the next batch of delayed messages once the previous batch has been read. */
   #noteMoved(partition: RelayPartition, rows: readonly ReadyRow[], isAll: boolean): void {
     const { lastMovedId, dirty } = partition
     if (!isAll && dirty && !rows.some((row) => row.message_id === lastMovedId)) return
@@ -85,20 +97,24 @@ export class RelayReader {
     this.#context.nextDueAtMs = 0
   }
 
-  /** If the limit was reached, the last partition of the result and all partitions after it may have more rows. */
+  /**
+   * Marks the partitions that may have more rows after a full read: the last partition in the result and all
+   * later ones. Without LATERAL, marks all partitions.
+   */
   #markRest(served: readonly RelayPartition[], rows: readonly ReadyRow[]): void {
     const { lateral } = this.#context.store.dialect
     const last = lateral ? served.findIndex(({ id }) => id === rows.at(-1)?.partition_no) : 0
     for (const partition of served.slice(last)) partition.dirty = true
   }
 
-  #nextServed(nowMs: number): readonly RelayPartition[] {
+  #choosePartitions(nowMs: number): readonly RelayPartition[] {
     const all = [...this.#context.partitions.values()]
       .filter((partition) => partition.isReadable(nowMs))
       .sort((a, b) => a.id - b.id)
-    // After large batches, partitions without pending deletes come first, because their reads exclude nothing.
-    const exceptions = all.reduce((sum, partition) => sum + partition.deleting.size, 0)
-    const clean = exceptions <= EXCEPTIONS_FEW ? all : all.filter(({ deleting }) => deleting.size === 0)
+    // If many deletes are pending, prefer partitions that have none. Their reads are cheaper, because they
+    // exclude no rows.
+    const exclusions = all.reduce((sum, partition) => sum + partition.deleting.size, 0)
+    const clean = exclusions <= CHEAP_EXCLUSIONS_MAX ? all : all.filter(({ deleting }) => deleting.size === 0)
     const readable = clean.length > 0 ? clean : all
     if (readable.length <= 1) return readable
     const first = Math.max(
@@ -111,29 +127,31 @@ export class RelayReader {
 }
 
 /**
- * Fetches the payloads that a read has omitted. Returns the first rows, up to `limitBytes` or up to a row that no
- * longer exists. Another relay may have parked that row, so later rows must not overtake it.
+ * Fetches the large payloads that a read has omitted, and returns the completed rows.
+ *
+ * The result ends at `limitBytes`, or before the first row that no longer exists. Another relay may have
+ * parked that row, so later rows must not overtake it.
  */
 export async function withPayloads(
   { store, outbox }: RelayContext,
   rows: readonly ReadyRow[],
   limitBytes = LARGE_BYTES_MAX,
 ): Promise<readonly ReadyRow[]> {
-  if (!rows.some(isCut)) return rows
+  if (!rows.some(needsPayload)) return rows
   let bytes = 0
   const fitting = takeWhile(rows, (row) => {
     const isFirst = bytes === 0
     bytes += largeBytes(row)
     return isFirst || bytes <= limitBytes
   })
-  const found = await store.read<RowName & { payload: string }>(
-    readPayloads(store, outbox.name, fitting.filter(isCut)),
+  const found = await store.read<OutboxRowIdentity & { payload: string }>(
+    readPayloads(store, outbox.name, fitting.filter(needsPayload)),
   )
-  const payloads = new Map(found.map((row) => [nameOfRow(row), row.payload]))
+  const payloads = new Map(found.map((row) => [identityOfRow(row), row.payload]))
   const whole = fitting.map((row) =>
-    isCut(row) ? { ...row, payload: payloads.get(nameOfRow(row)) ?? null } : row,
+    needsPayload(row) ? { ...row, payload: payloads.get(identityOfRow(row)) ?? null } : row,
   )
-  return takeWhile(whole, (row) => !isCut(row))
+  return takeWhile(whole, (row) => !needsPayload(row))
 }
 
 function takeWhile<T>(items: readonly T[], isTaken: (item: T) => boolean): readonly T[] {
@@ -141,18 +159,21 @@ function takeWhile<T>(items: readonly T[], isTaken: (item: T) => boolean): reado
   return end === -1 ? items : items.slice(0, end)
 }
 
-/** The size of a payload that the read has omitted because it is large, else 0. */
+/** Returns the size of a payload that must be fetched separately, or 0 for any other row. */
 export function largeBytes(row: ReadyRow): number {
   return row.large_bytes === null || row.is_behind ? 0 : Number(row.large_bytes)
 }
 
-/** A message that is going to be parked does not need its payload. */
-function isCut(row: ReadyRow): boolean {
+/**
+ * Returns true if the payload must still be fetched. A message that is about to be parked does not need its
+ * payload.
+ */
+function needsPayload(row: ReadyRow): boolean {
   return row.payload === null && !row.is_behind
 }
 
 /** Returns the rows by partition, in the order in which the partitions are served. */
-function inOrder(
+function groupByPartition(
   served: readonly RelayPartition[],
   rows: readonly ReadyRow[],
 ): Map<RelayPartition, ReadyRow[]> {

@@ -6,29 +6,32 @@ import type { ResolvedOutboxOptions } from './outbox-options.ts'
 import type { RelayPartition } from './partition.ts'
 import type { ResolvedRelayOptions } from './relay-options.ts'
 
-/** The state that the parts of a running relay share. */
+/** The state that the components of a running relay share. */
 export interface RelayContext {
   readonly store: Store
   readonly outbox: ResolvedOutboxOptions
   readonly options: ResolvedRelayOptions
   readonly life: Life
   readonly counts: RelayCounts
-  /** Wakes the loop. Each part rings it after a change. */
-  readonly bell: Wakeup
+  /** Wakes the relay loop. Components trigger it after they change this state. */
+  readonly wakeup: Wakeup
   /** The partitions that this relay holds, by number. */
   readonly partitions: Map<number, RelayPartition>
-  /** Reads of the outbox. */
+  /** Reports the results of outbox reads to the log and to `health()`. */
   readonly access: Activity
-  /** Messages in flight: being published, or stored by the broker and not yet deleted. */
+  /** The number of messages that are being published, or are published but not yet deleted. */
   inFlight: number
   /** Bytes of the large payloads that are being published. */
   largeBytes: number
-  /** Refused messages are logged again after this time, on the monotonic clock. */
+  /** The earliest time for the next warning about a refused message, on the monotonic clock. */
   nextRefusalLogAtMs: number
-  /** When delayed or parked messages may be due, on the monotonic clock. */
+  /** The time of the next check for delayed and parked messages, on the monotonic clock. */
   nextDueAtMs: number
-  /** Ends the relay: its broker, or the broker's store, is closed. */
+  /** Set if the broker or the broker's store is closed. The relay then fails with this error. */
   closed?: Error
-  /** The last failure of store or broker since the last `drainOnce`, which rejects with it. */
+  /**
+   * The last error of the store or the broker. `drainOnce` clears it when it starts, and rejects if it is set
+   * at the end.
+   */
   lastError: unknown
 }

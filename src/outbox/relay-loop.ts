@@ -1,8 +1,20 @@
 /**
- * The loop of a relay. It holds a share of the partitions, asks `nextRelayStep` for the next step, and runs it.
+ * The main loop of a relay. It leases some of the outbox's partitions, and repeatedly runs the step that
+ * `nextRelayStep` returns.
  *
- * One read runs at a time. Publishes run concurrently, one per partition, and deletes, retries and the moves of delayed
- * messages run beside them. The loop reads after a commit of its own process, after an announcement, and by polling.
+ * A message passes through three stages:
+ * 1. `RelayReader` reads it after a local commit, a notification or a poll (polling.ts has the intervals).
+ *    Only one read runs at a time.
+ * 2. `RelayPublisher` sends it to the broker, and parks it if that fails. Partitions publish concurrently.
+ * 3. `Deleter` deletes its row. Until then, reads skip the row.
+ *
+ * `DueWork` concurrently retries parked messages and moves delayed messages to the outbox.
+ *
+ * Invariants:
+ * - A row is deleted only after the broker has stored the message. A crash can thus repeat a message, but
+ *   cannot lose it.
+ * - A partition is not read while its previous batch is being published. Otherwise the second batch could
+ *   succeed while the first fails, which would reorder the messages of a key.
  */
 import { aborted, orAbort } from '../core/abort.ts'
 import { type Deferred, deferred } from '../core/deferred.ts'
@@ -18,41 +30,30 @@ import { runPartitions } from '../worker/run-partitions.ts'
 import { runTogether } from '../worker/run-together.ts'
 import { listenForCommits } from './announcements.ts'
 import { Deleter } from './deleter.ts'
-import { DUE_POLL_MS, DueWork } from './due-work.ts'
+import { DueWork } from './due-work.ts'
 import type { RelayCounts } from './figures.ts'
 import type { ResolvedOutboxOptions } from './outbox-options.ts'
 import { RelayPartition } from './partition.ts'
+import { DUE_POLL_MS, PROBE_FROM_MS, readIntervalMs, relayPollBounds } from './polling.ts'
 import { RelayPublisher } from './publisher.ts'
 import { type Chunk, LARGE_BYTES_MAX, RelayReader } from './reader.ts'
 import type { RelayContext } from './relay-context.ts'
 import type { ResolvedRelayOptions } from './relay-options.ts'
-import { type Glance, glance, type readReady } from './relay-statements.ts'
+import { type OutboxProbe, probeOutbox, type readReady } from './relay-statements.ts'
 import { nextRelayStep, type RelayState } from './relay-step.ts'
 import { OUTBOX_PARTITIONS, sourceOf } from './tables.ts'
 import { addRelay, type LocalRelay } from './wake.ts'
 
-/** Longest wait between two steps. A timer cannot exceed 2^31 ms. */
+/** The longest wait between two steps. A limit is needed, because a timer cannot exceed 2^31 ms. */
 const WAIT_MAX_MS = 60_000
 
 /**
- * Shortest time between the start of a read that returned fewer than `FEW` rows and the next read. Thousands of commits
- * per second then share reads. A commit after a pause is read immediately.
+ * How often the loop yields to the event loop on SQLite. SQLite calls are synchronous, so a relay with a
+ * backlog would otherwise block timers and requests.
  */
-const READ_EVERY_MS = 2
-
-/** Replaces `READ_EVERY_MS` after a read that found `SEVERAL` rows: under load, reads compete with the publishers. */
-const BUSY_READ_EVERY_MS = 4
-
-const SEVERAL = 8
-const FEW = 100
-
-/** Calls of SQLite are synchronous. A relay with a backlog would never let timers and requests run by itself. */
 const YIELD_EVERY_MS = 5
 
-/** If the pause between polls is at least this long, a poll first checks for ready and delayed messages in one statement. */
-const GLANCE_FROM_MS = 100
-
-/** Limit of the ids that `expect` remembers. */
+/** The maximum number of ids that `expect` remembers. */
 const OWN_IDS_MAX = 4_000
 
 /** Interval at which `drainOnce` checks if all partitions have a holder. */
@@ -63,7 +64,7 @@ export interface RelayLoopOptions {
   readonly outbox: ResolvedOutboxOptions
   readonly options: ResolvedRelayOptions
   readonly counts: RelayCounts
-  /** Must be unique. */
+  /** The name under which this relay holds leases. Must be unique. */
   readonly owner: string
   readonly readReady: typeof readReady
 }
@@ -76,14 +77,14 @@ export class RelayLoop implements LocalRelay {
   readonly #deleter: Deleter
   readonly #due: DueWork
   readonly #listener: NotificationListener | undefined
-  readonly #pace = new PollInterval()
-  /** Rung for each partition that this relay gains. */
+  readonly #pollInterval = new PollInterval()
+  /** Triggered whenever this relay acquires a partition. */
   readonly #gained = new Wakeup()
   #allHeld: Promise<void> | undefined
-  /** The relay does not use the store before this time, because it was unavailable. */
+  /** After a store failure, the relay pauses until this time. */
   #resumeAtMs = 0
   #nextReadAtMs = 0
-  /** Settles when the relay is idle. Undefined if nobody waits for that. */
+  /** Settles when the relay is idle. Undefined if no caller is waiting. */
   #idle: Deferred<void> | undefined
   /** Ids of messages that this process published recently. */
   readonly #ownIds = new Set<string>()
@@ -93,7 +94,7 @@ export class RelayLoop implements LocalRelay {
     this.#context = {
       ...given,
       life,
-      bell: new Wakeup(),
+      wakeup: new Wakeup(),
       partitions: new Map(),
       access: life.activity('access the outbox'),
       inFlight: 0,
@@ -113,7 +114,7 @@ export class RelayLoop implements LocalRelay {
         open: options.listen,
         log: life.log,
         onHeard: (partitions) => {
-          if (partitions === undefined) this.#pace.lookNow()
+          if (partitions === undefined) this.#pollInterval.lookNow()
           this.wake(partitions)
         },
       })
@@ -127,7 +128,10 @@ export class RelayLoop implements LocalRelay {
     return this.#context.inFlight
   }
 
-  /** Returns after the relay was stopped and the messages in flight were handled. @throws errors that a retry cannot fix */
+  /**
+   * Runs until the relay is stopped and the messages in flight are finished.
+   * @throws errors that a retry cannot fix
+   */
   async run(): Promise<void> {
     const { store, outbox, life, options } = this.#context
     const leave = addRelay(store, outbox.name, this)
@@ -137,7 +141,7 @@ export class RelayLoop implements LocalRelay {
       names: Array.from({ length: OUTBOX_PARTITIONS }, (_, id) => String(id)),
       owner: this.#owner,
       ttlMs: options.ttlMs,
-      // At each renewal, so that an idle relay needs one short transaction for both.
+      // Check for free partitions at each lease renewal, so that one transaction does both.
       lookEveryMs: options.ttlMs / 2,
       share: !options.manual,
       drainMs: DRAIN_MS,
@@ -161,39 +165,44 @@ export class RelayLoop implements LocalRelay {
     }
   }
 
-  /** Resolves when no message is left that can be published now. @throws the last failure of store or broker */
+  /**
+   * Resolves when all messages that can be published now are published.
+   * @throws the last error of the store or the broker
+   */
   idle(): Promise<void> {
     this.#idle ??= deferred()
     return this.#idle.promise
   }
 
-  /** Like `idle`, but first waits until each partition has a holder, and then polls and retries immediately. */
+  /**
+   * Like `idle`, but first waits until each partition has a holder, and then polls and retries immediately.
+   */
   async pollUntilIdle(): Promise<void> {
     await this.#untilAllHeld()
-    const { partitions, bell } = this.#context
+    const { partitions, wakeup } = this.#context
     this.#context.lastError = undefined
     this.#context.nextDueAtMs = 0
     this.#resumeAtMs = 0
     this.#due.startDrain()
     this.#markAll() // a poll that is running now may have missed the caller's commits
     for (const { ready, parked } of partitions.values()) ready.pausedUntilMs = parked.pausedUntilMs = 0
-    this.#pace.lookNow()
-    bell.ring()
+    this.#pollInterval.lookNow()
+    wakeup.ring()
     return this.idle()
   }
 
   expect(id: string): void {
-    // A forgotten id only makes the relay poll faster for a moment.
+    // Clearing the set is harmless: at worst, the relay polls faster for a moment.
     if (this.#ownIds.size >= OWN_IDS_MAX) this.#ownIds.clear()
     this.#ownIds.add(id)
   }
 
   /**
-   * Reads these partitions soon, because messages were committed there. Undefined means all partitions and delayed
-   * messages. Returns true if this relay holds all of them.
+   * Schedules a read of partitions that have new messages. If `ids` is undefined, reads all partitions and
+   * also checks for delayed messages. Returns true if this relay holds all requested partitions.
    */
   wake(ids: readonly number[] | undefined): boolean {
-    const { partitions, bell } = this.#context
+    const { partitions, wakeup } = this.#context
     if (ids === undefined) this.#context.nextDueAtMs = 0
     let held = 0
     for (const id of ids ?? partitions.keys()) {
@@ -202,21 +211,21 @@ export class RelayLoop implements LocalRelay {
       partition.dirty = true
       if (partition.isOpen) held++
     }
-    bell.ring()
+    wakeup.ring()
     return held === (ids?.length ?? OUTBOX_PARTITIONS)
   }
 
   #open(lease: HeldLease): RelayPartition {
-    const { partitions, life, bell } = this.#context
+    const { partitions, life, wakeup } = this.#context
     const partition = new RelayPartition(lease, life)
     partitions.set(partition.id, partition)
     lease.signal.addEventListener('abort', () => {
       if (partitions.get(partition.id) === partition) partitions.delete(partition.id)
-      bell.ring()
+      wakeup.ring()
     })
     this.#context.nextDueAtMs = 0
     this.#gained.ring()
-    bell.ring()
+    wakeup.ring()
     return partition
   }
 
@@ -240,7 +249,7 @@ export class RelayLoop implements LocalRelay {
   }
 
   async #runSteps({ stopping }: Life): Promise<void> {
-    // A manual relay takes no step before it holds all free partitions, so that each drain polls once.
+    // A manual relay first acquires all free partitions, so that a single poll covers them all.
     if (this.#context.options.manual) await this.#untilAllHeld()
     const { clock } = this.#context.store
     while (!stopping.aborted) {
@@ -251,7 +260,7 @@ export class RelayLoop implements LocalRelay {
   }
 
   async #step(stopping: AbortSignal): Promise<void> {
-    const { life, partitions, options, bell, closed } = this.#context
+    const { life, partitions, options, wakeup, closed } = this.#context
     if (closed !== undefined) throw closed
     const nowMs = life.clock.monotonic()
     const state = this.#state(stopping.aborted, nowMs)
@@ -263,19 +272,18 @@ export class RelayLoop implements LocalRelay {
         this.#due.start()
         return
       case 'poll': {
-        const isQuiet = state.readable === 0 && this.#pace.pauseMs >= GLANCE_FROM_MS
-        const isEmpty = isQuiet && (await this.#access(() => this.#glance())) !== true
+        const isQuiet = state.readable === 0 && this.#pollInterval.pauseMs >= PROBE_FROM_MS
+        const isEmpty = isQuiet && (await this.#access(() => this.#probe())) !== true
         const found = !isEmpty && (await this.#poll())
-        const { pollMinMs: minMs, pollMaxMs, pollMaxListeningMs } = options
-        const maxMs = this.#listener?.working ? pollMaxListeningMs : pollMaxMs
-        this.#pace.looked(found, life.clock.monotonic(), { minMs, maxMs })
+        const bounds = relayPollBounds(options, this.#listener?.working === true)
+        this.#pollInterval.looked(found, life.clock.monotonic(), bounds)
         return
       }
       case 'read':
         await this.#access(() => this.#read())
         return
       case 'wait':
-        // Readable partitions are either read after a short pause, or wait until the store is available again.
+        // A drain continues while a partition is readable. It ends early only if the store has failed.
         if (
           this.#idle !== undefined &&
           this.#context.inFlight === 0 &&
@@ -284,11 +292,11 @@ export class RelayLoop implements LocalRelay {
           (state.readable === 0 || nowMs < state.resumeAtMs)
         )
           this.#endDrain(this.#context.lastError)
-        await bell.wait(Math.min(step.untilMs - nowMs, WAIT_MAX_MS), stopping)
+        await wakeup.wait(Math.min(step.untilMs - nowMs, WAIT_MAX_MS), stopping)
     }
   }
 
-  /** Settles the promises of `idle`. */
+  /** Settles the promise that `idle` has returned. */
   #endDrain(error: unknown): void {
     const idle = this.#idle
     this.#idle = undefined
@@ -315,7 +323,7 @@ export class RelayLoop implements LocalRelay {
       readable,
       resumeAtMs: this.#resumeAtMs,
       nextReadAtMs: this.#nextReadAtMs,
-      nextPollAtMs: partitions.size === 0 ? Number.POSITIVE_INFINITY : this.#pace.nextAtMs,
+      nextPollAtMs: partitions.size === 0 ? Number.POSITIVE_INFINITY : this.#pollInterval.nextAtMs,
       nextDueAtMs: partitions.size === 0 || this.#due.running ? Number.POSITIVE_INFINITY : nextDueAtMs,
       nextResumeAtMs,
     }
@@ -336,7 +344,7 @@ export class RelayLoop implements LocalRelay {
     }
   }
 
-  /** Marks all partitions as unread. Returns those that were marked before. */
+  /** Marks all partitions as dirty. Returns the partitions that were already dirty. */
   #markAll(): ReadonlySet<RelayPartition> {
     const before = new Set<RelayPartition>()
     for (const partition of this.#context.partitions.values()) {
@@ -350,21 +358,26 @@ export class RelayLoop implements LocalRelay {
   async #poll(): Promise<boolean> {
     const announced = this.#markAll()
     const chunks = (await this.#access(() => this.#read())) ?? []
-    // Messages of this process do not count, whether or not their commit has been announced yet.
+    // Ignore this process's own messages, even if the poll found them before their commit woke the relay.
     return chunks.some(
       ({ partition, rows }) =>
         !announced.has(partition) && rows.some((row) => !this.#ownIds.has(row.message_id)),
     )
   }
 
-  /** Returns true if there is a message to read. The same statement finds the next delayed or parked message. */
-  async #glance(): Promise<boolean> {
+  /**
+   * Returns true if there is a message to read. Also updates the time at which the next delayed or parked
+   * message is due.
+   */
+  async #probe(): Promise<boolean> {
     const context = this.#context
     const { store, outbox, counts, partitions } = context
-    // Before the read, because a message that is parked meanwhile asks for an earlier time. The next glance comes first.
-    if (this.#due.isIdle) context.nextDueAtMs = store.clock.monotonic() + 2 * this.#pace.pauseMs + DUE_POLL_MS
+    // Postpone the separate check for due messages until after the next probe. Do so before the read, so that
+    // the earlier time of a message that is parked meanwhile is not overwritten.
+    if (this.#due.isIdle)
+      context.nextDueAtMs = store.clock.monotonic() + 2 * this.#pollInterval.pauseMs + DUE_POLL_MS
     counts.reads++
-    const [seen] = await store.read<Glance>(glance(store, outbox.name, [...partitions.keys()]))
+    const [seen] = await store.read<OutboxProbe>(probeOutbox(store, outbox.name, [...partitions.keys()]))
     for (const waitMs of [seen?.delayed_ms, seen?.parked_ms]) {
       if (waitMs == null) continue
       const dueAtMs = store.clock.monotonic() + Number(waitMs)
@@ -381,13 +394,15 @@ export class RelayLoop implements LocalRelay {
     const { clock } = this.#context.store
     const startedMs = clock.monotonic()
     const chunks = await this.#reader.read()
-    const found = chunks.reduce((sum, { rows }) => sum + rows.length, 0)
-    const isFew = found < Math.min(FEW, this.#context.options.batchSize)
-    this.#nextReadAtMs = isFew ? startedMs + (found < SEVERAL ? READ_EVERY_MS : BUSY_READ_EVERY_MS) : 0
+    const rowsFound = chunks.reduce((sum, { rows }) => sum + rows.length, 0)
+    this.#nextReadAtMs = startedMs + readIntervalMs({ rowsFound, batchSize: this.#context.options.batchSize })
     for (const chunk of chunks) void this.#publisher.send(chunk)
     return chunks
   }
 }
 
-/** Default of `stop`, and the limit for the work in flight on a partition that goes to another relay. */
+/**
+ * How long the relay waits for messages in flight before it hands over a partition. Also the default
+ * `drainMs` of `stop`.
+ */
 export const DRAIN_MS = 5_000

@@ -1,73 +1,90 @@
-/** The statements of the relay, one per function. */
+/**
+ * The SQL with which the relay reads and deletes messages.
+ *
+ * - `readReady` is the main read. It selects the next messages of the leased partitions from `outbox`.
+ * - `readPayloads` fetches the large payloads that other reads omit.
+ * - `readDueLanes` and `readLaneMessages` select parked messages for a retry.
+ * - `readDueTimes` and `probeOutbox` check whether there is any work.
+ * - `deleteMessages` deletes published messages.
+ */
 import type { Message } from '../broker/broker.ts'
 import type { Dialect, InsertColumn } from '../store/dialect.ts'
 import { replanned } from '../store/replanned.ts'
 import { type Sql, type SqlValue, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 
+/** One partition of one outbox. */
+export interface PartitionName {
+  readonly name: string
+  readonly partition: number
+  /** Fires if the relay loses the partition. */
+  readonly signal?: AbortSignal
+}
+
 /**
- * Names one row. The number alone does not: if the store goes back in time, it assigns the number to another message. An
- * id that the application derives from its own counters recurs too, so the time is part of the name.
+ * The columns that identify a row. The sequence number is not enough, because a restored database assigns the
+ * same numbers again. Message ids can repeat too, if the application derives them from counters. The identity
+ * therefore includes the time of publishing.
  */
-export interface RowName {
+export interface OutboxRowIdentity {
   readonly partition_no: number
-  /** As the driver returned it, because a number could lose digits. Only the database compares it. */
+  /** Kept in the driver's representation, because converting it to a number could lose digits. */
   readonly sequence: SqlValue
   readonly message_id: string
   readonly published_at_ms: SqlValue
   /**
-   * The run of the server that returned the row. After a failover the relay publishes its batches again instead of deleting
-   * them, because a store queue in the same database may have lost its copies while the outbox still has the rows.
+   * Changes when the database server restarts or fails over. The relay then republishes its in-flight rows
+   * instead of deleting them, because a store queue in the same database may have lost its copies.
    */
   readonly server_run: number
 }
 
-export function nameColumns({ dialect }: Store): Sql {
+export function identityColumns({ dialect }: Store): Sql {
   return sql`sequence, message_id, published_at_ms, ${dialect.serverRun} as server_run`
 }
 
-export function nameOfRow(row: RowName): string {
+export function identityOfRow(row: OutboxRowIdentity): string {
   return `${row.server_run}/${row.sequence}/${row.published_at_ms}/${row.message_id}`
 }
 
 /** A row of `outbox` or `outbox_parked`. */
-export interface ReadyRow extends RowName {
-  /** Only for `outbox`: 1 if the key has parked messages, behind which this one must wait. */
+export interface ReadyRow extends OutboxRowIdentity {
+  /** Only for `outbox`: 1 if this message must wait behind parked messages of its key. */
   readonly is_behind?: SqlValue
   /** Only for `outbox_parked`. */
   readonly lane?: string
   readonly attempts?: number
   readonly topic: string
   readonly message_key: string | null
-  /** Null if it is large, until it is read separately. */
+  /** Null for a large payload that has not been fetched yet. */
   readonly payload: string | null
-  /** Null if the payload is not large. */
+  /** The size of a large payload. Null for a small payload. */
   readonly large_bytes: SqlValue
   readonly headers: string | null
 }
 
 export interface ReadRequest {
   readonly name: string
-  /** In the order in which they are served. */
+  /** The partitions to read, in order of priority. */
   readonly partitions: readonly number[]
   readonly limit: number
-  /** Messages that the broker has stored and that are being deleted. All have the same `server_run`. */
-  readonly except: readonly RowName[]
+  /** The rows to skip, because they are published and about to be deleted. All have the same `server_run`. */
+  readonly except: readonly OutboxRowIdentity[]
 }
 
-/** The lane of a key has this prefix. See parking.ts. */
+/** The name of a key's lane is this prefix followed by the key. See parking.ts. */
 export const KEY_LANE = 'key/'
 
 /**
- * Payloads above this size in bytes are read separately, a few at a time, so that a batch of them does not fill the
- * memory. The database knows the length without reading the payload.
+ * Payloads above this size in bytes are read separately, a few at a time, so that a batch of them does not
+ * fill the memory. The database knows the length without reading the payload.
  */
-const LARGE_FROM = 16_384
+const SMALL_PAYLOAD_MAX_BYTES = 16_384
 
-export const READ_COLUMNS = sql.raw(
+const READ_COLUMNS = sql.raw(
   `partition_no, topic, message_key, headers,
-  case when octet_length(payload) <= ${LARGE_FROM} then payload end as payload,
-  case when octet_length(payload) > ${LARGE_FROM} then octet_length(payload) end as large_bytes`,
+  case when octet_length(payload) <= ${SMALL_PAYLOAD_MAX_BYTES} then payload end as payload,
+  case when octet_length(payload) > ${SMALL_PAYLOAD_MAX_BYTES} then octet_length(payload) end as large_bytes`,
 )
 
 /** The columns that a message keeps when it moves to another table. */
@@ -76,35 +93,38 @@ export const MOVED_COLUMNS = sql.raw(
 )
 
 /**
- * Reads the first messages of each partition, up to `limit` in total, ordered by number within a partition.
+ * Reads the first messages of each partition, up to `limit` in total, in sequence order within a partition.
  *
- * Each read starts at the first row. A message gets its number before its transaction commits, so a lower number can
- * appear after a higher one. To exclude that, the relay would have to wait for every open transaction of the database.
- * Needs no locks, because the partitions are leased.
+ * Each read starts at the first row instead of at a cursor. A message gets its sequence number before its
+ * transaction commits, so a lower number can appear after a higher one. A cursor would skip that message,
+ * unless the relay waited for every open transaction in the database.
+ *
+ * The read takes no locks, because the partitions are leased.
  */
 export function readReady(store: Store, request: ReadRequest): Sql {
   const { dialect } = store
   const { name, partitions, limit } = request
   const from = sql`from ${store.table('outbox')}`
-  const except = exceptions(store, request.except)
+  const except = exclusions(store, request.except)
   const lane = sql`select 1 from ${store.table('outbox_lane')} as l where l.lane = ${KEY_LANE} || message_key and l.name = ${name}`
-  // The database evaluates EXISTS once, so the usual read without lanes needs no search per row.
-  const columns = sql`${nameColumns(store)}, ${READ_COLUMNS}, case when exists (select 1 from ${store.table('outbox_lane')}) then (${lane}) end as is_behind`
+  // The database evaluates EXISTS only once. If there are no lanes, which is usual, it skips the lookup for
+  // each row.
+  const columns = sql`${identityColumns(store)}, ${READ_COLUMNS}, case when exists (select 1 from ${store.table('outbox_lane')}) then (${lane}) end as is_behind`
   if (!dialect.lateral) {
     const among = dialect.isOneOf(sql.ident('partition_no'), 'integer', partitions)
     return sql`select ${columns} ${from} where name = ${name} and ${among}${except} order by sequence limit ${limit}`
   }
-  // One index search per partition, and none after the limit is reached. The outer statement has no ORDER BY, so the
-  // rows are returned partition by partition.
+  // LATERAL makes one index lookup per partition and stops at the limit. The outer query has no ORDER BY, so
+  // the rows are returned partition by partition.
   return replanned(
     sql`select ready.* from ${served(store, partitions)} cross join lateral (select ${columns} ${from} where name = ${name} and partition_no = served.id${except} order by name, partition_no, sequence limit ${limit}) as ready limit ${limit}`,
   )
 }
 
-/** Returns no clause in the usual case, in which nothing is excluded. */
-function exceptions({ dialect }: Store, rows: readonly RowName[]): Sql {
+/** Returns a condition that excludes the rows, or empty SQL if there are none. */
+function exclusions({ dialect }: Store, rows: readonly OutboxRowIdentity[]): Sql {
   if (rows.length === 0) return sql``
-  const matches = ROW_NAME.slice(1).map(({ name, type }) =>
+  const matches = IDENTITY_COLUMNS.slice(1).map(({ name, type }) =>
     dialect.isOneOf(sql.ident(name), type, [...new Set(rows.map((row) => row[name]))]),
   )
   return sql` and not (${sql.join(matches, ' and ')} and ${isSameRun(dialect, rows)})`
@@ -115,12 +135,43 @@ function served(store: Store, partitions: readonly number[]): Sql {
   return store.dialect.rowsAs('served', [{ name: 'id', type: 'integer' }], rows)
 }
 
-/** Milliseconds until the first delayed message and the first lane of a partition are due; null if there is none. */
+/** Reads the lanes that have been due longest. */
+export function readDueLanes(store: Store, { name, partition }: PartitionName, limit: number): Sql {
+  return replanned(
+    sql`select lane, due_at_ms from ${store.table('outbox_lane')} where partition_no = ${partition} and name = ${name}
+      and due_at_ms <= (select ${store.dialect.nowMs}) order by due_at_ms limit ${limit}`,
+  )
+}
+
+/** Reads the first `limit` parked messages of each lane, in order. */
+export function readLaneMessages(
+  store: Store,
+  { name, lanes, limit }: { name: string; lanes: readonly string[]; limit: number },
+): Sql {
+  const parked = store.table('outbox_parked')
+  const due = store.dialect.rowsAs(
+    'due',
+    [{ name: 'id', type: 'text' }],
+    lanes.map((lane) => [lane]),
+  )
+  const first = sql`from ${parked} where lane = due.id and name = ${name} order by sequence limit ${limit}`
+  const columns = sql`${identityColumns(store)}, ${READ_COLUMNS}, attempts, lane`
+  return replanned(
+    store.dialect.lateral
+      ? sql`select found.* from ${due} cross join lateral (select ${columns} ${first}) as found order by sequence`
+      : sql`select ${columns} from ${due} cross join ${parked} as m where m.rowid in (select rowid ${first}) order by sequence`,
+  )
+}
+
+/**
+ * The milliseconds until a partition's next delayed message and next retry are due. A value is null if
+ * nothing is waiting.
+ */
 export interface DueTimes {
   readonly partition_no: number
   readonly delayed_ms: SqlValue
   readonly parked_ms: SqlValue
-  /** The same for the last lane. */
+  /** The milliseconds until the partition's latest retry is due. */
   readonly parked_max_ms: SqlValue
 }
 
@@ -134,13 +185,14 @@ export function readDueTimes(store: Store, name: string, partitions: readonly nu
   )
 }
 
-/** The result of the poll of an idle relay: one row with the earliest times of all its partitions. */
-export interface Glance extends Omit<DueTimes, 'partition_no'> {
+/** The result of `probeOutbox`, aggregated over all partitions of the relay. */
+export interface OutboxProbe extends Omit<DueTimes, 'partition_no'> {
   /** 1 if there is a message to read. */
   readonly ready: SqlValue
 }
 
-export function glance(store: Store, name: string, partitions: readonly number[]): Sql {
+/** Checks for ready, delayed and parked messages in one statement. An idle relay polls with it. */
+export function probeOutbox(store: Store, name: string, partitions: readonly number[]): Sql {
   const any = readReady(store, { name, partitions, limit: 1, except: [] })
   return replanned(
     sql`select case when exists (${any}) then 1 else 0 end as ready, min(delayed_ms) as delayed_ms, min(parked_ms) as parked_ms,
@@ -152,7 +204,7 @@ export function glance(store: Store, name: string, partitions: readonly number[]
 export function readPayloads(store: Store, name: string, rows: readonly ReadyRow[]): Sql {
   const table = store.table(rows[0]?.lane === undefined ? 'outbox' : 'outbox_parked')
   return replanned(
-    sql`select ${nameColumns(store)}, payload from ${table} where ${isAmong(store, name, rows)}`,
+    sql`select ${identityColumns(store)}, payload from ${table} where ${matchesSequences(store, name, rows)}`,
   )
 }
 
@@ -169,47 +221,56 @@ export function messageOfOutboxRow(row: ReadyRow): Message {
 
 const NO_HEADERS: Readonly<Record<string, string>> = Object.freeze({})
 
-const ROW_NAME = [
+const IDENTITY_COLUMNS = [
   { name: 'partition_no', type: 'integer' },
   { name: 'sequence', type: 'bigint' },
   { name: 'published_at_ms', type: 'bigint' },
   { name: 'message_id', type: 'text' },
 ] as const satisfies readonly InsertColumn[]
 
-/** Selects rows by their numbers. The caller compares `nameOfRow` to recognize numbers that have recurred. */
-export function isAmong({ dialect }: Store, name: string, rows: readonly RowName[]): Sql {
+/**
+ * Matches rows by sequence number. Numbers can repeat after a restore, so the caller must also compare
+ * `identityOfRow`.
+ */
+export function matchesSequences({ dialect }: Store, name: string, rows: readonly OutboxRowIdentity[]): Sql {
   const partitions = [...new Set(rows.map((row) => row.partition_no))]
   const sequences = rows.map((row) => row.sequence)
   return sql`name = ${name} and ${dialect.isOneOf(sql`partition_no`, 'integer', partitions)} and ${dialect.isOneOf(sql`sequence`, 'bigint', sequences)}`
 }
 
-function isSameRun(dialect: Dialect, rows: readonly RowName[]): Sql {
+function isSameRun(dialect: Dialect, rows: readonly OutboxRowIdentity[]): Sql {
   return sql`${dialect.serverRun} = ${rows[0]?.server_run ?? 0}`
 }
 
-/** All rows must have the same `server_run`. */
-export function deleteMessages(store: Store, name: string, rows: readonly RowName[]): Sql {
+/**
+ * Deletes the rows, unless the server has restarted since they were read. All rows must have the same
+ * `server_run`.
+ */
+export function deleteMessages(store: Store, name: string, rows: readonly OutboxRowIdentity[]): Sql {
   const names = rows.map((row) => [row.partition_no, row.sequence, row.published_at_ms, row.message_id])
   return replanned(
     store.dialect.deleteRows(
       store.table('outbox'),
       sql`name = ${name} and ${isSameRun(store.dialect, rows)}`,
-      ROW_NAME,
+      IDENTITY_COLUMNS,
       names,
     ),
   )
 }
 
-/** Returns the rows with these numbers. With `lock`, it locks them and skips rows that another transaction has locked. */
+/**
+ * Selects rows by sequence number. With `lock`, also locks them, and skips rows that another transaction has
+ * locked.
+ */
 export function findOutboxRows(
   store: Store,
   name: string,
-  rows: readonly RowName[],
+  rows: readonly OutboxRowIdentity[],
   { lock = false } = {},
 ): Sql {
   const { dialect } = store
   const locking = lock ? dialect.forUpdate({ skipLocked: dialect.skipLocked }) : sql``
   return replanned(
-    sql`select ${nameColumns(store)} from ${store.table('outbox')} where ${isAmong(store, name, rows)}${locking}`,
+    sql`select ${identityColumns(store)} from ${store.table('outbox')} where ${matchesSequences(store, name, rows)}${locking}`,
   )
 }

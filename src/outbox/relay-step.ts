@@ -1,23 +1,26 @@
-/** What the relay knows when it decides. Times are on the monotonic clock; Infinity means never. */
+/** The input of `nextRelayStep`. Times are on the monotonic clock, and Infinity means never. */
 export interface RelayState {
   readonly isStopping: boolean
-  /** Messages that are being published, or that the broker has stored and that are not deleted yet. */
+  /** The number of messages that are being published, or are published but not yet deleted. */
   readonly inFlight: number
   /** The relay reads a further batch if at most this many messages are in flight. */
   readonly inFlightMax: number
-  /** Bytes of the large payloads that are being published, with the same limit. */
+  /**
+   * The total size of the large payloads that are being published. Reads pause while it exceeds
+   * `largeBytesMax`.
+   */
   readonly largeBytes: number
   readonly largeBytesMax: number
-  /** Partitions that may have messages and from which nothing is being published. */
+  /** The number of partitions that may have unread messages and are neither busy nor paused. */
   readonly readable: number
-  /** While the store is unavailable, the relay does not use it before this time. */
+  /** After a store failure, the relay pauses until this time. */
   readonly resumeAtMs: number
-  /** Shortly after the last read, unless more messages wait. */
+  /** The earliest time for the next read. polling.ts explains this time and the next two. */
   readonly nextReadAtMs: number
   readonly nextPollAtMs: number
-  /** When delayed or parked messages may be due. */
+  /** The time of the next check for delayed and parked messages. */
   readonly nextDueAtMs: number
-  /** When the next paused partition may be read again. */
+  /** The earliest time at which a paused partition resumes. */
   readonly nextResumeAtMs: number
 }
 
@@ -31,8 +34,10 @@ export type RelayStep =
 /**
  * Returns the relay's next step. Uses no clock and no I/O.
  *
- * `read` reads the partitions in which messages were announced. `poll` reads all partitions, for messages of other
- * processes. `start-due` comes first because it takes no time: its work runs beside the reads.
+ * - `start-due` starts the work on delayed and parked messages. It has priority, because it does not block
+ *   the loop.
+ * - `poll` reads all partitions, to find messages from other processes.
+ * - `read` reads only the partitions that are known to have new messages.
  */
 export function nextRelayStep(state: RelayState, nowMs: number): RelayStep {
   if (state.isStopping) return { kind: 'end' }
@@ -41,7 +46,7 @@ export function nextRelayStep(state: RelayState, nowMs: number): RelayStep {
   const hasRoom = state.inFlight <= state.inFlightMax && state.largeBytes <= state.largeBytesMax
   if (hasRoom && nowMs >= state.nextPollAtMs) return { kind: 'poll' }
   if (hasRoom && state.readable > 0 && nowMs >= state.nextReadAtMs) return { kind: 'read' }
-  // Without room, the end of a publish or a delete rings the bell.
+  // At the in-flight limit, reads need no timer: the next finished publish or delete wakes the loop.
   const untilMs = Math.min(
     state.nextResumeAtMs,
     state.nextDueAtMs,

@@ -19,9 +19,11 @@ import { deadLetterTables, outboxTables } from './tables.ts'
 
 export interface Relay extends Background {
   /**
-   * Publishes until no message is left that can be published now. Delayed messages, messages that wait for a retry, and
-   * partitions of other relays are left out. Returns the number of messages that the broker stored meanwhile. If the relay
-   * has not started yet, for example because the database is late, the call waits. A manual relay does not wait.
+   * Publishes all messages that can be published now, and returns how many the broker has stored. It skips
+   * the partitions of other relays, and delayed or parked messages that are not due.
+   *
+   * If the relay has not started yet, for example because the database is unavailable, the call waits. A
+   * manual relay throws instead.
    * @throws BROKER_UNAVAILABLE or an error of the store if the relay could not continue; RELAY_STOPPED
    */
   drainOnce(options?: DrainOptions): Promise<number>
@@ -33,18 +35,21 @@ type DrainOptions = v.InferInput<typeof DrainOptions>
 
 const TABLES = [outboxTables, deadLetterTables, leaseTables]
 
-/** A lock on the table of revisions, for example of a migration, must not stop the relay without a log line. */
+/**
+ * The timeout makes the relay log a warning instead of hanging silently if a migration has locked the
+ * revision table.
+ */
 const CHECK_TABLES = { readOnly: true, isolation: 'read-committed', timeoutMs: 5_000 } as const
 
 export class OutboxRelay implements Relay {
   readonly #options: RelayLoopOptions
-  readonly #part: Background
+  readonly #worker: Background
   #loop: RelayLoop | undefined
-  /** The last drain of a manual relay, and its result. The next drain waits for it. */
+  /** The latest drain of a manual relay. The next drain waits for `#drained`, so drains never overlap. */
   #drain: Background | undefined
   #drained: Promise<unknown> = Promise.resolve()
 
-  /** Tests replace `readReady` to show what its rules are for. */
+  /** Tests pass a faulty `read` to show which guarantees depend on `readReady`. */
   constructor(
     store: Store,
     outbox: ResolvedOutboxOptions,
@@ -63,7 +68,7 @@ export class OutboxRelay implements Relay {
       readReady: read,
     }
     const { autostart, manual, signal } = options
-    this.#part = this.#background(
+    this.#worker = this.#background(
       // A manual relay listens to the signal only during a drain.
       { autostart: autostart && !manual, signal: manual ? undefined : signal },
       (life) => this.#run(life),
@@ -71,19 +76,19 @@ export class OutboxRelay implements Relay {
   }
 
   get ready(): Promise<void> {
-    return this.#part.ready
+    return this.#worker.ready
   }
 
   get done(): Promise<void> {
-    return this.#part.done
+    return this.#worker.done
   }
 
   start(): void {
-    if (!this.#options.options.manual) this.#part.start()
+    if (!this.#options.options.manual) this.#worker.start()
   }
 
   health(): Health {
-    return this.#part.health()
+    return this.#worker.health()
   }
 
   async drainOnce(given: DrainOptions = {}): Promise<number> {
@@ -92,7 +97,7 @@ export class OutboxRelay implements Relay {
     const { counts, options } = this.#options
     const before = counts.relayed
     if (options.manual) {
-      const drain = this.#drained.then(() => this.#drainByHand(signal))
+      const drain = this.#drained.then(() => this.#drainManually(signal))
       this.#drained = drain.catch(() => {})
       await drain
     } else await orAbort(this.#drainRunning(), signal)
@@ -116,7 +121,7 @@ export class OutboxRelay implements Relay {
   }
 
   async stop(options?: { readonly drainMs?: number }): Promise<void> {
-    await Promise.all([this.#part.stop(options), this.#drain?.stop(options)])
+    await Promise.all([this.#worker.stop(options), this.#drain?.stop(options)])
     await this.#drained
   }
 
@@ -135,7 +140,7 @@ export class OutboxRelay implements Relay {
         name: 'relay',
         fields: { outbox: outbox.name },
         clock: store.clock,
-        // A manual relay starts and stops with each drain, which is not worth a line.
+        // A manual relay starts and stops with each drain, so these events are logged at debug level.
         log: options.manual ? { ...log, info: log.debug } : log,
         drainMs: DRAIN_MS,
         ...more,
@@ -159,14 +164,14 @@ export class OutboxRelay implements Relay {
   }
 
   async #drainRunning(): Promise<void> {
-    await this.#part.ready
-    if (this.health().state === 'failed') await this.#part.done
+    await this.#worker.ready
+    if (this.health().state === 'failed') await this.#worker.done
     if (this.health().state === 'stopped') throw new HoldfastError('RELAY_STOPPED', undefined)
     await this.#loop?.pollUntilIdle()
   }
 
-  /** Runs a part until it is idle. It holds all free partitions meanwhile. */
-  async #drainByHand(given: AbortSignal | undefined): Promise<void> {
+  /** Starts a temporary worker that acquires all free partitions, and stops it when it is idle. */
+  async #drainManually(given: AbortSignal | undefined): Promise<void> {
     const signal = anySignal(given, this.#options.options.signal)
     throwIfAborted(signal)
     if (this.health().state === 'stopped') throw new HoldfastError('RELAY_STOPPED', undefined)

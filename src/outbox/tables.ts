@@ -1,16 +1,32 @@
+/**
+ * The tables of the outbox and of dead letters.
+ *
+ * Tables change only through a new revision. Never edit an existing revision or the SQL fragments that it
+ * uses, because databases that already have that revision do not run it again. To add a column:
+ *
+ * 1. Append an entry with the next `revision` and the `alter table` statements to `migrations`.
+ * 2. Keep the previous `readableFrom` if older code still works, for example if the column is nullable.
+ *    Otherwise set it to the new revision.
+ * 3. If the column belongs to a message, add it to `outbox`, `outbox_later`, `outbox_parked` and
+ *    `dead_letter`. Extend the column lists in publish-statements.ts, relay-statements.ts,
+ *    insert-dead-letter.ts and dead-letters.ts.
+ * 4. Update docs/reference/tables.md, and state in the changelog that users must run `holdfast migrate`.
+ */
+
 import { auditTables } from '../store/audit-tables.ts'
 import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
 /**
- * The number of partitions of every outbox, and so the number of relays that can share its work. It is a constant, so that
- * processes cannot disagree about it. Never change it: messages are stored by partition.
+ * The number of partitions in every outbox, which is also the maximum number of active relays. It is not an
+ * option, so that processes cannot disagree about it. Never change it, because each stored message has a
+ * partition number.
  */
 export const OUTBOX_PARTITIONS = 16
 
 const PREFIX = 'outbox/'
 
-/** The scope of the leases on an outbox's partitions, and the source of its dead letters. */
+/** Returns the name that an outbox uses as its lease scope and as the `source` of its dead letters. */
 export function sourceOf(name: string): string {
   return PREFIX + name
 }
@@ -21,13 +37,15 @@ export function outboxOf(source: string): string | undefined {
 }
 
 /**
- * `outbox` has the messages that are ready; the relay deletes a row when the broker has stored the message.
- * `outbox_later` has delayed messages. `outbox_parked` and `outbox_lane` have messages that wait for a retry: see parking.ts.
+ * - `outbox` holds the messages that are ready. The relay deletes a row when the broker has stored the
+ *   message.
+ * - `outbox_later` holds delayed messages.
+ * - `outbox_parked` and `outbox_lane` hold messages that wait for a retry (parking.ts).
  *
- * `outbox` has one index, because every publishing transaction pays for further ones. Its primary key
- * serves the insert (one leaf per partition, so that publishers do not wait for the same page), the ordered read, and the
- * delete. On SQLite, with one writer and usually one relay, the row id serves all three. AUTOINCREMENT never reuses a
- * number, because parked messages keep theirs.
+ * The primary key is the only index of `outbox`, because each further index would slow down every publish. On
+ * PostgreSQL, the key includes the partition, so that concurrent inserts go to different index pages. SQLite
+ * has only one writer, so the row id is enough. AUTOINCREMENT prevents the reuse of sequence numbers, which
+ * parked messages still have.
  */
 export const outboxTables: TableSet = {
   capability: 'outbox',
@@ -38,7 +56,7 @@ export const outboxTables: TableSet = {
       statements: createTables(({ table, index }, { dialect, bigint }) => [
         OUTBOX[dialect](table('outbox')),
         `create table ${table('outbox_later')} (
-  id ${COUNTED[dialect]},
+  id ${SERIAL_KEY[dialect]},
   name text not null,
   partition_no integer not null,
   due_at_ms ${bigint} not null,
@@ -72,9 +90,11 @@ ${MESSAGE},
 }
 
 /**
- * The dead letters of outboxes and inboxes, distinguished by `source`. A separate set of tables, because a database that
- * only consumes has no outbox. Operators group them by `cause`. Indexes hold only the start of long texts, because
- * PostgreSQL limits the size of an entry.
+ * The dead letters of outboxes and inboxes, distinguished by `source`. This is a separate table set, because
+ * a service that only consumes has no outbox.
+ *
+ * The `cause` column groups similar failures. Only a prefix of long texts is indexed, because PostgreSQL
+ * limits the size of an index entry.
  */
 export const deadLetterTables: TableSet = {
   capability: 'dead-letter',
@@ -114,8 +134,8 @@ const NOW = {
   sqlite: "(cast((julianday('now') - 2440587.5) * 86400000.0 as integer))",
 }
 
-/** A key with ascending numbers. */
-const COUNTED = {
+/** The column type of an auto-incrementing primary key. */
+const SERIAL_KEY = {
   postgres: 'bigint generated always as identity primary key',
   sqlite: 'integer primary key autoincrement',
 }
@@ -128,8 +148,8 @@ const MESSAGE = `  message_id text not null,
   headers text`
 
 /**
- * Every row is inserted once and deleted once, so the table is small and has many dead rows. Autovacuum therefore runs
- * after a fixed number of dead rows, and not after a share of the varying size.
+ * Every row is inserted once and deleted once, so the table is small and has many dead rows. Autovacuum
+ * therefore runs after a fixed number of dead rows, instead of a percentage of the table.
  */
 const QUEUE_SETTINGS = {
   postgres: ` with (${[

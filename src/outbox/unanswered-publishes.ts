@@ -1,32 +1,35 @@
-/** A message without a reply counts as a failed attempt from this time on, if it was published alone each time. */
+/** A message must be published alone this many times without a reply before its attempts start to count. */
 const SUSPECT_AFTER = 3
 
-/** Limit of the suspects of one partition. */
+/** The maximum number of suspects that one route remembers. */
 const SUSPECTS_MAX = 100
 
 interface Suspect {
-  silences: number
-  /** Messages that the relay had published at the last silence. */
+  missedReplies: number
+  /** The relay's total of published messages when this suspect last got no reply. */
   relayed: number
 }
 
 export interface UnansweredPublish {
-  /** The first message of the batch without a reply. */
+  /** The id of the first message in the batch that got no reply. */
   readonly id: string
-  /** Messages in the batch. */
+  /** The number of messages in the batch. */
   readonly tried: number
-  /** Messages that the relay has published so far, in all partitions. */
+  /** The number of messages that the relay has published so far, in all partitions. */
   readonly relayed: number
 }
 
 /**
- * Distinguishes a message to which the broker never replies, for example because it breaks the connection each time, from
- * an unavailable broker. The evidence is what happened to other messages.
+ * Decides whether a missing reply is the fault of one message or of the broker. A message that always breaks
+ * the connection must become a dead letter, but an outage must not create dead letters.
  *
- * After each silence the next batch is half as large, until the message is alone. It is then a suspect: it is published
- * alone, and other messages of its partition overtake it. If others were published between two of its silences, the
- * broker was available, so the silence counts as a failed attempt. During an outage nothing is published, so nothing
- * counts, however long the outage lasts. Uses no clock and no I/O.
+ * After each missing reply, the batch size is halved until it is one message. That message becomes a suspect:
+ * from then on it is published alone, and other keys overtake it.
+ *
+ * If other messages were published between two unanswered attempts of a suspect, the broker was available, so
+ * the attempt counts. During an outage nothing is published, so no attempt counts.
+ *
+ * Uses no clock and no I/O.
  */
 export class UnansweredPublishes {
   #batchMax = Number.POSITIVE_INFINITY
@@ -40,29 +43,29 @@ export class UnansweredPublishes {
     return rows.slice(0, Math.min(together, this.#batchMax))
   }
 
-  /** Call this after a batch in which the broker has stored or refused each message. */
+  /** Records that the broker has stored or refused every message of a batch. Doubles the batch limit. */
   answered(rows: readonly { readonly message_id: string }[]): void {
     this.#batchMax = this.#batchMax > 10_000 ? Number.POSITIVE_INFINITY : this.#batchMax * 2
     if (this.#suspects.size > 0) for (const row of rows) this.#suspects.delete(row.message_id)
   }
 
   /**
-   * Returns what follows a silence:
-   * - `pause`: try a smaller batch.
-   * - `avoid`: the message was alone; publish others of the partition before it.
+   * Records a missing reply and returns the next action:
+   * - `pause`: retry with a smaller batch.
+   * - `avoid`: postpone this message and publish other messages first.
    * - `count`: the message is at fault, so the attempt counts.
    */
   unanswered({ id, tried, relayed }: UnansweredPublish): 'pause' | 'avoid' | 'count' {
     this.#batchMax = Math.max(1, Math.floor(tried / 2))
     if (tried > 1) return 'pause'
-    const suspect = this.#suspects.get(id) ?? { silences: 0, relayed }
+    const suspect = this.#suspects.get(id) ?? { missedReplies: 0, relayed }
     const isBrokerAvailable = relayed > suspect.relayed
-    suspect.silences++
+    suspect.missedReplies++
     suspect.relayed = relayed
     this.#suspects.delete(id)
     this.#suspects.set(id, suspect)
     const [oldest] = this.#suspects.keys()
     if (this.#suspects.size > SUSPECTS_MAX) this.#suspects.delete(oldest as string)
-    return isBrokerAvailable && suspect.silences >= SUSPECT_AFTER ? 'count' : 'avoid'
+    return isBrokerAvailable && suspect.missedReplies >= SUSPECT_AFTER ? 'count' : 'avoid'
   }
 }

@@ -1,15 +1,17 @@
 import type { Store } from '../store/store.ts'
 
-/** The calls by which outboxes notify a relay of the same process. */
+/** The interface through which an outbox notifies a relay in the same process. */
 export interface LocalRelay {
   /**
-   * Announces a message before its COMMIT; `wake` follows after it. A poll between the two would otherwise attribute the
-   * message to another process. Not called for joined transactions, because only a poll may find their messages.
+   * Registers a message of this process before its COMMIT. Otherwise, a poll between the COMMIT and `wake`
+   * would attribute the message to another process and speed up polling.
+   *
+   * Not called for transactions that the application opened, because their messages may depend on polling.
    */
   expect(id: string): void
   /**
-   * Reports committed messages in these partitions; undefined means all partitions. Returns true if the relay holds all of
-   * them, so that no other process has to be notified.
+   * Reports committed messages in these partitions; undefined means all partitions. Returns true if the relay
+   * holds all of them, so that no other process has to be notified.
    */
   wake(partitions: readonly number[] | undefined): boolean
 }
@@ -17,7 +19,7 @@ export interface LocalRelay {
 /** The relays of this process. A commit wakes them even if they belong to another `createOutbox` call. */
 const relays = new WeakMap<Store, Map<string, Set<LocalRelay>>>()
 
-/** Adds a relay to the list. Returns the function that removes it. */
+/** Registers a relay. Returns a function that unregisters it. */
 export function addRelay(store: Store, name: string, relay: LocalRelay): () => void {
   const byName = relays.get(store) ?? new Map<string, Set<LocalRelay>>()
   relays.set(store, byName)
@@ -31,7 +33,7 @@ export function expectAtRelays(store: Store, name: string, rows: readonly { read
   for (const relay of relaysOf(store, name)) for (const { id } of rows) relay.expect(id)
 }
 
-/** Returns true if one relay holds all these partitions. */
+/** Wakes the outbox's relays in this process. Returns true if one of them holds all the given partitions. */
 export function wakeRelays(store: Store, name: string, partitions?: readonly number[]): boolean {
   let held = false
   for (const relay of relaysOf(store, name)) held = relay.wake(partitions) || held

@@ -61,7 +61,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     expect(await figures()).toMatchObject({ backlog: 3_000, parked: 3_000 })
   })
 
-  it('empties the lane of a key that has recovered ahead of keys that keep failing, and ends the drain', async () => {
+  it('publishes a recovered key ahead of keys that keep failing, and finishes the drain', async () => {
     await publish(1_000, () => ({ key: good }))
     await publish(500, (n) => ({ key: neighbor(`k${n}`) }))
     let hasRecovered = false
@@ -79,11 +79,11 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
 
   it.each([
     ['small', 'failing', 1, 1],
-    ['small', 'flowing', 1, 0],
+    ['small', 'recovering', 1, 0],
     ['large', 'failing', 900_000, 1],
-    ['large', 'flowing', 900_000, 0],
+    ['large', 'recovering', 900_000, 0],
   ])(
-    'retries a %s message of a %s lane while a lane of large ones recovers',
+    'retries a %s message of a %s lane while a lane of large messages recovers',
     async (_size, _state, bytes, dueAtMs) => {
       await publish(24, (n) => ({ key: bad, id: `m${n}`, payload: 'x'.repeat(n % 4 === 3 ? 1 : 900_000) }))
       await publish(1, () => ({ key: good, id: 'other', payload: 'x'.repeat(bytes) }))
@@ -105,7 +105,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     },
   )
 
-  it('sends other keys while a retry does not end', async () => {
+  it('sends other keys while a retry hangs', async () => {
     const end = deferred<void>()
     let attempts = 0
     await publish(1, () => ({ key: bad }))
@@ -120,7 +120,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     await emptied()
   })
 
-  it('does not wait until each message of a key has become a dead letter', async () => {
+  it('sends other keys while the messages of one key become dead letters', async () => {
     await publish(1_000, () => ({ key: bad }))
     await publish(1, () => ({ key: good }))
     const tried: unknown[] = []
@@ -130,7 +130,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     }
     await using _relay = start(refuse, { batchSize: 100 })
     await until(() => tried.includes(good))
-    // Also fails if the relay has blocked the event loop, and with it `until`.
+    // This also fails if the relay blocks the event loop, because `until` then returns too late.
     expect(tried.length).toBeLessThan(500)
   })
 
@@ -143,7 +143,8 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     const seen: unknown[] = []
     await using relay = start(({ key }) => key === elsewhere || (seen.push(key) && resume.promise))
     await until(() => seen.length === 1)
-    // Each delayed message of another partition proves a round in which the relay could have moved more of the burst.
+    // Wait for five rounds in which the relay could move more of the burst. A delayed message in another
+    // partition shows that a round has run.
     for (const n of range(5)) {
       await publish(1, () => ({ key: elsewhere, deliverAfterMs: 1 }))
       await until(() => relay.figures().relayed > n)
@@ -156,7 +157,7 @@ describe.each(storeKinds)('blocked work on %s', (kind) => {
     expect(seen.indexOf(good)).toBeLessThanOrEqual(200)
   })
 
-  it('retries large payloads whole, and continues if an operator deletes the first parked message', async () => {
+  it('retries large payloads, and continues if an operator deletes the first parked message', async () => {
     const text = 'x'.repeat(900_000)
     await publish(12, (n) => ({ key: bad, id: `m${n}`, payload: text }))
     const seen: string[] = []

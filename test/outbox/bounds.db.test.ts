@@ -6,13 +6,13 @@ import { describe, expect, it } from 'vitest'
 import { storeKinds } from '../support/stores.ts'
 import { countRows, neighbor, useStore } from './stores.ts'
 
-describe.each(storeKinds)('bounds of a relay on %s', (kind) => {
+describe.each(storeKinds)('the memory limits of a relay on %s', (kind) => {
   let store: Store
   useStore(kind, (opened) => {
     store = opened.store
   })
 
-  it('large payloads are published few at a time, whole and in order', async () => {
+  it('publishes large payloads in small batches, complete and in order', async () => {
     const outbox = createOutbox(store)
     const text = 'ä'.repeat(450_000)
     for (let n = 0; n < 30; n++) {
@@ -43,7 +43,7 @@ describe.each(storeKinds)('bounds of a relay on %s', (kind) => {
     })
     expect(await relay.drainOnce()).toBe(60)
     for (const numbers of seen.values()) expect(numbers).toEqual([...numbers].sort((a, b) => a - b))
-    // Eight MiB of large ones in a read, and some small ones.
+    // A read fetches up to 8 MiB of large payloads, plus some small payloads.
     expect(most).toBeGreaterThan(2_000_000)
     expect(most).toBeLessThan(9_000_000)
     expect(await countRows(store, 'outbox')).toBe(0)

@@ -49,7 +49,7 @@ describe.each(storeKinds)('dead letters on %s', (kind) => {
     expect(await letters.show('none')).toBeUndefined()
   })
 
-  it('that fail again at once are not retried a second time by the same call', async () => {
+  it('are not retried endlessly by one call if they fail again immediately', async () => {
     for (let i = 0; i < 501; i++) await put('inbox/g', `m${i}`)
     let transactions = 0
     const failing: Store = {
@@ -64,7 +64,7 @@ describe.each(storeKinds)('dead letters on %s', (kind) => {
     expect(await deadLetters(failing).retry({ source: 'inbox/g' })).toEqual({ count: 501 })
   })
 
-  it('of an outbox that were put there without a time of publishing go back with one', async () => {
+  it('can return to their outbox even if they have no publishing time', async () => {
     await store.transaction((tx) =>
       putDeadLetter(tx, {
         source: 'outbox/default',
@@ -80,7 +80,7 @@ describe.each(storeKinds)('dead letters on %s', (kind) => {
     ])
   })
 
-  it('of an outbox go back into it and are relayed; of an inbox are marked for its consumer', async () => {
+  it('return to their outbox on retry, or are marked for the consumer of their inbox', async () => {
     const letters = deadLetters(store)
     for (let i = 0; i < 3; i++) await put('outbox/default', `m${i}`)
     await put('inbox/g', 'other')

@@ -12,7 +12,10 @@ const message = (id: string): Message => ({
 })
 const { signal } = new AbortController()
 
-/** Publishes `'a1 b1 a2'` (the first letter is the key) and gives the kinds of the results, in short. */
+/**
+ * Publishes ids such as `'a1 b1 a2'`, whose first letter is the key. Returns one letter per result: s
+ * (stored), r (refused) or u (unknown).
+ */
 async function publish(text: string, handle: (id: string) => unknown, concurrency?: number): Promise<string> {
   const broker = directBroker({ handle: ({ id }) => handle(id), ...(concurrency && { concurrency }) })
   const results = await broker.publish(text.split(' ').map(message), { signal })
@@ -44,7 +47,7 @@ describe('directBroker', () => {
     expect(tried).not.toContain('a3')
   })
 
-  it('opens no more than `concurrency` calls, one per key', async () => {
+  it('runs at most `concurrency` calls, and at most one per key', async () => {
     let open = 0
     let most = 0
     const kinds = await publish(
@@ -60,7 +63,7 @@ describe('directBroker', () => {
     expect(most).toBe(2)
   })
 
-  it('refuses a key while a call for it runs beyond its time limit, and continues with others', async () => {
+  it('refuses a key while its timed-out call is still running, and continues with other keys', async () => {
     const clock = manualClock()
     const seen: string[] = []
     let end = (): void => {}
@@ -95,7 +98,7 @@ describe('directBroker', () => {
     expect(seen).toEqual(['a1', 'b1', 'b2', 'a1', 'a2'])
   })
 
-  it('rejects at once when the signal fires, also while a handler hangs', async () => {
+  it('rejects immediately when the signal fires, even if a handler hangs', async () => {
     const aborter = new AbortController()
     const broker = directBroker({ handle: () => new Promise(() => {}) })
     const publishing = broker.publish([message('a1')], { signal: aborter.signal })

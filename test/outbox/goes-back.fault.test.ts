@@ -1,4 +1,7 @@
-/** The store goes back in time while a batch is at the broker. New messages then get the numbers, and the ids, of that batch. */
+/**
+ * The store is restored to an earlier state while a batch is being published. New messages then reuse the
+ * sequence numbers and ids of that batch.
+ */
 import { migrate, type Store, silentLog } from 'holdfast'
 import { directBroker } from 'holdfast/broker'
 import { createInbox } from 'holdfast/inbox'
@@ -18,10 +21,10 @@ import { openStore } from './stores.ts'
 const RESULTS = {
   stored: undefined,
   refused: new Error('refused'),
-  'refused for good': new HoldfastError('MESSAGE_INVALID', { reason: 'never' }),
+  'refused permanently': new HoldfastError('MESSAGE_INVALID', { reason: 'never' }),
 }
 
-describe.each(storeKinds)('an outbox on %s that goes back in time', (kind) => {
+describe.each(storeKinds)('an outbox on %s that is restored to an earlier state', (kind) => {
   describe.each([1, 2])('during attempt %i', (attempt) => {
     it.each(Object.entries(RESULTS))(
       'sends all new messages in order if the batch is %s',
@@ -55,7 +58,7 @@ describe.each(storeKinds)('an outbox on %s that goes back in time', (kind) => {
         await until(() => attempts === attempt)
         await goBack()
         await publish('new', 6)
-        // The new messages are parked too, in the places of the lost ones.
+        // The new messages are parked too, with the same sequence numbers as the lost messages.
         if (isNewRefused) await until(async () => (await outbox.figures()).parked === 6)
         isNewRefused = false
         wentBack.resolve()
@@ -67,7 +70,10 @@ describe.each(storeKinds)('an outbox on %s that goes back in time', (kind) => {
   })
 })
 
-/** `npm run soak` has real failovers. Here a function of the test replaces the server's start time. Returns the URL to use. */
+/**
+ * Lets a test simulate a failover by overriding `pg_postmaster_start_time()`. Returns a URL whose connections
+ * see the override. `npm run soak` tests real failovers.
+ */
 async function withChangingServer({ store, at }: { store: Store; at: string }): Promise<string> {
   await store.execute(`create table started as select now() as at;
     create function public.pg_postmaster_start_time() returns timestamptz stable language sql as 'select at from started'`)
@@ -106,7 +112,7 @@ it.each([1, 2])(
 )
 
 it.each([0, 1])(
-  'does not append a batch of the former server to its queue, after %i other batches',
+  'does not append a batch that was read before a failover, after %i earlier batches',
   async (others) => {
     await using opened = await openStore('postgres')
     await migrate(opened.store, allTables)
@@ -134,7 +140,7 @@ it.each([0, 1])(
   },
 )
 
-it.each(['handle', 'park'])('does not %s a message of the former server on the next one', async (action) => {
+it.each(['handle', 'park'])('does not %s a message that was read before a failover', async (action) => {
   await using opened = await openStore('postgres')
   await migrate(opened.store, allTables)
   await using replaced = openStoreAt(await withChangingServer(opened))

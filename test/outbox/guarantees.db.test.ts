@@ -1,4 +1,7 @@
-/** Each promise of the relay, and the same scene with its mechanism switched off, where the promise breaks. */
+/**
+ * Tests each guarantee of the relay twice: once normally, and once with its mechanism disabled, to show that
+ * the guarantee then breaks.
+ */
 import { type Store, sql } from 'holdfast'
 import { directBroker } from 'holdfast/broker'
 import { createOutbox, type Relay } from 'holdfast/outbox'
@@ -43,7 +46,7 @@ function relayWith(
 const publish = (key: string, payload: string) =>
   store.transaction((tx) => outbox().publish(tx, { topic: 't', key: neighbor(key), payload }))
 
-/** Publishes now and commits when the caller says. */
+/** Publishes in a transaction that stays open. Returns a function that commits it. */
 async function publishSlowly(key: string, payload: string): Promise<() => Promise<void>> {
   const client = new pg.Client({ connectionString: opened.at })
   await client.connect()
@@ -55,7 +58,7 @@ async function publishSlowly(key: string, payload: string): Promise<() => Promis
   }
 }
 
-/** Any open transaction that has written, to another table. */
+/** Opens a transaction that writes to an unrelated table. Returns a function that rolls it back. */
 async function longTransaction(): Promise<() => Promise<void>> {
   await store.execute('create table if not exists unrelated (n integer)')
   const client = new pg.Client({ connectionString: opened.at })
@@ -69,7 +72,7 @@ async function longTransaction(): Promise<() => Promise<void>> {
 }
 
 describe('a message whose transaction commits late is not skipped', () => {
-  async function scene(relay: Relay): Promise<void> {
+  async function scenario(relay: Relay): Promise<void> {
     const commit = await publishSlowly('a', 'late')
     await publish('b', 'early')
     await relay.drainOnce()
@@ -78,25 +81,26 @@ describe('a message whose transaction commits late is not skipped', () => {
     await relay.drainOnce()
   }
 
-  it('with the read from the start', async () => {
-    await scene(relayWith(readReady))
+  it('holds if each read starts at the first row', async () => {
+    await scenario(relayWith(readReady))
     expect(seen).toEqual(['early', 'late'])
   })
 
-  it('BREAKS when the read goes on behind the last number it saw', async () => {
+  it('BREAKS if reads continue after the last sequence number', async () => {
     let reads = 0
     const cursor: typeof readReady = (s, request) => {
-      // The late message has the number 1 and the early one 2: having seen 2, a cursor stands behind both.
+      // The late message has number 1 and the early message has number 2. A cursor that has seen 2 skips
+      // both.
       const behind = reads++ === 0 ? 0 : 2
       return sql`select * from (${readReady(s, request)}) as ready where ready.sequence > ${behind}`
     }
-    await scene(relayWith(cursor))
+    await scenario(relayWith(cursor))
     expect(seen).toEqual(['early'])
   })
 })
 
-describe('a long transaction that has nothing to do with the outbox holds nothing up', () => {
-  async function scene(relay: Relay): Promise<() => Promise<void>> {
+describe('an unrelated long transaction does not delay messages', () => {
+  async function scenario(relay: Relay): Promise<() => Promise<void>> {
     const end = await longTransaction()
     await publish('a', 'one')
     await publish('a', 'two')
@@ -104,28 +108,28 @@ describe('a long transaction that has nothing to do with the outbox holds nothin
     return end
   }
 
-  it('with the read from the start', async () => {
-    const end = await scene(relayWith(readReady))
+  it('holds if each read starts at the first row', async () => {
+    const end = await scenario(relayWith(readReady))
     expect(seen).toEqual(['one', 'two'])
     await end()
   })
 
-  it('BREAKS when the read stays below the oldest open transaction, which also skips nothing', async () => {
+  it('BREAKS if reads wait for the oldest open transaction', async () => {
     const belowHorizon: typeof readReady = (s, request) =>
       sql`select ready.* from (${readReady(s, request)}) as ready join ${s.table('outbox')} as o using (sequence) where o.xmin::text::bigint < pg_snapshot_xmin(pg_current_snapshot())::text::bigint`
     const relay = relayWith(belowHorizon)
-    const end = await scene(relay)
+    const end = await scenario(relay)
     expect(seen).toEqual([])
     await end()
-    // Again and again, since transactions of other databases on the server hold this reader up as well.
+    // Repeat the drain, because transactions in other databases on the server also delay this reader.
     await until(async () => (await relay.drainOnce()) >= 0 && seen.length === 2)
     expect(seen).toEqual(['one', 'two'])
   })
 })
 
 describe('the messages of a key are delivered in order', () => {
-  /** The first message takes until the second overtook it, or until it is clear that it will not. */
-  async function scene(read: typeof readReady): Promise<void> {
+  /** Delays the first message until the second has overtaken it, for at most 300 ms. */
+  async function scenario(read: typeof readReady): Promise<void> {
     const relay = relayWith(read, {
       batchSize: 1,
       handle: async (payload) => {
@@ -138,23 +142,23 @@ describe('the messages of a key are delivered in order', () => {
     await relay.drainOnce()
   }
 
-  it('since a partition is read again only when the publish before has settled', async () => {
-    await scene(readReady)
+  it('holds if a partition is read only after its previous batch has finished', async () => {
+    await scenario(readReady)
     expect(seen).toEqual(['one', 'two'])
   })
 
-  it('BREAKS when the next batch is read and published beside the one before', async () => {
+  it('BREAKS if two batches of a partition are published concurrently', async () => {
     vi.spyOn(RelayPartition.prototype, 'isReadable').mockImplementation(function (this: RelayPartition) {
       return this.dirty
     })
     let reads = 0
     const ahead: typeof readReady = (s, request) =>
       sql`select * from (${readReady(s, { ...request, limit: 10 })}) as ready where ready.sequence > ${reads++} limit ${request.limit}`
-    await scene(ahead)
+    await scenario(ahead)
     expect(seen).toEqual(['two', 'one'])
   })
 
-  it('also when the first one commits last and the second was published after that', async () => {
+  it('holds if the first message commits late and the second is published afterwards', async () => {
     const relay = relayWith(readReady)
     const commit = await publishSlowly('a', 'one')
     await publish('b', 'other')
@@ -165,7 +169,7 @@ describe('the messages of a key are delivered in order', () => {
     expect(seen).toEqual(['other', 'one', 'two'])
   })
 
-  it('BREAKS there when the read goes on behind the last number and looks back only now and then', async () => {
+  it('BREAKS after a late commit if reads use a cursor that is only reset occasionally', async () => {
     let reads = 0
     const cursor: typeof readReady = (s, request) => {
       const behind = [0, 2, 2, 0][reads++] ?? 0

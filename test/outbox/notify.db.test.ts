@@ -7,7 +7,7 @@ import { openStoreAt, type StoreAt } from '../support/store-at.ts'
 import { until } from '../support/wait.ts'
 import { openStore } from './stores.ts'
 
-/** So long that only an announcement can be why a message came. */
+/** The poll interval is so long that a message can only arrive through a notification. */
 const NO_POLL = { pollMinMs: 120_000, pollMaxMs: 120_000 }
 
 describe('with notify and listen', () => {
@@ -35,7 +35,10 @@ describe('with notify and listen', () => {
     return client
   }
 
-  /** A relay that has looked at everything, and listens when it is told to. */
+  /**
+   * Starts a relay and drains the outbox. Also waits until the relay listens, unless the test passes its own
+   * `listen`.
+   */
   async function start(options: Partial<RelayOptions> = {}, outbox: OutboxOptions = {}): Promise<Relay> {
     const broker = directBroker({ handle: ({ payload }) => seen.push(JSON.parse(payload)) })
     const relay = createOutbox(opened.store, outbox).relay({ broker, ...NO_POLL, listen, ...options })
@@ -64,13 +67,13 @@ describe('with notify and listen', () => {
     await until(() => relay.figures().inFlight === 0)
   })
 
-  it('where the publisher does not notify, the poll finds the message', async () => {
+  it('a poll finds the message if the publisher does not notify', async () => {
     await start({ pollMinMs: 2, pollMaxMs: 50 })
     await publish(1, {})
     await until(() => seen.length === 1)
   })
 
-  it('a killed connection is opened again, and what was committed meanwhile arrives', async () => {
+  it('the relay reopens a killed connection and finds the messages that it has missed', async () => {
     let mayOpen = true
     let refused = 0
     const relay = await start({
@@ -88,7 +91,7 @@ describe('with notify and listen', () => {
     const [pid] = await listeners()
     await opened.store.query(sql`select pg_terminate_backend(${pid ?? 0})`)
     await until(() => refused > 0)
-    await until(() => relay.figures().reads > reads, { what: 'the look that follows the loss' })
+    await until(() => relay.figures().reads > reads, { what: 'the poll after the connection was lost' })
     await publish('deaf')
     mayOpen = true
     await until(() => seen.length === 2)
@@ -98,13 +101,13 @@ describe('with notify and listen', () => {
     expect(seen).toEqual(['before', 'deaf', 'after'])
   })
 
-  it('while the listening connection is down, the poll finds what is committed', async () => {
+  it('polls find new messages while the listening connection is down', async () => {
     await start({ pollMinMs: 2, pollMaxMs: 50, listen: () => Promise.reject(new Error('never')) })
     await publish(1)
     await until(() => seen.length === 1)
   })
 
-  it('any name of an outbox makes a channel', async () => {
+  it('notifications work for outbox names that are long or contain quotes', async () => {
     for (const name of ['it\'s a "name"', 'ä'.repeat(100)]) {
       seen = []
       const relay = await start({}, { name })
@@ -115,7 +118,7 @@ describe('with notify and listen', () => {
     }
   })
 
-  it('announcements go outside of the transaction, one at a time, for what was committed only', async () => {
+  it('notifications are sent one at a time, and only after a commit', async () => {
     const outbox = createOutbox(publisher, { notify: true })
     const autocommit = publisher.autocommit
     let open = 0
@@ -148,7 +151,7 @@ describe('with notify and listen', () => {
     expect(sent).toBeLessThan(60)
   })
 
-  it('an announcement that fails is logged and nothing else', async () => {
+  it('a failed notification is logged and does not fail the transaction', async () => {
     const warn = vi.fn()
     const log = { debug: warn, info: warn, warn, error: warn }
     vi.spyOn(publisher, 'autocommit').mockRejectedValue(new Error('no'))
@@ -168,7 +171,7 @@ describe('with notify and listen', () => {
   })
 })
 
-it('SQLite has no LISTEN/NOTIFY, which is said at once', async () => {
+it('throws UNSUPPORTED immediately for notify and listen on SQLite', async () => {
   await using opened = await openStore('sqlite')
   const { store } = opened
   expect(() => createOutbox(store, { notify: true })).toThrow(

@@ -33,7 +33,7 @@ describe.each(storeKinds)('publish on %s', (kind) => {
   const newOutbox = (options: Parameters<typeof createOutbox>[1] = {}) =>
     createOutbox(store, { name: randomUUID(), ...options })
 
-  it('what one transaction publishes is there after its COMMIT, in order, and not before', async () => {
+  it('inserts the messages of a transaction in order when it commits', async () => {
     const outbox = newOutbox()
     await store.transaction(async (tx) => {
       await outbox.publish(tx, {
@@ -53,7 +53,7 @@ describe.each(storeKinds)('publish on %s', (kind) => {
     ])
   })
 
-  it('what a transaction that rolled back published is never there', async () => {
+  it('stores no messages if the transaction rolls back', async () => {
     const outbox = newOutbox()
     const failing = store.transaction(async (tx) => {
       await outbox.publish(tx, { topic: 'a', payload: 1 })
@@ -64,7 +64,7 @@ describe.each(storeKinds)('publish on %s', (kind) => {
     expect(await outbox.figures()).toMatchObject({ backlog: 0, later: 0, published: 0 })
   })
 
-  it('a nested transaction that rolled back takes its messages along', async () => {
+  it('discards the messages of a nested transaction that rolls back', async () => {
     const outbox = newOutbox()
     await store.transaction(async (tx) => {
       await outbox.publish(tx, { topic: 'a', payload: 'outer' })
@@ -79,7 +79,7 @@ describe.each(storeKinds)('publish on %s', (kind) => {
     expect((await rowsOf(outbox.name)).map((row) => row.payload)).toEqual(['"outer"', '"inner"'])
   })
 
-  it('keeps names and text of any script, quotes included', async () => {
+  it('preserves quotes and non-Latin characters in names and payloads', async () => {
     const outbox = newOutbox()
     const topic = `it's a "topic"; drop table x; -- 話題 \\ {a,b}`
     const message = {
@@ -103,7 +103,7 @@ describe.each(storeKinds)('publish on %s', (kind) => {
 
   const cyclic: { self?: unknown } = {}
   cyclic.self = cyclic
-  const bad: [title: string, message: object, code: string, says: RegExp][] = [
+  const bad: [title: string, message: object, code: string, pattern: RegExp][] = [
     ['a payload of 10 MB', { payload: 'x'.repeat(10_000_000) }, 'PAYLOAD_INVALID', /limit is 1048576/],
     ['a cyclic payload', { payload: cyclic }, 'PAYLOAD_INVALID', /contains itself/],
     ['a NUL in the payload', { payload: { a: ['b\0'] } }, 'PAYLOAD_INVALID', /\$\.a\[0\].*NUL/],
@@ -115,12 +115,12 @@ describe.each(storeKinds)('publish on %s', (kind) => {
     ['a numeric key', { key: 5 }, 'CONFIG_INVALID', /key must be a non-empty string/],
     ['an unknown field', { delay: 5 }, 'CONFIG_INVALID', /unknown field "delay"/],
     ['a negative time', { deliverAfterMs: -1 }, 'CONFIG_INVALID', /deliverAfterMs must be/],
-    ['a time that is no number', { deliverAfterMs: Number.NaN }, 'CONFIG_INVALID', /deliverAfterMs must be/],
-    ['a header that is no string', { headers: { a: 1 } }, 'PAYLOAD_INVALID', /must be a string/],
+    ['a delay of NaN', { deliverAfterMs: Number.NaN }, 'CONFIG_INVALID', /deliverAfterMs must be/],
+    ['a header that is not a string', { headers: { a: 1 } }, 'PAYLOAD_INVALID', /must be a string/],
     ['a NUL in a header', { headers: { 'a\0': 'b' } }, 'PAYLOAD_INVALID', /NUL/],
     ['an unpaired surrogate in the key', { key: '\ud800' }, 'CONFIG_INVALID', /unpaired surrogate/],
   ]
-  it.each(bad)('refuses %s, and nothing of the transaction stays', async (_title, fields, code, says) => {
+  it.each(bad)('rejects %s and rolls the transaction back', async (_title, fields, code, pattern) => {
     const outbox = newOutbox()
     const publishing = store.transaction(async (tx) => {
       await outbox.publish(tx, { topic: 'good', payload: 1 })
@@ -129,12 +129,12 @@ describe.each(storeKinds)('publish on %s', (kind) => {
     await expect(publishing).rejects.toMatchObject({
       code,
       outcome: 'not-applied',
-      message: expect.stringMatching(says),
+      message: expect.stringMatching(pattern),
     })
     expect(await rowsOf(outbox.name)).toHaveLength(0)
   })
 
-  it('a refused message leaves the rest of the transaction as it was', async () => {
+  it('keeps the transaction usable after an invalid message', async () => {
     const outbox = newOutbox()
     await store.transaction(async (tx) => {
       await outbox.publish(tx, { topic: 'a', payload: 1 })
@@ -176,7 +176,7 @@ describe.each(storeKinds)('publish on %s', (kind) => {
   })
 
   it.each([2n ** 31n, 2n ** 53n])(
-    'numbers from %s on are relayed and deleted like any other',
+    'publishes and deletes messages with sequence numbers from %s',
     async (from) => {
       await using fresh = await openStore(kind)
       const table = fresh.store.tableName('outbox')
@@ -215,7 +215,7 @@ describe.each(storeKinds)('publish on %s', (kind) => {
   )
 })
 
-it('many publishes of one transaction are one INSERT, sent last', async () => {
+it('inserts all messages of a transaction with one statement before COMMIT', async () => {
   await using opened = await openStore('postgres')
   const outbox = createOutbox(opened.store)
   const texts: string[] = []
@@ -237,7 +237,7 @@ it('many publishes of one transaction are one INSERT, sent last', async () => {
   expect(await countRows(opened.store, 'outbox')).toBe(100)
 })
 
-it('order "commit" makes a second writer of the key wait for the first, and only of that key', async () => {
+it('order "commit" serializes the writers of one key, but not of different keys', async () => {
   await using opened = await openStore('postgres')
   const { store } = opened
   const outbox = createOutbox(store, { topics: { a: { order: 'commit' } } })

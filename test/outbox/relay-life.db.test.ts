@@ -1,4 +1,4 @@
-/** A relay starts before its database is ready, survives whatever waiting can fix, and reports its state. */
+/** A relay can start before its database is ready, survives temporary failures, and reports its state. */
 import { getEventListeners } from 'node:events'
 import { HoldfastError, type Logger, migrate, type Store, silentLog } from 'holdfast'
 import { type Broker, directBroker } from 'holdfast/broker'
@@ -108,7 +108,7 @@ describe.each(storeKinds)('a relay on %s', (kind) => {
     await until(() => relay.health().state === 'working')
   })
 
-  it('has failed if its store is closed, and logs an error to the console by default', async () => {
+  it('fails if its store is closed, and logs an error to the console by default', async () => {
     await open(kind)
     const error = vi.spyOn(console, 'error').mockImplementation(() => {})
     const other = openStoreAt(opened.at)
@@ -149,7 +149,7 @@ describe.each(storeKinds)('a relay on %s', (kind) => {
     await until(() => seen.length === 1)
   })
 
-  it('is another owner than a relay with the same label', async () => {
+  it('has a unique owner name even if another relay has the same label', async () => {
     await open(kind)
     const [a, b] = [start({ owner: 'api' }), start({ owner: 'api' })]
     await until(() => a.figures().partitions === 8 && b.figures().partitions === 8)
@@ -167,7 +167,7 @@ describe.each(storeKinds)('a relay on %s', (kind) => {
     await until(() => seen.length === 1)
   })
 
-  it('leaves no listeners on the signal of the caller after its end, nor between manual drains', async () => {
+  it('removes its listeners from the signal after stop and after each manual drain', async () => {
     await open(kind)
     const { signal } = new AbortController()
     for (let n = 0; n < 3; n++) {

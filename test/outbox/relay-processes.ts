@@ -1,4 +1,4 @@
-/** Relays in processes of their own, which are killed, frozen and thawed. */
+/** Tests with relays in child processes, which are killed, suspended and resumed. */
 import { type Store, sql } from 'holdfast'
 import { listLeases } from 'holdfast/lease'
 import { createOutbox } from 'holdfast/outbox'
@@ -9,22 +9,22 @@ import type { StoreKind } from '../support/stores.ts'
 import { until } from '../support/wait.ts'
 import { countRows, useStore } from './stores.ts'
 
-/** Short, since tests wait for take-overs. */
+/** The leases are short, because the tests wait for takeovers. */
 const TTL_MS = 1_000
 
-const IDLE_BOUND = { PGOPTIONS: '-c idle_in_transaction_session_timeout=2s' }
+const IDLE_TIMEOUT = { PGOPTIONS: '-c idle_in_transaction_session_timeout=2s' }
 
-/** Ends the session in which the frozen process was renewing its lease, if it was. */
+/** Terminates any session in which the suspended process was renewing its leases. */
 const endFrozenKeeper = sql`select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'zombie' and datname = current_database()
   and pid in (select pid from pg_locks where relation = to_regclass('holdfast_lease') and mode in ('RowShareLock', 'RowExclusiveLock'))`
 
 const endAllButParking = sql`select pg_terminate_backend(pid) from pg_stat_activity where application_name = 'zombie' and datname = current_database()
   and pid not in (select pid from pg_locks where relation = to_regclass('holdfast_outbox_parked') and mode = 'RowExclusiveLock')`
 
-/** The fixture's batch, four times. */
-const IN_HAND_MAX = 80
+/** A relay has up to four batches in flight, and the fixture's batch size is 20. */
+const IN_FLIGHT_MAX = 80
 
-interface Scene {
+interface Scenario {
   readonly start: (
     failpoints?: string,
     env?: Readonly<Record<string, string>>,
@@ -36,8 +36,8 @@ interface Scene {
   readonly store: () => Store
 }
 
-/** A database for each test, and what the tests do with it. */
-function prepare(kind: StoreKind, ttlMs: number): Scene {
+/** Creates a database for each test, and returns functions that work on it. */
+function prepare(kind: StoreKind, ttlMs: number): Scenario {
   let store: Store
   let at: string
   useStore(kind, async (opened) => {
@@ -50,7 +50,7 @@ function prepare(kind: StoreKind, ttlMs: number): Scene {
     await store.execute(`create table sink (number ${number}, id text, key text, n integer, relay text)`)
   })
 
-  const start: Scene['start'] = (failpoints = '', env = {}): Fixture<{ event: string; owner: string }> =>
+  const start: Scenario['start'] = (failpoints = '', env = {}): Fixture<{ event: string; owner: string }> =>
     startFixture(new URL('./fixtures/relay-process.ts', import.meta.url), {
       args: [kind, at, String(ttlMs)],
       env: { HOLDFAST_FAILPOINTS: failpoints, ...env },
@@ -80,7 +80,10 @@ function prepare(kind: StoreKind, ttlMs: number): Scene {
       what: 'the outbox to be empty',
     })
 
-  /** Every message arrived, and the first arrivals of each key are in the order of publishing. */
+  /**
+   * Asserts that every message has arrived and that first deliveries are in key order. Returns the number of
+   * duplicates.
+   */
   async function audit(): Promise<{ copies: number }> {
     const rows = await store.query<{ key: string; n: number }>(sql`select key, n from sink order by number`)
     const first = new Map<string, Set<number>>()
@@ -95,15 +98,16 @@ function prepare(kind: StoreKind, ttlMs: number): Scene {
 
 export function describeRelaySharing(kind: StoreKind): void {
   describe(`relay processes on ${kind}`, () => {
-    // Long, so that on a busy machine no lease is lost, after which copies are allowed.
+    // The leases are long, so that they do not expire on a busy machine. An expired lease could cause
+    // duplicates.
     const { start, publish, holders, drained, audit, store } = prepare(kind, 10_000)
 
     it.each([2, 4])(
-      '%i processes share the partitions, and nothing comes twice or out of order',
+      '%i processes share the partitions without duplicating or reordering messages',
       async (count) => {
         const relays = Array.from({ length: count }, () => start())
         await until(async () => (await holders()).size === count, {
-          what: 'a share for each',
+          what: 'each relay to hold a partition',
         })
         await publish(1_000)
         await drained()
@@ -120,7 +124,7 @@ export function describeRelayCrashes(kind: StoreKind): void {
   describe(`crashes of relay processes on ${kind}`, () => {
     const { start, publish, holders, drained, audit } = prepare(kind, TTL_MS)
 
-    it('after SIGKILL another process takes over within the lease, in order', async () => {
+    it('another process takes over after SIGKILL and keeps the order', async () => {
       const first = start()
       await until(async () => (await holders()).size === 1)
       const publishing = publish(2_000)
@@ -146,7 +150,7 @@ export function describeRelayCrashes(kind: StoreKind): void {
       await drained()
       const { copies } = await audit()
       if (place === 'outbox.relay.published') expect(copies).toBeGreaterThan(0)
-      if (place === 'outbox.relay.read') expect(copies).toBeLessThanOrEqual(IN_HAND_MAX)
+      if (place === 'outbox.relay.read') expect(copies).toBeLessThanOrEqual(IN_FLIGHT_MAX)
     })
   })
 }
@@ -155,7 +159,7 @@ export function describeRelayZombies(kind: StoreKind): void {
   describe(`frozen relay processes on ${kind}`, () => {
     const { start, publish, holders, drained, audit, store } = prepare(kind, TTL_MS)
 
-    // On SQLite a process that is frozen in a transaction holds the file until it is killed.
+    // On SQLite, a process that is suspended in a transaction keeps the file locked until it is killed.
     if (kind === 'postgres')
       it.each(['outbox.relay.failures.removed', 'outbox.relay.failures.recorded'])(
         'a process frozen while it parks, at %s, does not stop its successor or strand a message',
@@ -165,7 +169,8 @@ export function describeRelayZombies(kind: StoreKind): void {
               what: 'an empty backlog',
             })
           await publish(400)
-          // Without IDLE_BOUND, because the transaction that parks must limit itself. Other sessions are ended.
+          // IDLE_TIMEOUT is not set, because the parking transaction must set its own timeout. The test
+          // terminates the process's other sessions.
           const zombie = start(`${place}=stop@1`, { REFUSE: '1', PGAPPNAME: 'zombie' })
           await until(() => isStopped(zombie.pid), { what: 'the process to freeze' })
           await store().query(endAllButParking)
@@ -178,7 +183,7 @@ export function describeRelayZombies(kind: StoreKind): void {
           await successor.kill()
           await publish(100)
           await emptied()
-          expect((await audit()).copies).toBeLessThanOrEqual(IN_HAND_MAX)
+          expect((await audit()).copies).toBeLessThanOrEqual(IN_FLIGHT_MAX)
           expect(await countRows(store(), 'outbox_lane')).toBe(0)
         },
       )
@@ -186,16 +191,16 @@ export function describeRelayZombies(kind: StoreKind): void {
     const freezes =
       kind === 'postgres'
         ? ['outbox.relay.read', 'outbox.relay.published', 'outbox.relay.deleting']
-        : // Elsewhere the frozen process may hold the file, which it then does until it is killed.
+        : // At the other failpoints, the suspended process might keep the SQLite file locked.
           ['outbox.relay.read']
     it.each(freezes)(
-      'a process frozen at %s past its lease repeats at most what it had in hand',
+      'a process that is suspended at %s until its lease expires repeats only its in-flight messages',
       async (place) => {
-        // Its lease keeper may freeze in a transaction as well, and then keeps the lease's rows locked; this is the
-        // setting that bounds it. The third scene is about such locks on messages, so there they stay, and the keeper's
-        // session alone is ended.
+        // The process may be suspended during a lease renewal and keep the lease rows locked. IDLE_TIMEOUT
+        // ends such transactions. The `deleting` case needs the locks on messages to remain, so it terminates
+        // only the renewing session instead.
         const locksStay = place === 'outbox.relay.deleting'
-        const zombie = start(`${place}=stop@1`, locksStay ? { PGAPPNAME: 'zombie' } : IDLE_BOUND)
+        const zombie = start(`${place}=stop@1`, locksStay ? { PGAPPNAME: 'zombie' } : IDLE_TIMEOUT)
         await until(async () => (await holders()).size === 1, { what: 'a holder' })
         const publishing = publish(400)
         await until(() => isStopped(zombie.pid), { what: 'the process to freeze' })
@@ -204,7 +209,7 @@ export function describeRelayZombies(kind: StoreKind): void {
         await until(
           async () => {
             if (locksStay) await store().query(endFrozenKeeper)
-            return (await countRows(store(), 'outbox')) <= IN_HAND_MAX
+            return (await countRows(store(), 'outbox')) <= IN_FLIGHT_MAX
           },
           { what: 'the successor' },
         )
@@ -213,7 +218,7 @@ export function describeRelayZombies(kind: StoreKind): void {
         await publish(100)
         await drained()
         const { copies } = await audit()
-        expect(copies).toBeLessThanOrEqual(IN_HAND_MAX)
+        expect(copies).toBeLessThanOrEqual(IN_FLIGHT_MAX)
       },
     )
   })

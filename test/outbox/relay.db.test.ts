@@ -32,7 +32,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
   const count = (n: number, of: (i: number) => { topic?: string; key?: string | null; payload: unknown }) =>
     Array.from({ length: n }, (_, i) => of(i))
 
-  it('hands over everything as it was published, and leaves nothing behind', async () => {
+  it('publishes a message unchanged and deletes its row', async () => {
     const outbox = createOutbox(store)
     const seen: Message[] = []
     await store.transaction(async (tx) => {
@@ -107,7 +107,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     expect(contexts).toEqual([undefined])
   })
 
-  it('finds messages of other processes by polling, and polls seldom when there are none', async () => {
+  it('finds messages of other processes by polling, and keeps polling afterwards', async () => {
     const outbox = createOutbox(store)
     await using other = await openStoreAt(at)
     const seen: Message[] = []
@@ -121,24 +121,24 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     await until(() => relay.figures().emptyReads > 10)
   })
 
-  it('does not take a message of its own process, met before its commit is announced, for one of another', async () => {
+  it('does not poll faster if a poll finds a message of its own process', async () => {
     const outbox = createOutbox(store)
     const seen: Message[] = []
     await using relay = outbox.relay({ broker: broker((message) => seen.push(message)), pollMinMs: 1 })
     const emptyReads = () => relay.figures().emptyReads
     await until(() => emptyReads() > 3)
     await store.transaction(async (tx) => {
-      // By a poll: the hook that wakes the relay comes after this one.
+      // This hook delays the hook that wakes the relay, so only a poll can find the message.
       tx.afterCommit(async () => void (await until(() => seen.length === 1)))
       await outbox.publish(tx, { topic: 't', payload: 1 })
     })
     const [beganMs, before] = [store.clock.monotonic(), emptyReads()]
     await until(() => emptyReads() >= before + 6)
-    // Six at the pace for messages of others take 6 ms.
+    // If the relay had switched to fast polling, six polls would take only 6 ms.
     expect(store.clock.monotonic() - beganMs).toBeGreaterThan(LINGER_MS)
   })
 
-  it('a quiet relay, which asks for ready and delayed messages at once, finds both', async () => {
+  it('finds both ready and delayed messages with the probe of an idle relay', async () => {
     await using other = await openStoreAt(at)
     const seen: string[] = []
     await using relay = createOutbox(store).relay({
@@ -217,7 +217,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     )
     expect(await relay.drainOnce()).toBe(2_000)
     expect(relay.figures()).toMatchObject({ relayed: 2_000, retries: 1 })
-    // Each of the 70 batches is read once, and later reads do not meet the rows of the bad key.
+    // Each of the 70 batches is read once, because the rows of the failing key are parked.
     expect(relay.figures().reads - relay.figures().emptyReads).toBeLessThan(80)
     expect(await countRows(store, 'outbox')).toBe(0)
     expect((await outbox.figures()).backlog).toBe(5_000)
@@ -249,7 +249,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     expect(second.figures().retries).toBe(0)
   })
 
-  it('gives up after the attempts of the topic: a dead letter with reason and stack, and the key goes on', async () => {
+  it('stores a dead letter with reason and stack after attemptsMax, and continues with the key', async () => {
     const outbox = createOutbox(store, { topics: { t: { attemptsMax: 3 } } })
     await publish(outbox, [
       { key: 'k', payload: 'bad' },
@@ -279,7 +279,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     expect(await outbox.figures()).toMatchObject({ backlog: 0, later: 0, deadLetters: 1 })
   })
 
-  it('with "skip" the later messages of the key go on, and the failing one is tried beside them', async () => {
+  it('with "skip", lets later messages of the key overtake a failing message', async () => {
     const outbox = createOutbox(store, { topics: { t: { onFailure: 'skip' } } })
     await publish(
       outbox,
@@ -296,7 +296,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     expect(await outbox.figures()).toMatchObject({ backlog: 0, later: 0 })
   })
 
-  it('a delayed message comes when it is due, not before', async () => {
+  it('does not publish a delayed message before it is due', async () => {
     const outbox = createOutbox(store)
     const seenAtMs = new Map<string, number>()
     const beganMs = performance.now()
@@ -310,13 +310,14 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     })
     await until(() => seenAtMs.size >= 2)
     expect([...seenAtMs.keys()].sort()).toEqual(['"now"', '"soon"'])
-    // Not before: the store counts in whole milliseconds. Which of the two comes first is up to when the relay looks.
+    // Allow 1 ms less, because the store counts whole milliseconds. The order of the two messages depends on
+    // when the relay polls.
     expect(seenAtMs.get('"soon"')).toBeGreaterThanOrEqual(149)
     await until(() => relay.figures().inFlight === 0)
     expect(await outbox.figures()).toMatchObject({ later: 1, backlog: 0 })
   })
 
-  it('a broker that is out of reach costs no attempts', async () => {
+  it('does not count attempts while the broker is unavailable', async () => {
     const outbox = createOutbox(store)
     await publish(
       outbox,
@@ -340,7 +341,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     expect(relay.figures()).toMatchObject({ retries: 0, deadLetters: 0 })
   })
 
-  it('a message without an answer is sent again and costs no attempt', async () => {
+  it('resends a message that got no reply, without counting an attempt', async () => {
     const outbox = createOutbox(store)
     await publish(
       outbox,
@@ -365,7 +366,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     expect(relay.figures()).toMatchObject({ retries: 0, relayed: 6 })
   })
 
-  it('stop() waits for what is in hand, and no longer than drainMs', async () => {
+  it('stop() waits for messages in flight, but not longer than drainMs', async () => {
     const outbox = createOutbox(store)
     await publish(outbox, [{ payload: 1 }])
     let finish: () => void = () => {}
@@ -394,7 +395,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     expect(await next.drainOnce()).toBe(1)
   })
 
-  it('ends with an error when its store is closed under it', async () => {
+  it('fails if its store is closed', async () => {
     const opened = await openStoreAt(at)
     const outbox = createOutbox(opened.store)
     const seen: Message[] = []
@@ -406,7 +407,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     await expect(opened.store.query('select 1')).rejects.toMatchObject({ code: 'STORE_CLOSED' })
   })
 
-  it('ends too when its store is closed before what the broker has is deleted', async () => {
+  it('fails if its store is closed between a publish and its delete', async () => {
     const opened = await openStoreAt(at)
     const outbox = createOutbox(opened.store)
     let closed: PromiseLike<void> | undefined
@@ -423,7 +424,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     await closed
   })
 
-  it('two outboxes of one store do not mix', async () => {
+  it('keeps the messages of two outboxes in one store separate', async () => {
     const [a, b] = [createOutbox(store, { name: 'a' }), createOutbox(store, { name: 'b' })]
     await publish(a, [{ payload: 'for a' }])
     await publish(b, [{ payload: 'for b' }])
@@ -439,7 +440,7 @@ describe.each(storeKinds)('relay on %s', (kind) => {
     expect(() => createOutbox(store, { partitions: 32 } as never)).toThrow(/unknown option "partitions"/)
   })
 
-  it('refuses options that cannot work, all at once', () => {
+  it('reports all invalid options in one error', () => {
     const outbox = createOutbox(store)
     const wrong = { broker: {}, pollMinMs: -1, batchsize: 5, retry: { max: 3 } } as never
     expect(() => outbox.relay(wrong)).toThrow(

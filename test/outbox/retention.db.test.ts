@@ -1,4 +1,4 @@
-/** What the tables hold after much has gone through them. */
+/** Tests the size of the outbox table after many messages have passed through it. */
 import { type Store, sql } from 'holdfast'
 import { directBroker } from 'holdfast/broker'
 import { createOutbox } from 'holdfast/outbox'
@@ -42,7 +42,7 @@ describe('after 20,000 messages on postgres', () => {
       await publish(MESSAGES / ROUNDS)
       await relay.drainOnce()
       expect(await countRows(store, 'outbox')).toBe(0)
-      // What autovacuum does after 2,000 dead rows, once its nap of a minute is over.
+      // Vacuum explicitly, because autovacuum checks the table only once per minute.
       const client = new pg.Client({ connectionString: at })
       await client.connect()
       await client.query('vacuum holdfast_outbox')
@@ -50,13 +50,13 @@ describe('after 20,000 messages on postgres', () => {
       sizes.push(await bytes())
     }
     expect(handled).toBe(MESSAGES)
-    // Pages of the index are free for use only after every transaction of the server that was open when they became
-    // empty, those of other tests in other databases included. So some rounds still grow, and not all ten.
+    // PostgreSQL reuses an empty index page only after all older transactions have ended, including those of
+    // other tests on the same server. The table may therefore grow in some rounds, but not in all.
     expect(Math.max(...sizes), `sizes ${sizes}`).toBeLessThanOrEqual((sizes[0] as number) * (ROUNDS / 2))
     expect(await countRows(store, 'outbox_later')).toBe(0)
   })
 
-  it('its settings ask autovacuum to come after a number of dead rows, not after a share', async () => {
+  it('autovacuum is configured to run after a fixed number of dead rows', async () => {
     const [row] = await store.query<{ options: string[] }>(
       `select reloptions as options from pg_class where relname = 'holdfast_outbox'`,
     )
@@ -65,7 +65,7 @@ describe('after 20,000 messages on postgres', () => {
     )
   })
 
-  it('an unrelated transaction that keeps 20,000 dead rows does not stop the relay, nor hide a message', async () => {
+  it('the relay publishes everything while an unrelated transaction retains 20,000 dead rows', async () => {
     await store.execute('create table unrelated (n integer)')
     const client = new pg.Client({ connectionString: at })
     await client.connect()

@@ -14,7 +14,10 @@ export function openStore(kind: StoreKind): Promise<StoreAt> {
   return freshStore(kind, { tables: tableSets, pool: { max: 20 } })
 }
 
-/** Opens a store for each test of the block around it and closes it afterwards; with `once`, one for all of them. */
+/**
+ * Opens a store before each test of the enclosing block and closes it afterwards. With `once`, all tests
+ * share one store.
+ */
 export function useStore(
   kind: StoreKind,
   take: (opened: StoreAt) => void | Promise<void>,

@@ -6,13 +6,13 @@ import { storeKinds } from '../support/stores.ts'
 import { until } from '../support/wait.ts'
 import { neighbor, useStore } from './stores.ts'
 
-describe.each(storeKinds)('messages without an answer on %s', (kind) => {
+describe.each(storeKinds)('messages without a reply on %s', (kind) => {
   let store: Store
   useStore(kind, (opened) => {
     store = opened.store
   })
 
-  /** Gives no answer for a whole batch when `silent` says so of any of its messages, as a broken link does. */
+  /** Simulates a broken connection: if `silent` matches any message, the whole batch gets no reply. */
   const silentBroker = (
     handle: (message: Message) => unknown,
     silent: (message: Message) => boolean,
@@ -28,7 +28,7 @@ describe.each(storeKinds)('messages without an answer on %s', (kind) => {
   }
 
   it.each(['k1', null])(
-    'a message (key %s) that never gets an answer becomes a dead letter while others go through',
+    'a message (key %s) that never gets a reply becomes a dead letter while others are published',
     async (key) => {
       const outbox = createOutbox(store)
       const publish = (n: number, of: string | null = `k${n % 3}`) =>
@@ -58,7 +58,7 @@ describe.each(storeKinds)('messages without an answer on %s', (kind) => {
     },
   )
 
-  it('an outage without answers makes no dead letter, though one attempt is all that is allowed', async () => {
+  it('an outage creates no dead letters, even with attemptsMax 1', async () => {
     const outbox = createOutbox(store)
     for (let n = 0; n < 4; n++) await publishTo(outbox, { key: `k${n % 2}`, payload: n })
     const seen: number[] = []
@@ -74,8 +74,8 @@ describe.each(storeKinds)('messages without an answer on %s', (kind) => {
     expect(relay.figures()).toMatchObject({ deadLetters: 0, retries: 0 })
   })
 
-  it('reports and aborts a `publish` that does not end, and publishes the message again', async () => {
-    // Half a minute without a reply passes immediately.
+  it('reports and aborts a `publish` that hangs, and publishes the message again', async () => {
+    // Shorten the relay's reply timeout from 30 s to 1 ms.
     const sleep: Clock['sleep'] = (ms, signal) => systemClock.sleep(ms === 30_000 ? 1 : ms, signal)
     const hurried = createOutbox({ ...store, clock: { ...systemClock, sleep } })
     await publishTo(createOutbox(store), { key: 'k', payload: 1 })

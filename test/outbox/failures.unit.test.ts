@@ -3,8 +3,11 @@ import { describe, expect, it } from 'vitest'
 import { classifyPublishResults } from '../../src/outbox/failures.ts'
 import type { ReadyRow } from '../../src/outbox/relay-statements.ts'
 
-/** `'a+ a! a? -+'`: key and result (stored, refused, unknown, or none at all) of each message; `-` has no key. */
-function judge(text: string): string {
+/**
+ * Classifies a batch that is written like `'a+ a! b?'`. Each word is one message. Its first character is the
+ * key, or `-` for no key. Its second character is the result: `+` stored, `!` refused, `?` unknown.
+ */
+function classify(text: string): string {
   const parts = text.split(' ')
   const rows = parts.map(
     (part, i) =>
@@ -21,15 +24,15 @@ function judge(text: string): string {
   return `${ids(stored)} | ${ids(refused.map((r) => r.row))} | ${unknown?.row.message_id ?? ''}`
 }
 
-describe('settle', () => {
+describe('classifyPublishResults', () => {
   it.each([
-    ['all stored', 'a+ b+ -+', 'a0 b1 -2 |  | '],
-    ['one refused, the rest of its key is not judged', 'a+ a! a? b+', 'a0 b3 | a1 | '],
-    ['a silence with no failure before it is the broker’s', 'a? a? b?', ' |  | a0'],
-    ['a silence after a failure of its key is not', 'a! a? b+', 'b2 | a0 | '],
-    ['messages without a key fail one by one', '-! -! -+', '-2 | -0 -1 | '],
-    ['a missing result is a silence', 'a+ b', 'a0 |  | b1'],
+    ['lists all stored messages', 'a+ b+ -+', 'a0 b1 -2 |  | '],
+    ['ignores the rest of a key after a refusal', 'a+ a! a? b+', 'a0 b3 | a1 | '],
+    ['reports the first message without a reply', 'a? a? b?', ' |  | a0'],
+    ['ignores a missing reply after a refusal of the same key', 'a! a? b+', 'b2 | a0 | '],
+    ['reports each refused message that has no key', '-! -! -+', '-2 | -0 -1 | '],
+    ['treats a missing result as a missing reply', 'a+ b', 'a0 |  | b1'],
   ])('%s', (_title, text, expected) => {
-    expect(judge(text)).toBe(expected)
+    expect(classify(text)).toBe(expected)
   })
 })

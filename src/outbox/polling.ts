@@ -1,0 +1,50 @@
+/**
+ * How often a relay polls the outbox.
+ *
+ * A commit in the relay's own process wakes the relay immediately. Polls find the commits of other processes.
+ * The pause between two polls depends on the time since a poll last found such a commit:
+ *
+ * - For the first 200 ms, the pause is `pollMinMs` (default 2 ms).
+ * - After that, the pause is a fifth of the elapsed time. For example, it is 200 ms after one idle second.
+ * - The pause never exceeds `pollMaxMs` (default 1 s, or 5 s while LISTEN/NOTIFY works).
+ *
+ * By default, an idle relay therefore polls once per second. `PollInterval` in core/poll-interval.ts does the
+ * arithmetic, because the store queue follows the same rule.
+ */
+import type { PollBounds } from '../core/poll-interval.ts'
+
+export const RELAY_POLL_DEFAULTS = { minMs: 2, maxMs: 1_000, maxListeningMs: 5_000 }
+
+/**
+ * The interval between checks for delayed and parked messages. An idle relay checks with each poll instead.
+ */
+export const DUE_POLL_MS = 1_000
+
+/**
+ * If the pause between polls is at least this long, a poll starts with the cheaper `probeOutbox` statement.
+ */
+export const PROBE_FROM_MS = 100
+
+/** Returns the shortest and the longest pause between two polls. */
+export function relayPollBounds(
+  { pollMinMs, pollMaxMs }: { readonly pollMinMs: number; readonly pollMaxMs?: number | undefined },
+  isListening: boolean,
+): PollBounds {
+  const defaultMaxMs = isListening ? RELAY_POLL_DEFAULTS.maxListeningMs : RELAY_POLL_DEFAULTS.maxMs
+  return { minMs: pollMinMs, maxMs: pollMaxMs ?? Math.max(defaultMaxMs, pollMinMs) }
+}
+
+const READ_INTERVAL_MS = { normal: 2, busy: 4 }
+const BUSY_FROM_ROWS = 8
+const BACKLOG_FROM_ROWS = 100
+
+/**
+ * Returns the minimum time from the start of a read to the next read that a commit triggers.
+ *
+ * The interval lets one read serve many commits. It is longer under load, because reads then compete with the
+ * application's inserts. A backlog is read without any pause.
+ */
+export function readIntervalMs({ rowsFound, batchSize }: { rowsFound: number; batchSize: number }): number {
+  if (rowsFound >= Math.min(BACKLOG_FROM_ROWS, batchSize)) return 0
+  return rowsFound < BUSY_FROM_ROWS ? READ_INTERVAL_MS.normal : READ_INTERVAL_MS.busy
+}
