@@ -10,7 +10,7 @@ import { openPool, withDatabase } from '../lib/server.ts'
 import type { Bench } from '../main.ts'
 import { byHand } from './by-hand.ts'
 
-/** What the effect row costs a handler that writes one business row, on PostgreSQL. */
+/** Measures the overhead of the effect row for a handler that writes one row, on PostgreSQL. */
 export const bench: Bench = {
   async run({ serverUrl, rounds, scale, progress }) {
     const samples: Sample[] = []

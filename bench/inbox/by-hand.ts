@@ -2,9 +2,11 @@ import { inFlights } from '../lib/flights.ts'
 import { openPool } from '../lib/server.ts'
 
 /**
- * The same statements in as few flights without Holdfast, with nothing promised beyond them: what the effect row costs
- * any library. And in one flight less than can be, to tell what the row costs from what waiting for its answer does.
- * BEGIN goes with the first flight, as the store sends it, and COMMIT alone.
+ * Runs the same statements in the same round trips without Holdfast. This shows the minimum cost of an effect
+ * row in any library. As in the store, BEGIN is sent with the first statement, and COMMIT is sent alone.
+ *
+ * The last variant does not wait for the result of the effect row. A real inbox must wait, but the variant
+ * separates the cost of the insert from the cost of the round trip.
  */
 export function byHand(url: string, nextId: () => string) {
   const pool = openPool(url, 16, { pipeline: true })
@@ -30,7 +32,7 @@ const insertBusiness = (id: string) => ({
   values: [id, 'x'],
 })
 
-/** What `recordEffect` sends, put together beforehand. */
+/** A handwritten copy of the statement that `recordEffect` sends. */
 const insertEffect = (id: string) => ({
   name: 'effect',
   text: `insert into holdfast_effect (scope, id, phase, epoch, recorded_at_ms)

@@ -7,15 +7,18 @@ import { PrioritySemaphore } from '../store/priority-semaphore.ts'
 import type { OpenTransaction } from './consumer-options.ts'
 import { waitForTurn } from './handler-turns.ts'
 
-/** One attempt: Holdfast writes through `tx`, and the handler receives `handle`. Both are the same transaction. */
+/**
+ * Runs one attempt. `tx` is Holdfast's view of the transaction, and `handle` is the object that the handler
+ * receives.
+ */
 export type Attempt<T> = (tx: Transaction, handle: unknown, signal: AbortSignal) => Promise<T>
 
 const subject = 'the transaction option of a consumer'
 const sqliteWriters = new WeakMap<Store, PrioritySemaphore>()
 
 /**
- * Runs an attempt in a transaction that the application opens. Resolves only if that transaction has committed, because the
- * message is acknowledged next.
+ * Runs an attempt in a transaction that the application opens. Resolves only if that transaction has
+ * committed, because the message is acknowledged next.
  */
 export async function inApplicationTransaction<T>(
   store: Store,
@@ -23,7 +26,7 @@ export async function inApplicationTransaction<T>(
   attempt: Attempt<T>,
   { timeoutMs, signal: stopping }: { readonly timeoutMs: number; readonly signal: AbortSignal },
 ): Promise<T> {
-  const leave = await writersTurn(store, stopping)
+  const leave = await waitForSqliteTurn(store, stopping)
   const deadline = new Deadline(
     timeoutMs,
     () => new HoldfastError('TRANSACTION_TIMEOUT', { timeoutMs }),
@@ -38,11 +41,13 @@ export async function inApplicationTransaction<T>(
     const found = requireTransaction(subject, handle)
     return joinIn(handle as object, found, { subject, store, hasCallback: true }, async (tx) => {
       const result = await orAbort(attempt(tx, handle, signal), signal).catch((error: unknown) => {
-        // The handler may still run. After the ROLLBACK, its writes would commit alone or with the connection's next user.
+        // The handler may still be running. Block its later writes: after the ROLLBACK, they would be
+        // autocommitted or become part of the next transaction on this connection.
         if (signal.aborted) found.revoke?.()
         throw error
       })
-      // Fails if the handler has caught the error of a statement. PostgreSQL would turn COMMIT into ROLLBACK silently.
+      // This query fails if the handler has swallowed the error of a statement. Without it, PostgreSQL would
+      // silently turn the COMMIT into a ROLLBACK.
       await tx.query('select 1')
       isCommitted = tx.isSync // a synchronous driver does not report COMMIT
       tx.membership.afterCommit(() => {
@@ -84,8 +89,11 @@ export async function inApplicationTransaction<T>(
   }
 }
 
-/** Libraries share one SQLite connection among transactions, or block the process while they wait for the write lock. */
-async function writersTurn(store: Store, signal: AbortSignal): Promise<(() => void) | undefined> {
+/**
+ * On SQLite, waits until no other handler has an open transaction. Concurrent transactions are unsafe there:
+ * some libraries run them on one connection, and others block the process while they wait for the write lock.
+ */
+async function waitForSqliteTurn(store: Store, signal: AbortSignal): Promise<(() => void) | undefined> {
   if (!store.dialect.singleWriter) return undefined
   const turns = sqliteWriters.get(store) ?? new PrioritySemaphore(1)
   sqliteWriters.set(store, turns)

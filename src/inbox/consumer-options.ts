@@ -8,7 +8,6 @@ import {
   type EntriesOf,
   flag,
   functionOf,
-  isAtMost,
   log,
   objectWith,
   oneOf,
@@ -21,19 +20,22 @@ import { OWNER_LABEL_MAX, uniqueOwner } from '../lease/owner.ts'
 import type { Isolation, OwnTransaction } from '../store/index.ts'
 import { isolation } from '../store/transaction-options.ts'
 import type { ReceivedMessage } from './received-message.ts'
-import type { ConsumerRetry } from './retry-policy.ts'
+import { type ConsumerRetry, consumerRetryOption } from './retry-policy.ts'
 
 export interface HandlerContext {
   /**
-   * Fires if the lease of the partition is lost, if `handlerTimeoutMs` has passed, or if `stop` has waited for `drainMs`.
-   * The transaction is then rolled back, even if the handler ignores the signal.
+   * Fires if the lease of the partition is lost, if `handlerTimeoutMs` has passed, or if `stop` has waited
+   * for `drainMs`. The transaction is then rolled back, even if the handler ignores the signal.
    */
   readonly signal: AbortSignal
   /** 1 for the first attempt. A first attempt that ended in a crash is not counted. */
   readonly attempt: number
 }
 
-/** Runs in one transaction. Its writes and publishes through `tx` are committed together with the message, or not at all. */
+/**
+ * Handles one message in one transaction. Writes and publishes through `tx` commit atomically with the record
+ * that the message was handled.
+ */
 export type Handler<Payload, Tx = OwnTransaction> = (
   tx: Tx,
   message: ReceivedMessage<Payload>,
@@ -47,51 +49,67 @@ export type BatchHandler<Payload, Tx = OwnTransaction> = (
   context: HandlerContext,
 ) => Promise<unknown>
 
-/** Calls `work` in a new transaction of your library. Commits if `work` resolves, and rolls back if it rejects. */
+/**
+ * Calls `work` in a new transaction of your library. Commits if `work` resolves, and rolls back if it
+ * rejects.
+ */
 export type OpenTransaction = (work: (tx: unknown) => Promise<unknown>) => PromiseLike<unknown>
 
-/** Selects the overload in which the annotation of the handler decides the type of its transaction. */
+/**
+ * Matches options that include `transaction`. The type of `tx` is then inferred from the handler's first
+ * parameter.
+ */
 export interface WithTransaction {
   readonly transaction: OpenTransaction
 }
 
 export interface ConsumerBase {
   /**
-   * Opens the transaction of each attempt with your library: `(work) => prisma.$transaction(work)`. The handler then
-   * receives that transaction. Annotate the handler's first parameter with its type. Default: `store.transaction`.
+   * Opens the transaction of each attempt with your library: `(work) => prisma.$transaction(work)`. The
+   * handler then receives that transaction. Annotate the handler's first parameter with its type. Default:
+   * `store.transaction`.
    */
   readonly transaction?: OpenTransaction | undefined
   readonly broker: Broker
   /** Processes of one group share the messages. Each message takes effect once per group. */
   readonly group: string
-  /** Handlers that run concurrently in this process, over all partitions. Default 16. The size of the pool limits them too. */
+  /**
+   * The maximum number of concurrent handlers in this process, across all partitions. The pool size also
+   * limits that number. Default 16.
+   */
   readonly concurrency?: number | undefined
-  /** Messages of one partition in this process, waiting or running. Default 256. */
+  /** The maximum number of waiting or running messages per partition in this process. Default 256. */
   readonly prefetch?: number | undefined
   /** Default: 10 attempts, with pauses that grow from about 100 ms to 30 s. */
   readonly retry?: Partial<ConsumerRetry> | undefined
   /** The partitions of a killed process are taken over after this time. Default 10,000. */
   readonly ttlMs?: number | undefined
-  /** Isolation level of the handler's transaction. Default: that of the store. */
+  /** The isolation level of the handler's transaction. Default: the store's level. */
   readonly isolation?: Isolation | undefined
-  /** Limit of one attempt, including the store's own retries. Default 30,000. */
+  /** The time limit of one attempt, including the store's own retries. Default 30,000. */
   readonly handlerTimeoutMs?: number | undefined
-  /** How often the consumer checks for dead letters that an operator wants to retry. Default 5,000; 0 never checks. */
+  /**
+   * How often the consumer checks for dead letters that an operator wants to retry. Default 5,000; 0 never
+   * checks.
+   */
   readonly deadLetterPollMs?: number | undefined
-  /** Where a group starts that the broker does not know yet. Default `earliest`. */
+  /** The position at which a new group starts to read. Default `earliest`. */
   readonly from?: 'earliest' | 'latest' | undefined
-  /** A label, shown in `holdfast status`. Two consumers with the same label are different owners. Default: host and process id. */
+  /**
+   * A label, shown in `holdfast status`. Two consumers with the same label are different owners. Default:
+   * host and process id.
+   */
   readonly owner?: string | undefined
-  /** False creates the consumer without starting it; call `start()`. Default true. */
+  /** If false, the consumer does not start until you call `start()`. Default true. */
   readonly autostart?: boolean | undefined
-  /** Any common logger. Default: warnings and errors go to the console. */
+  /** A logger such as pino, winston or `console`. Default: warnings and errors go to the console. */
   readonly log?: Logger | undefined
-  /** Calls `stop()` if it fires. */
+  /** Stops the consumer when aborted. */
   readonly signal?: AbortSignal | undefined
 }
 
 /** The options of `inbox.consumer` without their type parameters. */
-export interface GivenConsumer extends ConsumerBase {
+export interface UntypedConsumerOptions extends ConsumerBase {
   readonly topic?: string | undefined
   readonly topics?: readonly string[] | undefined
   readonly handler?: Handler<never, never> | undefined
@@ -122,17 +140,7 @@ const Options = v.pipe(
     group: storedName(150),
     concurrency: v.optional(count(1, 10_000), 16),
     prefetch: v.optional(count(1, 65_535), 256),
-    retry: v.optional(
-      v.pipe(
-        v.object({
-          attemptsMax: v.optional(count(1, 1_000), 10),
-          baseMs: v.optional(durationMs(), 100),
-          capMs: v.optional(durationMs(), 30_000),
-        } satisfies EntriesOf<ConsumerRetry>),
-        isAtMost('baseMs', 'capMs'),
-      ),
-      {},
-    ),
+    retry: consumerRetryOption,
     ttlMs: v.optional(durationMs({ min: 50 }), 10_000),
     isolation: v.optional(isolation),
     handlerTimeoutMs: v.optional(durationMs(), 30_000),
@@ -142,9 +150,9 @@ const Options = v.pipe(
     autostart: v.optional(flag, true),
     log,
     signal: v.optional(abortSignal),
-  } satisfies EntriesOf<GivenConsumer>),
+  } satisfies EntriesOf<UntypedConsumerOptions>),
   v.rawCheck(({ dataset, addIssue }) => {
-    for (const message of contradictions(dataset.value as GivenConsumer)) addIssue({ message })
+    for (const message of contradictions(dataset.value as UntypedConsumerOptions)) addIssue({ message })
   }),
 )
 
@@ -157,7 +165,7 @@ function contradictions({
   group,
   transaction,
   isolation,
-}: GivenConsumer): string[] {
+}: UntypedConsumerOptions): string[] {
   const names = Array.isArray(topics) ? topics : [topic]
   return [
     (topic === undefined) === (topics === undefined) && 'give either topic or topics',
@@ -166,7 +174,7 @@ function contradictions({
     transaction !== undefined &&
       isolation !== undefined &&
       'set the isolation level inside the transaction option',
-    // Both are in the scope of the leases, which has at most 200 characters.
+    // The lease scope contains both names and is limited to 200 characters.
     names.some((name) => typeof name === 'string' && name.length + String(group).length > 180) &&
       'group and topic must have at most 180 characters together',
   ].filter((problem) => problem !== false)
@@ -176,13 +184,13 @@ type Resolved = v.InferOutput<typeof Options>
 
 export interface ResolvedConsumer extends Omit<Resolved, 'topic' | 'topics' | 'batch' | 'owner'> {
   readonly topics: readonly string[]
-  /** Unique, made from the label. */
+  /** The `owner` label, extended to a unique name. */
   readonly owner: string
   readonly batchSizeMax: number
 }
 
-/** @throws CONFIG_INVALID with all problems */
-export function resolveConsumerOptions(given: GivenConsumer): ResolvedConsumer {
+/** @throws CONFIG_INVALID with a list of all invalid options */
+export function resolveConsumerOptions(given: UntypedConsumerOptions): ResolvedConsumer {
   const { topic, topics, batch, owner, ...options } = resolveOptions('consumer', Options, given)
   return {
     ...options,

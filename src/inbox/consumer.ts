@@ -25,39 +25,50 @@ import type { MessageSource } from './work.ts'
 
 export interface ConsumerFigures extends Readonly<HandlerTotals> {
   readonly group: string
-  /** Partitions that this process reads now, of `partitionsTotal` over all topics. */
+  /**
+   * The number of partitions that this process is reading. `partitionsTotal` counts all partitions of all
+   * topics.
+   */
   readonly partitions: number
   readonly partitionsTotal: number
-  /** Messages that were delivered and are not finished, including those that run. */
+  /** The number of delivered messages that are waiting or being handled. */
   readonly inFlight: number
-  /** Keys whose messages wait in the store after a failure. A failed message without an order counts as one key. */
+  /**
+   * The number of keys whose messages wait in the store after a failure. Each failed message that needs no
+   * ordering counts as one key.
+   */
   readonly parkedKeys: number
-  /** Handlers that run now. */
+  /** The number of running handlers. */
   readonly running: number
 }
 
 export interface DrainUntilIdleOptions {
-  /** How long no message may arrive or end. Must be longer than the broker takes to deliver. Default 300. */
+  /**
+   * The consumer is idle if no message has arrived or finished for this long. Must exceed the broker's
+   * delivery time. Default 300.
+   */
   readonly idleMs?: number | undefined
-  /** Default 30,000. */
+  /** The time limit of the call. Default 30,000. */
   readonly deadlineMs?: number | undefined
   readonly signal?: AbortSignal | undefined
 }
 
 export interface Consumer extends Background {
   /**
-   * Waits until this process reads its partitions, has no message in flight or parked, and no message has arrived for `idleMs`. For
-   * tests: the consumer continues, and the messages of other processes are not considered.
-   * @throws DRAIN_TIMEOUT after `deadlineMs`; the error that has ended the consumer
+   * Waits until the consumer is idle: it is subscribed to its partitions, no message is in flight or parked,
+   * and no message has arrived for `idleMs`.
+   *
+   * Intended for tests. The consumer keeps running afterwards. Messages in other processes are ignored.
+   * @throws DRAIN_TIMEOUT after `deadlineMs`, or the error with which the consumer has failed
    */
   drainUntilIdle(options?: DrainUntilIdleOptions): Promise<void>
-  /** Totals since the consumer was created, and its present state. */
+  /** Returns the current state and the totals since the consumer was created. */
   figures(): ConsumerFigures
 }
 
 const DRAIN_MS = 10_000
 
-/** Rows that one transaction deletes. */
+/** The maximum number of rows that one pruning transaction deletes. */
 const PRUNE_MAX = 1_000
 
 export function startConsumer(
@@ -69,7 +80,7 @@ export function startConsumer(
   const { group, topics, broker, log, autostart, signal } = options
   const totals: HandlerTotals = { handled: 0, duplicates: 0, retries: 0, deadLetters: 0 }
   let run: ConsumerRun | undefined
-  const part = background(
+  const worker = background(
     { name: 'consumer', fields: { group }, clock: store.clock, log, drainMs: DRAIN_MS, autostart, signal },
     async (life) => {
       await requireTables(store, life.stopping)
@@ -80,7 +91,7 @@ export function startConsumer(
 
   const figures = (): ConsumerFigures => ({
     group,
-    partitions: run?.feeds().length ?? 0,
+    partitions: run?.sources().length ?? 0,
     partitionsTotal: topics.length * broker.partitions,
     inFlight: run?.scheduler.size ?? 0,
     parkedKeys: run?.parkedKeys ?? 0,
@@ -92,16 +103,16 @@ export function startConsumer(
     const { idleMs, deadlineMs, signal } = resolveOptions('drainUntilIdle', DrainOptions, given)
     const { clock } = store
     const endMs = clock.monotonic() + deadlineMs
-    let reading: { readonly sinceMs: number; readonly feeds: readonly MessageSource[] } | undefined
+    let reading: { readonly sinceMs: number; readonly sources: readonly MessageSource[] } | undefined
     for (;;) {
       throwIfAborted(signal)
-      const { state, lastError } = part.health()
-      if (state === 'failed' || state === 'stopped') return part.done
-      // Messages arrive after the subscription is confirmed, so the quiet time starts then. It starts again
-      // after a subscription was lost.
-      if (reading !== undefined && !isSame(reading.feeds, run?.feeds() ?? [])) reading = undefined
+      const { state, lastError } = worker.health()
+      if (state === 'failed' || state === 'stopped') return worker.done
+      // Messages can only arrive on a confirmed subscription, so the idle time is measured from the
+      // confirmation. The measurement restarts if a subscription is lost.
+      if (reading !== undefined && !isSame(reading.sources, run?.sources() ?? [])) reading = undefined
       if (reading === undefined && (await run?.isReading(signal)))
-        reading = { sinceMs: clock.monotonic(), feeds: run?.feeds() ?? [] }
+        reading = { sinceMs: clock.monotonic(), sources: run?.sources() ?? [] }
       const nowMs = clock.monotonic()
       if (
         run !== undefined &&
@@ -118,7 +129,7 @@ export function startConsumer(
     }
   }
 
-  return Object.assign(part, { figures, drainUntilIdle })
+  return Object.assign(worker, { figures, drainUntilIdle })
 }
 
 const DrainOptions = v.object({
@@ -149,7 +160,7 @@ async function requireTables(store: Store, signal: AbortSignal): Promise<void> {
       for (const set of [leaseTables, effectTables, deadLetterTables, inboxTables])
         await requireRevision(tx, set)
     },
-    // Limited, so that a database that does not reply is reported.
+    // The timeout ensures that an unresponsive database is reported.
     { readOnly: true, signal, timeoutMs: 5_000 },
   )
 }
@@ -160,7 +171,7 @@ class ConsumerRun {
   readonly #store: Store
   readonly #options: ResolvedConsumer
   readonly #partitions = new Set<ConsumerPartition>()
-  /** Topics of which the leases were not read yet. */
+  /** The topics whose leases have not been read yet. */
   readonly #unknownTopics: Set<string>
   readonly #parkingTurns: PrioritySemaphore
   readonly #failed = deferred<never>()
@@ -178,27 +189,29 @@ class ConsumerRun {
   }
 
   get parkedKeys(): number {
-    return this.feeds().reduce((sum, { parking }) => sum + parking.size, 0)
+    return this.sources().reduce((sum, { parking }) => sum + parking.size, 0)
   }
 
-  /** Works until the consumer stops. @throws errors that waiting cannot fix */
+  /** Runs until the consumer stops. @throws errors that a retry cannot fix */
   run(windowMs: number): Promise<void> {
     const [store, options] = [this.#store, this.#options]
     return runTogether(
       this.#life,
       ...options.topics.map((topic) => (life: Life) => this.#readTopic(life, topic)),
-      (life) => retryDeadLetters(life, store, options, this.scheduler, () => this.feeds()),
+      (life) => retryDeadLetters(life, store, options, this.scheduler, () => this.sources()),
       (life) => prune(life, store, `inbox/${options.group}`, windowMs),
       ({ stopping }) => Promise.race([this.#failed.promise, aborted(stopping)]),
     )
   }
 
-  /** One for each partition that this process reads now. */
-  feeds(): MessageSource[] {
-    return [...this.#partitions].flatMap(({ feed }) => feed ?? [])
+  /** Returns one message source for each partition that this process is reading. */
+  sources(): MessageSource[] {
+    return [...this.#partitions].flatMap(({ source }) => source ?? [])
   }
 
-  /** Returns whether each partition has a holder, and this process reads those that it holds. */
+  /**
+   * Returns true if every partition has a holder and this process is subscribed to all of its own partitions.
+   */
   async isReading(signal: AbortSignal | undefined): Promise<boolean> {
     const { topics, group, owner, broker } = this.#options
     let held = 0
@@ -212,7 +225,7 @@ class ConsumerRun {
       if (running.length < broker.partitions) return false
       held += running.filter((lease) => lease.owner === owner).length
     }
-    return this.feeds().length === held
+    return this.sources().length === held
   }
 
   #readTopic(life: Life, topic: string): Promise<void> {
@@ -227,7 +240,7 @@ class ConsumerRun {
       options: this.#options,
       scheduler: this.scheduler,
       parkingTurns: this.#parkingTurns,
-      onRead: () => this.#reportReady(),
+      onSubscribed: () => this.#reportReady(),
       onFailed: this.#failed.reject,
     }
     return runPartitions({ ...life, started }, this.#store, {
@@ -247,12 +260,12 @@ class ConsumerRun {
 
   #reportReady(): void {
     if (this.#unknownTopics.size > 0) return
-    for (const { feed } of this.#partitions) if (feed === undefined) return
+    for (const { source } of this.#partitions) if (source === undefined) return
     this.#life.started()
   }
 }
 
-/** Deletes records of messages that were handled longer ago than the window. */
+/** Periodically deletes effect rows and attempt counters that are older than `windowMs`. */
 function prune(life: Life, store: Store, scope: string, windowMs: number): Promise<void> {
   const everyMs = Math.min(600_000, Math.max(1_000, windowMs / 20))
   const limits = { scope, olderThanMs: windowMs, limit: PRUNE_MAX }

@@ -1,12 +1,14 @@
 /**
- * Finds messages that kill their process, which would otherwise be delivered and kill the next process forever.
+ * Detects messages that crash their process. Without this, the broker would redeliver such a message forever,
+ * and it would crash one process after another.
  *
- * - `inbox_session` has one row for each partition that is being read. A row that the next reader finds shows that the
- *   previous one has crashed, so that the first messages it receives are suspects: they may have been in flight.
- * - Each attempt of a suspect is counted in `inbox_attempt` before it begins. After `attemptsMax` the message becomes a
- *   dead letter.
- * - A crash blames all messages that ran at the time. A message that was blamed before therefore runs alone, and the next
- *   crash blames only the culprit.
+ * - A consumer inserts a row into `inbox_session` when it starts to read a partition, and deletes the row
+ *   when it stops. If the next consumer finds the row, its predecessor has crashed. The first messages that
+ *   it receives are then suspects, because they may have been in flight during the crash.
+ * - Each attempt to handle a suspect is counted in `inbox_attempt` before the handler starts. After
+ *   `attemptsMax` attempts, the message becomes a dead letter.
+ * - A crash uses up an attempt of every running suspect, including harmless ones. A suspect that was already
+ *   counted therefore runs alone, so that a further crash counts only against the message that caused it.
  */
 import type { EffectKey } from '../effects/index.ts'
 import { type Sql, sql, type Transaction } from '../store/index.ts'
@@ -54,11 +56,11 @@ const COLUMNS = [
 ] as const
 
 export interface CountOptions {
-  /** The row has the key of the message's effect row. */
+  /** The key of the message's effect row, which is also the key in `inbox_attempt`. */
   readonly effect: Required<EffectKey>
   /** The number of this attempt if the message has no row yet. */
   readonly first: number
-  /** False does not count a message that has a row already. */
+  /** If false, an existing counter is not incremented. */
   readonly recount: boolean
 }
 
@@ -76,22 +78,24 @@ export async function countAttempt(
   if (inserted === 1) return first
   if (!recount) return undefined
   await tx.execute(
-    sql`update ${table} set attempts = attempts + 1, started_at_ms = ${nowMs} where ${is(effect)}`,
+    sql`update ${table} set attempts = attempts + 1, started_at_ms = ${nowMs} where ${matchesEffect(effect)}`,
   )
   const [counted] = await tx.query<{ attempts: number }>(
-    sql`select attempts from ${table} where ${is(effect)}`,
+    sql`select attempts from ${table} where ${matchesEffect(effect)}`,
   )
   return Number(counted?.attempts ?? first)
 }
 
-/** Runs in the transaction that handles the message or makes it a dead letter. */
+/**
+ * Deletes the attempt counter. Call it in the transaction that handles the message or stores its dead letter.
+ */
 export async function deleteAttempts(tx: Transaction, effect: Required<EffectKey>): Promise<void> {
-  await tx.execute(sql`delete from ${tx.store.table('inbox_attempt')} where ${is(effect)}`)
+  await tx.execute(sql`delete from ${tx.store.table('inbox_attempt')} where ${matchesEffect(effect)}`)
 }
 
 /**
- * Deletes up to `limit` rows that are older than `olderThanMs`, and returns their number. Rows remain if the broker lost
- * the message.
+ * Deletes up to `limit` attempt counters that are older than `olderThanMs`. Such counters are left behind if
+ * the broker loses a message. Returns the number of deleted rows.
  */
 export async function pruneAttempts(
   tx: Transaction,
@@ -108,6 +112,6 @@ export async function pruneAttempts(
   )
 }
 
-function is({ scope, id, phase }: Required<EffectKey>): Sql {
+function matchesEffect({ scope, id, phase }: Required<EffectKey>): Sql {
   return sql`scope = ${scope} and id = ${id} and phase = ${phase}`
 }

@@ -1,13 +1,30 @@
+/**
+ * How a retried dead letter returns to its handler. The broker is not involved.
+ *
+ * 1. An operator runs `holdfast dead-letters retry`, or calls `deadLetters(store).retry`. This sets
+ *    `retry_requested = 1` in the row of the dead letter.
+ * 2. Every `deadLetterPollMs` (default 5 s), each consumer reads the requested dead letters of its
+ *    partitions. It queues each one behind the in-flight messages of the same key.
+ * 3. The consumer clears the request before the handler starts. Each request thus allows one attempt, even if
+ *    the message crashes the process.
+ * 4. If the handler succeeds, its transaction deletes the dead letter. If it fails, the dead letter stays,
+ *    with the new reason. If a shutdown, a lost lease or a store failure interrupts the attempt, the request
+ *    is restored.
+ *
+ * A dead letter of an outbox returns differently: `retry` moves it back to the end of the `outbox` table, and
+ * the relay publishes it like a new message (outbox/dead-letters.ts).
+ */
+
+import { partitionOfMessage } from '../broker/partition.ts'
 import type { Store } from '../store/index.ts'
 import type { Life } from '../worker/background.ts'
 import { every } from '../worker/every.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import {
   findRequested,
-  homeOf,
-  keepLetter,
   moveLetter,
   type RequestedLetter,
+  recordFailedRetry,
   removeLetter,
   restoreRequest,
   takeRequest,
@@ -15,35 +32,38 @@ import {
 import type { MessageScheduler } from './scheduler.ts'
 import type { MessageSource } from './work.ts'
 
-/**
- * Passes dead letters that an operator wants to retry to the handler, until the part stops. Each request leads to one
- * attempt, in the lane of the message's key, by the process that holds the key's partition.
- */
+/** Polls for retry requests and passes their dead letters to the scheduler, until the consumer stops. */
 export async function retryDeadLetters(
   life: Life,
   store: Store,
   options: ResolvedConsumer,
   scheduler: MessageScheduler,
-  feeds: () => readonly MessageSource[],
+  sources: () => readonly MessageSource[],
 ): Promise<void> {
   const { group, broker, deadLetterPollMs: everyMs } = options
   if (everyMs === 0) return
-  /** By feed, because the end of a feed drops its letters. */
+  /**
+   * The ids of queued or running dead letters. They are kept per source, because closing a source discards
+   * its queued work.
+   */
   const inFlight = new WeakMap<MessageSource, Set<string>>()
 
-  /** Returns a promise for the end of the attempt, or undefined if the letter is in flight already. */
-  function accept(letter: RequestedLetter, feed: MessageSource): Promise<void> | undefined {
+  /**
+   * Queues the dead letter. Returns a promise that resolves after the attempt, or undefined if it is already
+   * in flight.
+   */
+  function accept(letter: RequestedLetter, source: MessageSource): Promise<void> | undefined {
     const { id, message, attempts } = letter
-    const ids = inFlight.get(feed) ?? new Set()
-    inFlight.set(feed, ids)
+    const ids = inFlight.get(source) ?? new Set()
+    inFlight.set(source, ids)
     if (ids.has(id)) return undefined
     ids.add(id)
     return new Promise((resolve) => {
-      scheduler.acceptRetried(feed, message, {
+      scheduler.acceptRetried(source, message, {
         attempts,
-        begin: () => takeRequest(store, id, feed.signal),
+        begin: () => takeRequest(store, id, source.signal),
         claim: (tx) => removeLetter(tx, id),
-        failed: (error) => store.transaction((tx) => keepLetter(tx, id, error)),
+        failed: (error) => store.transaction((tx) => recordFailedRetry(tx, id, error)),
         interrupted: () => store.transaction((tx) => restoreRequest(tx, id)),
         ended() {
           ids.delete(id)
@@ -54,7 +74,7 @@ export async function retryDeadLetters(
   }
 
   await every(life, { name: 'read retry requests', everyMs, isDelayed: true }, async (signal) => {
-    const open = feeds()
+    const open = sources()
     if (open.length === 0) return
     const { partitions } = broker
     const { letters, isAll } = await store.transaction(
@@ -67,15 +87,18 @@ export async function retryDeadLetters(
     const accepted: Promise<void>[] = []
     let hasMoved = false
     for (const letter of letters) {
-      const home = homeOf(letter.message, partitions)
-      const feed = open.find(({ topic, partition }) => topic === letter.message.topic && partition === home)
-      if (feed === undefined) await moveLetter(store, letter.id, home)
-      hasMoved ||= feed === undefined
-      const attempt = feed && accept(letter, feed)
+      const target = partitionOfMessage(letter.message, partitions)
+      const source = open.find(
+        ({ topic, partition }) => topic === letter.message.topic && partition === target,
+      )
+      if (source === undefined) await moveLetter(store, letter.id, target)
+      hasMoved ||= source === undefined
+      const attempt = source && accept(letter, source)
       if (attempt !== undefined) accepted.push(attempt)
     }
     if (isAll || (accepted.length === 0 && !hasMoved)) return
-    // There may be more. A letter that is blocked by others of its key delays them by one interval at most.
+    // More requests may exist. Read them when this page is finished, but wait at most one interval, because a
+    // dead letter can be stuck behind other messages of its key.
     const ended = new AbortController()
     void Promise.all(accepted).then(() => ended.abort())
     await life.clock.sleep(everyMs, AbortSignal.any([signal, ended.signal])).catch(() => {})

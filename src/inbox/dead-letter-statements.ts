@@ -1,4 +1,5 @@
-import { type Message, partitionOf } from '../broker/index.ts'
+import type { Message } from '../broker/index.ts'
+import { partitionOfMessage } from '../broker/partition.ts'
 import { recordEffect } from '../effects/index.ts'
 import type { LeaseRef } from '../lease/index.ts'
 import { describeError, patternOf, putDeadLetter } from '../outbox/insert-dead-letter.ts'
@@ -6,19 +7,14 @@ import { type Store, sql, type Transaction } from '../store/index.ts'
 import { effectOf } from './handle.ts'
 import { fittingIds, MESSAGE_BYTES, type MessageRow, messageOfInboxRow, PAGE_MAX } from './page.ts'
 
-/** The source of this group's dead letters. */
+/** Returns the `source` column of this group's dead letters. */
 function sourceOf(group: string): string {
   return `inbox/${group}`
 }
 
-/** Returns the partition of the message at a broker that has `partitions` of them. */
-export function homeOf(message: Pick<Message, 'id' | 'key'>, partitions: number): number {
-  return partitionOf(message.key ?? message.id, partitions)
-}
-
 /**
- * Stores the message as a dead letter, with its effect row, so that a later copy is a duplicate. Returns false if the
- * message was finished before.
+ * Stores the message as a dead letter. Also inserts its effect row, so that later copies are skipped as
+ * duplicates. Returns false if the effect row already exists.
  */
 export async function storeDeadLetter(
   tx: Transaction,
@@ -44,7 +40,7 @@ export async function storeDeadLetter(
     message,
     attempts,
     error,
-    partition: homeOf(message, partitions),
+    partition: partitionOfMessage(message, partitions),
   })
   return true
 }
@@ -53,7 +49,7 @@ export async function storeDeadLetter(
 export interface RequestedLetter {
   readonly id: string
   readonly message: Message
-  /** Attempts before this one. */
+  /** The number of earlier attempts. */
   readonly attempts: number
 }
 
@@ -65,8 +61,10 @@ export interface FindOptions {
 }
 
 /**
- * Returns one page of the dead letters of these partitions that an operator wants to retry, oldest first. A letter that was
- * stored without a partition, or for a broker with another number of them, is found by exactly one holder: see `moveLetter`.
+ * Returns one page of dead letters with a retry request in the held partitions, oldest first.
+ *
+ * The stored partition can be missing, or out of date if the number of partitions has changed. The query
+ * still assigns such a row to exactly one consumer, which corrects it with `moveLetter`.
  */
 export async function findRequested(
   tx: Transaction,
@@ -94,7 +92,7 @@ async function readLetters(tx: Transaction, ids: readonly string[]): Promise<Req
     .map((row) => ({ id: row.id, attempts: Number(row.attempts), message: messageOfInboxRow(row) }))
 }
 
-/** Passes the letter to the holder of `partition`. */
+/** Changes the partition of a dead letter, so that the holder of that partition finds it. */
 export async function moveLetter(store: Store, id: string, partition: number): Promise<void> {
   await store.execute(
     sql`update ${store.table('dead_letter')} set partition_no = ${partition} where id = ${id}`,
@@ -102,7 +100,7 @@ export async function moveLetter(store: Store, id: string, partition: number): P
 }
 
 /**
- * Deletes the request before the handler starts, so that a message that kills its process does so once for each request.
+ * Clears the retry request before the handler starts, so that one request can cause at most one crash.
  * Returns false if the request no longer exists.
  */
 export async function takeRequest(store: Store, id: string, signal: AbortSignal): Promise<boolean> {
@@ -117,13 +115,16 @@ export async function takeRequest(store: Store, id: string, signal: AbortSignal)
   return changed === 1
 }
 
-/** Runs in the transaction that handles the message. Only one transaction can delete the row, so it replaces the effect row. */
+/**
+ * Deletes the dead letter in the handler's transaction. Only one transaction can delete the row, which
+ * prevents duplicate handling without a new effect row.
+ */
 export async function removeLetter(tx: Transaction, id: string): Promise<boolean> {
   return (await tx.execute(sql`delete from ${tx.store.table('dead_letter')} where id = ${id}`)) === 1
 }
 
-/** Keeps the letter after a failed retry, with the new reason, until the next request. */
-export async function keepLetter(tx: Transaction, id: string, error: unknown): Promise<void> {
+/** Records the error of a failed retry. The dead letter stays until the next request. */
+export async function recordFailedRetry(tx: Transaction, id: string, error: unknown): Promise<void> {
   const { reason, errorCode, stack } = describeError(error)
   await tx.execute(
     sql`update ${tx.store.table('dead_letter')} set reason = ${reason}, error_code = ${errorCode}, stack = ${stack},

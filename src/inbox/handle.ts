@@ -19,22 +19,26 @@ export interface InboxRules {
   readonly payloadLimitBytes: number
 }
 
-/** The effect row that shows that the group has finished with the message. Ids must be unique within their topic only. */
+/**
+ * Returns the key of the effect row, which records that the group has handled the message. The key includes
+ * the topic, so different topics may use the same ids.
+ */
 export function effectOf(group: string, message: Pick<Message, 'id' | 'topic'>) {
   return { scope: `inbox/${group}`, id: message.id, phase: message.topic }
 }
 
 export interface HandleOptions {
   readonly group: string
-  /** The effect row is inserted under this lease, so that a former holder is refused. */
+  /** If set, inserting the effect row fails after another holder has taken over this lease. */
   readonly lease?: LeaseRef | undefined
   /** True for a retried dead letter, which has an effect row already. */
   readonly isRetried?: boolean
 }
 
 /**
- * Inserts the effect row before the work starts. A concurrent copy waits at its key until this transaction has ended, and
- * a process that has lost its lease is refused before it does anything.
+ * Handles one message. The effect row is inserted before `work` starts, for two reasons. A concurrent
+ * duplicate blocks on the row's primary key until this transaction ends. And a process that has lost its
+ * lease fails before it does any work.
  */
 export function* handleMessage<Tx extends Transaction, Result>(
   tx: Tx,
@@ -56,7 +60,10 @@ export function* handleMessage<Tx extends Transaction, Result>(
   return { kind: 'handled', result }
 }
 
-/** Handles several messages of one topic, with one statement for all effect rows. Returns the number of new messages. */
+/**
+ * Handles several messages of one topic, with one statement for all effect rows. Returns the number of new
+ * messages.
+ */
 export async function handleBatch(
   tx: Transaction,
   messages: readonly Message[],
@@ -77,7 +84,7 @@ export async function handleBatch(
   return fresh.length
 }
 
-/** Returns the messages that were not handled before, each once, in order. */
+/** Inserts the effect rows. Returns the new messages in order, without duplicates. */
 async function recordNew(
   tx: Transaction,
   messages: readonly Message[],

@@ -6,15 +6,17 @@ import { PrioritySemaphore } from '../store/priority-semaphore.ts'
 const turnsOfPool = new WeakMap<object, PrioritySemaphore>()
 
 /**
- * Returns how many connections the handlers of all consumers may hold together. One connection stays free, besides the one
- * that a pool of four or more reserves for leases. Otherwise handlers that use the store would all wait for each other.
+ * Returns how many connections the handlers of all consumers may hold together.
+ *
+ * One connection stays free for handlers that query `store` instead of `tx`, which would otherwise deadlock.
+ * A pool of four or more connections reserves a second one for lease renewals.
  */
 export function handlerConnectionsMax(store: Store): number {
   const max = (poolOfStore.get(store) as { options?: { max?: number } } | undefined)?.options?.max
   return max === undefined ? Number.POSITIVE_INFINITY : Math.max(1, max - (max >= 4 ? 2 : 1))
 }
 
-/** Returns the turnstile that all consumers on the store's pool share. */
+/** Returns the semaphore that limits the handlers of all consumers on the store's pool. */
 export function handlerTurns(store: Store): PrioritySemaphore {
   const pool = (poolOfStore.get(store) ?? store) as object
   const turns = turnsOfPool.get(pool) ?? new PrioritySemaphore(handlerConnectionsMax(store))
@@ -22,7 +24,7 @@ export function handlerTurns(store: Store): PrioritySemaphore {
   return turns
 }
 
-/** Returns the function that ends the turn. @throws the signal's reason */
+/** Acquires the semaphore and returns a function that releases it. @throws the signal's reason */
 export async function waitForTurn(turns: PrioritySemaphore, signal: AbortSignal): Promise<() => void> {
   const entering = turns.enter()
   try {

@@ -3,8 +3,11 @@ import type { LeaseEpoch } from '../effects/index.ts'
 import { sql, type Transaction } from '../store/index.ts'
 
 /**
- * Prevents a takeover until COMMIT. Compares the owner too, because epochs recur if the store goes back in time. Returns the
- * lease bound to this run of the server, so that messages in memory cannot take effect on the next server.
+ * Checks the lease and prevents a takeover until COMMIT. The check includes the owner, because epochs can
+ * repeat after a restore or a failover.
+ *
+ * The returned lease is valid only until the database server restarts or fails over. This keeps messages that
+ * were read from the old server from taking effect on the new one.
  * @throws STALE_EPOCH
  */
 export async function holdLease(tx: Transaction, lease: LeaseEpoch): Promise<LeaseEpoch> {

@@ -35,14 +35,14 @@ import type { ReceivedMessage, ReceivedPayloadOf } from './received-message.ts'
 import { traceHandling } from './trace-handling.ts'
 
 export interface InboxOptions<Topics extends InboxTopics> {
-  /** The result of `defineTopics`. If it is given, a consumer of any other topic is refused. */
+  /** The result of `defineTopics`. If set, creating a consumer for an undeclared topic throws. */
   readonly topics?: Topics | undefined
   /**
-   * How long the inbox remembers handled messages, on the store's clock. A duplicate that arrives later is handled again.
-   * Default: 7 days, in milliseconds.
+   * How long the inbox remembers handled messages, on the store's clock. A duplicate that arrives later is
+   * handled again. Default: 7 days, in milliseconds.
    */
   readonly windowMs?: number | undefined
-  /** Limit of a payload in bytes of UTF-8. A longer one becomes a dead letter. Default 1 MiB. */
+  /** The maximum size of a payload in UTF-8 bytes. Larger messages become dead letters. Default 1 MiB. */
   readonly payloadLimitBytes?: number | undefined
 }
 
@@ -66,14 +66,17 @@ export type ConsumerWork<Topics extends InboxTopics, Name extends string, Tx = O
       }
     | {
         readonly batchHandler: BatchHandler<ReceivedPayloadOf<Topics, Name>, Tx>
-        /** Limit of messages in one transaction. Default 100. */
+        /** The maximum number of messages in one transaction. Default 100. */
         readonly batch?: { readonly sizeMax?: number }
         readonly handler?: undefined
       }
   )
 
 export interface HandleMessageOptions {
-  /** Default `default`. Two handlers of one store that both handle a message need different groups. */
+  /**
+   * Each group handles a message once. Use different groups if several handlers need the same message.
+   * Default `default`.
+   */
   readonly group?: string | undefined
   /** Refuses the message if another holder has taken over the lease. */
   readonly lease?: LeaseRef | undefined
@@ -81,11 +84,13 @@ export interface HandleMessageOptions {
 
 export interface Inbox<Topics extends InboxTopics = InboxTopics> {
   /**
-   * Handles a message in the caller's transaction: inserts its effect row, checks the payload, then calls `work`.
+   * Handles a message in the caller's transaction: inserts its effect row, checks the payload, then calls
+   * `work`.
    *
-   * Guarantee: at-least-once delivery, effectively-once effect. Of all calls with this message and group, `work` takes
-   * effect in one committed transaction. If the call rejects, roll the transaction back, which removes the effect row.
-   * @throws MESSAGE_INVALID if the payload does not fit; STALE_EPOCH if another holder has taken over `lease`
+   * Guarantee: at-least-once delivery, effectively-once effect. However often you call this method with the
+   * same message and group, `work` commits only once. If the call rejects, roll the transaction back to
+   * remove the effect row.
+   * @throws MESSAGE_INVALID if the payload is invalid; STALE_EPOCH if another holder has taken over `lease`
    */
   handle<Result, Name extends string>(
     tx: AnyTransaction,
@@ -95,14 +100,15 @@ export interface Inbox<Topics extends InboxTopics = InboxTopics> {
   ): Promise<Handled<Result>>
 
   /**
-   * Handles the messages of `topic` for `group` in the background. Each message has one transaction with its effect row,
-   * the handler's writes and its publishes.
+   * Handles the messages of `topic` for `group` in the background. Each message has one transaction with its
+   * effect row, the handler's writes and its publishes.
    *
-   * Guarantee: messages of one key are handled one after the other, in the order of delivery, by one process at a time. A
-   * message that keeps failing becomes a dead letter in the same store.
+   * Guarantee: messages of one key are handled one after the other, in the order of delivery, by one process
+   * at a time. A message that keeps failing becomes a dead letter in the same store.
    *
-   * The consumer starts to work as soon as the store, its tables and the broker are available, and retries until then.
-   * @throws CONFIG_INVALID with all problems
+   * The consumer starts to work as soon as the store, its tables and the broker are available, and retries
+   * until then.
+   * @throws CONFIG_INVALID with a list of all invalid options
    */
   consumer<Name extends keyof Topics & string, Tx = unknown>(
     options: ConsumerOptions<Topics, Name, Tx> & WithTransaction,
@@ -110,8 +116,8 @@ export interface Inbox<Topics extends InboxTopics = InboxTopics> {
   consumer<Name extends keyof Topics & string>(options: ConsumerOptions<Topics, Name>): Consumer
 
   /**
-   * Handles messages until none has arrived for `idleMs`, then stops. For serverless functions and cron jobs. Messages
-   * that arrive later wait for the next call.
+   * Handles messages until none has arrived for `idleMs`, then stops. For serverless functions and cron jobs.
+   * Messages that arrive later wait for the next call.
    * @throws DRAIN_TIMEOUT after `deadlineMs`; unfinished messages wait for the next call
    */
   drainOnce<Name extends keyof Topics & string, Tx = unknown>(
@@ -139,7 +145,7 @@ const HandleOptions = v.object({
   lease: v.optional(valueThat<LeaseRef>('a lease', (lease) => isObject('lease', lease) === true)),
 } satisfies EntriesOf<HandleMessageOptions>)
 
-/** @throws CONFIG_INVALID with all problems */
+/** @throws CONFIG_INVALID with a list of all invalid options */
 export function createInbox<const Topics extends InboxTopics = InboxTopics>(
   store: Store,
   options: InboxOptions<Topics> = {},

@@ -1,10 +1,13 @@
 /**
- * The work of one key, in order.
+ * The queue of work items for one key. A lane is in one of four states:
  *
- * - idle: has no work, and is removed. The next work creates a new lane.
- * - ready: queues for a free handler, until `take`.
- * - busy: its first work runs, or its first few in a batch, until `finish`, `remove`, `requeue`, `park` or `setAside`.
- * - waiting: its first work has failed and is retried after `wake`. The rest of the lane waits.
+ * - idle: the lane is empty and is removed. The next item of the key creates a new lane.
+ * - ready: the lane waits for a free handler. `take` makes it busy.
+ * - busy: a handler runs the first item, or several items as a batch. This state ends with `finish`,
+ *   `remove`, `requeue`, `pause` or `setAside`.
+ * - waiting: the first item has failed, and the whole lane waits for its retry. `wake` makes it ready.
+ *
+ * Invariant: only a ready lane can be taken, so a lane never has two handlers at the same time.
  */
 export interface Lane<Work, Owner> {
   readonly key: string | null
@@ -14,9 +17,11 @@ export interface Lane<Work, Owner> {
 }
 
 /**
- * Queues work in lanes, one for each key. Work of one lane runs in order, and lanes run in the order in which they became
- * ready. `owner` is the subscription that the work came from, and is dropped with all its work. The prefetch of the
- * subscriptions limits the size.
+ * Queues work items in one lane per key. The items of a lane run in order, and lanes run in the order in
+ * which they became ready.
+ *
+ * The owner of a lane is the subscription that delivered its items. The subscription's `prefetch` limits
+ * their number.
  */
 export class Lanes<Work, Owner> {
   #ready: Lane<Work, Owner>[] = []
@@ -24,7 +29,7 @@ export class Lanes<Work, Owner> {
   readonly #byOwner = new Map<Owner, Map<string, Lane<Work, Owner>>>()
   readonly #sizes = new Map<Owner, number>()
 
-  /** Unfinished work, including work that runs. */
+  /** The number of waiting and running items. */
   get size(): number {
     let total = 0
     for (const size of this.#sizes.values()) total += size
@@ -36,7 +41,7 @@ export class Lanes<Work, Owner> {
     this.#sizes.set(owner, 0)
   }
 
-  /** Removes all work of `owner`. Work that runs continues, and its end has no effect here. */
+  /** Removes all items of `owner`. Running items are not interrupted, but their results are ignored. */
   drop(owner: Owner): void {
     this.#byOwner.delete(owner)
     this.#sizes.delete(owner)
@@ -46,7 +51,7 @@ export class Lanes<Work, Owner> {
     return this.#sizes.has(owner)
   }
 
-  /** Work without a key gets its own lane. */
+  /** Appends an item to the lane of its key. An item without a key gets its own lane. */
   push(owner: Owner, key: string | null, work: Work): void {
     if (!this.isOpen(owner)) return
     this.#resize(owner, 1)
@@ -81,7 +86,7 @@ export class Lanes<Work, Owner> {
     }
   }
 
-  /** Returns further ready lanes of the same owner, for a batch. Skips lanes that were taken since the call. */
+  /** Yields the owner's ready lanes, to fill a batch. Skips lanes that are taken during the iteration. */
   *readyOf(owner: Owner): Generator<Lane<Work, Owner>> {
     for (const lane of this.#ready.slice(this.#readyHead)) {
       if (lane.owner === owner && lane.state === 'ready') yield lane
@@ -101,7 +106,7 @@ export class Lanes<Work, Owner> {
     if (lane.key !== null) this.#byOwner.get(lane.owner)?.delete(lane.key)
   }
 
-  /** Removes the matching work from a busy lane and returns it. The rest of the lane continues. */
+  /** Removes the matching items from a busy lane and returns them. The remaining items become ready. */
   remove(lane: Lane<Work, Owner>, matches: (work: Work, index: number) => boolean): Work[] {
     const removed: Work[] = []
     for (const [i, work] of lane.queue.splice(0).entries())
@@ -111,13 +116,13 @@ export class Lanes<Work, Owner> {
     return removed
   }
 
-  /** Runs the first work of the lane again as soon as a handler is free. */
+  /** Makes the lane ready again, so that its first item is repeated when a handler is free. */
   requeue(lane: Lane<Work, Owner>): void {
     if (this.isOpen(lane.owner)) this.#enqueue(lane)
   }
 
-  /** Lets the lane wait until `wake`. */
-  park(lane: Lane<Work, Owner>): void {
+  /** Pauses the lane until `wake` is called. */
+  pause(lane: Lane<Work, Owner>): void {
     lane.state = 'waiting'
   }
 
@@ -125,7 +130,7 @@ export class Lanes<Work, Owner> {
     if (lane.state === 'waiting' && this.isOpen(lane.owner)) this.#enqueue(lane)
   }
 
-  /** Moves the first work of the lane to a new, waiting lane, so that the others can continue. */
+  /** Moves the first item to a new, waiting lane, so that the items behind it can continue. */
   setAside(lane: Lane<Work, Owner>): Lane<Work, Owner> {
     const aside: Lane<Work, Owner> = {
       key: null,

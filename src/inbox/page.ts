@@ -1,13 +1,13 @@
 import type { Message } from '../broker/index.ts'
 import { sql } from '../store/index.ts'
 
-/** Limits of one read of parked messages or dead letters. */
+/** Parked messages and dead letters are read in pages of at most this many rows and bytes. */
 export const PAGE_MAX = 100
 const PAGE_BYTES_MAX = 4 * 1024 * 1024
 
 export const MESSAGE_BYTES = sql`octet_length(payload) + coalesce(octet_length(headers), 0)`
 
-/** Returns the ids of the first rows that fit into one read. The first row always fits. */
+/** Returns the ids of the leading rows that fit into one page. Always includes the first row. */
 export function fittingIds(rows: readonly { readonly id: string; readonly bytes: number }[]): string[] {
   let total = 0
   return rows.flatMap(({ id, bytes }, i) => {

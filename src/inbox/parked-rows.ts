@@ -37,7 +37,7 @@ const COLUMNS = [
   { name: 'error', type: 'text' },
 ] as const
 
-/** A message that is parked already keeps its place. */
+/** Inserts parked messages. A message that is already parked keeps its position in its lane. */
 export async function insertParked(
   tx: Transaction,
   { scope, topic, partition }: ParkingPlace,
@@ -71,37 +71,37 @@ export async function updateParked(
   await tx.execute(
     sql`update ${tx.store.table('inbox_parked')} set lane = ${lane}, attempt = ${work.attempt},
         error = coalesce(${work.error}, error), due_at_ms = ${tx.store.dialect.nowMs} + ${waitMs}
-      where ${are(tx, place, [work.message.id])}`,
+      where ${matchesIds(tx, place, [work.message.id])}`,
   )
 }
 
-/** Runs in the transaction that handles the messages or makes them dead letters. */
+/** Deletes parked messages. Call it in the transaction that handles them or stores their dead letters. */
 export async function deleteParked(
   tx: Transaction,
   place: ParkingPlace,
   ids: readonly string[],
 ): Promise<void> {
-  await tx.execute(sql`delete from ${tx.store.table('inbox_parked')} where ${are(tx, place, ids)}`)
+  await tx.execute(sql`delete from ${tx.store.table('inbox_parked')} where ${matchesIds(tx, place, ids)}`)
 }
 
 export interface StoredLane {
   readonly lane: string
   readonly last: string | number | bigint
-  /** The rest of the pause. Negative if it has passed. */
+  /** The time until the next attempt. Negative if the attempt is overdue. */
   readonly wait_ms: SqlValue
 }
 
-/** Returns all lanes of the partition. `LANES_MAX` of the writer limits their number. */
+/** Returns all lanes of the partition. `LANES_MAX` in parking.ts limits their number. */
 export function readLanes(tx: Transaction, place: ParkingPlace): Promise<StoredLane[]> {
   return tx.query<StoredLane>(
     sql`select lane, max(sequence) as last, max(due_at_ms) - ${tx.store.dialect.nowMs} as wait_ms
-      from ${tx.store.table('inbox_parked')} where ${isIn(place)} group by lane`,
+      from ${tx.store.table('inbox_parked')} where ${matchesPartition(place)} group by lane`,
   )
 }
 
 export async function countLanes(tx: Transaction, place: ParkingPlace): Promise<number> {
   const [row] = await tx.query<{ lanes: string }>(
-    sql`select count(distinct lane) as lanes from ${tx.store.table('inbox_parked')} where ${isIn(place)}`,
+    sql`select count(distinct lane) as lanes from ${tx.store.table('inbox_parked')} where ${matchesPartition(place)}`,
   )
   return Number(row?.lanes)
 }
@@ -109,13 +109,13 @@ export async function countLanes(tx: Transaction, place: ParkingPlace): Promise<
 export interface ParkedMessage {
   readonly message: Message
   readonly fault: string | undefined
-  /** The attempt that was next when the row was written. */
+  /** The number of the next attempt, as stored in the row. */
   readonly attempt: number
   /** The last attempt that `inbox_attempt` has counted, or 0. */
   readonly begun: number
 }
 
-/** Returns the first messages of a lane, in order. `isAll` is true if the lane has no others. */
+/** Returns the first messages of a lane, in order. `isAll` is true if the lane has no further messages. */
 export async function readParked(
   tx: Transaction,
   place: ParkingPlace,
@@ -123,7 +123,7 @@ export async function readParked(
 ): Promise<{ messages: ParkedMessage[]; isAll: boolean }> {
   const sizes = await tx.query<{ id: string; bytes: number }>(
     sql`select message_id as id, ${MESSAGE_BYTES} as bytes from ${tx.store.table('inbox_parked')}
-      where ${isIn(place)} and lane = ${lane} order by sequence limit ${limit}`,
+      where ${matchesPartition(place)} and lane = ${lane} order by sequence limit ${limit}`,
   )
   const ids = fittingIds(sizes)
   const messages = ids.length === 0 ? [] : await readMessages(tx, place, ids)
@@ -138,7 +138,7 @@ async function readMessages(
   const rows = await tx.query<MessageRow & { fault: string | null; attempt: number; begun: number | null }>(
     sql`select message_id, topic, message_key, payload, headers, published_at_ms, fault, attempt,
         (select a.attempts from ${tx.store.table('inbox_attempt')} a where a.scope = p.scope and a.id = p.message_id and a.phase = p.topic) as begun
-      from ${tx.store.table('inbox_parked')} p where ${are(tx, place, ids)} order by sequence`,
+      from ${tx.store.table('inbox_parked')} p where ${matchesIds(tx, place, ids)} order by sequence`,
   )
   return rows.map((row) => ({
     message: messageOfInboxRow(row),
@@ -148,11 +148,14 @@ async function readMessages(
   }))
 }
 
-function isIn({ scope, topic, partition }: ParkingPlace): Sql {
+function matchesPartition({ scope, topic, partition }: ParkingPlace): Sql {
   return sql`partition_no = ${partition} and scope = ${scope} and topic = ${topic}`
 }
 
-/** Omits the partition, so that only the primary key fits, whatever the statistics of the table say. */
-function are(tx: Transaction, { scope, topic }: ParkingPlace, ids: readonly string[]): Sql {
+/**
+ * Matches messages by id. The partition is left out, so that the planner chooses the primary key even with
+ * outdated statistics.
+ */
+function matchesIds(tx: Transaction, { scope, topic }: ParkingPlace, ids: readonly string[]): Sql {
   return sql`${tx.store.dialect.isOneOf(sql`message_id`, 'text', ids)} and scope = ${scope} and topic = ${topic}`
 }

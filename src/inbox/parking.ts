@@ -1,20 +1,26 @@
 /**
- * Keeps the messages of failing keys in the store, so that they do not fill the prefetch and stop their partition.
+ * Parks the messages of failing keys in the store. In memory, they would use up the subscription's `prefetch`
+ * and block the whole partition.
  *
- * A failed message and the messages behind it are inserted into `inbox_parked` and then acknowledged. They form a lane,
- * which is named after their key, or after the id of a message that has no order. Memory holds only the lane's name.
+ * The consumer inserts a failed message and the later messages of its key into `inbox_parked`, and then
+ * acknowledges them. These rows form a lane, which is named after the key. A message that needs no ordering
+ * has its own lane, named after its id. A lane is in one of three states:
  *
- * - waiting: from a failure until its pause has passed and the lane has a turn. New messages of the key are parked too.
- * - resumed: the scheduler has a page of the lane. The transaction that finishes a message deletes its row. After a failure
- *   the lane waits again.
- * - gone: the scheduler has the last page, and new messages queue behind that page.
+ * - waiting: the lane waits for the end of the retry pause, and then for a free handler. New messages of the
+ *   key are parked too.
+ * - resumed: a page of the lane's messages is queued in the scheduler. The transaction that handles a message
+ *   deletes its row. After another failure, the lane is waiting again.
+ * - removed: the last page is queued in the scheduler, and new messages queue behind it in memory.
  *
- * Invariants: a message is acknowledged only after its row is committed. Rows are written under the lease, and the next
- * holder reads the names of all lanes before it subscribes, so no message overtakes a parked one. A lane is gone only if
- * nothing was added to it during the read of its last page, because that read may have missed the new row.
+ * Invariants:
+ * - A message is acknowledged only after its row is committed.
+ * - No message overtakes a parked message of its lane. Only the lease holder writes rows, and the next holder
+ *   reads all lane names before it subscribes.
+ * - A lane is not removed if a message was added while its last page was being read, because the read may
+ *   have missed the new row.
  *
- * A failed statement ends the subscription. The next subscription starts from the rows, which include the end of each
- * pause, and from the broker's position.
+ * If a statement fails, the subscription ends. The next subscription rebuilds the lanes and their retry times
+ * from the rows.
  */
 import { setMaxListeners } from 'node:events'
 import type { Message } from '../broker/index.ts'
@@ -38,17 +44,23 @@ import {
 } from './parked-rows.ts'
 import { newWork, type Work } from './work.ts'
 
-/** Lanes of one partition. Further failing keys wait in memory, within the prefetch. */
+/**
+ * The maximum number of lanes per partition. Further failing keys wait in memory and count towards
+ * `prefetch`.
+ */
 const LANES_MAX = 100_000
 
-/** Intervals of the search for rows that came back with a restored store. With lanes it reads many rows. */
+/**
+ * How often to check for parked rows that have reappeared after a restore. The check runs less often while
+ * lanes exist, because it then reads many rows.
+ */
 const CHECK_MS = { withoutLanes: 2_000, withLanes: 30_000 }
 
 interface ParkedLane {
   readonly name: string
-  /** The state of the message that failed last, until it is resumed. */
+  /** The retry state of the message that failed last. Cleared when the lane resumes. */
   failed?: { readonly id: string; readonly state: Partial<Work> } | undefined
-  /** The first page may have been in flight in a crash. */
+  /** True if the lane's first messages may have been in flight during a crash. */
   isSuspect: boolean
   added: number
   alarm?: Alarm
@@ -58,9 +70,12 @@ export interface ParkingOptions {
   readonly store: Store
   readonly place: ParkingPlace
   readonly lease: LeaseEpoch
-  /** Limits the resumed lanes of the consumer, so that retries leave handlers for other keys. */
+  /** Limits how many lanes resume concurrently, so that some handlers stay free for healthy keys. */
   readonly turns: PrioritySemaphore
-  /** Limits a stored pause, which may stem from other options or from a clock that was set back since. */
+  /**
+   * The upper limit for a stored pause. A pause can be too long if the retry options have changed or the
+   * clock was set back.
+   */
   readonly waitMaxMs: number
   /** Passes a message to the scheduler. */
   readonly resume: (key: string | null, work: Work) => void
@@ -73,7 +88,7 @@ export class Parking {
   readonly #lanes = new Map<string, ParkedLane>()
   readonly #closed = new AbortController()
   #unwritten: ParkedWrite[] = []
-  /** Resolves when everything that was added so far is written, or the parking is closed. */
+  /** Resolves when all messages added so far are written, or when `close` has aborted the write. */
   #written: Promise<void> = Promise.resolve()
   #sequence: bigint
   #opened = 0
@@ -83,7 +98,8 @@ export class Parking {
   constructor(options: ParkingOptions) {
     this.#options = options
     setMaxListeners(0, this.#closed.signal) // one listener for each resumed lane
-    // Starts at the time, so that rows which come back with a restored store sort before new rows.
+    // The sequence starts at the current time, so that rows which reappear after a restore sort before new
+    // rows.
     this.#sequence = BigInt(Math.trunc(options.store.clock.now())) * 1_000n
   }
 
@@ -99,7 +115,7 @@ export class Parking {
     return this.#lanes.size >= LANES_MAX
   }
 
-  /** True if the partition had parked messages under this lease. A store that goes back in time can have them again. */
+  /** True if the partition has had parked messages under this lease. A restore can bring those rows back. */
   get wasUsed(): boolean {
     return this.#check !== undefined
   }
@@ -116,7 +132,7 @@ export class Parking {
     if (wasUsed) this.#check ??= this.#checkLater(0)
   }
 
-  /** Parks a new message if its lane is parked. Returns false otherwise. */
+  /** Parks a new message if a lane exists for its key or id. Returns whether it was parked. */
   append(work: Work): boolean {
     if (this.#lanes.size === 0) return false
     const lane = this.#lanes.get(laneOf(work.message, false)) ?? this.#lanes.get(laneOf(work.message, true))
@@ -124,7 +140,10 @@ export class Parking {
     return lane !== undefined
   }
 
-  /** Parks a failed message and the messages behind it. With `isOrdered`, later messages of its key follow them. */
+  /**
+   * Parks a failed message and the messages queued behind it. With `isOrdered`, future messages of its key
+   * are parked too.
+   */
   park(works: readonly Work[], { waitMs, isOrdered }: { waitMs: number; isOrdered: boolean }): void {
     const { message, attempt, storeFailures, counted, hasRow, alone } = works[0] as Work
     const failed = { id: message.id, state: { attempt, storeFailures, counted, hasRow, alone } }
@@ -137,7 +156,9 @@ export class Parking {
     }
   }
 
-  /** Resolves when no write is in flight. The broker delivers unwritten messages again. */
+  /**
+   * Stops all retries and waits for the running write. The broker redelivers messages that were not written.
+   */
   close(): Promise<void> {
     this.#closed.abort()
     this.#check?.cancel()
@@ -161,7 +182,7 @@ export class Parking {
       this.#written = this.#written.then(() => this.#write()).catch((error: unknown) => this.#fail(error))
   }
 
-  /** The prefetch limits the rows and bytes of one write. */
+  /** Stores the pending messages and acknowledges them. `prefetch` limits the size of the write. */
   async #write(): Promise<void> {
     const { store, lease, place } = this.#options
     const writes = this.#unwritten
@@ -181,7 +202,7 @@ export class Parking {
     for (const { work } of writes) work.delivery.ack()
   }
 
-  /** Handles the lane page by page, until it is gone or fails again. Never rejects. */
+  /** Handles the lane page by page, until it is empty or a message fails again. Never rejects. */
   async #resume(lane: ParkedLane): Promise<void> {
     for (let limit = 1; this.#isCurrent(lane); limit = PAGE_MAX) {
       const leave = await this.#options.turns.enter()
@@ -234,7 +255,10 @@ export class Parking {
     return this.#options.store.transaction(read, { readOnly: true, signal: this.#closed.signal })
   }
 
-  /** Closes first: a later write would store messages without their predecessors. */
+  /**
+   * Ends the subscription. Stops writing first, because a later write would park messages without their
+   * predecessors.
+   */
   #fail(error: unknown): void {
     if (this.#closed.signal.aborted) return
     void this.close()
@@ -252,7 +276,7 @@ function toWork({ message, fault, attempt, begun }: ParkedMessage, lane: ParkedL
     ...newWork({ message, fault, delivery: { ack }, redelivered, retried: undefined }),
     isParked: true,
     attempt,
-    alone: begun >= attempt, // the attempt has begun and never ended
+    alone: begun >= attempt, // this attempt has started before but did not finish, which suggests a crash
     ...(lane.failed?.id === message.id && lane.failed.state),
   }
 }

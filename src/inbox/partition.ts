@@ -17,13 +17,16 @@ import { Parking } from './parking.ts'
 import type { MessageScheduler } from './scheduler.ts'
 import type { MessageSource } from './work.ts'
 
-/** Limit of the statement that ends a session. If it fails, the next holder counts a few attempts without need. */
+/**
+ * The time limit for deleting the session row. If the delete fails, the next holder assumes a crash, which
+ * only costs a few extra statements.
+ */
 const CLOSE_MS = 2_000
 
 /** After a failure, a subscription counts as working if it has lasted this long. */
 const STEADY_MS = 1_000
 
-/** Pause after the store has refused the lease. */
+/** The pause before resubscribing after a STALE_EPOCH error. */
 const STALE_MS = 1_000
 
 export interface PartitionContext {
@@ -32,24 +35,24 @@ export interface PartitionContext {
   readonly options: ResolvedConsumer
   readonly scheduler: MessageScheduler
   readonly parkingTurns: PrioritySemaphore
-  /** Called when the partition is read for the first time. */
-  readonly onRead: () => void
-  /** Called if the partition ends with an error that waiting cannot fix. */
+  /** Called after each successful subscription. */
+  readonly onSubscribed: () => void
+  /** Called if reading fails with an error that a retry cannot fix. */
   readonly onFailed: (error: unknown) => void
 }
 
 /**
- * Reads one partition of a topic while this process holds its lease, and passes the messages to the scheduler. If the
- * subscription is lost, it subscribes again.
+ * Reads one partition of a topic while this process holds its lease, and passes the messages to the
+ * scheduler. If the subscription is lost, it subscribes again.
  */
 export class ConsumerPartition implements LeasedPart {
-  /** Resolves when the subscription is closed and the broker has the acknowledgments. Never rejects. */
+  /** Resolves when the acknowledgments are sent and the subscription is closed. Never rejects. */
   readonly ended: Promise<void>
   readonly #context: PartitionContext
   readonly #topic: string
   readonly #lease: HeldLease
   readonly #draining = new AbortController()
-  #feed: MessageSource | undefined
+  #source: MessageSource | undefined
   #hasParked = false
 
   constructor(context: PartitionContext, topic: string, lease: HeldLease) {
@@ -60,8 +63,8 @@ export class ConsumerPartition implements LeasedPart {
   }
 
   /** Undefined while there is no subscription. */
-  get feed(): MessageSource | undefined {
-    return this.#feed
+  get source(): MessageSource | undefined {
+    return this.#source
   }
 
   /** Drops the waiting messages, and resolves when the running handlers and the subscription have ended. */
@@ -91,7 +94,8 @@ export class ConsumerPartition implements LeasedPart {
           onFailed(error)
           break
         }
-        // The keeper ends the lease within moments, unless the lease has outlasted a restart or a failover.
+        // Usually the lease is lost, and `stop` fires soon. But after a database restart or a failover, the
+        // lease may still be valid, so the loop resubscribes.
         if (isHoldfastError(error, 'STALE_EPOCH')) await life.clock.sleep(STALE_MS, stop).catch(() => {})
         else {
           const pauseMs = reading.failed(error, { topic: this.#topic, partition: this.#lease.name })
@@ -102,9 +106,9 @@ export class ConsumerPartition implements LeasedPart {
     reading.ended()
   }
 
-  /** Returns after `stop` has fired. @throws if the subscription fails or is lost */
+  /** Subscribes and receives messages until `stop` fires. @throws if the subscription fails or is lost */
   async #subscribe(stop: AbortSignal, reading: Activity): Promise<void> {
-    const { life, store, options, scheduler, onRead } = this.#context
+    const { life, store, options, scheduler, onSubscribed } = this.#context
     const { group, prefetch, from, owner, broker } = options
     const [topic, partition] = [this.#topic, Number(this.#lease.name)]
     const session: ConsumerSession = { scope: this.#lease.scope, partition, owner }
@@ -128,10 +132,10 @@ export class ConsumerPartition implements LeasedPart {
       lease,
       turns: this.#context.parkingTurns,
       waitMaxMs: options.retry.capMs,
-      resume: (key, work) => scheduler.push(feed, key, work),
+      resume: (key, work) => scheduler.push(source, key, work),
       lose: lost.reject,
     })
-    const feed: MessageSource = {
+    const source: MessageSource = {
       topic,
       partition,
       lease,
@@ -141,15 +145,15 @@ export class ConsumerPartition implements LeasedPart {
       parking,
       lose: lost.reject,
     }
-    scheduler.open(feed)
+    scheduler.open(source)
     parking.start(lanes, { hasCrashed, wasUsed: this.#hasParked })
     let subscription: Subscription | undefined
     try {
       subscription = await broker.subscribe({ topic, group, partition, prefetch, from }, (delivery) =>
-        asOwnWork(() => scheduler.accept(feed, delivery)),
+        asOwnWork(() => scheduler.accept(source, delivery)),
       )
-      this.#feed = feed
-      onRead()
+      this.#source = source
+      onSubscribed()
       if (reading.failures > 0)
         life.clock.sleep(STEADY_MS, closed.signal).then(
           () => reading.succeeded(),
@@ -161,20 +165,22 @@ export class ConsumerPartition implements LeasedPart {
       if (!stop.aborted) throw new Error('the broker has ended the subscription')
     } finally {
       closed.abort()
-      this.#feed = undefined
-      // Running handlers may still commit. Their acknowledgments count while the subscription is open.
-      await Promise.all([scheduler.drop(feed), parking.close()])
+      this.#source = undefined
+      // Running handlers may still commit. Keep the subscription open until they have acknowledged their
+      // messages.
+      await Promise.all([scheduler.drop(source), parking.close()])
       this.#hasParked = parking.wasUsed
       handling.ended()
       await subscription?.close().catch((error: unknown) => {
         life.log.warn('could not close a subscription', { topic, partition, error })
       })
-      // Without a subscription nobody has received the messages that were in flight in the crash.
+      // If subscribing failed after a crash, keep the session row. The next subscription must still treat its
+      // first messages as suspects.
       if (subscription !== undefined || !hasCrashed) {
         await store
           .transaction((tx) => closeSession(tx, session), { timeoutMs: CLOSE_MS, urgent: true })
           .catch((error: unknown) => {
-            life.log.warn('could not store the end of a session; the next reader counts some attempts', {
+            life.log.warn('could not record the end of a session; the next consumer will assume a crash', {
               topic,
               partition,
               error,

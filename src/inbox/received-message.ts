@@ -6,7 +6,10 @@ import { checkSchema, type SchemaOutput } from '../core/standard-schema.ts'
 import type { TopicOptions, Topics } from '../core/topics.ts'
 import { type Steps, wait } from '../store/steps.ts'
 
-/** A message as handlers receive it. The payload is parsed, and is the output of the topic's schema if there is one. */
+/**
+ * A message as handlers receive it. The payload is parsed, and is the output of the topic's schema if there
+ * is one.
+ */
 export interface ReceivedMessage<Payload = unknown> extends Omit<Message, 'payload'> {
   readonly payload: Payload
 }
@@ -20,7 +23,7 @@ export type ReceivedPayloadOf<T extends Topics, Name extends string> = Name exte
 
 /**
  * Parses the payload and checks it.
- * @throws MESSAGE_INVALID with the path of each field that does not fit, but never its value
+ * @throws MESSAGE_INVALID with the path of each invalid field, but never its value
  */
 export function* receive(
   message: Message,
@@ -55,33 +58,25 @@ function parse({ topic, payload }: Message, limitBytes: number): unknown {
   try {
     return JSON.parse(payload)
   } catch {
-    // The message of the parser contains parts of the payload.
+    // The parser's error is not passed on, because it quotes parts of the payload.
     throw new HoldfastError('MESSAGE_INVALID', { reason: `message of ${topic}: payload is not valid JSON` })
   }
 }
 
 /**
- * Returns a message that can be stored. Other producers may send text that no column accepts (NUL, unpaired surrogates),
- * or an id that is missing or too long. `fault` then has the reason, and `message` can be stored as a dead letter. An
- * unusable id is replaced by a hash of the whole message, so that two messages without an id stay two messages.
+ * Returns a version of the message that the database can store.
+ *
+ * Producers other than Holdfast may send a missing or overlong id, or text with NUL or unpaired surrogates.
+ * In that case, `fault` describes the problem, and `message` is a repaired copy for the dead letter. An
+ * invalid id is replaced by a hash of the message, so that different messages do not look like duplicates.
  */
-export function storable(message: Message): {
+export function toStorableMessage(message: Message): {
   readonly message: Message
   readonly fault: string | undefined
 } {
   const idCheck = isName('id', message.id)
   const keyCheck = message.key === null || isName('key', message.key)
-  const headers = JSON.stringify(message.headers ?? {})
-  const fault =
-    idCheck !== true
-      ? idCheck
-      : keyCheck !== true
-        ? keyCheck
-        : !isText(message.payload) || !isText(headers) || headers.includes('\\u0000')
-          ? 'the payload or a header contains a NUL or an unpaired surrogate'
-          : Number.isFinite(message.publishedAtMs)
-            ? undefined
-            : 'publishedAtMs is not a number'
+  const fault = [idCheck, keyCheck, checkContent(message)].find((check) => check !== true)
   if (fault === undefined) return { message, fault }
   return {
     fault,
@@ -102,6 +97,13 @@ export function storable(message: Message): {
       ),
     },
   }
+}
+
+function checkContent(message: Message): true | string {
+  const headers = JSON.stringify(message.headers ?? {})
+  if (!isText(message.payload) || !isText(headers) || headers.includes('\\u0000'))
+    return 'the payload or a header contains a NUL or an unpaired surrogate'
+  return Number.isFinite(message.publishedAtMs) || 'publishedAtMs is not a number'
 }
 
 function isText(text: unknown): boolean {

@@ -1,11 +1,24 @@
-import type { Backoff } from '../core/backoff.ts'
+/**
+ * The retry policy for message handlers.
+ *
+ * - If a handler throws or times out, the message is retried after a pause. The pause starts at `baseMs` and
+ *   doubles with each failure, up to `capMs`. Random jitter shortens it by up to half.
+ * - After `attemptsMax` failed attempts, the message becomes a dead letter. A topic's own `attemptsMax`
+ *   overrides the consumer's.
+ * - After a MESSAGE_INVALID error, the message becomes a dead letter immediately.
+ * - Failures of the store do not count as attempts. They are retried without limit, with the same pauses.
+ * - Later messages of the key wait for the retry, unless the topic has `onFailure: 'skip'`.
+ */
+import { type MessageRetry, messageRetryOption } from '../worker/retry-option.ts'
 
-export interface ConsumerRetry extends Backoff {
-  /** After this many failed attempts the message becomes a dead letter. */
-  readonly attemptsMax: number
-}
+export type ConsumerRetry = MessageRetry
 
-export type NextStep =
+export const consumerRetryOption = messageRetryOption({
+  defaults: { attemptsMax: 10, baseMs: 100, capMs: 30_000 },
+  attemptsLimit: 1_000,
+})
+
+export type HandlerRetryDecision =
   /** Retry after a pause that grows with `failures`. */
   | { readonly kind: 'retry'; readonly failures: number }
   /** Retry because the store failed. The attempt is not counted. */
@@ -16,7 +29,7 @@ export type NextStep =
 
 export interface HandlerFailure {
   readonly error: unknown
-  /** The attempt that failed, from 1. */
+  /** The number of the failed attempt, starting at 1. */
   readonly attempt: number
   /** Consecutive failures of the store, including this one. */
   readonly storeFailures: number
@@ -29,8 +42,11 @@ const STORE_FAILURES: ReadonlySet<unknown> = new Set([
   'COMMIT_UNKNOWN',
 ])
 
-/** Returns what follows a failed attempt. Uses no clock and no I/O. */
-export function nextStep({ error, attempt, storeFailures }: HandlerFailure, attemptsMax: number): NextStep {
+/** Decides how to continue after a failed attempt. Uses no clock and no I/O. */
+export function decideHandlerRetry(
+  { error, attempt, storeFailures }: HandlerFailure,
+  attemptsMax: number,
+): HandlerRetryDecision {
   const code = codeOf(error)
   if (code === 'STALE_EPOCH') return { kind: 'lost' }
   if (isStoreFailure(error)) return { kind: 'store-failed', failures: storeFailures }
@@ -39,8 +55,8 @@ export function nextStep({ error, attempt, storeFailures }: HandlerFailure, atte
 }
 
 /**
- * Returns whether the store failed, and not the handler. After an unknown COMMIT the message is handled again: the effect
- * row shows whether the first attempt was committed.
+ * Returns true if the error is a failure of the store rather than of the handler. A retry is safe even after
+ * COMMIT_UNKNOWN, because the effect row shows whether the earlier attempt has committed.
  */
 export function isStoreFailure(error: unknown): boolean {
   return STORE_FAILURES.has(codeOf(error))

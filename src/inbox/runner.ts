@@ -12,20 +12,23 @@ import { storeDeadLetter } from './dead-letter-statements.ts'
 import { effectOf, type Handled, handleBatch, handleMessage, type InboxRules } from './handle.ts'
 import { handlerTurns, waitForTurn } from './handler-turns.ts'
 import { deleteParked } from './parked-rows.ts'
-import { isStoreFailure, type NextStep, nextStep } from './retry-policy.ts'
+import { decideHandlerRetry, type HandlerRetryDecision, isStoreFailure } from './retry-policy.ts'
 import { traceHandling } from './trace-handling.ts'
-import type { Disposition, MessageSource, Retried, Work } from './work.ts'
+import type { DeadLetterRetry, Disposition, MessageSource, Work } from './work.ts'
 
 export interface HandlerTotals {
   handled: number
-  /** Messages that the group had handled before. */
+  /** The number of messages that were skipped because the group had already handled them. */
   duplicates: number
-  /** Failed attempts that were followed by another one. */
+  /** The number of failed attempts that led to a retry. */
   retries: number
   deadLetters: number
 }
 
-/** Handles one message, or one batch, in a transaction, and returns what the scheduler does next. Never rejects. */
+/**
+ * Runs the handler for one message or batch in a transaction. Its methods never reject: they return the
+ * scheduler's next action.
+ */
 export class HandlerRunner {
   readonly #life: Life
   readonly #store: Store
@@ -43,20 +46,20 @@ export class HandlerRunner {
     this.#turns = handlerTurns(store)
   }
 
-  async run(feed: MessageSource, work: Work): Promise<Disposition> {
-    if (work.retried !== undefined) return this.#runRetried(feed, work, work.retried)
+  async run(source: MessageSource, work: Work): Promise<Disposition> {
+    if (work.retried !== undefined) return this.#runRetried(source, work, work.retried)
     try {
-      if (!(await this.#count(feed, work))) return { kind: 'alone' }
+      if (!(await this.#count(source, work))) return { kind: 'alone' }
       if (work.attempt > this.#attemptsMax(work)) {
         throw new HoldfastError('MESSAGE_INVALID', {
           reason: `the process ended ${work.attempt} times while it handled this message`,
         })
       }
       if (work.fault !== undefined) throw new HoldfastError('MESSAGE_INVALID', { reason: work.fault })
-      const handled = await this.#attempt(feed, [work], async (tx, handle, signal) => {
-        const result = await this.#handle(tx, handle, signal, feed, work)
+      const handled = await this.#attempt(source, [work], async (tx, handle, signal) => {
+        const result = await this.#handle(tx, handle, signal, source, work)
         if (work.hasRow) await deleteAttempts(tx, effectOf(this.#options.group, work.message))
-        if (work.isParked) await deleteParked(tx, feed.parking.place, [work.message.id])
+        if (work.isParked) await deleteParked(tx, source.parking.place, [work.message.id])
         return result
       })
       this.#add(handled)
@@ -65,15 +68,18 @@ export class HandlerRunner {
       await failpoint('inbox.consume.acked')
       return { kind: 'settled' }
     } catch (error) {
-      return this.#afterFailure(feed, work, error)
+      return this.#afterFailure(source, work, error)
     }
   }
 
-  /** Handles all messages in one transaction. If it fails, they are handled one by one, which finds the failing one. */
-  async runBatch(feed: MessageSource, works: readonly Work[]): Promise<Disposition> {
+  /**
+   * Handles all messages in one transaction. After a failure, they are retried one by one to isolate the
+   * failing message.
+   */
+  async runBatch(source: MessageSource, works: readonly Work[]): Promise<Disposition> {
     const { group, batchHandler } = this.#options
     try {
-      const handled = await this.#attempt(feed, works, async (tx, handle, signal) => {
+      const handled = await this.#attempt(source, works, async (tx, handle, signal) => {
         const count = await handleBatch(
           tx,
           works.map((work) => work.message),
@@ -81,14 +87,14 @@ export class HandlerRunner {
             try {
               await batchHandler?.(handle, messages, { signal, attempt: 1 })
             } catch (error) {
-              throw ofHandler(error)
+              throw wrapHandlerError(error)
             }
           },
           this.#rules,
-          { group, lease: feed.lease },
+          { group, lease: source.lease },
         )
         const parked = works.filter((work) => work.isParked).map((work) => work.message.id)
-        if (parked.length > 0) await deleteParked(tx, feed.parking.place, parked)
+        if (parked.length > 0) await deleteParked(tx, source.parking.place, parked)
         return count
       })
       this.#totals.handled += handled
@@ -98,18 +104,19 @@ export class HandlerRunner {
       await failpoint('inbox.consume.acked')
       return { kind: 'settled' }
     } catch (error) {
-      if (feed.signal.aborted) return { kind: 'dropped' }
+      if (source.signal.aborted) return { kind: 'dropped' }
       if (isStale(error)) {
-        feed.lose(error)
+        source.lose(error)
         return { kind: 'dropped' }
       }
       this.#life.log.warn('a batch failed; its messages are handled one by one', {
-        topic: feed.topic,
+        topic: source.topic,
         messages: works.length,
         firstId: works[0]?.message.id,
         error,
       })
-      // This was not an attempt of a single message. `counted` also keeps the messages out of the next batch.
+      // A failed batch does not use up an attempt. Setting `counted` keeps these messages out of further
+      // batches.
       for (const work of works) work.counted = true
       return { kind: 'singly' }
     }
@@ -119,7 +126,7 @@ export class HandlerRunner {
     tx: Transaction,
     handle: unknown,
     signal: AbortSignal,
-    feed: MessageSource,
+    source: MessageSource,
     work: Work,
   ): Promise<Handled<unknown>> {
     const { group, handler, batchHandler } = this.#options
@@ -132,37 +139,40 @@ export class HandlerRunner {
           if (handler !== undefined) await handler(handle, message, context)
           else await batchHandler?.(handle, [message], context)
         } catch (error) {
-          throw ofHandler(error)
+          throw wrapHandlerError(error)
         }
       },
       this.#rules,
-      { group, lease: feed.lease, isRetried: work.retried !== undefined },
+      { group, lease: source.lease, isRetried: work.retried !== undefined },
     )
     return runSteps(steps)
   }
 
   /** Runs the transaction in which the handler is called. */
-  async #handlerTransaction<T>(feed: MessageSource, run: Attempt<T>): Promise<T> {
+  async #handlerTransaction<T>(source: MessageSource, run: Attempt<T>): Promise<T> {
     const { transaction, handlerTimeoutMs: timeoutMs } = this.#options
-    if (transaction === undefined) return this.#transaction(feed, (tx) => run(tx, tx, tx.signal))
-    const leave = this.#turns.tryEnter() ?? (await waitForTurn(this.#turns, feed.signal))
+    if (transaction === undefined) return this.#transaction(source, (tx) => run(tx, tx, tx.signal))
+    const leave = this.#turns.tryEnter() ?? (await waitForTurn(this.#turns, source.signal))
     try {
       const result = await inApplicationTransaction(this.#store, transaction, run, {
         timeoutMs,
-        signal: feed.signal,
+        signal: source.signal,
       })
-      if (feed.handling.failures > 0) feed.handling.succeeded()
+      if (source.handling.failures > 0) source.handling.succeeded()
       return result
     } finally {
       leave()
     }
   }
 
-  /** Logs an error of an `afterCommit` hook instead of throwing it, because the transaction is committed. */
-  async #transaction<T>(feed: MessageSource, run: (tx: OwnTransaction) => Promise<T>): Promise<T> {
+  /**
+   * Runs a transaction of the store. Errors of `afterCommit` hooks are only logged, because the transaction
+   * has already committed.
+   */
+  async #transaction<T>(source: MessageSource, run: (tx: OwnTransaction) => Promise<T>): Promise<T> {
     const { handlerTimeoutMs, isolation } = this.#options
     let committed: { readonly result: T } | undefined
-    const leave = this.#turns.tryEnter() ?? (await waitForTurn(this.#turns, feed.signal))
+    const leave = this.#turns.tryEnter() ?? (await waitForTurn(this.#turns, source.signal))
     try {
       const result = await this.#store.transaction(
         async (tx) => {
@@ -173,28 +183,34 @@ export class HandlerRunner {
           return result
         },
         {
-          signal: feed.signal,
+          signal: source.signal,
           timeoutMs: handlerTimeoutMs,
           ...(isolation === undefined ? {} : { isolation }),
         },
       )
-      if (feed.handling.failures > 0) feed.handling.succeeded()
+      if (source.handling.failures > 0) source.handling.succeeded()
       return result
     } catch (error) {
       if (committed === undefined) throw error
-      this.#life.log.warn('an afterCommit hook failed; the message is handled', { topic: feed.topic, error })
+      this.#life.log.warn('an afterCommit hook failed; the message is handled', {
+        topic: source.topic,
+        error,
+      })
       return committed.result
     } finally {
       leave()
     }
   }
 
-  /** Counts the attempt if that is needed. Returns false if the message must run alone first. See crash-records.ts. */
-  async #count(feed: MessageSource, work: Work): Promise<boolean> {
+  /**
+   * Counts the attempt in the store if the message is retried or redelivered. Returns false if the message
+   * must be rescheduled to run alone. See crash-records.ts.
+   */
+  async #count(source: MessageSource, work: Work): Promise<boolean> {
     if (work.counted || (work.attempt === 1 && !work.redelivered)) return true
     const effect = effectOf(this.#options.group, work.message)
     const recount = work.alone || work.attempt > 1
-    const attempts = await this.#transaction(feed, (tx) =>
+    const attempts = await this.#transaction(source, (tx) =>
       countAttempt(tx, { effect, first: work.attempt, recount }),
     )
     work.hasRow = true
@@ -205,23 +221,23 @@ export class HandlerRunner {
     return true
   }
 
-  async #afterFailure(feed: MessageSource, work: Work, error: unknown): Promise<Disposition> {
-    if (feed.signal.aborted) return { kind: 'dropped' }
+  async #afterFailure(source: MessageSource, work: Work, error: unknown): Promise<Disposition> {
+    if (source.signal.aborted) return { kind: 'dropped' }
     const { retry } = this.#options
     const step = this.#stepAfter(work, error)
     switch (step.kind) {
       case 'lost':
-        feed.lose(error)
+        source.lose(error)
         return { kind: 'dropped' }
       case 'dead-letter':
-        return this.#storeDeadLetter(feed, work, error)
+        return this.#storeDeadLetter(source, work, error)
       case 'store-failed':
-        feed.handling.failed(error, nameOf(work))
+        source.handling.failed(error, logFieldsOf(work))
         return { kind: 'wait', waitMs: this.#life.pauseMs(step.failures, retry) }
       case 'retry': {
         const waitMs = this.#life.pauseMs(step.failures, retry)
         this.#life.log.warn('a handler failed; the message is retried', {
-          ...nameOf(work),
+          ...logFieldsOf(work),
           attemptsMax: this.#attemptsMax(work),
           waitMs: Math.round(waitMs),
           error,
@@ -240,23 +256,23 @@ export class HandlerRunner {
     return this.#rules.topics.get(message.topic)?.attemptsMax ?? this.#options.retry.attemptsMax
   }
 
-  #stepAfter(work: Work, error: unknown): NextStep {
+  #stepAfter(work: Work, error: unknown): HandlerRetryDecision {
     work.storeFailures = isStoreFailure(error) ? work.storeFailures + 1 : 0
     const { attempt, storeFailures } = work
-    return nextStep({ error, attempt, storeFailures }, this.#attemptsMax(work))
+    return decideHandlerRetry({ error, attempt, storeFailures }, this.#attemptsMax(work))
   }
 
-  /** If the dead letter cannot be stored, the message stays with the broker and is handled again. */
-  async #storeDeadLetter(feed: MessageSource, work: Work, error: unknown): Promise<Disposition> {
+  /** Stores the message as a dead letter. If that fails, the message is handled again after a pause. */
+  async #storeDeadLetter(source: MessageSource, work: Work, error: unknown): Promise<Disposition> {
     const { group, broker, retry } = this.#options
     const { log } = this.#life
     try {
-      const isStored = await this.#transaction(feed, async (tx) => {
+      const isStored = await this.#transaction(source, async (tx) => {
         if (work.hasRow) await deleteAttempts(tx, effectOf(group, work.message))
-        if (work.isParked) await deleteParked(tx, feed.parking.place, [work.message.id])
+        if (work.isParked) await deleteParked(tx, source.parking.place, [work.message.id])
         return storeDeadLetter(tx, work.message, {
           group,
-          lease: feed.lease,
+          lease: source.lease,
           partitions: broker.partitions,
           attempts: Math.min(work.attempt, this.#attemptsMax(work)),
           error,
@@ -264,21 +280,21 @@ export class HandlerRunner {
       })
       if (isStored) this.#totals.deadLetters += 1
       log.error('a message became a dead letter; fix the cause, then run "holdfast dead-letters retry"', {
-        ...nameOf(work),
+        ...logFieldsOf(work),
         error,
       })
       await failpoint('inbox.consume.buried')
       work.delivery.ack()
       return { kind: 'settled' }
     } catch (second) {
-      if (feed.signal.aborted) return { kind: 'dropped' }
+      if (source.signal.aborted) return { kind: 'dropped' }
       const step = this.#stepAfter(work, second)
       if (step.kind === 'lost') {
-        feed.lose(second)
+        source.lose(second)
         return { kind: 'dropped' }
       }
       log.error('could not store a dead letter; the message is handled again', {
-        ...nameOf(work),
+        ...logFieldsOf(work),
         error: second,
         handlerError: error,
       })
@@ -287,29 +303,29 @@ export class HandlerRunner {
     }
   }
 
-  /** Makes one attempt for each request. */
-  async #runRetried(feed: MessageSource, work: Work, retried: Retried): Promise<Disposition> {
+  /** Makes one attempt to handle a dead letter whose retry was requested. */
+  async #runRetried(source: MessageSource, work: Work, retried: DeadLetterRetry): Promise<Disposition> {
     const { log } = this.#life
     try {
       if (!(await retried.begin())) return { kind: 'settled' }
       await failpoint('inbox.retry.begun')
-      const handled = await this.#attempt(feed, [work], async (tx, handle, signal) => {
+      const handled = await this.#attempt(source, [work], async (tx, handle, signal) => {
         if (!(await retried.claim(tx))) return { kind: 'duplicate' } as const
-        return this.#handle(tx, handle, signal, feed, work)
+        return this.#handle(tx, handle, signal, source, work)
       })
       this.#add(handled)
       await failpoint('inbox.retry.committed')
     } catch (error) {
-      const isInterrupted = feed.signal.aborted || isStoreFailure(error) || isStale(error)
+      const isInterrupted = source.signal.aborted || isStoreFailure(error) || isStale(error)
       log.warn(
         isInterrupted
           ? 'the retry of a dead letter was interrupted; it is retried again'
           : 'the retry of a dead letter failed; it stays a dead letter',
-        { ...nameOf(work), error },
+        { ...logFieldsOf(work), error },
       )
       await (isInterrupted ? retried.interrupted() : retried.failed(error)).catch((second: unknown) => {
-        log.error('could not store that the retry of a dead letter failed; request the retry again', {
-          ...nameOf(work),
+        log.error('could not record the failed retry of a dead letter; request the retry again', {
+          ...logFieldsOf(work),
           error: second,
         })
       })
@@ -321,14 +337,14 @@ export class HandlerRunner {
 
   /** Runs one attempt and traces it. */
   #attempt<T extends Handled<unknown> | number>(
-    feed: MessageSource,
+    source: MessageSource,
     works: readonly Work[],
     run: Attempt<T>,
   ): Promise<T> {
     const { group, broker } = this.#options
     const messages = works.map((work) => work.message)
-    const call = { group, topic: feed.topic, messages, broker: broker.name, attempt: works[0]?.attempt }
-    return traceHandling(call, () => this.#handlerTransaction(feed, run))
+    const call = { group, topic: source.topic, messages, broker: broker.name, attempt: works[0]?.attempt }
+    return traceHandling(call, () => this.#handlerTransaction(source, run))
   }
 
   #add({ kind }: Handled<unknown>): void {
@@ -337,7 +353,7 @@ export class HandlerRunner {
   }
 }
 
-function nameOf({ message, attempt }: Work): { topic: string; id: string; attempt: number } {
+function logFieldsOf({ message, attempt }: Work): { topic: string; id: string; attempt: number } {
   return { topic: message.topic, id: message.id, attempt }
 }
 
@@ -345,7 +361,10 @@ function isStale(error: unknown): boolean {
   return isHoldfastError(error, 'STALE_EPOCH')
 }
 
-/** A stale epoch that a handler throws belongs to another lease, so this partition is not lost. */
-function ofHandler(error: unknown): unknown {
+/**
+ * Wraps a STALE_EPOCH error that the handler threw. It concerns one of the application's leases and must not
+ * be mistaken for the loss of this partition.
+ */
+function wrapHandlerError(error: unknown): unknown {
   return isStale(error) ? new Error((error as Error).message, { cause: error }) : error
 }

@@ -2,26 +2,36 @@ import type { Delivery, Message } from '../broker/index.ts'
 import type { Life } from '../worker/background.ts'
 import type { ResolvedConsumer } from './consumer-options.ts'
 import { type Lane, Lanes } from './lanes.ts'
-import { storable } from './received-message.ts'
+import { toStorableMessage } from './received-message.ts'
 import type { HandlerRunner } from './runner.ts'
-import { type Disposition, type MessageSource, mayBatch, newWork, type Retried, type Work } from './work.ts'
+import {
+  type DeadLetterRetry,
+  type Disposition,
+  type MessageSource,
+  mayBatch,
+  newWork,
+  type Work,
+} from './work.ts'
 
-/** A short failure of the store is retried in memory. A longer one may concern only this key, if its handler uses another store. */
+/**
+ * A message is parked after this many consecutive store failures. Until then, it waits in memory. A lasting
+ * failure may come from a second store that only this key needs, and must not block other keys.
+ */
 const PARK_FROM_STORE_FAILURES = 3
 
 /**
- * Decides which message runs next: in order within a key, with at most `concurrency` handlers. The prefetch of the
- * subscriptions limits the number of messages that wait here.
+ * Decides which message runs next: in order within a key, with at most `concurrency` handlers. The prefetch
+ * of the subscriptions limits the number of messages that wait here.
  */
 export class MessageScheduler {
-  /** When a message last arrived or ended, on the monotonic clock. */
+  /** The time when a message last arrived or finished, on the monotonic clock. */
   lastActivityMs: number
   readonly #life: Life
   readonly #runner: HandlerRunner
   readonly #options: Pick<ResolvedConsumer, 'concurrency' | 'batchSizeMax'>
   readonly #lanes = new Lanes<Work, MessageSource>()
   readonly #runningOf = new Map<MessageSource, number>()
-  readonly #onFeedIdle = new Map<MessageSource, () => void>()
+  readonly #onSourceIdle = new Map<MessageSource, () => void>()
   #running = 0
   #isExclusive = false
 
@@ -36,48 +46,60 @@ export class MessageScheduler {
     this.lastActivityMs = life.clock.monotonic()
   }
 
-  /** Messages in flight, including those that run. */
+  /** The number of waiting and running messages. */
   get size(): number {
     return this.#lanes.size
   }
 
-  /** Handlers that run now. */
+  /** The number of running handlers. */
   get running(): number {
     return this.#running
   }
 
-  open(feed: MessageSource): void {
-    this.#lanes.open(feed)
+  open(source: MessageSource): void {
+    this.#lanes.open(source)
   }
 
-  /** Drops the waiting messages of `feed`, which the broker delivers again. Resolves when none of its handlers runs. */
-  drop(feed: MessageSource): Promise<void> {
-    this.#lanes.drop(feed)
-    this.#pump()
-    if (!this.#runningOf.has(feed)) return Promise.resolve()
-    return new Promise((resolve) => this.#onFeedIdle.set(feed, resolve))
+  /**
+   * Discards the waiting messages of `source`, which the broker will redeliver. Resolves when its running
+   * handlers have finished.
+   */
+  drop(source: MessageSource): Promise<void> {
+    this.#lanes.drop(source)
+    this.#startHandlers()
+    if (!this.#runningOf.has(source)) return Promise.resolve()
+    return new Promise((resolve) => this.#onSourceIdle.set(source, resolve))
   }
 
-  accept(feed: MessageSource, delivery: Delivery): void {
-    const redelivered = delivery.redelivered || feed.suspects > 0
-    if (feed.suspects > 0) feed.suspects -= 1
-    const work = newWork({ ...storable(delivery.message), delivery, redelivered, retried: undefined })
-    if (!feed.parking.append(work)) this.push(feed, work.message.key, work)
+  accept(source: MessageSource, delivery: Delivery): void {
+    const redelivered = delivery.redelivered || source.suspects > 0
+    if (source.suspects > 0) source.suspects -= 1
+    const work = newWork({
+      ...toStorableMessage(delivery.message),
+      delivery,
+      redelivered,
+      retried: undefined,
+    })
+    if (!source.parking.append(work)) this.push(source, work.message.key, work)
   }
 
-  acceptRetried(feed: MessageSource, message: Message, retried: Retried): void {
+  acceptRetried(source: MessageSource, message: Message, retried: DeadLetterRetry): void {
     const delivery = { ack: () => {} }
-    this.push(feed, message.key, newWork({ message, fault: undefined, delivery, redelivered: true, retried }))
+    this.push(
+      source,
+      message.key,
+      newWork({ message, fault: undefined, delivery, redelivered: true, retried }),
+    )
   }
 
-  push(feed: MessageSource, key: string | null, work: Work): void {
+  push(source: MessageSource, key: string | null, work: Work): void {
     this.lastActivityMs = this.#life.clock.monotonic()
-    this.#lanes.push(feed, key, work)
-    this.#pump()
+    this.#lanes.push(source, key, work)
+    this.#startHandlers()
   }
 
-  /** Starts handlers until all are busy. Starts none if the consumer stops. */
-  #pump(): void {
+  /** Starts handlers up to the concurrency limit, unless the consumer is stopping. */
+  #startHandlers(): void {
     while (!this.#life.stopping.aborted && !this.#isExclusive && this.#running < this.#options.concurrency) {
       const lane = this.#lanes.peek()
       if (lane === undefined) return
@@ -90,37 +112,44 @@ export class MessageScheduler {
   }
 
   #start(lane: Lane<Work, MessageSource>): void {
-    const feed = lane.owner
+    const source = lane.owner
     this.#lanes.take(lane)
     this.#running += 1
-    this.#runningOf.set(feed, (this.#runningOf.get(feed) ?? 0) + 1)
-    const batch = this.#gather(lane)
+    this.#runningOf.set(source, (this.#runningOf.get(source) ?? 0) + 1)
+    const batch = this.#selectBatch(lane)
     const works = batch.flatMap((part) => part.works)
     const run =
-      works.length > 1 ? this.#runner.runBatch(feed, works) : this.#runner.run(feed, lane.queue[0] as Work)
-    run.then((ending) => {
-      for (const part of batch) this.#end(part.lane, part.works.length, ending)
+      works.length > 1
+        ? this.#runner.runBatch(source, works)
+        : this.#runner.run(source, lane.queue[0] as Work)
+    run.then((disposition) => {
+      for (const part of batch) this.#end(part.lane, part.works.length, disposition)
       this.#running -= 1
       this.#isExclusive = false
-      this.#ended(feed)
+      this.#ended(source)
       this.lastActivityMs = this.#life.clock.monotonic()
-      this.#pump()
+      this.#startHandlers()
     })
   }
 
-  #ended(feed: MessageSource): void {
-    const left = (this.#runningOf.get(feed) ?? 1) - 1
+  #ended(source: MessageSource): void {
+    const left = (this.#runningOf.get(source) ?? 1) - 1
     if (left > 0) {
-      this.#runningOf.set(feed, left)
+      this.#runningOf.set(source, left)
       return
     }
-    this.#runningOf.delete(feed)
-    this.#onFeedIdle.get(feed)?.()
-    this.#onFeedIdle.delete(feed)
+    this.#runningOf.delete(source)
+    this.#onSourceIdle.get(source)?.()
+    this.#onSourceIdle.delete(source)
   }
 
-  /** Returns what runs together: the first message of the lane or, in batches, also new ones of it and of other lanes. */
-  #gather(first: Lane<Work, MessageSource>): { lane: Lane<Work, MessageSource>; works: readonly Work[] }[] {
+  /**
+   * Selects the messages for one transaction. This is the first message of the lane. For a batch handler,
+   * further new messages are added from this lane and from other ready lanes.
+   */
+  #selectBatch(
+    first: Lane<Work, MessageSource>,
+  ): { lane: Lane<Work, MessageSource>; works: readonly Work[] }[] {
     const [work] = first.queue as [Work]
     const { batchSizeMax } = this.#options
     if (batchSizeMax === 1 || !mayBatch(work)) return [{ lane: first, works: [work] }]
@@ -141,8 +170,8 @@ export class MessageScheduler {
     return batch
   }
 
-  #end(lane: Lane<Work, MessageSource>, count: number, ending: Disposition): void {
-    switch (ending.kind) {
+  #end(lane: Lane<Work, MessageSource>, count: number, disposition: Disposition): void {
+    switch (disposition.kind) {
       case 'settled':
         this.#lanes.finish(lane, count)
         return
@@ -155,7 +184,7 @@ export class MessageScheduler {
         return
       case 'wait':
       case 'aside':
-        this.#retryLater(lane, ending.waitMs, ending.kind === 'wait')
+        this.#retryLater(lane, disposition.waitMs, disposition.kind === 'wait')
         return
       case 'dropped':
     }
@@ -175,11 +204,11 @@ export class MessageScheduler {
   }
 
   #wakeLater(lane: Lane<Work, MessageSource>, waitMs: number): void {
-    this.#lanes.park(lane)
+    this.#lanes.pause(lane)
     this.#life.clock.sleep(waitMs, lane.owner.signal).then(
       () => {
         this.#lanes.wake(lane)
-        this.#pump()
+        this.#startHandlers()
       },
       () => {}, // the partition is lost
     )

@@ -2,8 +2,13 @@ import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
 /**
- * `inbox_attempt` counts attempts, and `inbox_session` shows who reads each partition: see crash-records.ts.
- * `inbox_parked` holds the messages of failing keys: see parking.ts.
+ * The tables of the inbox:
+ * - `inbox_attempt` counts the attempts of each message (crash-records.ts).
+ * - `inbox_session` records which consumer reads each partition (crash-records.ts).
+ * - `inbox_parked` holds the messages of failing keys (parking.ts).
+ *
+ * To add a column, append a migration with the next revision. Never edit an existing revision. The steps are
+ * listed in outbox/tables.ts.
  */
 export const inboxTables: TableSet = {
   capability: 'inbox',

@@ -2,7 +2,10 @@ import type { ChannelCalls } from '../core/channel-calls.ts'
 import { channels } from '../core/channels.ts'
 import type { Handled } from './handle.ts'
 
-/** Runs one attempt on `holdfast:handle`. For a batch, `run` returns the number of new messages. */
+/**
+ * Runs one attempt and reports it on the tracing channel `holdfast:handle`. For a batch, `run` returns the
+ * number of new messages.
+ */
 export function traceHandling<T extends Handled<unknown> | Promise<Handled<unknown> | number>>(
   call: ChannelCalls['holdfast:handle'],
   run: () => T,

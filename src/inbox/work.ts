@@ -9,14 +9,14 @@ export interface MessageSource {
   readonly topic: string
   readonly partition: number
   readonly lease: LeaseEpoch
-  /** This many of the next messages may have been in flight when the process of the previous holder died. */
+  /** The number of upcoming messages that may have been in flight when the previous holder crashed. */
   suspects: number
   /** Fires if handlers must stop: the lease is lost, or `stop` has waited for `drainMs`. */
   readonly signal: AbortSignal
-  /** Reports failures of the store while a message was handled. */
+  /** Reports store failures during message handling to the log and to `health()`. */
   readonly handling: Activity
   readonly parking: Parking
-  /** Reports that another process has the partition, before the keeper of the lease has noticed it. */
+  /** Ends the subscription. Called if a statement finds that another process has taken over the partition. */
   lose(error: unknown): void
 }
 
@@ -26,12 +26,15 @@ export interface Work {
   readonly delivery: Pick<Delivery, 'ack'>
   /** The message was delivered before, or may have been. */
   readonly redelivered: boolean
-  /** Why the message cannot be stored as it is. Undefined if it can. */
+  /** The reason why the database cannot store the original message. Undefined for a valid message. */
   readonly fault: string | undefined
-  readonly retried: Retried | undefined
-  /** The message was read from `inbox_parked`. Its `ack` only reports that it has left memory. */
+  readonly retried: DeadLetterRetry | undefined
+  /**
+   * True if the message was read from `inbox_parked`. Its `ack` then notifies `Parking` instead of the
+   * broker.
+   */
   readonly isParked: boolean
-  /** The number of the attempt that runs or comes next. */
+  /** The number of the current or next attempt. */
   attempt: number
   /** The error of the last attempt in this process, for operators. */
   error: string | null
@@ -41,23 +44,26 @@ export interface Work {
   counted: boolean
   /** True if `inbox_attempt` has a row that must be deleted. */
   hasRow: boolean
-  /** The message was in flight in more than one crash. It runs alone, so that the next crash blames only the culprit. */
+  /**
+   * True if the message was in flight during several crashes. It then runs while no other handler does, to
+   * find out whether it causes the crashes.
+   */
   alone: boolean
 }
 
-/** How a retried dead letter differs from a message of the broker. See dead-letter-retries.ts. */
-export interface Retried {
-  /** Attempts before this one. */
+/** The callbacks for handling a retried dead letter. See dead-letter-retries.ts. */
+export interface DeadLetterRetry {
+  /** The number of earlier attempts. */
   readonly attempts: number
   /** Called right before the handler. Returns false if the request no longer exists. */
   begin(): Promise<boolean>
-  /** Called in the handling transaction, instead of the insert of the effect row. Returns false if the letter is gone. */
+  /** Deletes the dead letter in the handler's transaction. Returns false if it no longer exists. */
   claim(tx: Transaction): Promise<boolean>
-  /** The handler failed. */
+  /** Called if the handler has failed. */
   failed(error: unknown): Promise<void>
-  /** The attempt ended for another reason: the lease was lost, the consumer stops, or the store failed. */
+  /** Called if a lost lease, a shutdown or a store failure has interrupted the attempt. */
   interrupted(): Promise<void>
-  /** The letter is no longer in flight. */
+  /** Called last, whatever the result. */
   ended(): void
 }
 
@@ -76,7 +82,9 @@ export function newWork(
   }
 }
 
-/** Batches contain only new messages. A message that has failed or was delivered before is handled alone. */
+/**
+ * Returns true if the message may join a batch. Retried and redelivered messages are handled individually.
+ */
 export function mayBatch(work: Work): boolean {
   return (
     work.attempt === 1 &&
@@ -91,13 +99,13 @@ export function mayBatch(work: Work): boolean {
 export type Disposition =
   /** The message is finished. */
   | { readonly kind: 'settled' }
-  /** Run it again while nothing else runs. */
+  /** Run the message again while no other handler runs. */
   | { readonly kind: 'alone' }
   /** Run the messages of the batch one by one. */
   | { readonly kind: 'singly' }
-  /** Run it again after a pause. Later messages of the key wait. */
+  /** Retry the message after a pause. Later messages of its key wait. */
   | { readonly kind: 'wait'; readonly waitMs: number }
-  /** Run it again after a pause. Later messages of the key do not wait. */
+  /** Retry the message after a pause. Later messages of its key overtake it. */
   | { readonly kind: 'aside'; readonly waitMs: number }
   /** The partition is lost. The broker delivers the message again. */
   | { readonly kind: 'dropped' }

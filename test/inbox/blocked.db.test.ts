@@ -86,7 +86,7 @@ describe.each(stores)('a consumer on $name', ({ name, open }) => {
   )
 
   it.each(['the same', 'an earlier'])(
-    'continues if its store goes back to parked messages and %s epoch',
+    'continues if a restore brings back parked messages and %s epoch',
     async (epoch) => {
       await using opened = await open()
       const { store, at } = opened
@@ -156,7 +156,7 @@ describe.each(stores)('a consumer on $name', ({ name, open }) => {
     expect([letters.map(({ message }) => message.key), isAll]).toEqual([['own', 'own', 'own', 'own'], false])
   })
 
-  it('shares retried dead letters with another consumer, also letters without a partition', async () => {
+  it('shares retried dead letters with another consumer, even if they have no partition', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 2 })

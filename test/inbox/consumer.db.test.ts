@@ -61,7 +61,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     })
   })
 
-  it('drainOnce handles what is there, gives the partitions back, and leaves the rest for the next call', async () => {
+  it('drainOnce handles waiting messages, releases the partitions, and leaves later messages', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 4 })
@@ -83,7 +83,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     expect(await applied(store)).toHaveLength(21)
   })
 
-  it('drainOnce gives back what is in hand when its deadline passes', async () => {
+  it('drainOnce leaves unfinished messages for the next call when its deadline passes', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 1 })
@@ -108,7 +108,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     expect(next).toMatchObject({ handled: 1 })
   })
 
-  it('takes up to `concurrency` keys at a time, and one message of a key', async () => {
+  it('handles up to `concurrency` keys concurrently, but only one message per key', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 2 })
@@ -137,11 +137,11 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     })
     await consumer.drainUntilIdle({ idleMs: 50 })
     expect(consumer.figures().handled).toBe(24)
-    expect(most).toBe(store.dialect.singleWriter ? 1 : 4) // SQLite: the effect row takes the file
+    expect(most).toBe(store.dialect.singleWriter ? 1 : 4) // on SQLite, the effect row locks the whole file
     expect(mostOfKey).toBe(1)
   })
 
-  it('publishes with the handler, or not at all', async () => {
+  it('publishes the messages of a handler only if its attempt commits', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 2 })
@@ -205,7 +205,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     expect(consumer.figures()).toMatchObject({ handled: 3, deadLetters: 1, retries: 2 })
   })
 
-  it('with `skip`, they go on, and the failing one is tried again beside them', async () => {
+  it('with `skip`, later messages of the key overtake a message that waits for its retry', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 1 })
@@ -230,7 +230,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     expect(await letters(store)).toEqual([])
   })
 
-  it('makes a message that does not fit the schema a dead letter at once, with the path', async () => {
+  it('makes an invalid message a dead letter immediately, and names the invalid field', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 1 })
@@ -264,7 +264,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     expect(broker.unsettled('paid', 'ledger')).toBe(0)
   })
 
-  it('handles a dead letter again when someone asks, once per request', async () => {
+  it('handles a dead letter once for each retry request', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 2 })
@@ -280,7 +280,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       retry: { attemptsMax: 1 },
       handler: async (tx, { id }) => {
         if (broken) throw new Error('broken')
-        await tx.execute(apply(id, 'mended'))
+        await tx.execute(apply(id, 'fixed'))
       },
     })
     await until(async () => (await letters(store)).length === 1)
@@ -288,7 +288,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     broken = false
     await ask()
     await until(async () => (await applied(store)).length === 1)
-    expect(await applied(store)).toEqual(['mended'])
+    expect(await applied(store)).toEqual(['fixed'])
     expect(await letters(store)).toEqual([])
 
     broken = true
@@ -332,7 +332,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     }
   })
 
-  it('falls back to single messages when a batch fails, so that one poison does not take the others along', async () => {
+  it('handles messages one by one after a batch fails, so that only the bad message fails', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 1 })
@@ -361,7 +361,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     expect(broker.unsettled('paid', 'ledger')).toBe(0)
   })
 
-  it('shares the partitions with another process, and one hands over to the other when it stops', async () => {
+  it('shares the partitions with another consumer, and hands them over when it stops', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 4 })
@@ -388,14 +388,14 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     await until(() => second.figures().partitions === 4)
   })
 
-  it('is not idle while a subscription that was lost is made again', async () => {
+  it('is not idle while it resubscribes after a lost subscription', async () => {
     await using opened = await open()
-    let looks = 0
+    let reads = 0
     const store: Store = {
       ...opened.store,
       async transaction(work, options) {
         const result = await opened.store.transaction(work, options)
-        if (options?.readOnly) looks += 1
+        if (options?.readOnly) reads += 1
         return result
       },
     }
@@ -406,7 +406,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       ...memory,
       async subscribe(...given) {
         subscriptions += 1
-        if (subscriptions > 1) await sleep(400) // longer than what is taken for idle
+        if (subscriptions > 1) await sleep(400) // longer than idleMs
         const subscription = await memory.subscribe(...given)
         const lost = new Promise<void>((_, reject) => {
           lose = () => reject(new Error('lost'))
@@ -420,9 +420,9 @@ describe.each(stores)('consumer on $name', ({ open }) => {
       handler: (tx, { id }) => tx.execute(apply(id, id)),
     })
     await until(() => consumer.figures().partitions === 1)
-    looks = 0
+    reads = 0
     const idle = consumer.drainUntilIdle({ idleMs: 200 })
-    await until(() => looks > 0, { what: 'it to see that it reads' })
+    await until(() => reads > 0, { what: 'drainUntilIdle to check the leases' })
     lose()
     await until(() => consumer.figures().partitions === 0)
     await send(
@@ -433,7 +433,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     expect(await applied(store)).toEqual(['m0'])
   })
 
-  it('forgets effects older than the window, a few at a time', async () => {
+  it('prunes effect rows that are older than windowMs', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 1 })
@@ -450,7 +450,7 @@ describe.each(stores)('consumer on $name', ({ open }) => {
     await until(async () => (await store.query('select 1 from holdfast_effect')).length === 0)
   })
 
-  it('works over a store as the queue, from publish to handler', async () => {
+  it('receives messages from an outbox through a store queue', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = storeQueue(store, { partitions: 2 })

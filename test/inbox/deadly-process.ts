@@ -1,4 +1,7 @@
-/** A consumer whose handler kills the process at message m5, while others are under way. Ends when all is settled. */
+/**
+ * A consumer whose handler kills the process at message m5, while other messages are in flight. It exits when
+ * the queue is empty.
+ */
 import { sql } from 'holdfast'
 import { createInbox } from 'holdfast/inbox'
 import { storeQueue } from 'holdfast/store-queue'
@@ -17,7 +20,8 @@ createInbox(store).consumer({
   retry: { attemptsMax: 3 },
   handler: async (tx, { id }) => {
     started.add(id)
-    // With others under way, so that the crash blames the innocent too. On SQLite handlers run one at a time anyway.
+    // Wait for m5, so that harmless messages are in flight during the crash. This is impossible on SQLite,
+    // which runs one handler at a time.
     if (kind === 'postgres' && started.size > 1) {
       await until(() => started.has('m5'), { deadlineMs: 250 }).catch(() => {})
     }

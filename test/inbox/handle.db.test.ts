@@ -73,7 +73,7 @@ describe.each(stores)('inbox.handle on $name', ({ open }) => {
     expect(await applied(store)).toEqual(['kept'])
   })
 
-  it('keeps groups apart, and topics that use the same id', async () => {
+  it('detects duplicates separately for each group and topic', async () => {
     await using opened = await open()
     const { store } = opened
     const inbox = createInbox(store)
@@ -91,7 +91,7 @@ describe.each(stores)('inbox.handle on $name', ({ open }) => {
     expect(kinds).toEqual(['handled', 'handled', 'handled', 'duplicate'])
   })
 
-  it('handles for the group default where none is named', async () => {
+  it('uses the group "default" if no group is given', async () => {
     await using opened = await open()
     const { store } = opened
     const inbox = createInbox(store)
@@ -105,7 +105,7 @@ describe.each(stores)('inbox.handle on $name', ({ open }) => {
     ])
   })
 
-  it('gives the output of the schema, and names the field that does not fit', async () => {
+  it('passes the output of the schema to the work, and names invalid fields', async () => {
     await using opened = await open()
     const { store } = opened
     const inbox = createInbox(store, {
@@ -131,7 +131,7 @@ describe.each(stores)('inbox.handle on $name', ({ open }) => {
     })
   })
 
-  it('refuses a payload that is no JSON or too long', async () => {
+  it('rejects a payload that is not JSON or is too long', async () => {
     await using opened = await open()
     const { store } = opened
     const inbox = createInbox(store, { payloadLimitBytes: 100 })
@@ -144,7 +144,7 @@ describe.each(stores)('inbox.handle on $name', ({ open }) => {
     await expect(handle({ parsed: true } as never)).rejects.toThrow('must be JSON text, got object')
   })
 
-  it('refuses a holder whose lease has passed on, before the work begins', async () => {
+  it('rejects a former lease holder before the work begins', async () => {
     await using opened = await open()
     const { store } = opened
     const inbox = createInbox(store)

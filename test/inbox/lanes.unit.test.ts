@@ -5,11 +5,11 @@ import { type Lane, Lanes } from '../../src/inbox/lanes.ts'
 type Owner = { readonly name: string }
 
 describe('Lanes', () => {
-  it('hands out work in order within a key, whatever happens between, and each once', () => {
+  it('runs each item once and in key order, for any sequence of operations', () => {
     const action = fc.oneof(
       fc.record({ kind: fc.constant('push' as const), key: fc.constantFrom('a', 'b', 'c', null) }),
       fc.record({
-        kind: fc.constantFrom('take', 'finish', 'requeue', 'park', 'wake', 'aside'),
+        kind: fc.constantFrom('take', 'finish', 'requeue', 'pause', 'wake', 'aside'),
         pick: fc.nat(7),
       }),
     )
@@ -19,7 +19,7 @@ describe('Lanes', () => {
         const lanes = new Lanes<{ key: string | null; n: number }, Owner>()
         lanes.open(owner)
         const busy: Lane<{ key: string | null; n: number }, Owner>[] = []
-        const parked: typeof busy = []
+        const paused: typeof busy = []
         const done: { key: string | null; n: number }[] = []
         const aside = new Set<number>()
         let n = 0
@@ -36,25 +36,25 @@ describe('Lanes', () => {
               busy.push(lane)
             }
           } else if (act.kind === 'wake') {
-            const [lane] = parked.splice(act.pick % Math.max(1, parked.length), 1)
+            const [lane] = paused.splice(act.pick % Math.max(1, paused.length), 1)
             if (lane !== undefined) lanes.wake(lane)
           } else {
             const [lane] = busy.splice(act.pick % Math.max(1, busy.length), 1)
             if (lane === undefined) continue
             if (act.kind === 'finish') finish(lane)
             else if (act.kind === 'requeue') lanes.requeue(lane)
-            else if (act.kind === 'park') {
-              lanes.park(lane)
-              parked.push(lane)
+            else if (act.kind === 'pause') {
+              lanes.pause(lane)
+              paused.push(lane)
             } else {
               aside.add((lane.queue[0] as { n: number }).n)
-              parked.push(lanes.setAside(lane))
+              paused.push(lanes.setAside(lane))
             }
           }
           expect(new Set(busy).size).toBe(busy.length)
         }
         for (const lane of busy) finish(lane)
-        for (const lane of parked) lanes.wake(lane)
+        for (const lane of paused) lanes.wake(lane)
         for (let lane = lanes.peek(); lane !== undefined; lane = lanes.peek()) {
           lanes.take(lane)
           finish(lane)
@@ -71,7 +71,7 @@ describe('Lanes', () => {
     )
   })
 
-  it('forgets what an owner brought, and only that', () => {
+  it('drops only the items of the given owner', () => {
     const [one, two]: Owner[] = [{ name: 'one' }, { name: 'two' }] as [Owner, Owner]
     const lanes = new Lanes<string, Owner>()
     lanes.open(one as Owner)

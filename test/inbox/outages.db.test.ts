@@ -24,7 +24,7 @@ interface Line {
   readonly id?: string
 }
 
-/** A logger of an application, with the lines that it received as JSON. */
+/** Returns a logger that collects its lines, after converting them to JSON and back. */
 function memoryLog() {
   const lines: Line[] = []
   const writer = (level: string) => (message: string, fields: object) =>
@@ -119,7 +119,7 @@ describe('a consumer that starts before its database', () => {
   })
 })
 
-describe('a consumer that works', () => {
+describe('a running consumer', () => {
   it('waits while PostgreSQL rejects writes, and continues by itself', async () => {
     await using opened = await freshStore('postgres')
     const { store, at } = opened
@@ -141,7 +141,9 @@ describe('a consumer that works', () => {
     try {
       await setReadOnly('on')
       await send(broker, 'm1', 'm2')
-      await until(() => consumer.health().state === 'waiting', { what: 'it to notice' })
+      await until(() => consumer.health().state === 'waiting', {
+        what: 'the consumer to notice the outage',
+      })
       expect(consumer.health().lastError).toContain('STORE_UNAVAILABLE')
       await setReadOnly('off')
       await until(async () => (await applied(store)).length === 2, { deadlineMs: 20_000 })
@@ -152,18 +154,18 @@ describe('a consumer that works', () => {
     }
   })
 
-  it('waits while its broker is away, with one line for all partitions', async () => {
+  it('waits while its broker is unavailable, and logs one warning for all partitions', async () => {
     await using opened = await freshStore('sqlite')
     await opened.store.execute(createApplied)
     await using memory = memoryBroker({ partitions: 8 })
-    let isAway = true
+    let isDown = true
     const lose: ((error: Error) => void)[] = []
     const gone = () =>
       new HoldfastError('BROKER_UNAVAILABLE', { broker: 'test', reason: 'connection refused' })
     const broker: Broker = {
       ...memory,
       async subscribe(...given) {
-        if (isAway) throw gone()
+        if (isDown) throw gone()
         const subscription = await memory.subscribe(...given)
         const lost = new Promise<void>((_, reject) => lose.push(reject))
         return { ...subscription, done: Promise.race([subscription.done, lost]) }
@@ -176,23 +178,23 @@ describe('a consumer that works', () => {
       state: 'starting',
       lastError: 'BROKER_UNAVAILABLE: could not reach broker test: connection refused',
     })
-    isAway = false
+    isDown = false
     await consumer.ready
     expect(consumer.figures().partitions).toBe(8)
     expect(problems()).toHaveLength(1)
     expect(lines.at(-1)).toMatchObject({ level: 'info', message: expect.stringContaining('again') })
 
-    isAway = true
+    isDown = true
     for (const reject of lose.splice(0)) reject(gone())
     await until(() => consumer.health().state === 'waiting')
     await send(memory, 'm1')
-    isAway = false
+    isDown = false
     await until(async () => (await applied(opened.store)).length === 1)
     await until(() => consumer.health().state === 'working')
     expect(problems()).toHaveLength(2)
   })
 
-  it('ends if its store is closed, and logs an error although nobody handles `done`', async () => {
+  it('fails if its store is closed, and logs an error even if `done` is not awaited', async () => {
     await using opened = await freshStore('sqlite')
     await using broker = memoryBroker({ partitions: 1 })
     const { log, problems } = memoryLog()

@@ -1,4 +1,7 @@
-/** A consumer that appends each message to the list of its key. Arguments: the store's URL, and `broken` if handlers fail. */
+/**
+ * A consumer that appends each message to the list of its key. Arguments: the store's URL, and `broken` if
+ * handlers fail.
+ */
 import { silentLog, sql } from 'holdfast'
 import { createInbox } from 'holdfast/inbox'
 import { storeQueue } from 'holdfast/store-queue'

@@ -22,8 +22,8 @@ const send = (broker: Broker, messages: readonly Message[]) =>
 const reasons = async (store: Store): Promise<string[]> =>
   (await store.query<{ reason: string }>('select reason from holdfast_dead_letter')).map((row) => row.reason)
 
-describe.each(stores)('what could stop a consumer, on $name', ({ open }) => {
-  it('messages that no Holdfast wrote each become a dead letter, and the partition goes on', async () => {
+describe.each(stores)('a consumer that meets unusual failures on $name', ({ open }) => {
+  it('turns malformed messages of other producers into dead letters, and continues', async () => {
     await using opened = await open()
     await using broker = memoryBroker({ partitions: 1 })
     const foreign = (payload: string): Message => ({
@@ -43,7 +43,7 @@ describe.each(stores)('what could stop a consumer, on $name', ({ open }) => {
     expect(await reasons(opened.store)).toEqual(Array(2).fill(expect.stringContaining('id must be')))
   })
 
-  it('a handler that lost a lease of its own has failed, and has not lost the partition', async () => {
+  it('keeps its partition if a handler throws STALE_EPOCH for another lease', async () => {
     await using opened = await open()
     await using broker = memoryBroker({ partitions: 1 })
     await send(broker, [testMessage({ id: 'm', topic: 'paid' })])
@@ -62,7 +62,7 @@ describe.each(stores)('what could stop a consumer, on $name', ({ open }) => {
     expect(await reasons(opened.store)).toEqual([expect.stringContaining('lease of the handler')])
   })
 
-  it('a crash is remembered until a subscription stands', async () => {
+  it('remembers a crash until a subscription succeeds', async () => {
     await using opened = await open()
     const { store } = opened
     await using broker = memoryBroker({ partitions: 1 })
@@ -89,24 +89,24 @@ describe.each(stores)('what could stop a consumer, on $name', ({ open }) => {
     expect(await store.query('select owner from holdfast_inbox_session')).toEqual([])
   })
 
-  it('a request to retry that was not taken is not given back', async () => {
+  it('restores a retry request only if it was taken', async () => {
     await using opened = await open()
     const { store } = opened
     const id = await store.transaction((tx) =>
       putDeadLetter(tx, { source: 'inbox/ledger', message: testMessage(), attempts: 3, error: 'broken' }),
     )
-    const look = () => store.query('select attempts, retry_requested from holdfast_dead_letter')
+    const readLetters = () => store.query('select attempts, retry_requested from holdfast_dead_letter')
     await store.execute('update holdfast_dead_letter set retry_requested = 1')
     await store.transaction((tx) => restoreRequest(tx, id))
-    expect(await look()).toEqual([{ attempts: 3, retry_requested: 1 }])
+    expect(await readLetters()).toEqual([{ attempts: 3, retry_requested: 1 }])
     expect(await takeRequest(store, id, AbortSignal.timeout(5_000))).toBe(true)
     await store.transaction((tx) => restoreRequest(tx, id))
-    expect(await look()).toEqual([{ attempts: 3, retry_requested: 1 }])
+    expect(await readLetters()).toEqual([{ attempts: 3, retry_requested: 1 }])
   })
 })
 
-describe.each(stores.slice(0, 1))('what a person must put right, on $name', ({ open }) => {
-  it('ends the consumer', async () => {
+describe.each(stores.slice(0, 1))('a misconfigured consumer on $name', ({ open }) => {
+  it('fails if the broker does not support subscriptions', async () => {
     await using opened = await open()
     const consumer = createInbox(opened.store).consumer({
       broker: directBroker({ handle: () => {} }),
@@ -116,7 +116,7 @@ describe.each(stores.slice(0, 1))('what a person must put right, on $name', ({ o
     await expect(consumer.done).rejects.toMatchObject({ code: 'UNSUPPORTED' })
   })
 
-  it('is said at once of a prefetch that no broker takes', async () => {
+  it('throws immediately if prefetch is too large', async () => {
     await using opened = await open()
     const inbox = createInbox(opened.store)
     expect(() =>

@@ -2,7 +2,10 @@ import { type Store, sql } from 'holdfast'
 import type { StoreAt } from '../support/store-at.ts'
 import { freshStore, type StoreKind, storeKinds } from '../support/stores.ts'
 
-/** Stores with every table and `applied(message_id, note)`, which has no key: what is applied twice is there twice. */
+/**
+ * Stores with all Holdfast tables and a table `applied`. That table has no unique key, so a message that is
+ * applied twice leaves two rows.
+ */
 export const stores: readonly { readonly name: StoreKind; open(): Promise<StoreAt> }[] = storeKinds.map(
   (name) => ({
     name,
@@ -14,7 +17,7 @@ export const stores: readonly { readonly name: StoreKind; open(): Promise<StoreA
   }),
 )
 
-/** What handlers have done and committed, in order of commit as far as the store tells. */
+/** Returns the notes that handlers have committed, in the table's physical order. */
 export async function applied(store: Store): Promise<string[]> {
   const rows = await store.query<{ note: string }>('select note from applied')
   return rows.map((row) => row.note)

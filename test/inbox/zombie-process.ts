@@ -1,4 +1,4 @@
-/** A consumer that may be stopped, as by SIGSTOP, in the middle of a message. Prints what it does as lines of JSON. */
+/** A consumer that suspends itself with SIGSTOP at a given failpoint. It prints its log as lines of JSON. */
 import { type Log, sql } from 'holdfast'
 import { createInbox } from 'holdfast/inbox'
 import { storeQueue } from 'holdfast/store-queue'
@@ -13,17 +13,17 @@ const { kind, at, name, stopAt } = JSON.parse(process.argv[2] as string) as {
   stopAt?: string
 }
 
-// The timeout bounds how long a stopped process can hold what it has locked.
+// The timeout limits how long a suspended process keeps its locks.
 const { store } = openStoreAt(at, { idle_in_transaction_session_timeout: 700 })
 const queue = storeQueue(store, { partitions: 1, ackEveryMs: 5, pollMaxMs: 10 })
 if (stopAt !== undefined) failpoints.arm(stopAt, stopWhileNobodyWrites, { times: 1 })
 
-const say = (line: object): void => void process.stdout.write(`${JSON.stringify({ name, ...line })}\n`)
-const hear =
+const print = (line: object): void => void process.stdout.write(`${JSON.stringify({ name, ...line })}\n`)
+const logAt =
   (level: string) =>
   (message: string, fields: Readonly<Record<string, unknown>> = {}): void =>
-    say({ level, message, code: (fields.err as { code?: string } | undefined)?.code })
-const log: Log = { debug: () => {}, info: hear('info'), warn: hear('warn'), error: hear('error') }
+    print({ level, message, code: (fields.err as { code?: string } | undefined)?.code })
+const log: Log = { debug: () => {}, info: logAt('info'), warn: logAt('warn'), error: logAt('error') }
 
 const consumer = createInbox(store).consumer({
   broker: queue,
@@ -42,13 +42,14 @@ process.stdin.once('data', async () => {
   await consumer.stop()
   await queue.close()
   await store.close()
-  say({ handled, duplicates })
+  print({ handled, duplicates })
   process.exit(0)
 })
 
 /**
- * On SQLite a stopped writer holds the file until it is killed, so the stop must not hit another part of this process
- * between its BEGIN and its COMMIT. The attempt to write is synchronous, and so is the stop after it.
+ * Suspends the process. On SQLite, first waits until no write transaction is open, because a suspended writer
+ * would keep the file locked. The check and the SIGSTOP are synchronous, so this process cannot start a
+ * transaction between them.
  */
 async function stopWhileNobodyWrites(): Promise<void> {
   if (kind === 'sqlite') {

@@ -16,7 +16,10 @@ interface Line {
   readonly duplicates?: number
 }
 
-/** On SQLite only the first: a process stopped after its first write holds the file until it is killed. */
+/**
+ * SQLite is tested only before the first write, because a process that is suspended later keeps the file
+ * locked.
+ */
 const cases = [
   ['sqlite', 'inbox.handle.begun'],
   ['postgres', 'inbox.handle.begun'],
@@ -24,7 +27,7 @@ const cases = [
   ['postgres', 'inbox.handle.worked'],
 ] as const
 
-describe('a consumer that is stopped in the middle of a message, past its lease', () => {
+describe('a consumer that is suspended during a message until its lease expires', () => {
   it.each(cases)('on %s, at %s, cannot commit once its successor has handled it', async (kind, stopAt) => {
     const { open } = stores.find((store) => store.name === kind) as (typeof stores)[number]
     await using opened = await open()
@@ -59,7 +62,7 @@ describe('a consumer that is stopped in the middle of a message, past its lease'
 
 describe('a message that kills its process', () => {
   it.each(['sqlite', 'postgres'] as const)(
-    'on %s, becomes a dead letter after attemptsMax, and only it',
+    'on %s, becomes the only dead letter after attemptsMax attempts',
     async (kind) => {
       const { open } = stores.find((store) => store.name === kind) as (typeof stores)[number]
       await using opened = await open()

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
-import { nextStep } from '../../src/inbox/retry-policy.ts'
+import { decideHandlerRetry } from '../../src/inbox/retry-policy.ts'
 
 const coded = (code: string) => Object.assign(new Error(code), { code })
 
-describe('nextStep', () => {
+describe('decideHandlerRetry', () => {
   it.each([
     [new Error('no'), 1, 0, { kind: 'retry', failures: 1 }],
     [new Error('no'), 2, 0, { kind: 'retry', failures: 2 }],
@@ -18,6 +18,6 @@ describe('nextStep', () => {
     [coded('STORE_BUSY'), 1, 50, { kind: 'store-failed', failures: 50 }],
     [coded('STALE_EPOCH'), 1, 0, { kind: 'lost' }],
   ])('after %s in attempt %i, with %i failures of the store: %j', (error, attempt, storeFailures, step) => {
-    expect(nextStep({ error, attempt, storeFailures }, 3)).toEqual(step)
+    expect(decideHandlerRetry({ error, attempt, storeFailures }, 3)).toEqual(step)
   })
 })
