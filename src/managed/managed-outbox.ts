@@ -1,10 +1,12 @@
 /**
  * An outbox together with its relay and its consumers.
  *
- * Without a broker, messages travel through a queue in the store. Relays of one outbox name share its messages, so this
- * relay would take messages that another process has published for RabbitMQ. Consumers of one group share leases in the
- * same way. Both names therefore end in `.local` without a broker: the publisher decides the route of a message, and
- * both routes can run in one database. See docs/design/0022-managed-outbox.md.
+ * Without a broker, messages travel through a queue in the store. The names of the outbox and of its consumer
+ * groups then get the suffix `.local`.
+ *
+ * The suffix is needed because all relays with the same outbox name share its messages. Without it, this
+ * relay could take messages that another process has published for RabbitMQ. Consumers with the same group
+ * name would likewise compete for leases. See docs/design/0022-managed-outbox.md.
  */
 import * as v from 'valibot'
 import type { Broker } from '../broker/index.ts'
@@ -36,7 +38,7 @@ import { resolveDrainMs } from '../worker/drain.ts'
 import { type BackgroundGroup, backgroundGroup } from '../worker/group.ts'
 
 const LOCAL = '.local'
-/** Options of its parts that a managed outbox decides. */
+/** The relay and consumer options that a managed outbox sets itself. Callers cannot pass them. */
 const SET_FOR_RELAY = ['broker', 'autostart', 'manual', 'signal'] as const
 const SET_FOR_CONSUMER = ['broker', 'autostart', 'group', 'signal'] as const
 
@@ -45,12 +47,15 @@ type RelayTuning = Omit<RelayOptions, (typeof SET_FOR_RELAY)[number]>
 export interface ManagedOutboxOptions<T extends Topics = Topics>
   extends Omit<OutboxOptions<T>, 'otherTopics'>,
     Pick<InboxOptions<T>, 'windowMs'> {
-  /** With true, `start` creates the missing tables that this outbox uses. For development and tests. Default false. */
+  /**
+   * If true, `start` creates the missing tables that this outbox uses. Intended for development and tests.
+   * Default false.
+   */
   readonly createTables?: boolean | undefined
   /** Carries the messages to other services. `stop` leaves it open. Default: a queue in the store. */
   readonly broker?: Broker | undefined
   readonly relay?: RelayTuning | undefined
-  /** Any common logger. Default: warnings and errors go to the console. */
+  /** A logger such as pino, winston or `console`. Default: warnings and errors go to the console. */
   readonly log?: Logger | undefined
 }
 
@@ -60,12 +65,13 @@ export type ManagedConsumerOptions<T extends Topics, Name extends string, Tx = O
 > &
   ConsumerWork<T, Name, Tx>
 
-// biome-ignore lint/suspicious/noExplicitAny: without a type argument, an outbox of any topics is meant
+// biome-ignore lint/suspicious/noExplicitAny: the default must accept an outbox with any topics
 export interface ManagedOutbox<T extends Topics = any> extends Outbox<T>, BackgroundGroup {
   /**
-   * Adds a consumer, before `start`. Each message takes effect once per `name`, however many processes run the consumer.
-   * The name is stored: a renamed consumer handles the retained messages again.
-   * @throws CONFIG_INVALID, also for a topic that is not declared
+   * Adds a consumer. Call it before `start`. Each message takes effect once per `name`, even if many
+   * processes run the consumer. Keep the name stable, because a renamed consumer handles all retained
+   * messages again.
+   * @throws CONFIG_INVALID if an option is invalid or a topic is not declared
    */
   consumer<Name extends TopicName<T>, Tx = unknown>(
     name: string,
@@ -73,10 +79,13 @@ export interface ManagedOutbox<T extends Topics = any> extends Outbox<T>, Backgr
   ): Consumer
   consumer<Name extends TopicName<T>>(name: string, options: ManagedConsumerOptions<T, Name>): Consumer
 
-  /** Starts to deliver and handle messages. Returns `ready`, which stays pending while the database is unavailable. */
+  /**
+   * Starts to deliver and handle messages. Returns `ready`, which stays pending while the database is
+   * unavailable.
+   */
   start(): Promise<void>
 
-  /** @throws CONFIG_INVALID always, because a relay to another broker would take a part of the messages */
+  /** Always throws CONFIG_INVALID, because a second relay would divert some messages to another broker. */
   relay(options: never): never
 }
 
@@ -97,8 +106,8 @@ export const managedEntries = {
 const Options = v.object(managedEntries)
 
 /**
- * Returns an outbox that delivers its messages and runs their consumers. Nothing runs before `start`. A process that only
- * publishes does not need to call `start` if another process does.
+ * Returns an outbox that delivers its messages and runs their consumers. Nothing runs before `start`. A
+ * process that only publishes does not need to call `start` if another process does.
  * @throws CONFIG_INVALID
  */
 export function managedOutbox<const T extends Topics = Topics>(
@@ -111,7 +120,7 @@ export function managedOutbox<const T extends Topics = Topics>(
     Options,
     options,
   )
-  checkArguments('managedOutbox', ...leavesOut('relay', relay, SET_FOR_RELAY))
+  checkArguments('managedOutbox', ...checkNotSet('relay', relay, SET_FOR_RELAY))
   const { topics } = options
   const isLocal = options.broker === undefined
   const suffix = isLocal ? LOCAL : ''
@@ -130,7 +139,7 @@ export function managedOutbox<const T extends Topics = Topics>(
   let group = backgroundGroup(parts)
   let isSealed = false
 
-  /** Fixes the set of parts, so that `ready` and `done` cover all of them. */
+  /** Prevents further consumers from being added, so that `ready` and `done` cover all workers. */
   function seal(): void {
     if (isSealed) return
     isSealed = true
@@ -150,7 +159,7 @@ export function managedOutbox<const T extends Topics = Topics>(
         'outbox.consumer',
         !isSealed || 'add all consumers before outbox.start()',
         !(key in parts) || `a consumer named ${JSON.stringify(name)} exists; choose another name`,
-        ...leavesOut('consumer', given, SET_FOR_CONSUMER),
+        ...checkNotSet('consumer', given, SET_FOR_CONSUMER),
       )
       const consumer = inbox.consumer({
         ...given,
@@ -169,7 +178,8 @@ export function managedOutbox<const T extends Topics = Topics>(
       seal()
       if (tables === undefined) group.start()
       else {
-        // The other parts wait, because they would warn of missing tables.
+        // The relay and the consumers start afterwards. Otherwise they would log warnings about missing
+        // tables.
         tables.start()
         tables.ready.then(group.start, ready.reject)
       }
@@ -198,7 +208,10 @@ export function managedOutbox<const T extends Topics = Topics>(
   return Object.assign(outbox, managed)
 }
 
-/** A background part, so that it waits for a late database and reports why. */
+/**
+ * Creates the tables in a background worker, which retries and logs the reason while the database is
+ * unavailable.
+ */
 function tableCreation(store: Store, used: ReadonlySet<PartName>, log: Log): Background {
   return background(
     { name: 'table creation', clock: store.clock, log: withInfoAsDebug(log), drainMs: 0, autostart: false },
@@ -210,7 +223,7 @@ function tableCreation(store: Store, used: ReadonlySet<PartName>, log: Log): Bac
   )
 }
 
-function leavesOut(part: string, options: object, names: readonly string[]): Check[] {
+function checkNotSet(part: string, options: object, names: readonly string[]): Check[] {
   return names.map(
     (name) => !(name in options) || `the ${part} of a managed outbox does not accept "${name}"`,
   )

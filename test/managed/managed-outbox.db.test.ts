@@ -64,7 +64,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     expect(await migrated(opened.store)).toEqual([])
   })
 
-  it('leaves the messages and partitions of an outbox with a broker alone', async () => {
+  it('does not take messages or partitions from an outbox that has a broker', async () => {
     await using opened = await freshStore(kind)
     const { store } = opened
     await using broker = memoryBroker()
@@ -119,7 +119,7 @@ it('refuses an undeclared topic at compile time and at run time', async () => {
   await createOutbox(standIn, { topics, otherTopics: 'allow' }).check(standIn, { topic: 'other', payload: 1 })
 })
 
-it('types the transaction of a handler by the option that opens it', () => {
+it('infers the type of tx from the handler only if the transaction option is set', () => {
   const outbox = managedOutbox(standIn, { topics })
   const ofLibrary = async (_tx: { save(): void }) => {}
   outbox.consumer('a', {
@@ -136,11 +136,11 @@ it('types the transaction of a handler by the option that opens it', () => {
   outbox.consumer('d', { topic: 'placed', handler: ofLibrary })
 })
 
-it('checks a topic that is named like a property of objects', () => {
+it('validates a topic named "constructor"', () => {
   expect(() => defineTopics({ constructor: { onFailure: 'wait' } } as never)).toThrow('onFailure')
 })
 
-it('refuses a second route, a repeated name and a late consumer', async () => {
+it('rejects a second broker, a duplicate consumer name and a consumer that is added too late', async () => {
   const outbox = managedOutbox(standIn)
   const broker = memoryBroker()
   outbox.consumer('a', { topic: 't', handler })
