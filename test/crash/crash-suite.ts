@@ -21,12 +21,12 @@ const TABLES = [
   'create table repaired (order_id text primary key)',
 ]
 
-/** The databases of one pipeline, read with plain SQL and code that is not Holdfast's. */
+/** The databases of one pipeline. The audit reads them with plain SQL, independently of Holdfast. */
 interface Databases extends AsyncDisposable {
   readonly at: string
   query(store: 'shop' | 'pay', text: string): Promise<readonly Record<string, unknown>[]>
-  /** As if the time of its leases had passed since the process died. */
-  endLeases(): Promise<void>
+  /** Expires all leases, so that the next run does not have to wait for them. */
+  expireLeases(): Promise<void>
 }
 
 async function openDatabases(kind: Kind): Promise<Databases> {
@@ -38,7 +38,7 @@ async function openDatabases(kind: Kind): Promise<Databases> {
     return {
       at: database.url,
       query: async (_store, text) => (await client.query<Record<string, unknown>>(text)).rows,
-      endLeases: async () => {
+      expireLeases: async () => {
         for (const store of ['shop', 'pay']) await client.query(`update ${store}_lease set until_ms = 1`)
       },
       [Symbol.asyncDispose]: async () => {
@@ -65,7 +65,7 @@ async function openDatabases(kind: Kind): Promise<Databases> {
         db.close()
       }
     },
-    async endLeases() {
+    async expireLeases() {
       for (const store of ['shop', 'pay'] as const) {
         const db = openSqlite(files[store])
         db.exec(`update ${store}_lease set until_ms = 1`)
@@ -134,7 +134,7 @@ const CLEAN: Audit = {
   left: { shopOutbox: 0, shopLater: 0, payOutbox: 0, payLater: 0, deadLetters: 0, attempts: 0 },
 }
 
-/** Every failpoint that stands in the source of the parts that the pipeline uses. */
+/** Returns the names of all failpoints in the source folders that the pipeline uses. */
 function failpointsInSource(): string[] {
   const names = new Set<string>()
   for (const part of ['store', 'lease', 'effects', 'outbox', 'inbox', 'broker/store-queue']) {
@@ -145,16 +145,18 @@ function failpointsInSource(): string[] {
       for (const match of text.matchAll(/failpoint(?:Sync)?\(\s*'([^']+)'/g)) names.add(match[1] as string)
     }
   }
-  // Prepared transactions belong to two-phase commit, whose own suite kills the coordinator there.
+  // The two-phase commit suite covers the failpoints of prepared transactions.
   return [...names].filter((name) => !name.startsWith('store.prepare.')).sort()
 }
 
-/** Kills the pipeline once at every place between two effects, restarts it each time, and audits. */
+/**
+ * Kills the pipeline once at each failpoint. After each kill, audits the databases and restarts the pipeline.
+ */
 export function describeCrashes(kind: Kind): void {
   const seed = Number(process.env.HOLDFAST_TEST_SEED ?? Date.now() % 100_000)
 
   describe(`crashes of a pipeline on ${kind} (HOLDFAST_TEST_SEED=${seed})`, () => {
-    it('nothing is lost and nothing applied twice, wherever the process is killed', async () => {
+    it('loses nothing and applies nothing twice, wherever the process is killed', async () => {
       await using databases = await openDatabases(kind)
       const first = await runPipeline({ kind, at: databases.at, run: 0 })
       expect(first.exit, first.stderr).toEqual({ code: 0, signal: null })
@@ -177,7 +179,7 @@ export function describeCrashes(kind: Kind): void {
           code: null,
           signal: 'SIGKILL',
         })
-        await databases.endLeases()
+        await databases.expireLeases()
         const { paidTwice, settledTwice } = await audit(databases)
         expect({ paidTwice, settledTwice }, `after ${failpoint} in run ${run}`).toEqual({
           paidTwice: [],
@@ -192,19 +194,19 @@ export function describeCrashes(kind: Kind): void {
       expect(orders.length).toBeGreaterThanOrEqual(2 * ORDERS_PER_RUN)
     }, 600_000)
 
-    it('without the effect row a crash applies twice', async () => {
+    it('applies a message twice after a crash if there is no effect row', async () => {
       await using databases = await openDatabases(kind)
       const found = await crashWithout(databases, 'effect row', 'inbox.consume.committed=kill@2')
       expect(found.paidTwice).not.toEqual([])
     })
 
-    it('with the acknowledgement before the commit a crash loses messages', async () => {
+    it('loses messages in a crash if they are acknowledged before the commit', async () => {
       await using databases = await openDatabases(kind)
       const found = await crashWithout(databases, 'ack after commit', 'inbox.handle.worked=kill@1')
       expect(found.unpaid).not.toEqual([])
     })
 
-    it('without the outbox a crash loses the reply', async () => {
+    it('loses the reply in a crash if it is sent without the outbox', async () => {
       await using databases = await openDatabases(kind)
       const found = await crashWithout(databases, 'outbox', 'pipeline.paid=kill@1')
       expect(found.unpaid).toEqual([])
@@ -216,7 +218,7 @@ export function describeCrashes(kind: Kind): void {
     const options = { kind, at: databases.at, run: 0, ...(without && { without }) }
     const killed = await runPipeline({ ...options, failpoint })
     expect(killed.exit, killed.stderr).toEqual({ code: null, signal: 'SIGKILL' })
-    await databases.endLeases()
+    await databases.expireLeases()
     const after = await runPipeline({ ...options, deadlineMs: 4_000 })
     expect(after.exit, after.stderr).toEqual({ code: 0, signal: null })
     return audit(databases)

@@ -1,12 +1,12 @@
 export interface PipelineArguments {
   readonly kind: 'sqlite' | 'postgres'
-  /** A folder, or a URL. */
+  /** The folder of the SQLite files, or the PostgreSQL URL. */
   readonly at: string
-  /** Orders are numbered by run, so that each run brings work of its own. */
+  /** The number of this run. Order ids include it, so that each run places new orders. */
   readonly run: number
-  /** How long to wait for every order to be settled. Default 20 000. */
+  /** How long to wait until all orders are settled. Default 120,000. */
   readonly deadlineMs?: number
-  /** The mechanism that is left out, to show what it is for. */
+  /** A mechanism to disable, to show that the guarantee depends on it. */
   readonly without?: 'effect row' | 'ack after commit' | 'outbox'
 }
 

@@ -1,6 +1,8 @@
 /**
- * The process under test: orders are placed, paid for and settled, each step in a store of its own, by messages over a
- * store as the queue. It works until everything is settled, prints which failpoints it reached, and ends.
+ * The process under test. A shop places orders, a payment service pays them, and the shop settles them. Each
+ * service has its own store, and a third store is their message queue.
+ *
+ * When all orders are settled, the process prints the failpoints that it has reached and exits.
  */
 import { migrate, type OwnTransaction, type Store, sql } from 'holdfast'
 import type { Broker, Delivery, Message } from 'holdfast/broker'
@@ -23,7 +25,7 @@ const {
   without,
   deadlineMs = 120_000,
 } = JSON.parse(process.argv[2] as string) as PipelineArguments
-/** Long, so that a busy machine does not end it; the suite ends the leases of a process that it killed. */
+/** Long enough not to expire on a busy machine. After a kill, the suite expires the leases itself. */
 const LEASE_MS = 5_000
 const retry = { baseMs: 2, capMs: 20, attemptsMax: 4 }
 
@@ -36,7 +38,7 @@ const pay = open('pay')
 const queueStore = open('queue')
 for (const store of [shop, pay, queueStore]) await migrate(store, allTables)
 
-// Small figures, so that a short run reaches every place: removing old messages, and storing acknowledgements.
+// The intervals are short, so that even a short run prunes messages and stores acknowledgments.
 const queue = storeQueue(queueStore, { partitions: 2, retentionMs: 0, ackEveryMs: 2, pollMaxMs: 10 })
 await queue.declare({ topic: 'order.placed', group: 'payments' })
 await queue.declare({ topic: 'payment.done', group: 'shop' })
@@ -50,7 +52,11 @@ const parts = [
   payOutbox.relay(relayOptions),
   createInbox(pay).consumer({
     broker:
-      without === 'effect row' ? forgetful(queue) : without === 'ack after commit' ? hasty(queue) : queue,
+      without === 'effect row'
+        ? withoutDeduplication(queue)
+        : without === 'ack after commit'
+          ? withEarlyAck(queue)
+          : queue,
     topic: 'order.placed',
     group: 'payments',
     ttlMs: LEASE_MS,
@@ -102,7 +108,7 @@ function open(name: string): Store {
   })
 }
 
-/** A step that a restart repeats: the order is placed unless it is there. */
+/** Places the order unless it already exists, so that a restarted run can repeat the call. */
 async function placeOrder(order: string, n: number): Promise<void> {
   await shop.transaction(async (tx) => {
     const [found] = await tx.query(sql`select id from orders where id = ${order}`)
@@ -117,7 +123,7 @@ async function placeOrder(order: string, n: number): Promise<void> {
   })
 }
 
-/** Order 2 of each run fails once, order 3 until somebody repairs it. */
+/** Pays an order. In each run, order 2 fails once, and order 3 fails until `repair` has run. */
 async function payFor(tx: OwnTransaction, order: string, attempt: number): Promise<void> {
   if (order.endsWith('-2') && attempt === 1) throw new Error('fails once')
   if (order.endsWith('-3')) {
@@ -139,7 +145,7 @@ async function payFor(tx: OwnTransaction, order: string, attempt: number): Promi
   })
 }
 
-/** What an operator does about dead letters: mends the cause and asks for a retry. */
+/** Acts as the operator: fixes the cause of each dead letter and requests a retry. */
 async function repair(): Promise<void> {
   for (const store of [shop, pay]) {
     for (const letter of await deadLetters(store).list()) {
@@ -185,8 +191,8 @@ function refusingOnce(broker: Broker): Broker {
   }
 }
 
-/** Every delivery looks like a new message. */
-function forgetful(broker: Broker): Broker {
+/** Assigns a new id to every delivery, which disables the detection of duplicates. */
+function withoutDeduplication(broker: Broker): Broker {
   return withDeliveries(broker, (delivery, deliver) =>
     deliver({
       ...delivery,
@@ -196,8 +202,8 @@ function forgetful(broker: Broker): Broker {
   )
 }
 
-/** Acknowledges before the message is handled, and waits until the broker has stored that. */
-function hasty(broker: Broker): Broker {
+/** Acknowledges each message first, and delivers it only after the broker has stored the acknowledgment. */
+function withEarlyAck(broker: Broker): Broker {
   return withDeliveries(broker, async (delivery, deliver) => {
     delivery.ack()
     await until(async () =>
