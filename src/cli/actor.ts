@@ -1,7 +1,7 @@
 import { hostname } from 'node:os'
 import type { Given } from './command.ts'
 
-/** Returns the operator's name for the audit log. It is a label, and proves nothing. */
+/** Returns the operator's name for the audit log. It comes from the environment and is not authenticated. */
 export function actorOf({ io: { env } }: Given): string {
   return `${env.SUDO_USER ?? env.USER ?? env.USERNAME ?? 'unknown'}@${hostname()} (command line)`.slice(
     0,

@@ -8,7 +8,7 @@ const UNITS: Readonly<Record<string, number>> = {
   d: 86_400_000,
 }
 
-/** Reads `90s`, `15m`, `36h` or `7d` as milliseconds. @throws CliError, usage */
+/** Converts a duration such as `90s` or `7d` to milliseconds. Throws a usage error if it is invalid. */
 export function parseAge(option: string, text: string): number {
   const [, digits, unit] = /^(\d{1,9})(ms|s|m|h|d)$/.exec(text) ?? []
   const factor = UNITS[unit ?? '']

@@ -1,13 +1,13 @@
 import { EXIT } from './command.ts'
 
-/** A failure that the command line explains itself: one sentence, with the remedy. */
+/** An error that a command raises itself. The message is one sentence and includes the remedy. */
 export class CliError extends Error {
   static {
     this.prototype.name = 'CliError'
   }
   readonly exitCode: number
   readonly code: string
-  /** Where in the user's files it comes from, a line each; empty where that says nothing. */
+  /** Stack frames in the user's files, printed below the message. May be empty. */
   readonly frames: readonly string[]
 
   constructor(
@@ -23,7 +23,7 @@ export class CliError extends Error {
   }
 }
 
-/** The command line itself was wrong; nothing was tried. */
+/** Returns the error for invalid arguments (exit code 64). Throw it before the command changes anything. */
 export function usageError(message: string, options?: ErrorOptions): CliError {
   return new CliError('USAGE', EXIT.usage, message, options)
 }

@@ -1,35 +1,37 @@
 import type { Io } from './io.ts'
 
-/** What every command of `holdfast` ends with. Documented in docs/reference/cli.md; never renumbered. */
+/** The exit codes of all commands (see docs/reference/cli.md). Scripts depend on these numbers. */
 export const EXIT = {
   ok: 0,
   /** The command ran and found problems, or failed. */
   problem: 1,
   /** The store cannot be reached, or it is unknown whether the change was made. */
   unreachable: 2,
-  /** The command was not understood; nothing was tried. The number is EX_USAGE of sysexits.h. */
+  /** The arguments are invalid, and nothing was changed. EX_USAGE in sysexits.h. */
   usage: 64,
-  /** What was given cannot be read. The number is EX_DATAERR of sysexits.h. */
+  /** An input file is malformed. EX_DATAERR in sysexits.h. */
   data: 65,
 } as const
 
 export interface OptionSpec {
   readonly type: 'string' | 'boolean'
-  /** How the value is written in the help: `--older-than AGE`. Strings only. */
+  /** The placeholder for a string value in the help, such as `AGE` in `--older-than AGE`. */
   readonly value?: string
   readonly summary: string
 }
 
-/** One line of the command table: everything that parsing, the help and the documentation need. */
+/**
+ * The definition of a command, used by both the parser and the help. `commands.ts` explains how to add one.
+ */
 export interface Command {
-  /** One or two words: `status`, `dead-letters list`. */
+  /** The words that select the command, such as `status` or `dead-letters list`. */
   readonly name: string
   readonly summary: string
-  /** More than the summary says, in sentences; lines are kept as they are. */
+  /** Details that the help prints below the summary. Line breaks are preserved. */
   readonly description?: string
-  /** The last line of its help, where the codes mean more than they do everywhere. */
+  /** Replaces the standard line about exit codes at the end of the help. */
   readonly exitCodes?: string
-  /** Names of what follows the command; a trailing `?` marks one that may be left out, `...?` any number. */
+  /** The names of the positional arguments: `ID` is required, `ID?` is optional, and `ID...?` may repeat. */
   readonly positionals?: readonly string[]
   readonly options: Readonly<Record<string, OptionSpec>>
   readonly examples: readonly Example[]
@@ -48,7 +50,7 @@ interface Example {
   readonly does: string
 }
 
-/** What the user gave, checked against the command's own table. */
+/** The parsed arguments of a command, with its output streams and environment. */
 export interface Given {
   readonly values: Readonly<Record<string, string | boolean | undefined>>
   readonly positionals: readonly string[]
@@ -58,7 +60,7 @@ export interface Given {
 /** The result of a command. */
 export interface Report {
   readonly exitCode: number
-  /** Lines for people. `terminalText` escapes line breaks in them. */
+  /** The human-readable output, one entry per line. Line breaks inside an entry are escaped. */
   readonly text: readonly string[]
   /** Printed instead of `text` with `--json`. */
   readonly data: unknown

@@ -1,28 +1,30 @@
-import { isHoldfastError, type OlderError } from '../core/errors.ts'
+import { isHoldfastError } from '../core/errors.ts'
 import { CliError, usageError } from './cli-error.ts'
 import { EXIT } from './command.ts'
 
 export interface DescribedError {
   readonly exitCode: number
   readonly code: string
-  /** What is known of the write. */
+  /** Whether the command's change took effect. */
   readonly outcome: 'applied' | 'not-applied' | 'unknown'
   /** One sentence, without a trailing full stop. */
   readonly message: string
 }
 
-/** A server could not be used. */
+/** Error codes for a server that is unreachable or unusable. */
 const UNAVAILABLE = ['STORE_UNAVAILABLE', 'LOCK_ENGINE_UNAVAILABLE', 'LOCK_ENGINE_UNUSABLE']
 
-/** Nothing was searched: 1 would say that a race was found. */
+/** Errors that prevent a race search. They must not exit with 1, which means that a race was found. */
 const NOT_SEARCHED = ['RACE_BUSY', 'RACE_CLONE_FAILED', 'RACE_MODULE_UNLOADABLE']
 
-/** `pg` reads its address only when it connects. The text is not repeated: it may hold a password. */
+/**
+ * `pg` reports an invalid URL only when it connects. The message omits the URL, which may contain a password.
+ */
 const ADDRESS = usageError(
-  'the postgres:// address cannot be read: escape special characters of the password with %',
+  'the postgres:// address is invalid: percent-encode special characters in the password',
 )
 
-/** What a command that threw says and ends with. Pure. */
+/** Converts an error thrown by a command to a message and an exit code. */
 export function describeCommandError(error: unknown): DescribedError {
   if (error instanceof CliError) {
     const { exitCode, code } = error
@@ -33,7 +35,8 @@ export function describeCommandError(error: unknown): DescribedError {
     if (code === 'STORE_UNAVAILABLE' && (cause as { code?: unknown } | undefined)?.code === 'ERR_INVALID_URL')
       return describeCommandError(ADDRESS)
     const unreachable = [...UNAVAILABLE, ...NOT_SEARCHED].includes(code) || outcome === 'unknown'
-    const exitCode = code === 'CONFIG_INVALID' ? EXIT.usage : unreachable ? EXIT.unreachable : EXIT.problem
+    const failed = unreachable ? EXIT.unreachable : EXIT.problem
+    const exitCode = code === 'CONFIG_INVALID' ? EXIT.usage : failed
     return {
       exitCode,
       code,
@@ -50,21 +53,24 @@ export function describeCommandError(error: unknown): DescribedError {
   }
 }
 
-/** The driver says why a server cannot be reached (refused, unknown host, password); that is what helps. */
-function because({ code: ours, cause }: Pick<OlderError, 'code' | 'cause'>): string {
+/**
+ * Returns the driver's message in parentheses. It names the actual cause, such as a wrong host or password.
+ */
+function because({ code: ours, cause }: Error & { readonly code: string }): string {
   if (![...UNAVAILABLE, 'STATEMENT_FAILED'].includes(ours) || !(cause instanceof Error)) return ''
   const { code, message, errors } = cause as Error & { code?: string; errors?: unknown[] }
-  // Node tries each address of a name; the errors of all of them differ in the address alone.
+  // Node reports one error for each IP address of the host. They are alike, so the first is enough.
   const first = errors?.[0]
   const text = message === '' && first instanceof Error ? first.message : message
-  return text === '' ? (code === undefined ? '' : ` (${code})`) : ` (${text})`
+  const detail = text || code
+  return detail === undefined ? '' : ` (${detail})`
 }
 
-/** For the codes whose own text has no remedy that fits a command. */
-function remedy({ code, message }: Pick<OlderError, 'code' | 'message'>): string {
+/** Returns advice to append if the error's own message has none for command-line users. */
+function remedy({ code, message }: Error & { readonly code: string }): string {
   if (code === 'LOCK_ENGINE_UNAVAILABLE' || /could not be reached|lost the connection/.test(message))
-    return ': check the address, and that the server runs'
-  if (message.includes('could not open the file')) return ': check the path, and the rights of its folder'
+    return ': check the address and that the server is running'
+  if (message.includes('could not open the file')) return ': check the path and the permissions of its folder'
   if (code === 'STORE_BUSY') return ': run it again, and look for a process that holds a transaction open'
   return ''
 }

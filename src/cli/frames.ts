@@ -1,6 +1,6 @@
 import { usersFrames } from '../core/users-frames.ts'
 
-/** Where in the user's files an error comes from. */
+/** Returns the stack frames of an error that are in the user's own files. */
 export function framesOf(error: unknown): string[] {
   const { stack } = (error ?? {}) as { stack?: unknown }
   return typeof stack === 'string' ? usersFrames(stack).map(({ text }) => text) : []

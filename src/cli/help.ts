@@ -5,7 +5,7 @@ import { alignColumns } from './text-table.ts'
 const EXIT_CODES =
   'Exit codes: 0 ok, 1 problems found or failed, 2 store unreachable or outcome unknown, 64 usage.'
 
-/** The list of commands, all of them or those of one group. */
+/** Returns the help text that lists all commands, or only the subcommands of `group`. */
 export function overview(commands: readonly (Command | ForeignCommand)[], group?: string): string {
   const shown = commands.filter((c) => group === undefined || c.name.startsWith(`${group} `))
   return [

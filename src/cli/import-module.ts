@@ -1,4 +1,4 @@
-/** Imports a module of the user's as it is: JavaScript or TypeScript, ES modules or CommonJS. */
+/** Imports a user's module without a build step: JavaScript or TypeScript, ES modules or CommonJS. */
 import { spawnSync } from 'node:child_process'
 import { existsSync } from 'node:fs'
 import { resolve } from 'node:path'
@@ -9,7 +9,7 @@ import { CliError, usageError } from './cli-error.ts'
 import { EXIT } from './command.ts'
 import { framesOf } from './frames.ts'
 
-/** @throws CliError for a file that is missing, that throws when it is loaded, or is TypeScript that this Node does not run */
+/** @throws CliError if the file is missing, throws while loading, or uses TypeScript that cannot be run */
 export async function importModule(file: string): Promise<Record<string, unknown>> {
   const path = resolve(file)
   if (!existsSync(path)) throw usageError(`there is no file ${path}`)
@@ -18,8 +18,8 @@ export async function importModule(file: string): Promise<Record<string, unknown
 }
 
 /**
- * `tsx` of the user's project where it is installed: it also runs what is more than types (enums, decorators) and packages
- * of "type": "commonjs". Else Node itself, which strips types from 22.18 on.
+ * Prefers `tsx` from the user's project, because it supports enums, decorators and CommonJS packages.
+ * Otherwise relies on the type stripping of Node 22.18 and later.
  */
 async function registerTypeScript(path: string): Promise<void> {
   if ((await registerTsx(path)) || (process.features as { typescript?: unknown }).typescript) return
@@ -28,7 +28,7 @@ async function registerTypeScript(path: string): Promise<void> {
   )
 }
 
-/** Node strips types and does nothing else: what it cannot run, tsx can. */
+/** Imports the file. If Node's type stripping is not enough to run it, the error recommends `tsx`. */
 async function importFile(path: string): Promise<Record<string, unknown>> {
   try {
     return (await import(pathToFileURL(path).href)) as Record<string, unknown>
@@ -37,7 +37,7 @@ async function importFile(path: string): Promise<Record<string, unknown>> {
     const { code, message } = (cause ?? {}) as { code?: string; message?: string }
     if (code === 'ERR_UNSUPPORTED_TYPESCRIPT_SYNTAX') {
       throw unsupported(
-        `Node strips types only, and the file has more (${message}): run "npm install --save-dev tsx"`,
+        `the file uses TypeScript syntax that Node cannot run (${message}): run "npm install --save-dev tsx"`,
         cause,
       )
     }
@@ -63,7 +63,10 @@ function unsupported(message: string, cause?: unknown): CliError {
   return new CliError('TYPESCRIPT_UNSUPPORTED', EXIT.unreachable, message, { cause })
 }
 
-/** The error does not say where it is; Node does when it prints one. Empty where the file is fine and one that it imports is not. */
+/**
+ * Finds the line of a syntax error with `node --check`, because the error object does not contain it. Returns
+ * an empty array if the error is in an imported file.
+ */
 function placeOfSyntax(path: string): string[] {
   const { stderr } = spawnSync(process.execPath, ['--check', path], { encoding: 'utf8' })
   const [head = ''] = stderr.split('\n')

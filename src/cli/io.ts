@@ -1,13 +1,16 @@
-/** Where a command writes, and what it may know of its surroundings. The process's own in `main.ts`; a recorder in tests. */
+/** The output streams and the environment of a command. Tests replace them to record the output. */
 export interface Io {
   out(text: string): void
   err(text: string): void
-  /** Whether colours may be used: a terminal, and `NO_COLOR` not set. */
+  /** True if the output is a terminal and `NO_COLOR` is not set. */
   readonly colour: boolean
   readonly env: Readonly<Record<string, string | undefined>>
 }
 
-/** The process's standard streams. A reader that went away (`holdfast status | head -1`) is no failure. */
+/**
+ * Returns the standard streams. A closed pipe (`holdfast status | head -1`) ends the process without an
+ * error.
+ */
 export function processIo(): Io {
   for (const stream of [process.stdout, process.stderr]) {
     stream.on('error', (error: NodeJS.ErrnoException) => {

@@ -2,8 +2,8 @@ import { CliError } from './cli-error.ts'
 import { EXIT } from './command.ts'
 
 /**
- * A driver that only who needs it has installed.
- * @throws CliError naming the package to install
+ * Imports a driver, which is an optional peer dependency.
+ * @throws CliError with the name of the package to install
  */
 export async function loadDriver<T extends object>(name: string, service: string): Promise<T> {
   try {

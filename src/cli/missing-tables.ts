@@ -1,6 +1,8 @@
 import { compileSql, type Store, sql, type TableSet } from '../store/index.ts'
 
-/** Tables of `set`, without the prefix. Pure: the migrations are asked for their statements, and what they name is noted. */
+/**
+ * Returns the names of the tables that the migrations of a part refer to, without the prefix. Runs no SQL.
+ */
 export function tableNamesOf({ migrations }: TableSet, dialect: 'sqlite' | 'postgres'): string[] {
   const names = new Set<string>()
   for (const { statements } of migrations) {
@@ -13,7 +15,7 @@ export function tableNamesOf({ migrations }: TableSet, dialect: 'sqlite' | 'post
   return [...names]
 }
 
-/** Those of `names` that the store does not have, with the prefix. Reads only. */
+/** Returns the prefixed names of the tables in `names` that do not exist. */
 export async function missingTables(store: Store, names: readonly string[]): Promise<string[]> {
   if (store.dialect.name === 'sqlite') {
     const rows = await store.read<{ name: string }>("select name from sqlite_master where type = 'table'")

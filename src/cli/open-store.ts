@@ -11,7 +11,7 @@ import { loadDriver } from './load-driver.ts'
 import { refuseUnfit } from './revisions.ts'
 import { loadSqlite } from './sqlite-driver.ts'
 
-/** Options of every command that talks to a store. */
+/** The options of every command that uses a store. */
 export const STORE_OPTIONS: Readonly<Record<string, OptionSpec>> = {
   store: {
     type: 'string',
@@ -21,7 +21,7 @@ export const STORE_OPTIONS: Readonly<Record<string, OptionSpec>> = {
   prefix: {
     type: 'string',
     value: 'TEXT',
-    summary: 'what the names of the tables begin with; default holdfast_',
+    summary: 'the prefix of the table names; default holdfast_',
   },
   schema: { type: 'string', value: 'NAME', summary: 'PostgreSQL schema that holds the tables' },
 }
@@ -30,27 +30,26 @@ export type StoreAddress =
   | { readonly kind: 'sqlite'; readonly path: string }
   | { readonly kind: 'postgres'; readonly url: string }
 
-/** A store with what the command line knows about it beyond the contract. */
+/** A store with its file path or pool. `label` is its address without the password, for output. */
 export type OpenedStore = { readonly store: Store; readonly label: string } & (
   | { readonly kind: 'sqlite'; readonly path: string }
   | { readonly kind: 'postgres'; readonly pool: PgPool }
 )
 
-/** The part of `pg` that the command line calls beyond what the adapter does. */
+/** Adds the `pg` method that only the command line needs. */
 export interface PgPool extends PgPoolLike {
   end(): Promise<void>
 }
 
-/** Connections of one command; `doctor` needs two at once to find a proxy. */
+/** The default pool size. `doctor` needs two concurrent connections to detect a proxy. */
 const POOL_MAX = 3
 const CONNECT_MS = 8_000
 
 /**
- * Opens the store that was named, hands it to `use` and closes it again.
- *
- * Unless `create` is set, an SQLite file that does not exist is an error: opening it would make an empty one. Unless
- * `anyRevision` is set, tables that this code cannot work with are an error too, before anything is read or written.
- * @throws CliError for an address that cannot be read, a missing file or a missing driver; SCHEMA_REVISION
+ * Opens the store that the options select, calls `use`, and closes the store.
+ * @throws CliError if the address is invalid or the driver is missing
+ * @throws CliError if the SQLite file does not exist, unless `create` is set
+ * @throws SCHEMA_REVISION if tables are too old or too new for this version, unless `anyRevision` is set
  */
 export async function withStore<T>(
   given: Given,
@@ -75,7 +74,7 @@ export async function withStore<T>(
   }
 }
 
-/** Opens a PostgreSQL store beside the one that was named. The caller closes it. */
+/** Opens an additional PostgreSQL store, such as a two-phase participant. The caller must close it. */
 export async function openStoreAt(
   url: string,
   given: Given,
@@ -89,36 +88,36 @@ export async function openStoreAt(
   }
 }
 
-/** A store that knows names and the dialect but never connects, for printing SQL. */
+/** Returns a store for generating SQL. It has the right dialect and table names, but cannot connect. */
 export function unconnectedStore(given: Given): Store {
   const never = (): never => {
-    throw new Error('a store for printing does not connect')
+    throw new Error('this store only generates SQL and cannot connect')
   }
   return storeAddress(given).kind === 'sqlite'
     ? sqlite({ open: never, ...sqliteNames(given) })
     : postgres({ connect: never }, postgresNames(given))
 }
 
-/** @throws CliError, usage; the text never repeats a password */
+/** Parses --store or HOLDFAST_STORE. Its usage errors never contain the password. */
 export function storeAddress(given: Given): StoreAddress {
   const option = textValue(given, 'store')
   const text = option ?? given.io.env.HOLDFAST_STORE
   if (text === undefined || text === '') {
     throw usageError(
-      'no store is named: give --store sqlite:PATH or --store postgres://…, or set HOLDFAST_STORE',
+      'no store is specified: pass --store sqlite:PATH or --store postgres://…, or set HOLDFAST_STORE',
     )
   }
   if (/^postgres(ql)?:\/\//i.test(text)) return { kind: 'postgres', url: text }
   const path = /^sqlite:(?:\/\/(?=\/))?(.+)$/i.exec(text)?.[1]
   if (path === ':memory:') {
-    throw usageError('sqlite::memory: would be an empty database of this command alone: name a file')
+    throw usageError('sqlite::memory: would be a new, empty database: pass the path of a file')
   }
   if (path !== undefined) return { kind: 'sqlite', path: resolve(path) }
   if (/^sqlite:/i.test(text)) throw usageError('sqlite: needs the path of a file: sqlite:shop.db')
   const scheme = /^[a-z][a-z0-9+.-]*:/i.exec(text)?.[0]
   throw usageError(
     `${option === undefined ? 'HOLDFAST_STORE' : '--store'} must begin with sqlite: or postgres://, got ${
-      scheme === undefined ? 'no such beginning (for a file, write sqlite:PATH)' : `"${scheme}"`
+      scheme === undefined ? 'an address without a scheme (for a file, write sqlite:PATH)' : `"${scheme}"`
     }`,
   )
 }
@@ -145,7 +144,7 @@ async function openPostgres({ url }: { url: string }, given: Given, max = POOL_M
     connectionTimeoutMillis: CONNECT_MS,
     application_name: 'holdfast-cli',
   })
-  // Not prepared: a command runs each statement once, and a pooling proxy may lead it to another server process.
+  // Prepared statements can fail behind a pooling proxy, and gain little in a short command.
   const store = postgres(pool, { prepare: false, ...postgresNames(given) })
   return { kind: 'postgres', store, pool, label: withoutPassword(url) }
 }
@@ -156,7 +155,7 @@ export interface PgDriver {
   readonly Client: new (options: object) => SpecClient
 }
 
-/** @throws CliError where it is not installed */
+/** @throws CliError if `pg` is not installed */
 export function loadPg(): Promise<PgDriver> {
   return loadDriver<PgDriver>('pg', 'PostgreSQL')
 }

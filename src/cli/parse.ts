@@ -3,16 +3,16 @@ import { usageError } from './cli-error.ts'
 import type { Command, ForeignCommand, OptionSpec } from './command.ts'
 import { STORE_OPTIONS } from './open-store.ts'
 
-/** Every command takes these. */
+/** The options that every command accepts. */
 export const COMMON_OPTIONS: Readonly<Record<string, OptionSpec>> = {
   json: { type: 'boolean', summary: 'print one JSON object on standard output' },
-  verbose: { type: 'boolean', summary: 'show the stack of an error' },
+  verbose: { type: 'boolean', summary: 'show the stack trace of an error' },
   help: { type: 'boolean', summary: 'show this text' },
 }
 
 export type Parsed =
   | { readonly kind: 'version' }
-  /** `group` is the first word of several commands, or undefined for all of them. */
+  /** Lists the subcommands of `group`, or all commands. `asked` is true if the user passed --help. */
   | { readonly kind: 'overview'; readonly group?: string; readonly asked: boolean }
   | { readonly kind: 'help'; readonly command: Command }
   | { readonly kind: 'foreign'; readonly command: ForeignCommand; readonly argv: readonly string[] }
@@ -24,8 +24,8 @@ export type Parsed =
     }
 
 /**
- * Reads the command line against the command table. Pure.
- * @throws CliError with exit code 64
+ * Finds the command that `argv` selects, and parses its arguments.
+ * @throws CliError with exit code 64 if the arguments are invalid
  */
 export function parse(argv: readonly string[], commands: readonly (Command | ForeignCommand)[]): Parsed {
   argv = wordsFirst(argv, commands)
@@ -57,7 +57,7 @@ export function parse(argv: readonly string[], commands: readonly (Command | For
   return parseCommand(command, argv.slice(command.name.split(' ').length))
 }
 
-/** Options that many commands share may stand before its words, as in `holdfast --json sagas --store URL list`. */
+/** Moves shared options behind the command name, so that `holdfast --json sagas --store URL list` works. */
 function wordsFirst(
   argv: readonly string[],
   commands: readonly (Command | ForeignCommand)[],
@@ -79,7 +79,7 @@ function wordsFirst(
   return words.length === 0 ? argv : [...words, ...options, ...argv.slice(at)]
 }
 
-/** Whether a command is called so, or begins so. */
+/** Returns true if `text` is the name of a command, or the first words of a name. */
 function isWord(text: string, commands: readonly (Command | ForeignCommand)[]): boolean {
   return commands.some(({ name }) => name === text || name.startsWith(`${text} `))
 }
@@ -108,18 +108,21 @@ function parseCommand(command: Command, argv: readonly string[]): Parsed {
   const { positionals } = parsed
   const many = names.at(-1)?.endsWith('...?') === true
   if (!many && positionals.length > names.length) {
-    throw usageError(`"${positionals[names.length]}" is one argument too many: ${help}`)
+    throw usageError(`unexpected argument "${positionals[names.length]}": ${help}`)
   }
   const missing = required[positionals.length]
   if (missing !== undefined) throw usageError(`${missing} is missing: ${help}`)
   return { kind: 'run', command, values, positionals }
 }
 
-/** Node's own text goes on with advice of its own after the first sentence, and calls a value that begins with - ambiguous. */
+/**
+ * Shortens an error of Node's `parseArgs` to its first sentence. The unclear "argument is ambiguous" gets a
+ * message of its own.
+ */
 function refused(message: string): string {
   const [, option] = /^Option '(?:-\w, )?--([\w-]+)(?: <value>)?' argument is ambiguous/.exec(message) ?? []
   if (option !== undefined)
-    return `--${option} needs a value; one that begins with - is given as --${option}=-1`
+    return `--${option} needs a value; write a value that begins with "-" as --${option}=-1`
   const [sentence = ''] = message.split(/[.\n]/)
   return `${sentence[0]?.toLowerCase() ?? ''}${sentence.slice(1)}`
 }

@@ -24,8 +24,8 @@ export async function withParticipants<T>(
 function readParticipant(text: string): { name: string; url: string } {
   const [, name, url] = /^([\w.-]{1,100})=(postgres(?:ql)?:\/\/.+)$/i.exec(text) ?? []
   if (name === undefined || url === undefined) {
-    const shown = /^[\w.-]+$/.test(text) ? `"${text}"` : 'something else'
-    throw usageError(`a participant is given as NAME=postgres://…, got ${shown}`)
+    const shown = /^[\w.-]+$/.test(text) ? `"${text}"` : 'an invalid address'
+    throw usageError(`a participant must have the form NAME=postgres://…, got ${shown}`)
   }
   return { name, url }
 }

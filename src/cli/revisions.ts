@@ -5,14 +5,14 @@ import { missingTables, tableNamesOf } from './missing-tables.ts'
 
 export interface Revision {
   readonly capability: string
-  /** 0 when the tables are missing. */
+  /** The revision in the database, or 0 if the part was never migrated. */
   readonly found: number
-  /** What this version of Holdfast works with. */
+  /** The revision that this version of Holdfast expects. */
   readonly needed: number
   readonly state: 'current' | 'missing' | 'older' | 'newer' | 'unreadable'
 }
 
-/** What revision the tables of each part have, beside what this code needs. Reads only. */
+/** Returns the installed and the expected revision of each part. */
 export async function readRevisions(store: Store, sets: readonly TableSet[]): Promise<Revision[]> {
   const rows = await store
     .transaction(
@@ -23,7 +23,7 @@ export async function readRevisions(store: Store, sets: readonly TableSet[]): Pr
       { readOnly: true },
     )
     .catch((error: unknown) => {
-      // The table of revisions itself is missing: nothing was ever migrated here.
+      // The revision table does not exist, so this database was never migrated.
       if ((error as { code?: string }).code === 'SCHEMA_REVISION') return []
       throw error
     })
@@ -37,9 +37,9 @@ export async function readRevisions(store: Store, sets: readonly TableSet[]): Pr
 }
 
 /**
- * Refuses tables that this code cannot work with. Parts that were never migrated are let through: a command says so when
- * it comes to them, and an application may use some parts only.
- * @throws SCHEMA_REVISION naming the first such part
+ * Checks that this version can use the installed tables. Ignores parts that were never migrated, because an
+ * application may use only some parts.
+ * @throws SCHEMA_REVISION for the first part whose tables are too old or too new
  */
 export async function refuseUnfit(store: Store, sets: readonly TableSet[]): Promise<void> {
   for (const { capability, found, needed, state } of await readRevisions(store, sets)) {
@@ -48,14 +48,14 @@ export async function refuseUnfit(store: Store, sets: readonly TableSet[]): Prom
   }
 }
 
-/** A part that was migrated and has lost tables since: somebody dropped them, or a backup was restored in part. */
+/** Tables that are missing although their part was migrated, for example after an incomplete restore. */
 export interface Loss {
   readonly capability: string
-  /** With their prefix. */
+  /** The table names, including the prefix. */
   readonly tables: readonly string[]
 }
 
-/** The losses among the parts that `revisions` says are there. Reads only. */
+/** Finds the missing tables of all parts that have the current revision. */
 export async function readLosses(
   store: Store,
   sets: readonly TableSet[],
@@ -83,10 +83,10 @@ export async function readLosses(
 }
 
 export function printLoss({ capability, tables }: Loss): string {
-  return `${capability}: ${tables.join(', ')} ${tables.length === 1 ? 'is' : 'are'} gone, though the revision says that this part was migrated`
+  return `${capability}: ${tables.join(', ')} ${tables.length === 1 ? 'is' : 'are'} missing, although this part was migrated`
 }
 
-/** Pure. `readableFrom` is the oldest code that can work with the tables as they are. */
+/** Classifies the installed revision. Code must expect at least revision `readableFrom` to use the tables. */
 export function stateOf(found: number, needed: number, readableFrom: number): Revision['state'] {
   if (!Number.isInteger(found)) return 'unreadable'
   if (found === 0) return 'missing'

@@ -8,8 +8,8 @@ import { tellError, toJson } from './tell-error.ts'
 import { escaping, terminalText } from './terminal-text.ts'
 
 /**
- * Runs one command line and returns its exit code. Never throws: an error is one sentence on standard error, and with
- * `--json` also an object `{ error }` on standard output.
+ * Runs one command and returns its exit code. Never throws. An error is printed to standard error, and with
+ * `--json` also as `{ error }` to standard output.
  */
 export async function runCli(
   argv: readonly string[],
@@ -26,7 +26,7 @@ export async function runCli(
         io.out(`${version()}\n`)
         return EXIT.ok
       case 'overview':
-        // Asked for, it is the answer; not asked for, it is a complaint.
+        // Without --help, a missing command name is a usage error.
         if (parsed.asked) io.out(overview(table, parsed.group))
         else io.err(overview(table, parsed.group))
         return parsed.asked ? EXIT.ok : EXIT.usage

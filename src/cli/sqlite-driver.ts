@@ -5,10 +5,9 @@ import { EXIT } from './command.ts'
 type Open = (path: string) => SqliteDatabaseLike
 
 /**
- * The SQLite that comes with Node (22.13 and later), else `libsql`. One process must use one library only: the file
- * locks of a process belong to all its handles, and a second library's `close` gives up those of the first.
- *
- * @throws CliError naming the package to install
+ * Loads `node:sqlite` (Node 22.13 and later), or else `libsql`. A process must use only one SQLite library.
+ * POSIX file locks belong to the process, so closing the file in one library would release the other's locks.
+ * @throws CliError with the name of the package to install
  */
 export async function loadSqlite(): Promise<Open> {
   const builtin = quietly(() => process.getBuiltinModule?.('node:sqlite' as never)) as
@@ -25,13 +24,13 @@ export async function loadSqlite(): Promise<Open> {
     throw new CliError(
       'DRIVER_MISSING',
       EXIT.unreachable,
-      'no SQLite driver can be loaded: run "npm install libsql", or use Node 22.13 or later, which has its own',
+      'no SQLite driver can be loaded: run "npm install libsql", or use Node 22.13 or later, which includes SQLite',
       { cause },
     )
   }
 }
 
-/** Loading node:sqlite prints a warning that it is experimental, which says nothing to who runs a command. */
+/** Suppresses Node's warning that `node:sqlite` is experimental. Users of the command cannot act on it. */
 function quietly<T>(load: () => T): T {
   const { emitWarning } = process
   process.emitWarning = () => {}

@@ -10,19 +10,16 @@ export function tellError(
   { io, json, verbose }: { readonly io: Io; readonly json: boolean; readonly verbose: boolean },
 ): number {
   const { exitCode, code, outcome, message } = describeCommandError(error)
-  const more = verbose
-    ? indentStoredText(stacksOf(error))
-    : error instanceof CliError
-      ? error.frames.map((frame) => `    ${frame}`)
-      : []
+  const frames = error instanceof CliError ? error.frames : []
+  const more = verbose ? indentStoredText(stacksOf(error)) : frames.map((frame) => `    ${frame}`)
   io.err(terminalText([`holdfast: ${message}`, ...more], { colour: false }))
   if (json) io.out(toJson({ error: { code, outcome, message } }))
   return exitCode
 }
 
 /**
- * Epochs and sequence numbers are strings, because readers of JSON round numbers beyond 2^53. JSON allows control characters
- * above U+007F in strings, and a terminal executes some of them, so they are escaped.
+ * Formats the output for `--json`. Bigints become strings, because JSON parsers round numbers above 2^53.
+ * Control characters that JSON allows are escaped too, because terminals interpret some of them.
  */
 export function toJson(data: unknown): string {
   return `${printable(JSON.stringify(data, (_, value) => (typeof value === 'bigint' ? value.toString() : value)))}\n`

@@ -4,14 +4,14 @@ import type { Io } from './io.ts'
 const COLOURS = { WARNING: 33, PROBLEM: 31 } as const
 
 /**
- * Returns the lines as text for a terminal. Every command writes through this function, because the names, keys and payloads
- * in a line are the input of users: line breaks and control characters in them are escaped.
+ * Joins lines for a terminal, and escapes the line breaks and control characters inside them. All commands
+ * print through this function, because names, keys and payloads are untrusted input.
  */
 export function terminalText(lines: readonly string[], { colour }: Pick<Io, 'colour'>): string {
   return lines.map((line) => `${colour ? paint(printableLine(line)) : printableLine(line)}\n`).join('')
 }
 
-/** Returns the streams for a command that writes while it runs. They escape control characters, except line breaks and tabs. */
+/** Wraps the streams so that they escape control characters, except line breaks and tabs. */
 export function escaping(io: Io): Io {
   return { ...io, out: (text) => io.out(printable(text)), err: (text) => io.err(printable(text)) }
 }
@@ -23,12 +23,14 @@ function paint(line: string): string {
   )
 }
 
-/** Returns the lines of a stored text, such as a stack. They are indented, so that none looks like a line of Holdfast. */
+/**
+ * Splits and indents untrusted text, such as a stack trace, so that it cannot imitate Holdfast's own output.
+ */
 export function indentStoredText(text: string): string[] {
   return text.split('\n').map((line) => `  ${line}`)
 }
 
-/** Splits a text that Holdfast has composed. */
+/** Splits trusted text into lines. Use `indentStoredText` for untrusted text. */
 export function linesOf(text: string): string[] {
   return text.replace(/\n$/, '').split('\n')
 }

@@ -1,6 +1,6 @@
 import { printableLine } from '../core/printable.ts'
 
-/** Returns one line per row, with aligned columns. Escapes the cells. Columns in `right` are aligned to the right. */
+/** Formats rows as a table and escapes the cells. `right` lists the indexes of right-aligned columns. */
 export function alignColumns(cells: readonly (readonly string[])[], right: readonly number[] = []): string[] {
   const rows = cells.map((row) => row.map(printableLine))
   const widths: number[] = []

@@ -1,10 +1,12 @@
 import { usageError } from './cli-error.ts'
 import { type Given, textValue } from './command.ts'
 
-/** How many rows a listing shows at most, whatever is asked for. */
 const LIMIT_MAX = 100_000
 
-/** The whole number that an option gives, undefined without it. @throws CliError, usage, with the bounds */
+/**
+ * Returns the value of an integer option, or undefined if it is absent. Throws a usage error if it is
+ * invalid.
+ */
 export function wholeNumber(
   given: Given,
   name: string,
@@ -17,7 +19,7 @@ export function wholeNumber(
   throw usageError(`--${name} must be a whole number from ${min} to ${max}, got "${text}"`)
 }
 
-/** `--limit N` of a listing. @throws CliError, usage */
+/** Returns the value of `--limit`. Throws a usage error if it is invalid. */
 export function readLimit(given: Given, byDefault: number): number {
   return wholeNumber(given, 'limit', { min: 1, max: LIMIT_MAX }) ?? byDefault
 }

@@ -2,7 +2,7 @@ import { writeFileSync } from 'node:fs'
 import { CliError } from './cli-error.ts'
 import { EXIT } from './command.ts'
 
-/** Writes what `--html OUT` asks for. @throws CliError */
+/** Writes the report for `--html OUT`. Throws a CliError if the file cannot be written. */
 export function writePage(path: string, html: string): void {
   try {
     writeFileSync(path, html)

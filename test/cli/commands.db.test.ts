@@ -1,4 +1,4 @@
-/** The commands against real databases, on both stores. */
+/** Runs the commands against SQLite and PostgreSQL. */
 import { writeFileSync } from 'node:fs'
 import pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -27,8 +27,8 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
   })
   afterAll(() => drop())
 
-  it('before migrate, every command says what to run', async () => {
-    // `migrate --dry-run` and the others must not create an SQLite file by looking.
+  it('commands recommend migrate if the tables are missing', async () => {
+    // None of these commands may create the SQLite file.
     for (const command of ['status', 'doctor', 'migrate --dry-run', 'dead-letters list']) {
       const { code, out, err } = await holdfast([...command.split(' '), '--store', store])
       if (kind === 'sqlite')
@@ -41,7 +41,7 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
     }
   })
 
-  it('migrate makes the tables, once, also when several run it', async () => {
+  it('concurrent runs of migrate create the tables only once', async () => {
     const outcomes = await Promise.all([1, 2, 3].map(() => holdfast(['migrate', '--store', store, '--json'])))
     expect(outcomes.map((o) => [o.code, o.err])).toEqual(outcomes.map(() => [0, '']))
     const steps = outcomes.map((o) => o.json().steps.length).sort()
@@ -81,7 +81,7 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
     })
   })
 
-  it('another prefix has tables of its own', async () => {
+  it('each prefix has separate tables', async () => {
     const argv = ['--store', store, '--prefix', 'my "odd" ']
     expect((await holdfast(['status', ...argv])).code).toBe(1)
     expect((await holdfast(['migrate', ...argv])).code).toBe(0)
@@ -89,7 +89,7 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
     expect((await holdfast(['doctor', ...argv])).code).toBe(0)
   })
 
-  it('leaves tables alone that only a newer version can read', async () => {
+  it('rejects tables that only a newer version can use', async () => {
     const argv = ['--store', store, '--prefix', 'newer_']
     await holdfast(['migrate', ...argv])
     const newer = `update newer_revision set revision = 99, readable_from = 99 where capability = 'saga'`
@@ -116,7 +116,7 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
     expect([doctor.code, doctor.out]).toEqual([1, expect.stringMatching(/PROBLEM .*saga: revision 99 of 1/)])
   })
 
-  it('tables that are gone are not taken for tables in which nothing waits', async () => {
+  it('reports dropped tables instead of an empty backlog', async () => {
     const argv = ['--store', store, '--prefix', 'lost "one_']
     await holdfast(['migrate', ...argv])
     await runScript(store, 'drop table "lost ""one_outbox"; drop table "lost ""one_saga_flow"')
@@ -126,15 +126,15 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
         command,
         1,
         [
-          expect.stringMatching(/^outbox: lost "one_outbox is gone/),
-          expect.stringMatching(/^saga: lost "one_saga_flow is gone/),
+          expect.stringMatching(/^outbox: lost "one_outbox is missing/),
+          expect.stringMatching(/^saga: lost "one_saga_flow is missing/),
         ],
       ])
     }
     const doctor = await holdfast(['doctor', ...argv])
     expect([doctor.code, doctor.out]).toEqual([
       1,
-      expect.stringMatching(/PROBLEM .*lost "one_outbox is gone/),
+      expect.stringMatching(/PROBLEM .*lost "one_outbox is missing/),
     ])
     await runScript(store, `delete from "lost ""one_revision" where capability = 'outbox'`)
     expect((await holdfast(['status', ...argv, '--json'])).json().problems).toHaveLength(1)
@@ -154,7 +154,7 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
     expect((await holdfast([...argv, 'outbx'])).code).toBe(64)
   })
 
-  it('migrate --print gives SQL that makes the same tables', async () => {
+  it('migrate --print prints SQL that creates the same tables', async () => {
     const empty = await fresh()
     try {
       const { out } = await holdfast(['migrate', '--print', '--store', store])
@@ -168,7 +168,7 @@ describe.each(Object.entries(stores))('on %s', (kind, fresh) => {
   })
 })
 
-it('a PostgreSQL schema holds the tables when one is named', async () => {
+it('creates the tables in the PostgreSQL schema that --schema selects', async () => {
   await using database = await freshDatabase()
   await runScript(database.url, 'create schema "Hold fast"')
   const argv = ['--store', database.url, '--schema', 'Hold fast']
@@ -179,7 +179,7 @@ it('a PostgreSQL schema holds the tables when one is named', async () => {
   expect([missing.code, missing.err]).toEqual([1, expect.stringMatching(/^holdfast: .*"nowhere".*\n$/)])
 })
 
-it('doctor sees what a role may not do', async () => {
+it('doctor reports missing privileges', async () => {
   await using database = await freshDatabase()
   await holdfast(['migrate', '--store', database.url])
   await runScript(
@@ -198,7 +198,7 @@ it('doctor sees what a role may not do', async () => {
   await runScript(database.url, 'drop owned by holdfast_cli_reader; drop role holdfast_cli_reader')
 })
 
-it('what is not a database is told in one sentence', async () => {
+it('reports a missing or invalid database file in one sentence', async () => {
   const { code, err } = await holdfast(['doctor', '--store', `sqlite:${folder.file('nowhere/x.db')}`])
   expect([code, err]).toEqual([2, expect.stringMatching(/^holdfast: there is no file .*\n$/)])
   const text = folder.file('text.db')
@@ -210,7 +210,7 @@ it('what is not a database is told in one sentence', async () => {
   ])
 })
 
-it('a file that cannot be made, and a server that refuses, are told with their own remedy', async () => {
+it('reports the specific cause of an invalid path or an unknown database', async () => {
   const file = await holdfast(['migrate', '--store', `sqlite:${folder.file('no/such/x.db')}`, '--json'])
   expect([file.code, file.json().error]).toEqual([
     2,
@@ -218,7 +218,7 @@ it('a file that cannot be made, and a server that refuses, are told with their o
       code: 'STORE_UNAVAILABLE',
       outcome: 'not-applied',
       message: expect.stringMatching(
-        /^SQLite could not open the file \(.*\): check the path, and the rights of/,
+        /^SQLite could not open the file \(.*\): check the path and the permissions of/,
       ),
     },
   ])

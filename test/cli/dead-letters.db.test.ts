@@ -1,4 +1,4 @@
-/** Dead letters from the command line, on both stores. The rows are put there by the outbox's own function. */
+/** Tests the `dead-letters` commands on SQLite and PostgreSQL. */
 
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
@@ -24,7 +24,7 @@ describe.each(['sqlite', 'postgres'] as const)('dead letters on %s', (kind) => {
       const folder = tempFolder('letters')
       const path = folder.file('shop.db')
       url = `sqlite:${path}`
-      // The library that the command line uses in this process too.
+      // Use the same SQLite library as the command line, which runs in this process.
       const open = await loadSqlite()
       store = sqlite({ open: () => open(path) })
       close = async () => {
@@ -106,14 +106,14 @@ describe.each(['sqlite', 'postgres'] as const)('dead letters on %s', (kind) => {
     expect(json().total).toBe(expected.length)
   })
 
-  it('list says how many it left out', async () => {
+  it('list shows the total if --limit omits dead letters', async () => {
     const { out } = await run('dead-letters list --limit 1')
     expect(out).toMatch(
       /order\.placed .*2 h .*Error: the broker refused it because of placed\n\n1 of 4: --limit shows more\n$/,
     )
   })
 
-  it('show gives payload, headers, reason and stack', async () => {
+  it('show prints the payload, headers, reason and stack', async () => {
     const { code, out } = await run(`dead-letters show ${ids.paid}`)
     expect(code).toBe(0)
     for (const part of ['{"of":"paid"}', 'header a', 'because of paid', 'outbox/default', '20', ' at '])
@@ -125,9 +125,9 @@ describe.each(['sqlite', 'postgres'] as const)('dead letters on %s', (kind) => {
     ])
   })
 
-  it('retry brings those of an outbox back into it, as they were', async () => {
+  it('retry moves dead letters back into their outbox unchanged', async () => {
     const { code, out } = await run('dead-letters retry --source outbox/default')
-    expect([code, out]).toEqual([0, 'brought back 2 dead letters\n'])
+    expect([code, out]).toEqual([0, 'requeued 2 dead letters\n'])
     expect(await left()).toEqual(['audit', 'cook'])
     const rows = await store.query(
       sql`select name, partition_no, message_id, topic, message_key, payload, headers, published_at_ms from ${store.table('outbox')} order by sequence`,
@@ -146,9 +146,9 @@ describe.each(['sqlite', 'postgres'] as const)('dead letters on %s', (kind) => {
     )
   })
 
-  it('retry marks those of an inbox, once', async () => {
-    expect((await run('dead-letters retry --source inbox/kitchen')).out).toBe('brought back 1 dead letter\n')
-    expect((await run('dead-letters retry --source inbox/kitchen')).out).toBe('brought back 0 dead letters\n')
+  it('retry marks a dead letter of an inbox only once', async () => {
+    expect((await run('dead-letters retry --source inbox/kitchen')).out).toBe('requeued 1 dead letter\n')
+    expect((await run('dead-letters retry --source inbox/kitchen')).out).toBe('requeued 0 dead letters\n')
     const [letter] = (await run('dead-letters list --source inbox/kitchen --json')).json().letters
     expect(letter.retryRequested).toBe(true)
     expect(await store.query(sql`select 1 from ${store.table('outbox')}`)).toEqual([])
@@ -160,14 +160,14 @@ describe.each(['sqlite', 'postgres'] as const)('dead letters on %s', (kind) => {
     expect(await left()).toEqual(['cook', 'placed'])
   })
 
-  it.each(['retry', 'purge'])('%s of an id that there is not says so, and is a problem', async (verb) => {
+  it.each(['retry', 'purge'])('%s reports an unknown id and exits with 1', async (verb) => {
     const { code, out } = await run(`dead-letters ${verb}`, 'nosuch', ids.audit as string)
     expect([code, out]).toEqual([
       1,
       expect.stringMatching(/ 1 dead letter\nthere is no such dead letter: nosuch\n$/),
     ])
     expect(await left()).toEqual(['cook', 'paid', 'placed'])
-    // Of another topic, it is none that was asked for.
+    // An id that does not match the filter counts as missing.
     const other = await run(`dead-letters ${verb} --json --dry-run --topic audit`, ids.paid as string)
     expect([other.code, other.json()]).toEqual([1, { count: 0, dryRun: true, missing: [ids.paid] }])
     const marked = [
@@ -177,7 +177,7 @@ describe.each(['sqlite', 'postgres'] as const)('dead letters on %s', (kind) => {
     expect(marked.map(({ code }) => code)).toEqual([0, 0])
   })
 
-  it('purge deletes what is meant, and --dry-run nothing', async () => {
+  it('purge deletes only the matches, and nothing with --dry-run', async () => {
     expect((await run('dead-letters purge --older-than 1h --dry-run')).out).toBe(
       'would have deleted 1 dead letter\n',
     )
@@ -189,14 +189,14 @@ describe.each(['sqlite', 'postgres'] as const)('dead letters on %s', (kind) => {
   })
 
   it.each(['dead-letters purge', 'dead-letters retry --dry-run', 'dead-letters purge --all --topic x'])(
-    '"%s" says too little or too much, and nothing is done',
+    'rejects the missing or conflicting selection in "%s"',
     async (line) => {
       expect((await run(line)).code).toBe(64)
       expect(await left()).toHaveLength(4)
     },
   )
 
-  it('more than one batch is done whole', async () => {
+  it('retry handles more dead letters than fit in one batch', async () => {
     await store.transaction(async (tx) => {
       for (let i = 0; i < 1100; i++) {
         await putDeadLetter(tx, {
@@ -215,7 +215,7 @@ describe.each(['sqlite', 'postgres'] as const)('dead letters on %s', (kind) => {
         })
       }
     })
-    expect((await run('dead-letters retry --topic many')).out).toBe('brought back 1100 dead letters\n')
+    expect((await run('dead-letters retry --topic many')).out).toBe('requeued 1100 dead letters\n')
     const [row] = await store.query<{ n: unknown }>(
       sql`select count(distinct message_id) as n from ${store.table('outbox')} where name = 'many'`,
     )

@@ -84,7 +84,7 @@ describe('doctor on PostgreSQL', () => {
     ['autovacuum-holdfast_outbox', 'warning', table({ autovacuumOff: true })],
     ['role', 'note', { superuser: true }],
     ['role', 'note', { mayCreate: true }],
-  ])('%s: a %s', (check, level, facts) => {
+  ])('reports the check %s as a %s', (check, level, facts) => {
     const findings = judgePostgres({ ...HEALTHY, ...facts }, PLAN).filter((f) => f.level !== 'ok')
     expect(findings).toEqual([expect.objectContaining({ check, level, advice: expect.stringMatching(/./) })])
   })
@@ -96,7 +96,7 @@ describe('doctor on PostgreSQL', () => {
     expect(with98.find((f) => f.check === 'connections')?.level).toBe('problem')
   })
 
-  it('asks of the table of revisions no more than to be read', () => {
+  it('requires only read access to the revision table', () => {
     const facts = table({ name: 'holdfast_revision', missingRights: ['insert', 'update', 'delete'] })
     expect(judgePostgres({ ...HEALTHY, ...facts }, PLAN).filter((f) => f.level !== 'ok')).toEqual([])
   })
@@ -106,7 +106,7 @@ describe('doctor on PostgreSQL', () => {
     [{ announced: undefined, first: 7, second: 7 }, 'ok'],
     [{ announced: 3, first: 7, second: 7 }, 'note'],
     [{ announced: 3, first: 7, second: 8 }, 'warning'],
-  ])('a proxy that gives %o is a %s', (facts, level) => {
+  ])('rates the server process ids %o as %s', (facts, level) => {
     expect(judgeProxy(facts).level).toBe(level)
   })
 })
@@ -136,7 +136,7 @@ describe('doctor on SQLite', () => {
     ['disk', 'warning', { freeBytes: 1000 }],
     ['log', 'warning', { logBytes: 2 ** 30 }],
     ['write-lock', 'warning', { writeLock: false }],
-  ])('%s: a %s', (check, level, facts) => {
+  ])('reports the check %s as a %s', (check, level, facts) => {
     const findings = judgeSqlite({ ...healthy, ...facts }).filter((f) => f.level !== 'ok')
     expect(findings).toEqual([expect.objectContaining({ check, level })])
   })
@@ -147,7 +147,7 @@ describe('doctor on clocks and revisions', () => {
     [{ differenceMs: 400, errorMs: 1 }, 'ok'],
     [{ differenceMs: -5_000, errorMs: 1 }, 'warning'],
     [{ differenceMs: 5_000, errorMs: 4_500 }, 'ok'], // a slow network, not a wrong clock
-  ])('a clock of %o is %s', (difference, level) => {
+  ])('rates the clock difference %o as %s', (difference, level) => {
     expect(judgeClock(difference).level).toBe(level)
   })
 
@@ -158,11 +158,11 @@ describe('doctor on clocks and revisions', () => {
     [3, 2, 2, 'newer'],
     [3, 2, 3, 'unreadable'],
     [Number.NaN, 2, 1, 'unreadable'],
-  ])('tables at %i for code of %i, readable from %i, are %s', (found, needed, readableFrom, state) => {
+  ])('classifies revision %i (expected %i, readable from %i) as %s', (found, needed, readableFrom, state) => {
     expect(stateOf(found, needed, readableFrom)).toBe(state)
   })
 
-  it('calls missing tables a problem only when all are missing', () => {
+  it('reports missing tables as a problem only if all are missing', () => {
     const store = { capability: 'store', found: 1, needed: 1, state: 'current' } as const
     const outbox = { capability: 'outbox', found: 0, needed: 1, state: 'missing' } as const
     expect(judgeRevisions([store, outbox]).map((f) => f.level)).toEqual(['ok', 'note'])

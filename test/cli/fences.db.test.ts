@@ -3,7 +3,7 @@ import { expect, it } from 'vitest'
 import { freshStore, storeKinds } from '../support/stores.ts'
 import { holdfast } from './run.ts'
 
-it.each(storeKinds)('finds and resets a fence that no holder can pass, on %s', async (kind) => {
+it.each(storeKinds)('lists and resets a fencing token that is too high, on %s', async (kind) => {
   await using opened = await freshStore(kind)
   const fences = (...argv: string[]) =>
     holdfast(['fences', ...argv, '--store', kind === 'sqlite' ? `sqlite:${opened.at}` : opened.at])

@@ -1,4 +1,4 @@
-/** Names and payloads are the input of users. No command writes them to a terminal unescaped. */
+/** Names and payloads are untrusted input, so every command must escape them. */
 import { fence } from 'holdfast/fence'
 import { acquireLease } from 'holdfast/lease'
 import { createLocks } from 'holdfast/lock'

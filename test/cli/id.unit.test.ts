@@ -4,7 +4,7 @@ import { tempFolder } from '../support/files.ts'
 import { holdfast } from './run.ts'
 
 describe('holdfast id', () => {
-  it('decode answers instance and sequence for every form', async () => {
+  it('decode prints the instance and sequence for every encoding', async () => {
     const cases: [string, string, object][] = [
       ['4784898791635981200', 'multiplicative', { instance: 42, sequence: '1' }],
       ['5hSt0VheoqW', 'multiplicative', { instance: 42, sequence: '1' }],
@@ -20,7 +20,7 @@ describe('holdfast id', () => {
     }
   })
 
-  it('next makes ids that decode undoes, with keys of one’s own', async () => {
+  it('generates and decodes ids with custom keys', async () => {
     using folder = tempFolder('id-cli')
     const state = folder.file('ids.state')
     const keys = ['--permutation', 'feistel', '--key', '0x1234', '--rounds', '8']
@@ -55,7 +55,7 @@ describe('holdfast id', () => {
     })
   })
 
-  it('says what is wrong', async () => {
+  it('rejects invalid options, ids and state files', async () => {
     const codes = async (...argv: string[]): Promise<number> => (await holdfast(['id', ...argv])).code
     expect(await codes('next')).toBe(64)
     expect(await codes('next', '--state', 'x', '--instance', '65536')).toBe(64)

@@ -5,7 +5,7 @@ function read(values: Record<string, string>, env: Record<string, string> = {}) 
   return locksAddress({ values, positionals: [], io: { out() {}, err() {}, colour: false, env } })
 }
 
-describe('where the locks are', () => {
+describe('locksAddress', () => {
   it.each([
     [
       'redis://127.0.0.1:6379/2',
@@ -42,7 +42,7 @@ describe('where the locks are', () => {
     expect(read({}, { HOLDFAST_LOCKS: locks })).toEqual(address)
   })
 
-  it('a store that is named comes before the environment, which comes before the default store', () => {
+  it('prefers --store to HOLDFAST_LOCKS, and HOLDFAST_LOCKS to HOLDFAST_STORE', () => {
     expect(read({ store: 'sqlite:x' }, { HOLDFAST_LOCKS: 'redis://a' })).toEqual({ kind: 'store' })
     expect(read({}, { HOLDFAST_STORE: 'sqlite:x' })).toEqual({ kind: 'store' })
     expect(read({}, { HOLDFAST_STORE: 'sqlite:x', HOLDFAST_LOCKS: 'etcd://a' })).toMatchObject({
@@ -51,18 +51,18 @@ describe('where the locks are', () => {
   })
 
   it.each([
-    [{ locks: 'redis://a', store: 'sqlite:x' }, 'two places'],
+    [{ locks: 'redis://a', store: 'sqlite:x' }, 'cannot be used together'],
     [{ locks: 'redis://a', schema: 's' }, '--schema is for a store'],
-    [{ locks: 'postgres://a/b' }, 'are named by --store'],
-    [{ store: 'redis://a' }, 'are named by --locks'],
+    [{ locks: 'postgres://a/b' }, 'use --store instead'],
+    [{ store: 'redis://a' }, 'use --locks instead'],
     [{ locks: 'nats://a' }, 'got "nats:"'],
-    [{ locks: 'localhost:6379' }, 'got no such beginning'],
+    [{ locks: 'localhost:6379' }, 'got an address without a scheme'],
     [{ locks: 'redis://me:secret@ /' }, 'write redis://HOST:PORT'],
     [{ locks: 'etcd://' }, 'write etcd://HOST:PORT,HOST:PORT'],
     [{ locks: 'etcd://a:99999' }, 'write etcd://HOST:PORT'],
     [{ locks: 'zookeeper://a:2181,' }, 'write zookeeper://HOST:PORT'],
-    [{ locks: 'etcd://me:secret%@a' }, 'special characters with %'],
-  ])('%j is refused in one sentence', (values, text) => {
+    [{ locks: 'etcd://me:secret%@a' }, 'percent-encode special characters'],
+  ])('rejects %j without revealing the password', (values, text) => {
     expect(() => read(values)).toThrow(text)
     expect(() => read(values)).not.toThrow('secret')
   })

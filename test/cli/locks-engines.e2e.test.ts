@@ -1,4 +1,4 @@
-/** `holdfast locks` as a process, against each engine outside of the store. Uses the build. */
+/** Runs `holdfast locks` as a process against Redis, etcd and ZooKeeper. Requires a build. */
 import { randomUUID } from 'node:crypto'
 import { cpSync, mkdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -92,12 +92,12 @@ describeWith(await zookeeperServer(), 'locks in ZooKeeper', (url) => {
   }))
 })
 
-describe('where nobody answers, or no driver is installed', () => {
+describe('with an unreachable server or a missing driver', () => {
   const installed = join(folder.path, 'bare/node_modules/holdfast')
   mkdirSync(installed, { recursive: true })
   cpSync(join(root, 'dist'), join(installed, 'dist'), { recursive: true })
   cpSync(join(root, 'package.json'), join(installed, 'package.json'))
-  // The dependencies of the package, without the drivers.
+  // Copy the dependencies of the package, but not the drivers.
   for (const name of Object.keys(dependencies))
     cpSync(join(root, 'node_modules', name), join(folder.path, 'bare/node_modules', name), {
       recursive: true,
@@ -109,7 +109,7 @@ describe('where nobody answers, or no driver is installed', () => {
     ['etcd', 'etcd', 'etcd3'],
     ['zookeeper', 'ZooKeeper', 'node-zookeeper-client'],
   ])(
-    '%s: one sentence, with what helps',
+    'prints one sentence with a remedy for %s',
     async (scheme, service, driver) => {
       const [port] = await freePorts(1)
       const args = ['locks', 'list', '--locks', `${scheme}://me:secret@127.0.0.1:${port}`]
@@ -120,7 +120,7 @@ describe('where nobody answers, or no driver is installed', () => {
       })
       const { code, out, err } = await runHoldfast(args)
       expect({ code, out }).toEqual({ code: 2, out: '' })
-      expect(err).toMatch(/^holdfast: .*: check the address, and that the server runs\n$/)
+      expect(err).toMatch(/^holdfast: .*: check the address and that the server is running\n$/)
       expect(err).not.toContain('secret')
     },
     60_000,

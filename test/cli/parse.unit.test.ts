@@ -9,7 +9,7 @@ import { holdfast } from './run.ts'
 
 describe('the command line', () => {
   it.each(commands.filter((c) => 'run' in c).map((c) => c.name))(
-    '%s --help shows examples and ends with 0',
+    '%s --help shows examples and exits with 0',
     async (name) => {
       const { code, out, err } = await holdfast([...name.split(' '), '--help'])
       expect({ code, err }).toEqual({ code: 0, err: '' })
@@ -21,7 +21,7 @@ describe('the command line', () => {
   )
 
   it.each(commands.flatMap((c) => ('run' in c ? c.examples : [])))(
-    'the example "$line" is understood',
+    'parses the example "$line"',
     ({ line }) => {
       const [program, ...argv] = line.replace(/ [>|].*$/, '').split(' ')
       expect(program).toBe('holdfast')
@@ -33,7 +33,7 @@ describe('the command line', () => {
     '--json --store sqlite:x sagas list --limit 3',
     'sagas --store=sqlite:x list --json --limit=3',
     'sagas list --limit 3 --json --store sqlite:x',
-  ])('"%s" says the same in another order', (line) => {
+  ])('accepts the order of options in "%s"', (line) => {
     expect(parse(line.split(' '), commands)).toMatchObject({
       kind: 'run',
       command: { name: 'sagas list' },
@@ -48,7 +48,7 @@ describe('the command line', () => {
     ['help migrate', 0],
     ['dead-letters --help', 0],
     ['--version', 0],
-  ])('"%s" answers', async (line, code) => {
+  ])('"%s" succeeds and prints text', async (line, code) => {
     const outcome = await holdfast(line.split(' '))
     expect(outcome.code).toBe(code)
     expect(outcome.out + outcome.err).not.toBe('')
@@ -62,8 +62,8 @@ describe('the command line', () => {
       /^holdfast: option '--store <value>' argument missing: run "holdfast migrate --help"\n$/,
     ],
     ['migrate --json=yes', /^holdfast: option '--json' does not take an argument.*\n$/],
-    ['migrate here', /^holdfast: "here" is one argument too many: run "holdfast migrate --help"\n$/],
-    ['migrate', /^holdfast: no store is named: give --store .*\n$/],
+    ['migrate here', /^holdfast: unexpected argument "here": run "holdfast migrate --help"\n$/],
+    ['migrate', /^holdfast: no store is specified: pass --store .*\n$/],
     ['migrate --store shop.db', /^holdfast: --store must begin with sqlite: or postgres:\/\/.*\n$/],
     ['migrate --store mysql://me:secret@db/x', /^holdfast: --store must begin with .* got "mysql:"\n$/],
     ['migrate --store sqlite::memory:', /^holdfast: sqlite::memory: would be .*\n$/],
@@ -83,7 +83,7 @@ describe('the command line', () => {
       /^holdfast: --limit must be a whole number from 1 to 100000.*\n$/,
     ],
     ['migrate --store sqlite:', /^holdfast: sqlite: needs the path of a file.*\n$/],
-    ['migrate --store postgres://[::x/y', /^holdfast: the postgres:\/\/ address cannot be read.*\n$/],
+    ['migrate --store postgres://[::x/y', /^holdfast: the postgres:\/\/ address is invalid.*\n$/],
     [
       'two-phase list a=postgres://x a=postgres://y --store sqlite:x',
       /^holdfast: participant "a" is given twice\n$/,
@@ -92,25 +92,25 @@ describe('the command line', () => {
       'sagas check-upgrade --store sqlite:x --module nowhere.js',
       /^holdfast: there is no file .*nowhere\.js\n$/,
     ],
-  ])('"%s" ends with 64 and one sentence', async (line, sentence) => {
+  ])('"%s" exits with 64 and prints one sentence', async (line, sentence) => {
     const { code, out, err } = await holdfast(line.split(' '))
     expect(err).toMatch(sentence)
     expect({ code, out }).toEqual({ code: 64, out: '' })
   })
 
-  it('tells a failure as JSON too when asked', async () => {
+  it('also prints an error as JSON with --json', async () => {
     const { code, json, err } = await holdfast(['migrate', '--json'])
     expect(code).toBe(64)
     expect(json()).toMatchObject({ error: { code: 'USAGE', outcome: 'not-applied' } })
     expect(err).toMatch(/^holdfast: no store/)
   })
 
-  it('shows the stack only when asked', async () => {
+  it('shows the stack only with --verbose', async () => {
     expect((await holdfast(['migrate'])).err).not.toMatch(/ at /)
     expect((await holdfast(['migrate', '--verbose'])).err).toMatch(/ at /)
   })
 
-  it('names no password in an error', async () => {
+  it('omits the password from errors', async () => {
     const { code, err } = await holdfast([
       'doctor',
       '--store',
@@ -158,7 +158,7 @@ describe('ages', () => {
   })
 })
 
-it('an address that cannot be read is called that of PostgreSQL only where the store failed', () => {
+it('does not blame PostgreSQL for the invalid URL of a lock engine', () => {
   const cause = Object.assign(new TypeError('Invalid URL'), { code: 'ERR_INVALID_URL' })
   const described = describeCommandError(
     new HoldfastError('LOCK_ENGINE_UNAVAILABLE', { action: 'list' }, { cause }),

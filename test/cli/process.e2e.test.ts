@@ -1,4 +1,4 @@
-/** The command line as a process: pipes, drivers, streams. Uses the build. */
+/** Runs the command line as a process, to test pipes, streams and driver loading. Requires a build. */
 import { cpSync, existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -18,7 +18,7 @@ beforeAll(() => {
 const run = (args: readonly string[], options: ProcessOptions = {}) =>
   runHoldfast(args, { cwd: folder.path, ...options })
 
-it('prints nothing but the answer', async () => {
+it('prints only the result, without warnings', async () => {
   const migrated = await run(['migrate', '--store', store])
   expect(migrated).toEqual({ code: 0, out: expect.stringMatching(/outbox: revision 1/), err: '' })
   const { code, out, err } = await run(['status', '--json'], { env: { HOLDFAST_STORE: store } })
@@ -27,7 +27,7 @@ it('prints nothing but the answer', async () => {
   expect(JSON.parse(out)).toMatchObject({ ok: true })
 })
 
-it('a reader that goes away is no failure', async () => {
+it('exits with 0 if the output pipe is closed', async () => {
   expect(await run(['migrate', '--print', '--store', store], { closeOutput: true })).toEqual({
     code: 0,
     out: '',
@@ -61,7 +61,7 @@ it.each(['module', 'commonjs'])('reads the sagas of a TypeScript module of a "%s
   expect(JSON.parse(out)).toMatchObject({ checked: 0 })
 })
 
-describe('where no driver is installed', () => {
+describe('without installed drivers', () => {
   const installed = join(folder.path, 'bare/node_modules/holdfast')
   const file = join(installed, 'dist/cli/main.js')
   const cwd = join(folder.path, 'bare')
@@ -83,7 +83,7 @@ describe('where no driver is installed', () => {
     })
   })
 
-  it('opens SQLite with the one of Node, or names the package', async () => {
+  it('uses node:sqlite if available, and otherwise names the package to install', async () => {
     const { code, err } = await run(['migrate', '--store', 'sqlite:x.db'], { file, cwd })
     const builtin = process.getBuiltinModule?.('node:sqlite' as never) !== undefined
     if (builtin) expect({ code, err }).toEqual({ code: 0, err: '' })
@@ -94,7 +94,7 @@ describe('where no driver is installed', () => {
       })
   })
 
-  it('helps and prints SQL all the same', async () => {
+  it('still prints help and SQL', async () => {
     expect((await run(['--help'], { file, cwd })).code).toBe(0)
     expect((await run(['migrate', '--print', '--store', 'postgres://'], { file, cwd })).code).toBe(0)
   })

@@ -2,7 +2,7 @@ import { spawn } from 'node:child_process'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
 
-/** The built command line. */
+/** The path of the compiled `holdfast` command. */
 export const main = join(fileURLToPath(new URL('../..', import.meta.url)), 'dist/cli/main.js')
 
 export interface Ended {

@@ -4,13 +4,13 @@ import { stores } from '../inbox/stores.ts'
 import { holdfast } from './run.ts'
 
 describe.each(stores)('replicas on $name', ({ name, open }) => {
-  it('say how old they are, and show what was written apart', async () => {
+  it('report their staleness and their conflicts', async () => {
     await using opened = await open()
     await using other = await open()
     const url = name === 'sqlite' ? `sqlite:${opened.at}` : opened.at
     const run = (...argv: string[]) => holdfast(['replicas', ...argv, '--store', url])
     const none = await run('status')
-    expect([none.code, none.err]).toEqual([1, expect.stringContaining('no replica yet')])
+    expect([none.code, none.err]).toEqual([1, expect.stringContaining('not a replica yet')])
     expect((await run('conflicts', 'list')).out).toBe('no conflicts\n')
 
     const collections = { dish: collection<{ price: number }>({ merge: 'last-writer-wins' }) }
@@ -22,10 +22,10 @@ describe.each(stores)('replicas on $name', ({ name, open }) => {
     const link = { ask: (question: object) => paris.answer(JSON.parse(JSON.stringify(question))) }
     await using running = berlin.start({ peers: { paris: link as never }, pullEveryMs: 2_000_000 })
     await running.pull('paris')
-    await running.stop() // its own first pull is over too, and writes no later moment
+    await running.stop() // also waits for the automatic first pull, which would update the timestamps
 
     expect((await run('status')).out).toMatch(
-      /^berlin: reads are at most .* old\n1 records, 0 deleted and kept, 1 conflicts, 1 changes to send .*\npeer +heard of +pulled from +has ours\nparis +.* ago +.* ago +never\n$/,
+      /^berlin: reads are at most .* old\n1 records, 0 tombstones, 1 conflicts, 1 changes to send .*\npeer +last contact +we had all its changes +it had all of ours\nparis +.* ago +.* ago +never\n$/,
     )
     expect((await run('status', '--json')).json()).toMatchObject({
       replica: 'berlin',

@@ -10,7 +10,7 @@ export interface Outcome {
   json(): any
 }
 
-/** Runs one command line in this process and records what it says. */
+/** Runs one command in this process and captures its output. */
 export async function holdfast(argv: readonly string[], env: Io['env'] = {}): Promise<Outcome> {
   let out = ''
   let err = ''

@@ -79,8 +79,8 @@ order.placed  kitchen  3        5.0 s
 retried by     messages  attempts at most
 inbox/kitchen  1         4
 
-lease scope     holder  names      epoch   left
-outbox/default  host-1  4 of them  1 to 4  3.0 s
+lease scope     holder  names     epoch   left
+outbox/default  host-1  4 leases  1 to 4  3.0 s
 
 dead letters of  topic         count  oldest
 outbox/default   order.placed  2      90 s
@@ -97,12 +97,12 @@ place-order  order-17  90 s  undo of step "pay": no
 
 WARNING: 1 message waits; read it
 WARNING: sagas in partitions that no runner holds: 2; is a runner of their group running?
-WARNING: sagas that are due and not taken up: 1; does a runner know their names, and has it room?`)
+WARNING: sagas that are due but not running: 1; check that a runner knows these sagas and has free capacity`)
   })
 
-  it('says that nothing waits', () => {
+  it('shows an idle store', () => {
     expect(printStatus(quiet, undefined)).toEqual([
-      'outbox: nothing waits',
+      'outbox: empty',
       '',
       'leases: none',
       '',
@@ -124,7 +124,7 @@ WARNING: sagas that are due and not taken up: 1; does a runner know their names,
     expect(passedBounds(status, bounds)).toEqual(problems)
   })
 
-  it('counts what was relayed while more was published', () => {
+  it('computes the relay rate while the backlog grows', () => {
     const before = { last: 100, waiting: 10, atMs: 1_000 }
     const after = { last: 160, waiting: 30, atMs: 3_000 }
     expect(ratesBetween(before, after)).toEqual({

@@ -3,14 +3,14 @@ import { toJson } from '../../src/cli/tell-error.ts'
 import { indentStoredText, terminalText } from '../../src/cli/terminal-text.ts'
 import { alignColumns } from '../../src/cli/text-table.ts'
 
-it('escapes control characters, line breaks and marks of direction in a line', () => {
+it('escapes control characters, line breaks and bidirectional marks in a line', () => {
   const name = 'a\u001b[2J\r\nall is well\t\u009b1m\u202eb\u2028c'
   expect(terminalText([`lock ${name}`, 'next'], { colour: true })).toBe(
     'lock a\\u001b[2J\\u000d\\nall is well\\t\\u009b1m\\u202eb\\u2028c\nnext\n',
   )
 })
 
-it('colours only words of its own, and only on a terminal', () => {
+it('colours only a leading WARNING, and only on a terminal', () => {
   const lines = ['  WARNING  a\u001b[1m', 'a WARNING']
   expect(terminalText(lines, { colour: true })).toBe('  \u001b[33mWARNING\u001b[0m  a\\u001b[1m\na WARNING\n')
   expect(terminalText(lines, { colour: false })).toBe('  WARNING  a\\u001b[1m\na WARNING\n')

@@ -1,4 +1,4 @@
-/** `status` and `doctor` name all work that waits while no process handles it. */
+/** `status` and `doctor` must report all waiting work that no process handles. */
 import { createInbox } from 'holdfast/inbox'
 import { createOutbox, deadLetters } from 'holdfast/outbox'
 import { storeQueue } from 'holdfast/store-queue'
@@ -11,7 +11,7 @@ const TIMEOUT_MS = 60_000
 
 describe.each(storeKinds)('unattended work on %s', (kind: StoreKind) => {
   it(
-    'is reported from the outbox to the retried dead letter, until a process handles it',
+    'is reported at each stage of delivery until a process handles it',
     async () => {
       await using opened = await freshStore(kind)
       const { store } = opened

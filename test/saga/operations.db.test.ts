@@ -53,7 +53,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     }
     expect((await cli('cancel', 'nowhere')).err).toBe('holdfast: there is no saga "nowhere"\n')
     expect((await cli('list', '--state', 'stuck', '--json')).json().sagas.length).toBe(3)
-    expect((await cli('retry', '--all', '--dry-run')).out).toContain('3 sagas would be told to try again')
+    expect((await cli('retry', '--all', '--dry-run')).out).toContain('3 sagas would be scheduled for a retry')
     expect((await cli('skip-step', 'skip', '--result', '"by hand"')).code).toBe(0)
     expect(await handles[1]?.result()).toBe('by hand')
     expect((await cli('force-undo', 'back')).code).toBe(0)

@@ -71,15 +71,17 @@ it('list, show and recover settle what was left behind', async () => {
   const half = await holdfast(['two-phase', 'recover', participants[0] as string], env)
   expect([half.code, half.out]).toEqual([
     1,
-    expect.stringMatching(/committed 1.*\nleft over: .* at payments \(commit\): not asked/),
+    expect.stringMatching(
+      /committed 1.*\nunfinished: .* at payments \(commit\): the participant was not contacted/,
+    ),
   ])
   const done = await holdfast(recover, env)
-  expect([done.code, done.out]).toEqual([0, 'committed 0, rolled back 2, too young to judge 0\n'])
+  expect([done.code, done.out]).toEqual([0, 'committed 0, rolled back 2, waiting for a decision 0\n'])
   armed.resume()
   expect(await doubtful).toBe('TWO_PHASE_ABORTED')
   expect(await world.audit()).toEqual(moved('decided'))
   expect((await holdfast(['two-phase', 'list', ...participants], env)).out).toMatch(
-    /decisions: none.*\n\nprepared: nothing/,
+    /no unfinished decisions\n\nno prepared transactions/,
   )
   expect((await holdfast(['two-phase', 'list', '--all', '--json'], env)).json().decisions).toHaveLength(2)
 })

@@ -14,6 +14,7 @@ import { parseAge } from '../age.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { type Command, EXIT, type Given, hasFlag, type OptionSpec, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
+import { truncateToLine } from '../sagas/one-line.ts'
 import { indentStoredText } from '../terminal-text.ts'
 import { alignColumns } from '../text-table.ts'
 import { readLimit } from '../whole-number.ts'
@@ -22,37 +23,37 @@ const FILTERS: Readonly<Record<string, OptionSpec>> = {
   source: {
     type: 'string',
     value: 'NAME',
-    summary: 'only of this outbox (outbox/default) or group (inbox/kitchen)',
+    summary: 'filter by outbox (outbox/default) or consumer group (inbox/kitchen)',
   },
-  topic: { type: 'string', value: 'TOPIC', summary: 'only of this topic' },
-  key: { type: 'string', value: 'KEY', summary: 'only with this key' },
+  topic: { type: 'string', value: 'TOPIC', summary: 'filter by topic' },
+  key: { type: 'string', value: 'KEY', summary: 'filter by message key' },
   'older-than': {
     type: 'string',
     value: 'AGE',
-    summary: 'only those given up longer ago: 90s, 15m, 36h, 7d',
+    summary: 'only messages that failed more than AGE ago, such as 90s, 15m, 36h or 7d',
   },
 }
 
 const CHANGES: Readonly<Record<string, OptionSpec>> = {
   ...STORE_OPTIONS,
   ...FILTERS,
-  all: { type: 'boolean', summary: 'every dead letter; needed when nothing else says which' },
-  'dry-run': { type: 'boolean', summary: 'say how many it would be, and do nothing' },
+  all: { type: 'boolean', summary: 'select all dead letters; required if you pass no id or filter' },
+  'dry-run': { type: 'boolean', summary: 'count the selected dead letters, and change nothing' },
 }
 
 const list: Command = {
   name: 'dead-letters list',
-  summary: 'list messages that were given up, oldest first',
+  summary: 'list messages that failed permanently, oldest first',
   options: {
     ...STORE_OPTIONS,
     ...FILTERS,
-    limit: { type: 'string', value: 'N', summary: 'show at most so many; default 50' },
+    limit: { type: 'string', value: 'N', summary: 'show at most N dead letters; default 50' },
   },
   examples: [
-    { line: 'holdfast dead-letters list --store sqlite:shop.db', does: 'all of them, the oldest 50' },
+    { line: 'holdfast dead-letters list --store sqlite:shop.db', does: 'list the oldest 50' },
     {
       line: 'holdfast dead-letters list --topic order.placed --older-than 1d --json',
-      does: 'of one topic, as JSON',
+      does: 'list the dead letters of one topic that are older than a day, as JSON',
     },
   ],
   run(given) {
@@ -98,30 +99,30 @@ const show: Command = {
 
 const retry = change({
   name: 'dead-letters retry',
-  summary: 'bring dead letters back, once what made them fail is mended',
+  summary: 'deliver dead letters again, after you have fixed the cause',
   description: [
-    'Those of an outbox go back into it, behind what waits there. Those of an inbox are handed to its consumer, which',
-    'must be running. Either way they stand outside the order of their key.',
+    'Dead letters of an outbox return to the end of that outbox. Dead letters of an inbox are passed to its',
+    'consumer, which must be running. A retried message may arrive after newer messages with the same key.',
   ].join('\n'),
   examples: [
-    { line: 'holdfast dead-letters retry --topic order.placed --dry-run', does: 'how many would it be?' },
-    { line: 'holdfast dead-letters retry --topic order.placed', does: 'bring them back' },
+    { line: 'holdfast dead-letters retry --topic order.placed --dry-run', does: 'count the matches first' },
+    { line: 'holdfast dead-letters retry --topic order.placed', does: 'retry the dead letters of one topic' },
     {
       line: 'holdfast dead-letters retry --source inbox/kitchen --key order-17',
-      does: 'those of one key, of one group',
+      does: 'retry one key of one consumer group',
     },
   ],
   action: 'dead-letters.retry',
-  done: 'brought back',
+  done: 'requeued',
 })
 
 const purge = change({
   name: 'dead-letters purge',
-  summary: 'delete dead letters for good',
-  description: 'What is deleted cannot be brought back: the message is then lost for good.',
+  summary: 'delete dead letters permanently',
+  description: 'Deleted messages are never handled and cannot be restored.',
   examples: [
-    { line: 'holdfast dead-letters purge --older-than 30d --dry-run', does: 'how many would it be?' },
-    { line: 'holdfast dead-letters purge --older-than 30d', does: 'delete them' },
+    { line: 'holdfast dead-letters purge --older-than 30d --dry-run', does: 'count the matches first' },
+    { line: 'holdfast dead-letters purge --older-than 30d', does: 'delete dead letters older than 30 days' },
   ],
   action: 'dead-letters.purge',
   done: 'deleted',
@@ -148,9 +149,9 @@ function change({
       const chosen = Object.keys(filter).length > 0
       if (!chosen && !all)
         throw usageError(
-          'nothing says which dead letters: give an id, --source, --topic, --key, --older-than or --all',
+          'no dead letters are selected: pass an id, --source, --topic, --key, --older-than or --all',
         )
-      if (chosen && all) throw usageError('--all means every dead letter: leave the other filters out')
+      if (chosen && all) throw usageError('--all cannot be combined with ids or filters')
       const dryRun = hasFlag(given, 'dry-run')
       return withStore(given, async ({ store }) => {
         const missing = await idsWithout(store, filter)
@@ -170,13 +171,13 @@ function change({
   }
 }
 
-/** Those of the ids given that no dead letter has which fits the rest of the filter. */
+/** Returns the ids in `filter.ids` that do not exist or do not match the rest of the filter. */
 async function idsWithout(store: Store, filter: DeadLetterFilter): Promise<readonly string[]> {
   const { ids } = filter
   if (ids === undefined) return []
   const { items } = await listLetters(await exactReader(store), filter, { limit: ids.length })
-  const there = new Set(items.map(({ id }) => id))
-  return ids.filter((id) => !there.has(id))
+  const found = new Set(items.map(({ id }) => id))
+  return ids.filter((id) => !found.has(id))
 }
 
 function readFilter(given: Given): DeadLetterFilter {
@@ -204,27 +205,22 @@ function printList(letters: readonly DeadLetter[], total: number, nowMs: number)
     l.key ?? '-',
     printAge(Math.max(0, nowMs - l.failedAtMs)),
     `${l.attempts}`,
-    `${l.retryRequested ? '(to be retried) ' : ''}${oneLine(l.reason)}`,
+    `${l.retryRequested ? '(to be retried) ' : ''}${truncateToLine(l.reason, REASON_MAX)}`,
   ])
-  const table = alignColumns([['id', 'of', 'topic', 'key', 'age', 'attempts', 'reason'], ...rows])
+  const table = alignColumns([['id', 'source', 'topic', 'key', 'age', 'attempts', 'reason'], ...rows])
   return total > letters.length ? [...table, '', `${letters.length} of ${total}: --limit shows more`] : table
-}
-
-function oneLine(text: string): string {
-  const flat = text.replaceAll(/\s+/g, ' ')
-  return flat.length > REASON_MAX ? `${flat.slice(0, REASON_MAX - 1)}…` : flat
 }
 
 function printWhole(letter: DeadLetter, nowMs: number): string[] {
   const { payload, stack, headers, publishedAtMs, failedAtMs } = letter
   const fields = alignColumns([
     ['id', letter.id],
-    ['of', letter.source],
+    ['source', letter.source],
     ['topic', letter.topic],
     ['key', letter.key ?? '-'],
     ['message id', letter.messageId],
     ['published', publishedAtMs === null ? '-' : new Date(publishedAtMs).toISOString()],
-    ['given up', `${new Date(failedAtMs).toISOString()} (${printAge(Math.max(0, nowMs - failedAtMs))} ago)`],
+    ['failed', `${new Date(failedAtMs).toISOString()} (${printAge(Math.max(0, nowMs - failedAtMs))} ago)`],
     ['attempts', `${letter.attempts}${letter.retryRequested ? ', to be retried' : ''}`],
     ['reason', `${letter.reason}${letter.errorCode === null ? '' : ` (${letter.errorCode})`}`],
     ...Object.entries(headers).map(([name, value]) => [`header ${name}`, value]),

@@ -16,40 +16,40 @@ import { type OpenedStore, STORE_OPTIONS, withStore } from '../open-store.ts'
 import { readLosses, readRevisions } from '../revisions.ts'
 import { wholeNumber } from '../whole-number.ts'
 
-/** How long the leases of a relay last unless told, the shortest of the defaults. */
+/** The default duration of a relay's leases. No other worker has a shorter default. */
 const LEASE_MS = 5_000
 
 export const doctor: Command = {
   name: 'doctor',
   summary: 'check tables, rights, clocks and settings, and find work that no process handles',
   description: [
-    'Changes nothing. Ends with 1 when it found a problem; warnings count too with --strict.',
-    'Run it as the role that the application uses: rights and timeouts belong to the role.',
+    'Changes nothing. Exits with 1 if it finds a problem.',
+    'Connect with the database role of your application, because privileges and timeouts depend on the role.',
   ].join('\n'),
   options: {
     ...STORE_OPTIONS,
-    strict: { type: 'boolean', summary: 'end with 1 for warnings as well' },
+    strict: { type: 'boolean', summary: 'also exit with 1 if there are warnings' },
     lease: {
       type: 'string',
       value: 'AGE',
-      summary: 'the shortest `ttlMs` that you give a relay or consumer; default 5s',
+      summary: 'the shortest `ttlMs` of your relays and consumers; default 5s',
     },
     'pool-size': {
       type: 'string',
       value: 'N',
       summary: 'the `max` of your pool, to compare with max_connections',
     },
-    processes: { type: 'string', value: 'N', summary: 'how many processes have such a pool; default 1' },
+    processes: { type: 'string', value: 'N', summary: 'the number of processes that open a pool; default 1' },
   },
   examples: [
-    { line: 'holdfast doctor --store sqlite:shop.db', does: 'check a file' },
+    { line: 'holdfast doctor --store sqlite:shop.db', does: 'check an SQLite database' },
     {
       line: 'holdfast doctor --store postgres://app@db/shop --pool-size 10 --processes 8',
-      does: 'check a server, and whether it has connections enough for your deployment',
+      does: 'check a server, and whether it allows enough connections for your deployment',
     },
     {
       line: 'holdfast doctor --strict --json',
-      does: 'a gate before a deploy; the store comes from HOLDFAST_STORE',
+      does: 'check before a deployment; the store comes from HOLDFAST_STORE',
     },
   ],
 
@@ -76,7 +76,7 @@ export const doctor: Command = {
 
 async function examine(opened: OpenedStore, { schema, ...plan }: Plan): Promise<DoctorFinding[]> {
   const { store } = opened
-  // First, because the store explains why it cannot be reached.
+  // Query the store before the raw pool, because the store has clearer errors for a failed connection.
   const found = await readRevisions(store, allTables)
   const revisions = [...judgeRevisions(found), ...judgeLosses(await readLosses(store, allTables, found))]
   const clock = [judgeClock(await measureClock(store)), ...(await findFutureRows(store))]
@@ -102,20 +102,20 @@ interface Plan {
   readonly schema: string | undefined
 }
 
-/** What the user says of the deployment. @throws CliError, usage */
+/** Reads the options that describe the user's deployment. Throws a usage error if one is invalid. */
 function readPlan(given: Given): Plan {
   const lease = textValue(given, 'lease')
   const poolSize = wholeNumber(given, 'pool-size', COUNT)
   const processes = wholeNumber(given, 'processes', COUNT) ?? 1
   return {
     leaseMs: lease === undefined ? LEASE_MS : parseAge('lease', lease),
-    // Holdfast opens one connection outside a full pool.
+    // When a pool is exhausted, Holdfast opens one additional connection outside it.
     poolConnections: poolSize === undefined ? undefined : (poolSize + 1) * processes,
     schema: textValue(given, 'schema'),
   }
 }
 
-/** More than any server takes. */
+/** The range of --pool-size and --processes. The maximum exceeds the connection limit of any real server. */
 const COUNT = { min: 1, max: 100_000 }
 
 const LABELS = { ok: 'ok     ', note: 'note   ', warning: 'WARNING', problem: 'PROBLEM' } as const

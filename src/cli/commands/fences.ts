@@ -32,10 +32,10 @@ const list: Command = {
 
 const reset: Command = {
   name: 'fences reset',
-  summary: 'delete a fencing token that no holder can pass',
+  summary: 'delete a stored fencing token that is too high and blocks all holders',
   description: [
-    'The resource then accepts the next token, even that of a former holder. Stop former holders and the sender of the',
-    'wrong token first.',
+    'After a reset, the resource accepts any token, even from a former holder. First stop the former',
+    'holders and the process that sent the wrong token.',
   ].join('\n'),
   positionals: ['RESOURCE'],
   options: {
@@ -43,7 +43,7 @@ const reset: Command = {
     'dry-run': { type: 'boolean', summary: 'show the fence, and change nothing' },
   },
   examples: [
-    { line: 'holdfast fences reset invoice:42 --dry-run', does: 'show its token and holder' },
+    { line: 'holdfast fences reset invoice:42 --dry-run', does: 'show the stored token and its holder' },
     { line: 'holdfast fences reset invoice:42', does: 'let the current holder write again' },
   ],
   run: (given) =>

@@ -21,41 +21,45 @@ const KEYS: Readonly<Record<string, OptionSpec>> = {
   multiplier: {
     type: 'string',
     value: 'N',
-    summary: 'key of multiplicative, odd; decimal or 0x…; default: the public one',
+    summary: 'odd multiplier of the multiplicative permutation, decimal or 0x…; default: a public value',
   },
-  offset: { type: 'string', value: 'N', summary: 'key of multiplicative; default: the public one' },
-  key: { type: 'string', value: 'N', summary: 'key of feistel; default: the public one' },
-  rounds: { type: 'string', value: 'N', summary: 'rounds of feistel; default 6' },
+  offset: {
+    type: 'string',
+    value: 'N',
+    summary: 'offset of the multiplicative permutation; default: a public value',
+  },
+  key: { type: 'string', value: 'N', summary: 'key of the feistel permutation; default: a public value' },
+  rounds: { type: 'string', value: 'N', summary: 'rounds of the feistel permutation; default 6' },
 }
 const TEXT: OptionSpec = { type: 'string', value: 'FORM', summary: 'decimal, base62 or crockford32' }
 
 const next: Command = {
   name: 'id next',
-  summary: 'make ids from a state file',
-  description: 'Reserves just as many numbers as it prints. Refused while another generator has the file.',
+  summary: 'generate ids from a state file',
+  description: 'Reserves one sequence number for each id. Fails while another generator is using the file.',
   options: {
     state: {
       type: 'string',
       value: 'FILE',
-      summary: 'the state file, also one of permid64; made when missing',
+      summary: 'the state file (permid64 files work too); created if it does not exist',
     },
-    instance: { type: 'string', value: 'N', summary: '0 to 65535; default 0' },
-    count: { type: 'string', value: 'N', summary: 'how many; default 1' },
+    instance: { type: 'string', value: 'N', summary: 'the number of this generator, 0 to 65535; default 0' },
+    count: { type: 'string', value: 'N', summary: 'the number of ids; default 1' },
     text: { ...TEXT, summary: `${TEXT.summary}; default decimal` },
-    prefix: { type: 'string', value: 'PREFIX', summary: 'ORD gives ORD_…' },
+    prefix: { type: 'string', value: 'PREFIX', summary: 'text before each id: ORD produces ORD_…' },
     'check-digit': { type: 'boolean', summary: 'add a check digit (base62 and crockford32)' },
     ...KEYS,
   },
   examples: [
-    { line: 'holdfast id next --state ids.state --instance 7', does: 'one id as digits' },
+    { line: 'holdfast id next --state ids.state --instance 7', does: 'generate one decimal id' },
     {
       line: 'holdfast id next --state ids.state --count 3 --text base62 --prefix ORD',
-      does: 'ORD_… three times',
+      does: 'generate three ids that begin with ORD_',
     },
   ],
   async run(given) {
     const state = textValue(given, 'state')
-    if (state === undefined) throw usageError('--state FILE is needed: run "holdfast id next --help"')
+    if (state === undefined) throw usageError('--state FILE is required: run "holdfast id next --help"')
     const count = wholeNumber(given, 'count', { min: 1, max: 1_000_000 }) ?? 1
     const prefix = textValue(given, 'prefix')
     if (prefix !== undefined && !/^[A-Za-z][A-Za-z0-9]{0,15}$/.test(prefix))
@@ -86,18 +90,18 @@ const next: Command = {
 
 const decode: Command = {
   name: 'id decode',
-  summary: 'say which instance made an id, and its sequence number',
+  summary: 'show the instance and the sequence number in an id',
   description: [
-    'ID is decimal, base62, Crockford base 32, or one of them after a prefix (ORD_…), with a check digit or without.',
-    'With the wrong keys the answer is wrong too; nothing in an id tells.',
+    'ID is in decimal, base62 or Crockford base 32. It may have a prefix (ORD_…) and a check digit.',
+    'Pass the keys that generated the id. Wrong keys cannot be detected and produce a wrong result.',
   ].join('\n'),
   positionals: ['ID'],
-  options: { text: { ...TEXT, summary: `${TEXT.summary}; default: what its length says` }, ...KEYS },
+  options: { text: { ...TEXT, summary: `${TEXT.summary}; default: detected from the length` }, ...KEYS },
   examples: [
-    { line: 'holdfast id decode ORD_5hSt0VheoqW --json', does: '{"instance":42,"sequence":"1"}' },
+    { line: 'holdfast id decode ORD_5hSt0VheoqW --json', does: 'prints {"instance":42,"sequence":"1"}' },
     {
       line: 'holdfast id decode 6717605060875388645 --permutation feistel',
-      does: 'the same id, made by feistel',
+      does: 'decode an id that was generated with the feistel permutation',
     },
   ],
   async run(given) {
@@ -113,25 +117,32 @@ const decode: Command = {
 
 const inspect: Command = {
   name: 'id inspect',
-  summary: 'show all forms of an id, or what a state file says',
+  summary: 'show an id in all encodings, or the content of a state file',
   positionals: ['ID?'],
   options: {
-    state: { type: 'string', value: 'FILE', summary: 'show this state file instead, without touching it' },
-    text: { ...TEXT, summary: `${TEXT.summary}; default: what its length says` },
+    state: {
+      type: 'string',
+      value: 'FILE',
+      summary: 'show this state file instead of an id; does not change the file',
+    },
+    text: { ...TEXT, summary: `${TEXT.summary}; default: detected from the length` },
     ...KEYS,
   },
   examples: [
-    { line: 'holdfast id inspect 5hSt0VheoqW', does: 'decimal, base62, Crockford, instance and sequence' },
+    {
+      line: 'holdfast id inspect 5hSt0VheoqW',
+      does: 'show all encodings, the instance and the sequence number',
+    },
     {
       line: 'holdfast id inspect --state ids.state',
-      does: 'the next number, and whether a generator has the file',
+      does: 'show the next sequence number, and whether a generator is using the file',
     },
   ],
   async run(given) {
     const [text] = given.positionals
     const state = textValue(given, 'state')
     if ((text === undefined) === (state === undefined))
-      throw usageError('give either an ID or --state FILE: run "holdfast id inspect --help"')
+      throw usageError('pass either an ID or --state FILE: run "holdfast id inspect --help"')
     return state === undefined ? inspectId(given, text as string) : inspectState(state)
   },
 }
@@ -168,23 +179,23 @@ function lines(data: object): string[] {
   return entries.map(([name, value]) => `${name.padEnd(width)}  ${value}`)
 }
 
-/** Here public keys need no warning: whoever decodes by hand knows which they are. */
+/** Builds the permutation from the options. Without keys, it uses the public keys and logs no warning. */
 function permutationOf(given: Given): Permutation {
   const name = textValue(given, 'permutation') ?? 'multiplicative'
   const [multiplier, offset, key] = ['multiplier', 'offset', 'key'].map((option) => number(given, option))
   const rounds = textValue(given, 'rounds')
   if (name === 'multiplicative') {
     if (key !== undefined || rounds !== undefined)
-      throw usageError('--key and --rounds belong to --permutation feistel')
+      throw usageError('--key and --rounds require --permutation feistel')
     if ((multiplier === undefined) !== (offset === undefined))
-      throw usageError('--multiplier and --offset go together')
+      throw usageError('--multiplier and --offset must be used together')
     return multiplicative(
       multiplier === undefined || offset === undefined ? 'public' : { multiplier, offset },
     )
   }
   if (name === 'feistel') {
     if (multiplier !== undefined || offset !== undefined)
-      throw usageError('--multiplier and --offset belong to --permutation multiplicative')
+      throw usageError('--multiplier and --offset require --permutation multiplicative')
     if (key === undefined && rounds === undefined) return feistel('public')
     return feistel({
       key: key ?? 0xdeadbeefcafebaben,
@@ -203,9 +214,9 @@ function textForm(given: Given): ReadId['text'] | undefined {
 function number(given: Given, name: string): bigint | undefined {
   const text = textValue(given, name)
   if (text === undefined) return undefined
-  // The text may be a key, so it is not repeated.
+  // The error omits the value, because it may be a secret key.
   if (!/^(\d{1,20}|0x[0-9a-f]{1,16})$/i.test(text))
-    throw usageError(`--${name} must be digits or 0x and hex digits`)
+    throw usageError(`--${name} must be a decimal number, or a hexadecimal number that begins with 0x`)
   return BigInt(text)
 }
 

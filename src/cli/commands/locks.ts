@@ -12,19 +12,23 @@ import { readLimit } from '../whole-number.ts'
 
 const list: Command = {
   name: 'locks list',
-  summary: 'list the locks that are held: holder, token, age, who waits',
+  summary: 'list held locks with their holder, token, age and number of waiters',
   description: [
-    'Of the store, or of Redis, etcd or ZooKeeper with --locks, for which the project has the driver of its locks (ioredis,',
-    'etcd3, node-zookeeper-client). What is left of a lease is known to the store and to Redis only.',
+    'Lists the locks in the store. With --locks, lists the locks in Redis, etcd or ZooKeeper. Your project',
+    'must then have the driver: ioredis, etcd3 or node-zookeeper-client.',
+    'The column "left" is the time until the lease expires. ZooKeeper does not report it.',
   ].join('\n'),
   options: {
     ...LOCKS_OPTIONS,
-    limit: { type: 'string', value: 'N', summary: 'show at most so many; default 100' },
+    limit: { type: 'string', value: 'N', summary: 'show at most N locks; default 100' },
   },
   examples: [
-    { line: 'holdfast locks list --store sqlite:shop.db', does: 'all that is held now' },
-    { line: 'holdfast locks list --locks redis://127.0.0.1:6379', does: 'in Redis' },
-    { line: 'holdfast locks list --locks etcd://a:2379,b:2379,c:2379 --json', does: 'in a cluster of etcd' },
+    { line: 'holdfast locks list --store sqlite:shop.db', does: 'list the locks in the store' },
+    { line: 'holdfast locks list --locks redis://127.0.0.1:6379', does: 'list the locks in Redis' },
+    {
+      line: 'holdfast locks list --locks etcd://a:2379,b:2379,c:2379 --json',
+      does: 'list the locks in an etcd cluster',
+    },
   ],
   run(given) {
     const limit = readLimit(given, 100)
@@ -41,8 +45,14 @@ const show: Command = {
   positionals: ['NAME'],
   options: LOCKS_OPTIONS,
   examples: [
-    { line: 'holdfast locks show invoice:42 --store sqlite:shop.db', does: 'in order of arrival' },
-    { line: 'holdfast locks show invoice:42 --locks zookeeper://a:2181,b:2181,c:2181', does: 'in ZooKeeper' },
+    {
+      line: 'holdfast locks show invoice:42 --store sqlite:shop.db',
+      does: 'show holders and waiters in order of arrival',
+    },
+    {
+      line: 'holdfast locks show invoice:42 --locks zookeeper://a:2181,b:2181,c:2181',
+      does: 'show a lock in ZooKeeper',
+    },
   ],
   run: (given) =>
     withLocks(given, async (locks) => {
@@ -57,22 +67,25 @@ const release: Command = {
   name: 'locks release',
   summary: 'take a lock away from its holder',
   description: [
-    'For a holder that hangs: one that was killed loses the lock by itself when its lease ends. A living holder learns of it',
-    'at its next renewal and may write until then; what refuses those writes is the guard (fence), once the next holder',
-    'has written.',
+    'Use this command if a holder hangs. A holder that has crashed loses its lock when the lease expires.',
+    'A running holder notices the release at its next renewal, and may write until then. A fence rejects',
+    'these writes, but only after the next holder has written.',
   ].join('\n'),
   positionals: ['NAME'],
-  options: { ...LOCKS_OPTIONS, force: { type: 'boolean', summary: 'needed, since the holder is not asked' } },
+  options: { ...LOCKS_OPTIONS, force: { type: 'boolean', summary: 'confirm the release; required' } },
   examples: [
     {
       line: 'holdfast locks release invoice:42 --force',
-      does: 'the next one in the queue gets it',
+      does: 'pass the lock to the next waiter',
     },
-    { line: 'holdfast locks release invoice:42 --force --locks redis://127.0.0.1:6379', does: 'in Redis' },
+    {
+      line: 'holdfast locks release invoice:42 --force --locks redis://127.0.0.1:6379',
+      does: 'release a lock in Redis',
+    },
   ],
   run(given) {
     if (!hasFlag(given, 'force')) {
-      throw usageError('this takes the lock away from a holder that may be at work: say --force')
+      throw usageError('the holder may still be using the lock: pass --force to release it anyway')
     }
     return withLocks(given, async (locks, store) => {
       const name = given.positionals[0] as string

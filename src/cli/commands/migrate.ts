@@ -16,10 +16,10 @@ import { linesOf } from '../terminal-text.ts'
 
 export const migrateCommand: Command = {
   name: 'migrate',
-  summary: "create Holdfast's tables, or bring them to the newest revision",
+  summary: "create Holdfast's tables, or upgrade them to the newest revision",
   description: [
-    'Runs in one transaction, and may be run by many processes at once: one does the work.',
-    'The role needs the right to create tables; nothing else in Holdfast does.',
+    'Runs in one transaction. If several processes run it concurrently, only one of them migrates.',
+    "This is the only command whose database role needs the privilege to create Holdfast's tables.",
     `Parts: ${partNames.join(', ')}.`,
   ].join('\n'),
   options: {
@@ -29,19 +29,19 @@ export const migrateCommand: Command = {
       value: 'LIST',
       summary: 'only the tables that these parts need, such as outbox,inbox; default: all',
     },
-    diff: { type: 'boolean', summary: 'print the SQL that this database lacks, and change nothing' },
+    diff: { type: 'boolean', summary: 'print the SQL that would migrate this database, and change nothing' },
     print: { type: 'boolean', summary: 'print the SQL for an empty database; does not connect' },
-    'dry-run': { type: 'boolean', summary: 'show what would be done to this database, and do nothing' },
+    'dry-run': { type: 'boolean', summary: 'list the pending migrations, and change nothing' },
   },
   examples: [
     { line: 'holdfast migrate --store sqlite:shop.db', does: 'create the tables in a file' },
     {
       line: 'holdfast migrate --store postgres://deploy@db/shop --schema holdfast',
-      does: 'the same on PostgreSQL, in a schema that exists',
+      does: 'create the tables in an existing PostgreSQL schema',
     },
     {
       line: 'holdfast migrate --store postgres://db/shop --parts outbox,inbox --diff > holdfast.sql',
-      does: 'give the SQL to your own migration tool',
+      does: 'write the SQL to a file for your own migration tool',
     },
   ],
 
@@ -64,20 +64,15 @@ export const migrateCommand: Command = {
         const losses = await readLosses(store, sets, await readRevisions(store, sets))
         const problems = losses.map(printLoss)
         const lines = steps.map(({ capability, revision }) => `  ${capability}: revision ${revision}`)
-        const done =
-          steps.length > 0
-            ? dryRun
-              ? 'would migrate'
-              : 'migrated'
-            : problems.length === 0
-              ? 'the tables are up to date'
-              : 'there is nothing to migrate'
+        const ifChanged = dryRun ? 'would migrate' : 'migrated'
+        const ifUnchanged =
+          problems.length === 0 ? 'the tables are up to date' : 'there is nothing to migrate'
         return {
           exitCode: problems.length === 0 ? EXIT.ok : EXIT.problem,
           text: [
-            `${label}: ${done}`,
+            `${label}: ${steps.length > 0 ? ifChanged : ifUnchanged}`,
             ...lines,
-            ...problems.map((p) => `${p}; "holdfast doctor" says what to do`),
+            ...problems.map((p) => `${p}; run "holdfast doctor" for advice`),
           ],
           data: {
             store: label,
@@ -102,22 +97,25 @@ function setsOf(list: string | undefined): readonly TableSet[] {
   return tablesFor(parts)
 }
 
-/** Reports dropped tables as SQL comments, because the revisions do not show them. */
+/** Implements --diff. The revisions do not reveal dropped tables, so SQL comments report them. */
 async function difference(store: Store, sets: readonly TableSet[]): Promise<Report> {
   const statements = await diffMigrations(store, sets)
   const problems = (await readLosses(store, sets, await readRevisions(store, sets))).map(printLoss)
   return {
     exitCode: problems.length === 0 ? EXIT.ok : EXIT.problem,
     text: [
-      ...problems.map((problem) => `-- ${problem}; "holdfast doctor" says what to do`),
-      // Without BEGIN and COMMIT, which would end the transaction of the migration tool.
+      ...problems.map((problem) => `-- ${problem}; run "holdfast doctor" for advice`),
+      // Omit BEGIN and COMMIT, which would end the transaction of the user's migration tool.
       ...(statements.length === 0 ? ['-- nothing to migrate'] : statements.flatMap((s) => linesOf(`${s};`))),
     ],
     data: { statements, problems },
   }
 }
 
-/** @throws SCHEMA_REVISION where `migrate` would */
+/**
+ * Returns the steps that `migrate` would run.
+ * @throws SCHEMA_REVISION if the tables are too new for this version
+ */
 async function planned(store: Store, sets: readonly TableSet[]): Promise<MigrationStep[]> {
   const revisions = await readRevisions(store, sets)
   return sets.flatMap((set, i) => {

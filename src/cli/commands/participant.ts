@@ -5,18 +5,16 @@ import { type Command, EXIT, type Given, textValue } from '../command.ts'
 
 export const participantCheck: Command = {
   name: 'participant check',
-  summary: 'examine an HTTP participant, in whatever language it is written',
+  summary: 'test that an HTTP service follows the participant protocol',
   description: [
-    'The service offers POST <URL>/step and GET <URL>/accounts/<id>, as docs/reference/participants.md says.',
-    'It writes to accounts with random names. Ends with 1 when a check fails.',
+    'The service must offer POST <URL>/step and GET <URL>/accounts/<id>: see docs/reference/participants.md.',
+    'The checks write to accounts with random names. Exits with 1 if a check fails.',
   ].join('\n'),
   positionals: ['URL'],
   options: {
-    timeout: { type: 'string', value: 'AGE', summary: 'the longest wait for one answer; default 10s' },
+    timeout: { type: 'string', value: 'AGE', summary: 'the time limit for each response; default 10s' },
   },
-  examples: [
-    { line: 'holdfast participant check http://localhost:8080/holdfast', does: 'every check, one line each' },
-  ],
+  examples: [{ line: 'holdfast participant check http://localhost:8080/holdfast', does: 'run all checks' }],
   async run(given) {
     const url = readUrl(given)
     const timeout = textValue(given, 'timeout')

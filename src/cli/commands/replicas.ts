@@ -16,13 +16,20 @@ import { readLimit, wholeNumber } from '../whole-number.ts'
 
 const status: Command = {
   name: 'replicas status',
-  summary: 'show how old what is read in this store may be, against each replica',
+  summary: 'show how far this replica may be behind each of its peers',
   options: {
     ...STORE_OPTIONS,
-    'max-stale-ms': { type: 'string', value: 'N', summary: 'end with 1 when a read may be older' },
+    'max-stale-ms': {
+      type: 'string',
+      value: 'N',
+      summary: 'exit with 1 if reads may be more than N ms out of date',
+    },
   },
   examples: [
-    { line: 'holdfast replicas status --store sqlite:berlin.db', does: 'replica berlin and its peers' },
+    {
+      line: 'holdfast replicas status --store sqlite:berlin.db',
+      does: 'show the replica berlin and its peers',
+    },
   ],
   run(given) {
     const staleMaxMs = wholeNumber(given, 'max-stale-ms', { min: 0, max: Number.MAX_SAFE_INTEGER })
@@ -32,7 +39,7 @@ const status: Command = {
         throw new CliError(
           'NOT_FOUND',
           EXIT.problem,
-          'this store is no replica yet: nothing was written in one',
+          'this store is not a replica yet: no replica has written to it',
         )
       }
       const stale = staleMaxMs !== undefined && (found.staleMs === null || found.staleMs > staleMaxMs)
@@ -43,14 +50,19 @@ const status: Command = {
 
 const list: Command = {
   name: 'replicas conflicts list',
-  summary: 'list versions that were written apart, and what became of them',
+  summary: 'list conflicts between concurrent writes, and how they were resolved',
   options: {
     ...STORE_OPTIONS,
-    collection: { type: 'string', value: 'NAME', summary: 'of this collection' },
-    key: { type: 'string', value: 'KEY', summary: 'of this record' },
-    limit: { type: 'string', value: 'N', summary: 'show at most so many; default 100' },
+    collection: { type: 'string', value: 'NAME', summary: 'filter by collection' },
+    key: { type: 'string', value: 'KEY', summary: 'filter by record key' },
+    limit: { type: 'string', value: 'N', summary: 'show at most N conflicts; default 100' },
   },
-  examples: [{ line: 'holdfast replicas conflicts list --collection cart', does: 'newest first' }],
+  examples: [
+    {
+      line: 'holdfast replicas conflicts list --collection cart',
+      does: 'list the conflicts of one collection, newest first',
+    },
+  ],
   run(given) {
     const limit = readLimit(given, 100)
     const [collection, key] = [textValue(given, 'collection'), textValue(given, 'key')]
@@ -70,13 +82,15 @@ const show: Command = {
   summary: 'show both sides of one conflict, and the decision',
   positionals: ['ID'],
   options: STORE_OPTIONS,
-  examples: [{ line: 'holdfast replicas conflicts show 3vJqD0pYb1hXc2aE', does: 'with the values' }],
+  examples: [
+    { line: 'holdfast replicas conflicts show 3vJqD0pYb1hXc2aE', does: 'show the conflicting values' },
+  ],
   run: (given) =>
     withStore(given, async ({ store }) => {
       const id = given.positionals[0] as string
       const conflict = await showConflict(store, id)
       if (conflict === undefined) {
-        const text = `no conflict "${id}": see "holdfast replicas conflicts list"`
+        const text = `conflict "${id}" does not exist: see "holdfast replicas conflicts list"`
         throw new CliError('NOT_FOUND', EXIT.problem, text)
       }
       return { exitCode: EXIT.ok, text: printWhole(conflict), data: conflict }
@@ -95,9 +109,11 @@ function printStatus(status: ReplicaStatus): string[] {
     age(peer.hasOursAgoMs),
   ])
   return [
-    `${replica}: reads are at most ${staleMs === null ? 'any time' : printAge(staleMs)} old`,
-    `${records} records, ${tombstones} deleted and kept, ${conflicts} conflicts, ${outbox.backlog} changes to send (oldest ${printAge(outbox.oldestAgeMs)})`,
-    ...alignColumns([['peer', 'heard of', 'pulled from', 'has ours'], ...rows]),
+    staleMs === null
+      ? `${replica}: the age of reads is unknown until this replica has pulled from every peer`
+      : `${replica}: reads are at most ${printAge(staleMs)} old`,
+    `${records} records, ${tombstones} tombstones, ${conflicts} conflicts, ${outbox.backlog} changes to send (oldest ${printAge(outbox.oldestAgeMs)})`,
+    ...alignColumns([['peer', 'last contact', 'we had all its changes', 'it had all of ours'], ...rows]),
   ]
 }
 
@@ -112,12 +128,12 @@ function printList(conflicts: readonly Conflict[]): string[] {
     sides.map(({ replica }) => replica).join(' '),
     decision.kind,
   ])
-  return alignColumns([['id', 'met at', 'collection', 'key', 'policy', 'sides', 'decision'], ...rows])
+  return alignColumns([['id', 'found at', 'collection', 'key', 'policy', 'sides', 'decision'], ...rows])
 }
 
 function printWhole({ id, atMs, collection, key, policy, sides, decision }: Conflict): string[] {
   return [
-    `${id}: "${key}" of "${collection}", ${policy}, met at ${new Date(atMs).toISOString()}`,
+    `${id}: "${key}" of "${collection}", ${policy}, found at ${new Date(atMs).toISOString()}`,
     ...sides.map(printSide),
     `decision  ${printDecision(decision)}`,
   ]
@@ -132,7 +148,7 @@ function printDecision(decision: ConflictDecision): string {
     case 'value':
       return JSON.stringify(decision.value)
     case 'siblings':
-      return `all stand: ${decision.values.map((value) => JSON.stringify(value)).join(', ')}`
+      return `all values are kept: ${decision.values.map((value) => JSON.stringify(value)).join(', ')}`
     case 'deleted':
       return 'deleted'
     case 'failed':

@@ -18,15 +18,18 @@ import { readLimit } from '../whole-number.ts'
 
 const list: Command = {
   name: 'sagas list',
-  summary: 'list sagas, oldest first, with figures',
+  summary: 'list sagas, stuck ones first, and count them by state',
   options: {
     ...STORE_OPTIONS,
     ...FILTERS,
-    limit: { type: 'string', value: 'N', summary: 'show at most so many; default 50' },
+    limit: { type: 'string', value: 'N', summary: 'show at most N sagas; default 50' },
   },
   examples: [
-    { line: 'holdfast sagas list --store sqlite:shop.db', does: 'all of them, the oldest 50' },
-    { line: 'holdfast sagas list --state stuck --json', does: 'those that wait for you, as JSON' },
+    { line: 'holdfast sagas list --store sqlite:shop.db', does: 'list the first 50 sagas' },
+    {
+      line: 'holdfast sagas list --state stuck --json',
+      does: 'list the sagas that need an operator, as JSON',
+    },
   ],
   run(given) {
     const filter = readFilter(given)
@@ -47,11 +50,14 @@ const list: Command = {
 
 const show: Command = {
   name: 'sagas show',
-  summary: 'draw the timeline of one saga, and say why it is where it is',
+  summary: 'show the timeline of one saga and the reason for its state',
   positionals: ['ID'],
   options: STORE_OPTIONS,
   examples: [
-    { line: 'holdfast sagas show order-17 --store sqlite:shop.db', does: 'steps, attempts, waits and undo' },
+    {
+      line: 'holdfast sagas show order-17 --store sqlite:shop.db',
+      does: 'show steps, attempts, waits and compensations',
+    },
   ],
   run: (given) =>
     withStore(given, async ({ store }) => {
@@ -66,7 +72,10 @@ const signal: Command = {
   positionals: ['ID', 'NAME', 'JSON?'],
   options: STORE_OPTIONS,
   examples: [
-    { line: 'holdfast sagas signal order-17 paid \'{"amount":12}\'', does: 's.receive("paid") gets it' },
+    {
+      line: 'holdfast sagas signal order-17 paid \'{"amount":12}\'',
+      does: 'send the value that s.receive("paid") returns',
+    },
   ],
   run(given) {
     const [id = '', name = '', json] = given.positionals
@@ -90,43 +99,45 @@ const signal: Command = {
 
 const cancel = bulk({
   name: 'sagas cancel',
-  summary: 'ask sagas to go back; those past their pivot go on',
+  summary: 'stop sagas and compensate their steps, unless they have passed their pivot',
   action: 'sagas.cancel',
-  done: 'asked to go back',
+  done: 'marked for cancellation',
   examples: [
-    { line: 'holdfast sagas cancel order-17', does: 'one' },
+    { line: 'holdfast sagas cancel order-17', does: 'cancel one saga' },
     {
       line: 'holdfast sagas cancel --name place-order --older-than 1h --dry-run',
-      does: 'which would it be?',
+      does: 'list the sagas that would be cancelled',
     },
   ],
 })
 
 const retry = bulk({
   name: 'sagas retry',
-  summary: 'let stuck sagas try again, once what made them stuck is mended',
+  summary: 'retry stuck sagas, after you have fixed the cause',
   action: 'sagas.retry',
-  done: 'told to try again',
+  done: 'scheduled for a retry',
   examples: [
-    { line: 'holdfast sagas retry order-17', does: 'one' },
-    { line: 'holdfast sagas retry --all --dry-run', does: 'which are stuck?' },
+    { line: 'holdfast sagas retry order-17', does: 'retry one saga' },
+    { line: 'holdfast sagas retry --all --dry-run', does: 'list the sagas that would be retried' },
   ],
 })
 
 const skipStep: Command = {
   name: 'sagas skip-step',
-  summary: 'let a stuck saga go on as if what it is stuck on were done',
-  description: 'Do by hand first what the step, undo or confirm should have done.',
+  summary: 'mark the failed call of a stuck saga as done, and resume the saga',
+  description: 'The step, undo or confirm does not run again, so do its work by hand first.',
   positionals: ['ID'],
   options: {
     ...STORE_OPTIONS,
-    result: { type: 'string', value: 'JSON', summary: 'what the skipped step is to have given' },
+    result: { type: 'string', value: 'JSON', summary: 'the result to record for the skipped step' },
   },
-  examples: [{ line: 'holdfast sagas skip-step order-17', does: 'the refund was made by hand' }],
+  examples: [
+    { line: 'holdfast sagas skip-step order-17', does: 'resume after you have made the refund by hand' },
+  ],
   run: (given) => {
     const text = textValue(given, 'result')
     const result = text === undefined ? undefined : parseJson(text)
-    return one(given, 'sagas.skip', 'skipped what it was stuck on', (operations, id) =>
+    return one(given, 'sagas.skip', 'skipped the failed call', (operations, id) =>
       operations.skipStep(id, { result }),
     )
   },
@@ -134,31 +145,32 @@ const skipStep: Command = {
 
 const forceUndo: Command = {
   name: 'sagas force-undo',
-  summary: 'let a stuck saga go back, even past its pivot',
-  description: 'What was done after the pivot has no undo and stays.',
+  summary: 'compensate a stuck saga, even if it has passed its pivot',
+  description: 'The pivot and later steps have no undo, so they keep their effects.',
   positionals: ['ID'],
   options: STORE_OPTIONS,
-  examples: [{ line: 'holdfast sagas force-undo order-17', does: 'undo what has an undo' }],
-  run: (given) => one(given, 'sagas.compensate', 'goes back', (operations, id) => operations.forceUndo(id)),
+  examples: [{ line: 'holdfast sagas force-undo order-17', does: 'reverse all steps that have an undo' }],
+  run: (given) =>
+    one(given, 'sagas.compensate', 'compensation requested', (operations, id) => operations.forceUndo(id)),
 }
 
 const fork: Command = {
   name: 'sagas fork',
-  summary: 'start a new saga with the journal of another up to a step, which it runs anew',
+  summary: 'continue an ended or stuck saga as a new saga, starting at a chosen step',
   positionals: ['ID'],
   options: {
     ...STORE_OPTIONS,
-    from: { type: 'string', value: 'STEP', summary: 'the first step that is run anew' },
+    from: { type: 'string', value: 'STEP', summary: 'the first step to run again' },
     to: {
       type: 'string',
       value: 'ID',
-      summary: 'the id of the new saga; default: the old one with "/fork" and a number',
+      summary: 'the id of the new saga; default: the old id, followed by "/fork-" and a suffix',
     },
   },
   examples: [
     {
       line: 'holdfast sagas fork order-17 --from charge',
-      does: 'everything before "charge" is taken as done',
+      does: 'keep the steps before "charge", and run the others again',
     },
   ],
   run(given) {
@@ -176,12 +188,15 @@ const fork: Command = {
 
 const purge: Command = {
   name: 'sagas purge',
-  summary: 'remove sagas that have ended, with their journals',
+  summary: 'delete sagas that have ended, with their journals',
   positionals: ['ID...?'],
   options: BULK,
   examples: [
-    { line: 'holdfast sagas purge --older-than 30d --dry-run', does: 'how many would it be?' },
-    { line: 'holdfast sagas purge --state completed --older-than 7d', does: 'only those that went well' },
+    { line: 'holdfast sagas purge --older-than 30d --dry-run', does: 'count the matches first' },
+    {
+      line: 'holdfast sagas purge --state completed --older-than 7d',
+      does: 'delete only sagas that succeeded',
+    },
   ],
   run(given) {
     const filter = chosen(given)
@@ -196,9 +211,8 @@ const purge: Command = {
 
 const check: Command = {
   name: 'sagas check-upgrade',
-  summary: 'replay every unfinished saga against new code, and list what would break',
-  description:
-    'Ends with 1 when something would. Runs nothing and writes nothing. The module exports the sagas.',
+  summary: 'replay unfinished sagas against new code, and list the incompatible sagas',
+  description: 'Runs no steps and writes nothing. Exits with 1 if the new code would break a saga.',
   options: {
     ...STORE_OPTIONS,
     module: {
@@ -207,7 +221,12 @@ const check: Command = {
       summary: 'the module (JavaScript or TypeScript) that exports the new sagas',
     },
   },
-  examples: [{ line: 'holdfast sagas check-upgrade --module ./dist/sagas.js', does: 'before you deploy' }],
+  examples: [
+    {
+      line: 'holdfast sagas check-upgrade --module ./dist/sagas.js',
+      does: 'check the new code before you deploy it',
+    },
+  ],
   async run(given) {
     const path = textValue(given, 'module')
     if (path === undefined) throw usageError('--module FILE is missing')
@@ -284,6 +303,6 @@ function parseJson(text: string): unknown {
   try {
     return JSON.parse(text)
   } catch {
-    throw usageError(`"${text}" is no JSON`)
+    throw usageError(`"${text}" is not valid JSON`)
   }
 }

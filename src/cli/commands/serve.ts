@@ -19,8 +19,9 @@ export const serve: Command = {
   name: 'serve',
   summary: 'offer sagas, locks and ids over Thrift',
   description: [
-    'For services that cannot reach the database. Runs until SIGINT or SIGTERM, then finishes the calls in flight.',
-    'An address other than loopback needs a token, and TLS or --allow-plaintext.',
+    'Serves clients that cannot reach the database. Runs until SIGINT or SIGTERM, then finishes the calls',
+    'in flight.',
+    'Listening on a non-loopback address requires a token, and either TLS or --allow-plaintext.',
   ].join('\n'),
   options: {
     thrift: { type: 'string', value: 'PORT', summary: 'the port; 0 selects a free one' },
@@ -28,39 +29,45 @@ export const serve: Command = {
     module: {
       type: 'string',
       value: 'FILE',
-      summary: 'exports the sagas to offer and run, and optionally store, lockEngine and ids',
+      summary: 'a module that exports the sagas to serve, and optionally store, lockEngine and ids',
     },
-    'no-runner': { type: 'boolean', summary: 'leave the sagas to runners in other processes' },
+    'no-runner': { type: 'boolean', summary: 'do not run sagas in this process' },
     'token-file': {
       type: 'string',
       value: 'FILE',
-      summary: 'the token of clients; default: the environment variable HOLDFAST_TOKEN',
+      summary:
+        'the file with the token that clients must send; default: the environment variable HOLDFAST_TOKEN',
     },
     'tls-cert': { type: 'string', value: 'FILE', summary: 'the certificate chain, as PEM' },
-    'tls-key': { type: 'string', value: 'FILE', summary: 'its private key, as PEM' },
-    'allow-plaintext': { type: 'boolean', summary: 'for a network that encrypts by itself' },
-    'limit-bytes': { type: 'string', value: 'N', summary: 'the largest request; default 2000000' },
-    'connections-max': { type: 'string', value: 'N', summary: 'the most open connections; default 500' },
+    'tls-key': { type: 'string', value: 'FILE', summary: 'the private key of the certificate, as PEM' },
+    'allow-plaintext': { type: 'boolean', summary: 'do not require TLS; use only on an encrypted network' },
+    'limit-bytes': { type: 'string', value: 'N', summary: 'the maximum size of a request; default 2000000' },
+    'connections-max': {
+      type: 'string',
+      value: 'N',
+      summary: 'the maximum number of connections; default 500',
+    },
     idle: { type: 'string', value: 'AGE', summary: 'close idle connections after this time; default 60s' },
     drain: {
       type: 'string',
       value: 'AGE',
-      summary: 'how long a stop waits for calls in flight; default 10s',
+      summary: 'how long shutdown waits for calls in flight; default 10s',
     },
     ...STORE_OPTIONS,
   },
   examples: [
-    { line: 'holdfast serve --thrift 9090 --store sqlite:shop.db', does: 'locks and ids, on loopback' },
-    { line: 'holdfast serve --thrift 9090 --module sagas.js', does: 'also the sagas of the file' },
+    { line: 'holdfast serve --thrift 9090 --store sqlite:shop.db', does: 'serve locks and ids on 127.0.0.1' },
+    { line: 'holdfast serve --thrift 9090 --module sagas.js', does: 'also serve the sagas in sagas.js' },
   ],
   async run(given) {
     const network = readOptions(given)
     const { store, ...offered } = await readModule(textValue(given, 'module'))
-    // Holders in two engines would not exclude each other.
+    // If the server and other processes used different lock engines, both could hold the same lock.
     if (given.io.env.HOLDFAST_LOCKS && offered.lockEngine === undefined)
       throw usageError('serve does not use HOLDFAST_LOCKS: export lockEngine from --module, or unset it')
     const options = { ...network, ...offered }
-    // The store may be late or not migrated yet. The server then waits, and reports it by `health`.
+    // The store may be unreachable or not migrated yet. The server then waits, and `health` reports the
+    // cause.
     if (store === undefined)
       return withStore(given, (opened) => runUntilSignal(given, opened.store, options), {
         anyRevision: true,
@@ -96,7 +103,7 @@ function readOptions(given: Given): ThriftServerOptions {
   if (port === undefined) throw usageError('serve needs --thrift PORT')
   const [cert, key] = [readFile(given, 'tls-cert'), readFile(given, 'tls-key')]
   if ((cert === undefined) !== (key === undefined))
-    throw usageError('--tls-cert and --tls-key belong together')
+    throw usageError('--tls-cert and --tls-key must be used together')
   const age = (name: string): number | undefined => {
     const text = textValue(given, name)
     return text === undefined ? undefined : parseAge(name, text)

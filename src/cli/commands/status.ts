@@ -14,30 +14,39 @@ export const status: Command = {
   name: 'status',
   summary: 'show backlog, lag, leases, dead letters and sagas',
   description: [
-    "Reads only. Ages are by the store's clock. Warns of work that no process handles, and of misspelled topics.",
-    'With --max-lag, --max-dead or --max-stuck it exits with 1 if a bound is exceeded, so it can serve as an alert.',
+    'Changes nothing. Warns about work that no process handles, and about misspelled topics. Ages are',
+    "measured on the store's clock.",
+    'For alerts, pass --max-lag, --max-dead or --max-stuck. The command exits with 1 if a limit is',
+    'exceeded.',
   ].join('\n'),
   options: {
     ...STORE_OPTIONS,
     rates: {
       type: 'string',
       value: 'AGE',
-      summary: 'look twice, this far apart, and show messages per second',
+      summary: 'measure for this long, and show messages per second',
     },
-    'max-lag': { type: 'string', value: 'AGE', summary: 'exit with 1 if any work has waited longer' },
+    'max-lag': {
+      type: 'string',
+      value: 'AGE',
+      summary: 'exit with 1 if any work has waited longer than AGE',
+    },
     'max-stuck': {
       type: 'string',
       value: 'N',
-      summary: 'exit with 1 if more sagas are stuck or have no runner',
+      summary: 'exit with 1 if more than N sagas are stuck or have no runner',
     },
-    'max-dead': { type: 'string', value: 'N', summary: 'exit with 1 if there are more dead letters' },
+    'max-dead': { type: 'string', value: 'N', summary: 'exit with 1 if there are more than N dead letters' },
   },
   examples: [
-    { line: 'holdfast status --store sqlite:shop.db', does: 'what waits, and who relays it' },
-    { line: 'holdfast status --store postgres://app@db/shop --rates 5s', does: 'with messages per second' },
+    { line: 'holdfast status --store sqlite:shop.db', does: 'show the waiting work and the active workers' },
+    {
+      line: 'holdfast status --store postgres://app@db/shop --rates 5s',
+      does: 'also show messages per second',
+    },
     {
       line: 'holdfast status --max-lag 60s --max-dead 0 --json',
-      does: 'a health check; the store comes from HOLDFAST_STORE',
+      does: 'run a health check; the store comes from HOLDFAST_STORE',
     },
   ],
 
@@ -86,7 +95,7 @@ function readBounds(given: Given): Bounds {
   }
 }
 
-/** Returns a line for each exceeded bound. Pure. */
+/** Returns one message for each `--max-*` limit that is exceeded. */
 export function passedBounds(found: Status, { lagMaxMs, deadMax, stuckMax }: Bounds): string[] {
   const lags = new Map<string, number>()
   for (const [subject, ageMs] of [

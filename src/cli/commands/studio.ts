@@ -20,14 +20,14 @@ const SIGNALS = ['SIGINT', 'SIGTERM'] as const
 
 export const studioCommand: Command = {
   name: 'studio',
-  summary: 'see in the browser what waits and why, and act on it',
+  summary: 'serve a web dashboard for inspecting and repairing waiting work',
   description: [
     'Listens on 127.0.0.1 and prints an address that signs in one browser. Runs until SIGINT or SIGTERM.',
     'To recover two-phase transactions, name their participants as NAME=postgres://…',
   ].join('\n'),
   positionals: ['PARTICIPANT...?'],
   options: {
-    port: { type: 'string', value: 'PORT', summary: 'default: a free port' },
+    port: { type: 'string', value: 'PORT', summary: 'the port to listen on; default: a free port' },
     'read-only': { type: 'boolean', summary: 'refuse all actions' },
     locks: {
       type: 'string',
@@ -35,14 +35,18 @@ export const studioCommand: Command = {
       summary:
         'locks in Redis, etcd or ZooKeeper; default: the environment variable HOLDFAST_LOCKS, else the store',
     },
-    'locks-prefix': { type: 'string', value: 'TEXT', summary: 'the prefix or root of the keys of --locks' },
+    'locks-prefix': {
+      type: 'string',
+      value: 'TEXT',
+      summary: 'the key prefix (Redis, etcd) or root node (ZooKeeper) for --locks',
+    },
     ...STORE_OPTIONS,
   },
   examples: [
-    { line: 'holdfast studio --store sqlite:shop.db', does: 'prints the address to open' },
+    { line: 'holdfast studio --store sqlite:shop.db', does: 'start the studio and print its address' },
     {
       line: 'holdfast studio --read-only --port 4700',
-      does: 'for an SSH tunnel; the store comes from HOLDFAST_STORE',
+      does: 'use a fixed port for an SSH tunnel; the store comes from HOLDFAST_STORE',
     },
   ],
   run(given) {

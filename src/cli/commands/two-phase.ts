@@ -30,32 +30,35 @@ const LOG_OPTIONS: Readonly<Record<string, OptionSpec>> = {
   store: {
     type: 'string',
     value: 'URL',
-    summary: 'the store with the log of decisions; default: the environment variable HOLDFAST_STORE',
+    summary: 'the store that holds the decision log; default: the environment variable HOLDFAST_STORE',
   },
   'log-name': {
     type: 'string',
     value: 'NAME',
-    summary: 'the `name` given to createTwoPhase; default default',
+    summary: 'the `name` option of createTwoPhase; default "default"',
   },
 }
 
 const ABOUT_PARTICIPANTS =
-  'Participants are given as NAME=postgres://…, with the names that createTwoPhase knows them by, and as their role.'
+  'Write each participant as NAME=postgres://…, with the same name and database role as in your application.'
 
 const list: Command = {
   name: 'two-phase list',
-  summary: 'list decisions that are not carried out, and what is prepared',
-  description: `${ABOUT_PARTICIPANTS}\nReads only.`,
+  summary: 'list unfinished decisions and prepared transactions',
+  description: `${ABOUT_PARTICIPANTS}\nChanges nothing.`,
   positionals: ['PARTICIPANT...?'],
   options: {
     ...LOG_OPTIONS,
-    all: { type: 'boolean', summary: 'also decisions that every participant has carried out' },
+    all: { type: 'boolean', summary: 'include decisions that every participant has applied' },
   },
   examples: [
-    { line: 'holdfast two-phase list --store postgres://app@db/orders', does: 'the decisions of this log' },
+    {
+      line: 'holdfast two-phase list --store postgres://app@db/orders',
+      does: 'list the unfinished decisions in this store',
+    },
     {
       line: 'holdfast two-phase list payments=postgres://app@pay/payments',
-      does: 'and what that database holds prepared; the log comes from HOLDFAST_STORE',
+      does: 'also list the prepared transactions of a participant; the log comes from HOLDFAST_STORE',
     },
   ],
   run: (given) =>
@@ -79,14 +82,14 @@ const list: Command = {
 
 const show: Command = {
   name: 'two-phase show',
-  summary: 'show one two-phase transaction: its decision, and who holds a share of it',
+  summary: 'show the decision for one transaction, and where it is still prepared',
   description: ABOUT_PARTICIPANTS,
   positionals: ['ID', 'PARTICIPANT...?'],
   options: LOG_OPTIONS,
   examples: [
     {
       line: 'holdfast two-phase show 3f0c5d1e9a7b42c68d10aa55 payments=postgres://app@pay/payments',
-      does: 'the id is in the error, the warning, and the name of the prepared transaction',
+      does: 'take the id from an error, a log entry or the name of a prepared transaction',
     },
   ],
   run: (given) =>
@@ -97,7 +100,7 @@ const show: Command = {
         throw new CliError(
           'NOT_FOUND',
           EXIT.problem,
-          `nothing is known of "${id}": it was carried out and forgotten, or never decided, which means that it was rolled back`,
+          `transaction "${id}" was not found: it has finished and was pruned, or it was rolled back without a decision`,
         )
       }
       return {
@@ -110,25 +113,30 @@ const show: Command = {
 
 const recover: Command = {
   name: 'two-phase recover',
-  summary: 'settle what a coordinator has left behind',
+  summary: 'finish the transactions that a coordinator has abandoned',
   description: [
-    'Carries out decisions, and aborts what is prepared without one and older than --in-doubt. Safe beside running',
-    'coordinators and recoverers. Touches only transactions of this log, prepared by the role given, in the database given.',
+    'Applies recorded decisions, and rolls back undecided transactions that are older than --in-doubt.',
+    'Safe to run while coordinators and other recoveries are running. Affects only transactions that belong',
+    "to this log and to the database and role of a participant's URL.",
     ABOUT_PARTICIPANTS,
-    'Ends with 1 when something is left over, with 2 when a participant cannot be reached.',
+    'Exits with 1 if a transaction remains unfinished, and with 2 if a participant cannot be reached.',
   ].join('\n'),
   positionals: ['PARTICIPANT', 'PARTICIPANT...?'],
   options: {
     ...LOG_OPTIONS,
-    'in-doubt': { type: 'string', value: 'AGE', summary: 'abort what is undecided for longer; default 15s' },
-    'dry-run': { type: 'boolean', summary: 'say what would be done, and do nothing' },
+    'in-doubt': {
+      type: 'string',
+      value: 'AGE',
+      summary: 'roll back transactions undecided for longer than AGE; default 15s',
+    },
+    'dry-run': { type: 'boolean', summary: 'show the planned actions, and change nothing' },
   },
   examples: [
     {
       line: 'holdfast two-phase recover payments=postgres://app@pay/payments stock=postgres://app@stock/stock --dry-run',
-      does: 'what would be committed, and what rolled back?',
+      does: 'show which transactions would be committed or rolled back',
     },
-    { line: 'holdfast two-phase recover payments=postgres://app@pay/payments', does: 'do it' },
+    { line: 'holdfast two-phase recover payments=postgres://app@pay/payments', does: 'run the recovery' },
   ],
   run(given) {
     const age = textValue(given, 'in-doubt')
@@ -142,11 +150,12 @@ const recover: Command = {
         () => twoPhase.recover({ inDoubtMs }),
         ({ pending, unreachable }) => (pending.length + unreachable.length === 0 ? 'done' : 'unknown'),
       )
-      const left = report.pending.filter((p) => !report.unreachable.includes(p.participant))
+      const isUnfinished = report.pending.some((p) => !report.unreachable.includes(p.participant))
+      const ifReachable = isUnfinished ? EXIT.problem : EXIT.ok
       return {
-        exitCode: report.unreachable.length > 0 ? EXIT.unreachable : left.length > 0 ? EXIT.problem : EXIT.ok,
+        exitCode: report.unreachable.length > 0 ? EXIT.unreachable : ifReachable,
         text: [
-          `committed ${report.committed}, rolled back ${report.rolledBack}, too young to judge ${report.waiting}`,
+          `committed ${report.committed}, rolled back ${report.rolledBack}, waiting for a decision ${report.waiting}`,
           ...printPending(report),
           ...printUnreachable(report.unreachable),
         ],
@@ -212,27 +221,27 @@ async function read({ store, participants, id }: OpenedLog, filter: DecisionFilt
 }
 
 function printDecisions(decisions: readonly DecisionRow[]): string[] {
-  if (decisions.length === 0) return ['decisions: none that is not carried out']
+  if (decisions.length === 0) return ['no unfinished decisions']
   const rows = decisions.map((d) => [
     d.id,
     d.decision,
     d.participants.join(', ') || '-',
-    d.finishedAtMs === undefined ? 'open' : 'carried out',
+    d.finishedAtMs === undefined ? 'open' : 'finished',
     printAge(d.ageMs),
     d.decidedBy,
   ])
-  return alignColumns([['decision', 'is', 'participants', 'state', 'age', 'decided by'], ...rows])
+  return alignColumns([['id', 'decision', 'participants', 'state', 'age', 'decided by'], ...rows])
 }
 
 function printShares(shares: readonly PreparedShare[]): string[] {
-  if (shares.length === 0) return ['prepared: nothing']
+  if (shares.length === 0) return ['no prepared transactions']
   const rows = shares.map((s) => [s.id, s.participant, s.decision ?? 'in doubt', printAge(s.ageMs), s.gid])
   return alignColumns([['prepared', 'participant', 'decision', 'age', 'name in the database'], ...rows])
 }
 
 function printPending({ pending }: RecoveryReport): string[] {
   return pending.map(
-    (p) => `left over: ${p.id} at ${p.participant} (${p.decision ?? 'in doubt'}): ${messageOf(p.error)}`,
+    (p) => `unfinished: ${p.id} at ${p.participant} (${p.decision ?? 'in doubt'}): ${messageOf(p.error)}`,
   )
 }
 
@@ -242,5 +251,5 @@ function printUnreachable(names: readonly string[]): string[] {
 
 function messageOf(error: unknown): string {
   if (isHoldfastError(error)) return `${error.code}: ${error.message}`
-  return error instanceof Error ? error.message : 'not asked'
+  return error instanceof Error ? error.message : 'the participant was not contacted'
 }

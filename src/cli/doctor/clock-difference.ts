@@ -5,20 +5,20 @@ import { type DoctorFinding, ok, warning } from './finding.ts'
 export interface ClockDifference {
   /** The store's clock minus this machine's. */
   readonly differenceMs: number
-  /** The difference is known to within this much: half of the fastest round trip. */
+  /** The maximum measurement error: half of the fastest round trip. */
   readonly errorMs: number
 }
 
 const SAMPLES = 5
 const TOLERATED_MS = 1_000
 
-/** Asks the store for its time a few times and keeps the fastest answer, which is the most exact. */
+/** Reads the store's time several times, and keeps the sample with the shortest round trip. */
 export async function measureClock(store: Store): Promise<ClockDifference> {
   let best: ClockDifference | undefined
   for (let i = 0; i < SAMPLES; i++) {
     const sample = await store.transaction(
       async (tx) => {
-        await tx.query('select 1') // so that connecting and BEGIN are not part of what is measured
+        await tx.query('select 1') // excludes connecting and BEGIN from the measurement
         const startMs = store.clock.now()
         const startedAt = store.clock.monotonic()
         const [row] = await tx.query<{ now_ms: number | string }>(
@@ -34,7 +34,6 @@ export async function measureClock(store: Store): Promise<ClockDifference> {
   return best as ClockDifference
 }
 
-/** Pure. */
 export function judgeClock({ differenceMs, errorMs }: ClockDifference): DoctorFinding {
   const size = Math.abs(differenceMs)
   const found = `the store's clock is ${printAge(size)} ${differenceMs < 0 ? 'behind' : 'ahead of'} this machine's (±${printAge(errorMs)})`
@@ -42,6 +41,6 @@ export function judgeClock({ differenceMs, errorMs }: ClockDifference): DoctorFi
   return warning(
     'clock',
     found,
-    'leases are judged by the store alone and stay correct, but ages and delays will look wrong: synchronize both clocks (NTP)',
+    "ages and delays will look wrong, although leases use only the store's clock and stay correct: synchronize both clocks (NTP)",
   )
 }

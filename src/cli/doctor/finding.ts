@@ -1,15 +1,15 @@
-/** One thing that `doctor` looked at. */
+/** The result of one check of `holdfast doctor`. */
 export interface DoctorFinding {
-  /** Stable, for scripts: `synchronous-commit`. */
+  /** A stable name for scripts, such as `durability`. */
   readonly check: string
   /**
-   * problem: Holdfast does not work, or does not keep its promises.
-   * warning: it works, and this setting will hurt one day.
+   * `problem`: Holdfast does not work, or cannot keep its guarantees.
+   * `warning`: Holdfast works now, but may fail later.
    */
   readonly level: 'ok' | 'note' | 'warning' | 'problem'
-  /** What was seen. */
+  /** The observed state or setting. */
   readonly found: string
-  /** What follows from it and what to do. Absent when all is well. */
+  /** The consequence and the remedy. Absent if the level is `ok`. */
   readonly advice?: string
 }
 

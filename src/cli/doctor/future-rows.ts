@@ -5,13 +5,13 @@ import { type Store, sql } from '../../store/index.ts'
 import { type DoctorFinding, note, ok, warning } from './finding.ts'
 
 interface StoredTimes {
-  /** The columns that name a row for an operator. */
+  /** The columns that identify a row in a finding. */
   readonly key: readonly string[]
-  /** Times of events that have happened. */
+  /** Columns with the time of a past event. */
   readonly past?: readonly string[]
-  /** Deadlines that are usually near. Delays and sleeps are not listed, because they can have any length. */
+  /** Columns with a deadline in the near future. Delays and sleeps are omitted: they can have any length. */
   readonly near?: readonly string[]
-  /** The column with the intended distance of the deadline, if there is one. */
+  /** The column with the row's time to live, which limits how far ahead its deadline can be. */
   readonly ttl?: string
 }
 
@@ -48,7 +48,7 @@ const NAMED_MAX = 3
 /** Most of these columns have no index, so the search scans the table. */
 const TIMEOUT_MS = 5_000
 
-/** Returns one finding for each table that has rows from the future or could not be searched. Reads only. */
+/** Returns one finding for each table that has implausible future timestamps or could not be read. */
 export async function findFutureRows(store: Store): Promise<DoctorFinding[]> {
   const findings: DoctorFinding[] = []
   for (const [table, times] of Object.entries(STORED_TIMES)) {

@@ -1,17 +1,17 @@
-/** What the facts mean for Holdfast: one function per setting, each a table of what was seen and what follows. Pure. */
+/** Evaluates the settings and state of a PostgreSQL server. Each check is a function without I/O. */
 import { printAge } from '../../core/print-age.ts'
 import { type DoctorFinding, note, ok, problem, warning } from './finding.ts'
 import type { PostgresFacts, TableFacts } from './postgres-facts.ts'
 
 export interface PoolPlan {
-  /** Leases last this long: what a stopped process may hold up must end sooner. */
+  /** The shortest lease duration. The row locks of a frozen process must be released within this time. */
   readonly leaseMs: number
-  /** Connections that the application will open at most, over all its processes; undefined when not told. */
+  /** The maximum number of connections of all application processes. Undefined without --pool-size. */
   readonly poolConnections: number | undefined
 }
 
 const OLD_TRANSACTION_MS = 300_000
-/** A coordinator settles its own within seconds. */
+/** A running coordinator finishes its prepared transactions within seconds. */
 const OLD_OWN_PREPARED_MS = 60_000
 const SHORT_STATEMENT_MS = 5_000
 
@@ -35,21 +35,25 @@ export function judgePostgres(facts: PostgresFacts, plan: PoolPlan): DoctorFindi
 function version({ versionNumber }: PostgresFacts): DoctorFinding {
   const found = `PostgreSQL ${Math.floor(versionNumber / 10_000)}`
   if (versionNumber >= 130_000) return ok('version', found)
-  return problem('version', found, 'Holdfast is written for 13 and later: upgrade the server')
+  return problem('version', found, 'Holdfast requires version 13 or later: upgrade the server')
 }
 
 function writable({ inRecovery, settings }: PostgresFacts): DoctorFinding {
   if (inRecovery) {
-    return problem('writable', 'this server is a standby', 'it takes no writes: connect to the primary')
+    return problem(
+      'writable',
+      'this server is a standby',
+      'a standby does not accept writes: connect to the primary',
+    )
   }
   if (settings.default_transaction_read_only === 'on') {
     return problem(
       'writable',
       'default_transaction_read_only is on',
-      'every transaction of this role is read-only: set it off for the role that Holdfast uses',
+      'all transactions of this role are read-only: turn the setting off for the role that Holdfast uses',
     )
   }
-  return ok('writable', 'the server takes writes')
+  return ok('writable', 'the server accepts writes')
 }
 
 function encoding({ settings }: PostgresFacts): DoctorFinding {
@@ -58,7 +62,7 @@ function encoding({ settings }: PostgresFacts): DoctorFinding {
   return warning(
     'encoding',
     found,
-    'a payload with text that this encoding lacks cannot be stored: use a UTF8 database',
+    'payloads with characters outside this encoding cannot be stored: use a UTF8 database',
   )
 }
 
@@ -68,7 +72,7 @@ function durability({ settings }: PostgresFacts): DoctorFinding {
     return warning(
       'durability',
       `${off} is off`,
-      'a power failure may damage the database, and undo an order whose event was already sent: switch it on',
+      'a power failure may corrupt the database, or lose commits whose messages were already sent: turn the setting on',
     )
   }
   const found = `synchronous_commit is ${settings.synchronous_commit}`
@@ -76,14 +80,14 @@ function durability({ settings }: PostgresFacts): DoctorFinding {
     return warning(
       'durability',
       found,
-      'a crash of the server may undo the last commits, whose messages may already be out: set it on for the role that publishes',
+      'a server crash may lose recent commits whose messages were already sent: set it to "on" for the role that publishes',
     )
   }
   if (settings.synchronous_commit === 'local' && settings.synchronous_standby_names !== '') {
     return warning(
       'durability',
       `${found} although standbys are synchronous`,
-      'a failover may undo the last commits, whose messages may already be out: set it on',
+      'a failover may lose recent commits whose messages were already sent: set synchronous_commit to "on"',
     )
   }
   return ok('durability', found)
@@ -91,12 +95,12 @@ function durability({ settings }: PostgresFacts): DoctorFinding {
 
 function isolation({ settings }: PostgresFacts): DoctorFinding {
   const level = settings.default_transaction_isolation
-  const found = `transactions begin at ${level}`
+  const found = `the default isolation level is ${level}`
   if (level === 'read committed') return ok('isolation', found)
   return note(
     'isolation',
     found,
-    'more transactions will be refused and retried; Holdfast itself needs no more than read committed',
+    'more transactions will be aborted and retried; Holdfast itself needs only read committed',
   )
 }
 
@@ -110,7 +114,7 @@ function idleInTransaction({ settings }: PostgresFacts, { leaseMs }: PoolPlan): 
   return warning(
     'idle-in-transaction',
     found,
-    `a process that stops inside a transaction keeps its row locks, and its successor waits, until the connection ends: alter role … set idle_in_transaction_session_timeout = '${leaseMs}ms', which is how long a lease lasts`,
+    `a process that freezes inside a transaction keeps its row locks and blocks the process that takes over. Set the timeout to the lease duration: alter role … set idle_in_transaction_session_timeout = '${leaseMs}ms'`,
   )
 }
 
@@ -122,11 +126,7 @@ function timeouts({ settings }: PostgresFacts): DoctorFinding[] {
     const found = `${name} is ${printAge(ms)}`
     if (ms >= SHORT_STATEMENT_MS) return [ok(check, found)]
     return [
-      warning(
-        check,
-        found,
-        'batches of a busy relay may take longer and would be cut off: raise it for this role',
-      ),
+      warning(check, found, 'this timeout may interrupt the batches of a busy relay: raise it for this role'),
     ]
   })
 }
@@ -141,39 +141,39 @@ function connections(facts: PostgresFacts, { poolConnections }: PoolPlan): Docto
   if (poolConnections !== undefined && poolConnections > usable) {
     return problem(
       'connections',
-      `${found}; your processes may open ${poolConnections} (each its pool and one more)`,
-      'when all are busy the last ones are refused: lower the size of the pools, raise max_connections, or put a proxy in between',
+      `${found}; your processes may open ${poolConnections} (the pool size plus one, per process)`,
+      'under full load the server will refuse connections: use smaller pools, raise max_connections, or add a pooling proxy',
     )
   }
   if (facts.connections > usable * 0.8) {
     return warning(
       'connections',
       found,
-      'new ones will soon be refused: lower the size of the pools, or raise max_connections',
+      'the server may soon refuse new connections: use smaller pools, or raise max_connections',
     )
   }
   return ok(
     'connections',
     poolConnections === undefined
       ? found
-      : `${found}; your processes may open ${poolConnections} (each its pool and one more)`,
+      : `${found}; your processes may open ${poolConnections} (the pool size plus one, per process)`,
   )
 }
 
 function oldTransactions(facts: PostgresFacts): DoctorFinding {
-  const seen = facts.maySeeOthers ? '' : ' (of the sessions that this role may see)'
+  const seen = facts.maySeeOthers ? '' : ' (in the sessions visible to this role)'
   if ((facts.oldestOwnPreparedMs ?? 0) > OLD_OWN_PREPARED_MS) {
     return warning(
       'old-transactions',
       `a prepared transaction of a two-phase commit is ${printAge(facts.oldestOwnPreparedMs ?? 0)} old`,
-      'its coordinator has left it behind, and it keeps its locks: run twoPhase.recovery() in a process, or "holdfast two-phase recover"',
+      'the coordinator has abandoned the transaction, which still holds its locks: run twoPhase.recovery() in a process, or "holdfast two-phase recover"',
     )
   }
   if ((facts.oldestPreparedMs ?? 0) > OLD_TRANSACTION_MS) {
     return warning(
       'old-transactions',
       `a prepared transaction is ${printAge(facts.oldestPreparedMs ?? 0)} old`,
-      'it keeps its locks, and vacuum from cleaning up, for ever: end it with COMMIT PREPARED or ROLLBACK PREPARED',
+      'it holds its locks and blocks vacuum until you end it with COMMIT PREPARED or ROLLBACK PREPARED',
     )
   }
   const ageMs = facts.oldestTransactionMs ?? 0
@@ -181,7 +181,7 @@ function oldTransactions(facts: PostgresFacts): DoctorFinding {
     return warning(
       'old-transactions',
       `a transaction is ${printAge(ageMs)} old${seen}`,
-      'vacuum cannot clean up what ended after it began, so busy tables grow: find it in pg_stat_activity by xact_start',
+      'it keeps vacuum from removing dead rows, so busy tables grow: find the transaction in pg_stat_activity by xact_start',
     )
   }
   return ok('old-transactions', `no transaction is older than ${printAge(OLD_TRANSACTION_MS)}${seen}`)
@@ -193,7 +193,7 @@ function vacuum({ settings, tables }: PostgresFacts): DoctorFinding[] {
       warning(
         'autovacuum',
         'autovacuum is off',
-        'the outbox and the leases change all the time and would grow without end: switch it on',
+        'the outbox and lease tables change constantly and will grow without limit: turn autovacuum on',
       ),
     ]
   }
@@ -213,14 +213,14 @@ function vacuum({ settings, tables }: PostgresFacts): DoctorFinding[] {
 
 function table({ name, unlogged, autovacuumOff, missingRights }: TableFacts): DoctorFinding[] {
   const findings: DoctorFinding[] = []
-  // The table of revisions is only read, except by "migrate".
+  // Only "holdfast migrate" writes to the revision table.
   const missing = name.endsWith('revision') ? missingRights.filter((r) => r === 'select') : missingRights
   if (missing.length > 0) {
     findings.push(
       problem(
         `rights-${name}`,
         `this role may not ${missing.join(', ')} on ${name}`,
-        `grant ${missing.join(', ')} on ${name} to it (docs/reference/rights.md)`,
+        `grant ${missing.join(', ')} on ${name} to the role (see docs/reference/rights.md)`,
       ),
     )
   }
@@ -229,7 +229,7 @@ function table({ name, unlogged, autovacuumOff, missingRights }: TableFacts): Do
       problem(
         `unlogged-${name}`,
         `${name} is unlogged`,
-        `a crash of the server empties it: alter table ${name} set logged`,
+        `a server crash empties the table: alter table ${name} set logged`,
       ),
     )
   }
@@ -238,7 +238,7 @@ function table({ name, unlogged, autovacuumOff, missingRights }: TableFacts): Do
       warning(
         `autovacuum-${name}`,
         `autovacuum is off for ${name}`,
-        `it grows without end: alter table ${name} reset (autovacuum_enabled)`,
+        `the table will grow without limit: alter table ${name} reset (autovacuum_enabled)`,
       ),
     )
   }
@@ -250,15 +250,15 @@ function role({ superuser, mayCreate }: PostgresFacts): DoctorFinding {
     return note(
       'role',
       'this role is a superuser',
-      'the application needs none of that: docs/reference/rights.md has a role that suffices',
+      'Holdfast does not need a superuser: docs/reference/rights.md lists the required privileges',
     )
   }
   if (mayCreate) {
     return note(
       'role',
       'this role may create tables',
-      'only "holdfast migrate" needs that: docs/reference/rights.md has a role that suffices',
+      'only "holdfast migrate" needs to create tables: docs/reference/rights.md lists the required privileges',
     )
   }
-  return ok('role', 'this role has no right to create tables')
+  return ok('role', 'this role cannot create tables')
 }

@@ -1,7 +1,9 @@
 import { type Loss, printLoss, type Revision } from '../revisions.ts'
 import { type DoctorFinding, note, ok, problem } from './finding.ts'
 
-/** Pure. Tables of a part that the application does not use may be missing, as long as some part is there. */
+/**
+ * An application may install only some parts, so missing tables are a problem only if all parts lack them.
+ */
 export function judgeRevisions(revisions: readonly Revision[]): DoctorFinding[] {
   if (revisions.every((r) => r.state === 'missing')) {
     return [
@@ -15,13 +17,12 @@ export function judgeRevisions(revisions: readonly Revision[]): DoctorFinding[] 
   return revisions.map(judge)
 }
 
-/** Pure. */
 export function judgeLosses(losses: readonly Loss[]): DoctorFinding[] {
   return losses.map((loss) =>
     problem(
       `tables-${loss.capability}`,
       printLoss(loss),
-      `restore them from a backup; or drop what is left of "${loss.capability}", delete its row in the table of revisions, and run "holdfast migrate" if you use it`,
+      `restore the missing tables from a backup. Or, to start empty, drop the other tables of "${loss.capability}", delete its row in the revision table, and run "holdfast migrate"`,
     ),
   )
 }
@@ -36,7 +37,7 @@ function judge({ capability, found, needed, state }: Revision): DoctorFinding {
       return note(
         check,
         `${capability}: no tables`,
-        'fine if no part that you use needs them; else run "holdfast migrate"',
+        'if your application needs these tables, run "holdfast migrate"',
       )
     case 'older':
       return problem(
@@ -45,12 +46,16 @@ function judge({ capability, found, needed, state }: Revision): DoctorFinding {
         'this version needs the newer tables: run "holdfast migrate" before you deploy it',
       )
     case 'newer':
-      return note(check, seen, 'a newer version migrated them and this one can still work with them')
+      return note(
+        check,
+        seen,
+        'a newer version of Holdfast has migrated the tables; this version can still use them',
+      )
     case 'unreadable':
       return problem(
         check,
         seen,
-        'a newer version migrated them and this one cannot read them: update holdfast here',
+        'a newer version of Holdfast has migrated the tables, and this version cannot use them: upgrade this installation',
       )
   }
 }

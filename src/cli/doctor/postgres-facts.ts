@@ -1,15 +1,15 @@
 import type { PgPool } from '../open-store.ts'
 
-/** What `doctor` reads from PostgreSQL; times in milliseconds. */
+/** The settings and state of a PostgreSQL server that `doctor` evaluates. */
 export interface PostgresFacts {
   readonly versionNumber: number
   readonly settings: Readonly<Record<string, string>>
   readonly inRecovery: boolean
   readonly connections: number
-  /** Of other sessions that this role may see; undefined when there is none. */
+  /** The age of the oldest open transaction in other sessions. Undefined if this role sees none. */
   readonly oldestTransactionMs: number | undefined
   readonly oldestPreparedMs: number | undefined
-  /** Of those that Holdfast's coordinators have prepared. */
+  /** The age of the oldest transaction that a Holdfast coordinator has prepared. */
   readonly oldestOwnPreparedMs: number | undefined
   readonly tables: readonly TableFacts[]
   readonly maySeeOthers: boolean
@@ -51,11 +51,11 @@ export async function readPostgresFacts(
 ): Promise<PostgresFacts> {
   const client = await pool.connect()
   try {
+    // pg_settings reports these timeouts in milliseconds, even if they were set in another unit.
     const { rows: settings } = await client.query(
       'select name, setting from pg_settings where name = any($1)',
       [SETTINGS],
     )
-    // pg_settings gives times in milliseconds whatever unit they were set in.
     const { rows: state } = await client.query(
       `
       select current_setting('server_version_num')::integer as version_number,

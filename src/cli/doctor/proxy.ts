@@ -2,18 +2,20 @@ import type { PgPool } from '../open-store.ts'
 import { type DoctorFinding, note, ok, warning } from './finding.ts'
 
 export interface ProxyFacts {
-  /** The process that the connection itself was told about when it was made. */
+  /** The server process id that the client received when it connected. */
   readonly announced: number | undefined
-  /** The process that ran a statement on that connection. */
+  /** The id of the server process that ran the first query. */
   readonly first: number
-  /** The process that ran the next statement there, while another connection held a transaction open. */
+  /**
+   * The id of the server process that ran the second query, while another connection was in a transaction.
+   */
   readonly second: number
 }
 
 /**
- * Asks one connection twice which server process serves it, the second time while another connection keeps a
- * transaction open. A proxy that pools by transaction gives the process that was free again to the transaction, and
- * another one to the second question.
+ * Detects a proxy with transaction pooling, such as PgBouncer. Connection A queries its server process id
+ * twice. In between, connection B opens a transaction. The proxy assigns A's idle server process to B, so A's
+ * second query returns a different id.
  */
 export async function readProxyFacts(pool: PgPool): Promise<ProxyFacts> {
   const one = await pool.connect()
@@ -34,20 +36,19 @@ export async function readProxyFacts(pool: PgPool): Promise<ProxyFacts> {
   }
 }
 
-/** Pure. */
 export function judgeProxy({ announced, first, second }: ProxyFacts): DoctorFinding {
   if (first !== second) {
     return warning(
       'proxy',
-      'a proxy that pools by transaction stands before the server',
-      'prepared statements may break there: open the store with postgres(pool, { prepare: false }), and set timeouts on the role rather than on the connection',
+      'the connection goes through a proxy with transaction pooling',
+      'prepared statements may fail: open the store with postgres(pool, { prepare: false }), and set timeouts on the role rather than on the connection',
     )
   }
   if (announced !== undefined && announced !== first) {
     return note(
       'proxy',
-      'a proxy stands before the server; it did not pool by transaction just now',
-      'if it is set to pool by transaction, open the store with postgres(pool, { prepare: false })',
+      'the connection goes through a proxy; transaction pooling was not detected',
+      'if the proxy uses transaction pooling, open the store with postgres(pool, { prepare: false })',
     )
   }
   return ok('proxy', 'the connection goes straight to the server')

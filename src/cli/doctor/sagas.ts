@@ -5,7 +5,7 @@ import { type DoctorFinding, ok, warning } from './finding.ts'
 
 type SagaFacts = SagasInFlight & { readonly unsettled?: readonly string[] }
 
-/** Undefined when the store has no tables of sagas. */
+/** Returns undefined if the saga tables are not installed. */
 export async function readSagaFacts(store: Store): Promise<SagaFacts | undefined> {
   try {
     return { ...(await readInFlight(store)), unsettled: await readUnsettled(store) }
@@ -15,7 +15,6 @@ export async function readSagaFacts(store: Store): Promise<SagaFacts | undefined
   }
 }
 
-/** Pure. */
 export function judgeSagas(facts: SagaFacts | undefined): DoctorFinding[] {
   if (facts === undefined) return []
   const { inFlight, stuck, unheld, overdue, stuckSagas, unsettled = [] } = facts
@@ -44,7 +43,7 @@ export function judgeSagas(facts: SagaFacts | undefined): DoctorFinding[] {
       warning(
         'sagas-overdue',
         `sagas that have been due for more than a minute, but that their runner has not loaded: ${overdue}`,
-        'the runner has no room or cannot reach the store; see its log and its option `concurrency`',
+        'the runner is at capacity or cannot reach the store; see its log and its option `concurrency`',
       ),
     )
   }

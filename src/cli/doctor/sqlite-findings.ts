@@ -8,11 +8,11 @@ export interface SqliteFacts {
   readonly journalMode: string
   readonly fileWritable: boolean
   readonly folderWritable: boolean
-  /** The kind of file system by its magic number, as statfs(2) gives it. */
+  /** The magic number of the file system type, as returned by statfs(2). */
   readonly fileSystem: number
   readonly freeBytes: number
   readonly logBytes: number
-  /** False when another process kept the write lock for the whole time that was waited. */
+  /** False if the check timed out while another process held the write lock. */
   readonly writeLock: boolean
 }
 
@@ -32,7 +32,6 @@ export async function readSqliteFacts(store: Store, path: string): Promise<Sqlit
   }
 }
 
-/** Pure. */
 export function judgeSqlite(facts: SqliteFacts): DoctorFinding[] {
   return [
     version(facts),
@@ -41,24 +40,28 @@ export function judgeSqlite(facts: SqliteFacts): DoctorFinding[] {
       : problem(
           'writable',
           `the ${facts.fileWritable ? 'folder' : 'file'} is not writable`,
-          'SQLite writes the file and two more beside it: give this user the right to write both',
+          'SQLite also creates two files next to the database: give this user write permission for the file and its folder',
         ),
     facts.journalMode === 'wal'
       ? ok('journal', 'the journal mode is WAL')
       : problem(
           'journal',
           `the journal mode is ${facts.journalMode}`,
-          'readers and writers would stop each other: this file system does not allow WAL, so move the file',
+          'without WAL, readers and writers block each other: move the database to a file system that supports WAL',
         ),
     fileSystem(facts),
     facts.freeBytes < 256 * 2 ** 20
-      ? warning('disk', `${mebibytes(facts.freeBytes)} are free`, 'a full disk stops every write: make room')
+      ? warning(
+          'disk',
+          `${mebibytes(facts.freeBytes)} are free`,
+          'all writes fail when the disk is full: free some space',
+        )
       : ok('disk', `${mebibytes(facts.freeBytes)} are free`),
     facts.logBytes > 128 * 2 ** 20
       ? warning(
           'log',
           `the write-ahead log has ${mebibytes(facts.logBytes)}`,
-          'some connection keeps a read transaction open, so that the log cannot be emptied: end it',
+          'a long read transaction keeps SQLite from resetting the log: end that transaction',
         )
       : ok('log', `the write-ahead log has ${mebibytes(facts.logBytes)}`),
     facts.writeLock
@@ -66,7 +69,7 @@ export function judgeSqlite(facts: SqliteFacts): DoctorFinding[] {
       : warning(
           'write-lock',
           'another process kept the write lock for more than 5 s',
-          'nobody else can write meanwhile: look for a long or forgotten transaction',
+          'all other writers are blocked: look for a long or abandoned transaction',
         ),
   ]
 }
@@ -81,7 +84,7 @@ function version({ version }: SqliteFacts): DoctorFinding {
   )
 }
 
-/** @see linux/magic.h. WAL needs memory that processes share, which these do not have. */
+/** Network file systems by magic number (linux/magic.h). They lack the shared memory that WAL needs. */
 const NETWORK: Readonly<Record<number, string>> = {
   26985: 'NFS',
   20859: 'SMB',
@@ -93,11 +96,11 @@ const NETWORK: Readonly<Record<number, string>> = {
 
 function fileSystem(facts: SqliteFacts): DoctorFinding {
   const name = NETWORK[facts.fileSystem]
-  if (name === undefined) return ok('file-system', 'the file system is local, as far as one can tell')
+  if (name === undefined) return ok('file-system', 'the file system appears to be local')
   return warning(
     'file-system',
     `the file is on ${name}`,
-    'WAL needs memory shared by all processes, which exists on one machine only: move the file to a local disk',
+    'WAL needs shared memory, which does not work over a network: move the file to a local disk',
   )
 }
 

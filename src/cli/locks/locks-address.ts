@@ -2,49 +2,49 @@ import { usageError } from '../cli-error.ts'
 import { type Given, type OptionSpec, textValue } from '../command.ts'
 import { STORE_OPTIONS } from '../open-store.ts'
 
-/** Options of the commands about locks. */
+/** The options of all `locks` commands. */
 export const LOCKS_OPTIONS: Readonly<Record<string, OptionSpec>> = {
   locks: {
     type: 'string',
     value: 'URL',
     summary:
-      'locks outside of the store: redis://…, etcd://HOST:PORT,… or zookeeper://HOST:PORT,…; default: the environment variable HOLDFAST_LOCKS, else the store',
+      'an external lock server: redis://…, etcd://HOST:PORT,… or zookeeper://HOST:PORT,…; default: the environment variable HOLDFAST_LOCKS, else the store',
   },
   ...STORE_OPTIONS,
   prefix: {
     type: 'string',
     value: 'TEXT',
     summary:
-      'what the names of the tables begin with (holdfast_), or the keys (Redis: holdfast:, etcd: holdfast/locks/), or the node above the locks (ZooKeeper: /holdfast/locks)',
+      'the prefix of tables, keys or nodes; default holdfast_ (store), holdfast: (Redis), holdfast/locks/ (etcd) or /holdfast/locks (ZooKeeper)',
   },
 }
 
-/** `kind` names the scheme; a store is told apart by its own option. */
+/** The location of the locks. For the kind `store`, the address comes from --store or HOLDFAST_STORE. */
 export type LocksAddress =
   | { readonly kind: 'store' }
   | { readonly kind: 'redis'; readonly url: string; readonly label: string }
   | ({ readonly kind: 'etcd' | 'zookeeper' } & Ensemble)
 
-/** Several servers of one service. */
+/** The address of an etcd or ZooKeeper cluster. */
 export interface Ensemble {
   readonly hosts: readonly string[]
   readonly login: { readonly username: string; readonly password: string } | undefined
-  /** What follows the hosts, without a slash at its end; empty when nothing does. */
+  /** The path after the hosts, without a trailing slash. May be empty. */
   readonly path: string
   readonly label: string
 }
 
 const DEFAULT_PORTS = { etcd: 2379, zookeeper: 2181 } as const
 
-/** @throws CliError, usage; the text never repeats a password */
+/** Parses --locks or HOLDFAST_LOCKS. Its usage errors never contain the password. */
 export function locksAddress(given: Given): LocksAddress {
   const option = textValue(given, 'locks')
   const store = textValue(given, 'store')
   if (option !== undefined && store !== undefined) {
-    throw usageError('--locks and --store name two places: give one of them')
+    throw usageError('--locks and --store cannot be used together')
   }
   if (/^(rediss?|etcd|zookeeper):/i.test(store ?? '')) {
-    throw usageError('locks in Redis, etcd or ZooKeeper are named by --locks, not by --store')
+    throw usageError('use --locks instead of --store for Redis, etcd or ZooKeeper')
   }
   const text = option ?? (store === undefined ? given.io.env.HOLDFAST_LOCKS : undefined)
   if (text === undefined || text === '') return { kind: 'store' }
@@ -61,10 +61,10 @@ export function locksAddress(given: Given): LocksAddress {
       return { kind: 'zookeeper', ...ensemble('zookeeper', rest, named) }
     case 'postgres':
     case 'postgresql':
-      throw usageError(`locks in a store are named by --store, not by ${named}`)
+      throw usageError(`use --store instead of ${named} for locks in PostgreSQL`)
     default:
       throw usageError(
-        `${named} must begin with redis://, etcd:// or zookeeper://, got ${scheme === '' ? 'no such beginning' : `"${scheme}:"`}`,
+        `${named} must begin with redis://, etcd:// or zookeeper://, got ${scheme === '' ? 'an address without a scheme' : `"${scheme}:"`}`,
       )
   }
 }
@@ -89,7 +89,10 @@ function ensemble(kind: 'etcd' | 'zookeeper', rest: string, named: string): Ense
   }
 }
 
-/** `host`, `host:port`, `[v6]` or `[v6]:port`; undefined for anything else. */
+/**
+ * Adds the default port to a host name or an `[IPv6]` address that has none. Returns undefined for an invalid
+ * host.
+ */
 function withPort(host: string, byDefault: number): string | undefined {
   const [, name, port] = /^([^\s:[\]]+|\[[0-9a-f:.]+\])(?::(\d{1,5}))?$/i.exec(host) ?? []
   if (name === undefined || Number(port ?? 1) > 65_535) return undefined
@@ -102,12 +105,12 @@ function loginOf(text: string, named: string, form: string): Ensemble['login'] {
     return { username: decodeURIComponent(username), password: decodeURIComponent(rest.join(':')) }
   } catch (cause) {
     throw usageError(
-      `the user and password of ${named} cannot be read: write ${form.replace('//', '//USER:PASSWORD@')}, special characters with %`,
+      `the user or password in ${named} is malformed: write ${form.replace('//', '//USER:PASSWORD@')} and percent-encode special characters`,
       { cause },
     )
   }
 }
 
 function unreadable(named: string, form: string): Error {
-  return usageError(`the address of ${named} cannot be read: write ${form}`)
+  return usageError(`the address in ${named} is invalid: write ${form}`)
 }

@@ -9,7 +9,6 @@ import { loadDriver } from '../load-driver.ts'
 import { withStore } from '../open-store.ts'
 import { type Ensemble, type LocksAddress, locksAddress } from './locks-address.ts'
 
-/** Bound of getting a connection. */
 const CONNECT_MS = 5_000
 
 interface OpenedEngine {
@@ -18,8 +17,8 @@ interface OpenedEngine {
 }
 
 /**
- * Opens the locks that were named, in whichever engine, hands them to `use` and closes what it opened.
- * @throws CliError for an address that cannot be read, a server that cannot be reached or a missing driver
+ * Connects to the lock engine that the options select, calls `use`, and disconnects.
+ * @throws CliError if the address is invalid, the server is unreachable or the driver is missing
  */
 export async function withLocks<T>(
   given: Given,
@@ -48,7 +47,7 @@ function open(address: Exclude<LocksAddress, { kind: 'store' }>, prefix: string 
   }
 }
 
-/** The part of `ioredis` that the command line calls beyond what the engine does. */
+/** Adds the `ioredis` methods that only the command line needs. */
 interface RedisClient extends RedisLike {
   on(event: 'error', listener: (error: Error) => void): unknown
   connect(): Promise<void>
@@ -63,7 +62,7 @@ async function openRedis(
     'ioredis',
     'Redis',
   )
-  // The first connection fails immediately. Later ones are retried, because the studio runs for long.
+  // Do not retry the first connection. Reconnect later, because the studio is a long-running process.
   let reconnectMs: number | null = null
   const client = new Redis(url, {
     lazyConnect: true,
@@ -71,7 +70,7 @@ async function openRedis(
     maxRetriesPerRequest: 0,
     retryStrategy: () => reconnectMs,
   })
-  // What the driver rejects with says that the connection is closed; why is in the event.
+  // `connect` rejects only with "Connection is closed". The `error` event has the actual cause.
   let why: Error | undefined
   client.on('error', (error) => {
     why ??= error
@@ -121,7 +120,7 @@ function unreachable(label: string, cause: unknown): CliError {
   return new CliError(
     'LOCK_ENGINE_UNAVAILABLE',
     EXIT.unreachable,
-    `${label} cannot be reached (${cause instanceof Error ? cause.message : String(cause)}): check the address, and that the server runs`,
+    `${label} cannot be reached (${cause instanceof Error ? cause.message : String(cause)}): check the address and that the server is running`,
     { cause },
   )
 }

@@ -2,7 +2,7 @@ import { printAge } from '../../core/print-age.ts'
 import type { SagaCounts } from '../../saga/operations.ts'
 import { STATES } from './filters.ts'
 
-/** How many there are in each state, the oldest, and what a step takes: one line. */
+/** Returns one line with the number of sagas per state, the age of the oldest, and the duration of steps. */
 export function printFigures({ byState, inFlight, stuck, oldestAgeMs, stepMs }: SagaCounts): string {
   const counts = STATES.flatMap((state) => {
     const n = byState[state]
@@ -13,7 +13,7 @@ export function printFigures({ byState, inFlight, stuck, oldestAgeMs, stepMs }: 
   return `${counts.join(', ')}${oldest}${printStepMs(stepMs)}`
 }
 
-/** What a step takes, as the end of a sentence; nothing where no step is known. */
+/** Formats the median and 95th percentile of step durations. Returns '' if no step was measured. */
 export function printStepMs(stepMs: SagaCounts['stepMs']): string {
   return stepMs === undefined ? '' : `, a step takes ${printAge(stepMs.p50)} (95 %: ${printAge(stepMs.p95)})`
 }

@@ -21,21 +21,25 @@ export const STATES: readonly SagaState[] = [
 ]
 
 export const FILTERS: Readonly<Record<string, OptionSpec>> = {
-  name: { type: 'string', value: 'NAME', summary: 'only sagas of this name' },
-  state: { type: 'string', value: 'STATE', summary: `only in this state: ${STATES.join(', ')}` },
-  'older-than': { type: 'string', value: 'AGE', summary: 'only those started longer ago: 90s, 15m, 36h, 7d' },
+  name: { type: 'string', value: 'NAME', summary: 'filter by saga name' },
+  state: { type: 'string', value: 'STATE', summary: `filter by state: ${STATES.join(', ')}` },
+  'older-than': {
+    type: 'string',
+    value: 'AGE',
+    summary: 'only sagas that started more than AGE ago, such as 90s, 15m, 36h or 7d',
+  },
 }
 
 export const BULK: Readonly<Record<string, OptionSpec>> = {
   ...STORE_OPTIONS,
   ...FILTERS,
-  all: { type: 'boolean', summary: 'every saga to which it applies; needed when nothing else says which' },
-  'dry-run': { type: 'boolean', summary: 'say which it would be, and do nothing' },
+  all: { type: 'boolean', summary: 'select all eligible sagas; required if you pass no id or filter' },
+  'dry-run': { type: 'boolean', summary: 'report the selection, and change nothing' },
 }
 
 type BulkAction = 'sagas.cancel' | 'sagas.retry' | 'sagas.purge'
 
-/** Returns the ids of the changed sagas. `filter` comes from `chosen`, so it is empty only with --all. */
+/** Applies the action to the selected sagas, and returns the ids of the changed sagas. */
 export async function changeSagas(
   given: Given,
   store: Store,
@@ -50,7 +54,11 @@ export async function changeSagas(
   return changed
 }
 
-/** @throws SAGA_NOT_FOUND, SAGA_STATE if the action does not apply to a saga that was named */
+/**
+ * Checks the sagas that the user selected by id.
+ * @throws SAGA_NOT_FOUND if a saga does not exist
+ * @throws SAGA_STATE if a saga's state does not allow the action
+ */
 export async function checkNamed(store: Store, action: BulkAction, { ids }: SagaFilter): Promise<void> {
   if (ids === undefined) return
   const states = SAGA_STATES[action]
@@ -62,14 +70,13 @@ export async function checkNamed(store: Store, action: BulkAction, { ids }: Saga
   }
 }
 
-/** @throws CliError when nothing says which sagas */
+/** Reads the filter of a bulk command. Requires either a filter or --all, to prevent accidents. */
 export function chosen(given: Given): SagaFilter {
   const filter = readFilter(given)
   const all = hasFlag(given, 'all')
   if (Object.keys(filter).length === 0 && !all)
-    throw usageError('nothing says which sagas: give an id, --name, --state, --older-than or --all')
-  if (Object.keys(filter).length > 0 && all)
-    throw usageError('--all means every saga: leave the other filters out')
+    throw usageError('no sagas are selected: pass an id, --name, --state, --older-than or --all')
+  if (Object.keys(filter).length > 0 && all) throw usageError('--all cannot be combined with ids or filters')
   return filter
 }
 

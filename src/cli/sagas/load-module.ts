@@ -2,7 +2,7 @@ import type { AnySaga } from '../../saga/runner-options.ts'
 import { usageError } from '../cli-error.ts'
 import { importModule } from '../import-module.ts'
 
-/** The sagas that a module of the user's exports. @throws CliError when it cannot be imported or exports none */
+/** Returns the sagas that a user's module exports. Throws if it cannot be imported or has no sagas. */
 export async function loadSagas(path: string): Promise<AnySaga[]> {
   const sagas = sagasOf(await importModule(path))
   if (sagas.length === 0) throw usageError(`${path} exports no saga`)
@@ -10,7 +10,7 @@ export async function loadSagas(path: string): Promise<AnySaga[]> {
 }
 
 export function sagasOf(module: Record<string, unknown>): AnySaga[] {
-  // What a file of a package without "type": "module" exports may come wrapped in its default.
+  // The exports of a CommonJS module may appear under `default`.
   const values = [module, module.default ?? {}].flatMap((given) => Object.values(given).flat())
   const sagas = values.filter(
     (value): value is AnySaga => typeof value?.code === 'function' && typeof value?.start === 'function',

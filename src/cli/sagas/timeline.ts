@@ -16,7 +16,9 @@ const MARKS: Readonly<Partial<Record<CallRow['kind'], string>>> = {
   compensate: '↩',
 }
 
-/** The calls of a saga, one line each, with the time since its start. States only what the journal proves. Pure. */
+/**
+ * Formats a saga: a summary, then one line for each call in its journal, with the time since the saga began.
+ */
 export function printSagaTimeline(saga: SagaDetails): string[] {
   const head = alignColumns([
     ['saga', saga.name],
@@ -48,7 +50,7 @@ function describeCall(row: CallRow): string {
   const { kind, step, stage, outcome, result, attempts, dueAtMs } = row
   if (kind === 'compensate')
     return `compensates: ${messageOf((JSON.parse(result ?? '{}') as { error?: object }).error)}`
-  if (kind === 'confirm') return 'confirms what it tried'
+  if (kind === 'confirm') return 'confirms its reservations'
   const name = `${step.slice(step.lastIndexOf('/') + 1)}${kind === 'step' ? '' : ` (${kind})`}`
   const error = row.error === null ? '' : truncateToLine(messageOf(JSON.parse(row.error) as object))
   const value = outcome === 'done' && result !== null ? ` → ${truncateToLine(result)}` : ''

@@ -2,22 +2,22 @@ import { backlogRows } from '../../outbox/publish-statements.ts'
 import { compileSql, type Sql, type Store, sql } from '../../store/index.ts'
 
 export interface Rates {
-  /** Of all outboxes of the store together. */
+  /** The total for all outboxes in the store. */
   readonly publishedPerSecond: number
   readonly relayedPerSecond: number
   readonly overMs: number
 }
 
 interface Sample {
-  /** The last sequence number that was given out: it grows by one for each message, also after the row is gone. */
+  /** The last sequence number assigned. It counts all published messages, including deleted rows. */
   readonly last: number
   readonly waiting: number
   readonly atMs: number
 }
 
 /**
- * Looks twice, `overMs` apart. Numbers drawn by transactions that rolled back count as published. Undefined when the
- * role may not look at the sequence, which publishing does not need.
+ * Computes the rates from two samples, `overMs` apart. Sequence numbers used by rolled-back transactions
+ * count as published. Returns undefined if the database role may not read the sequence.
  */
 export async function measureRates(store: Store, overMs: number): Promise<Rates | undefined> {
   const before = await sample(store)
@@ -27,7 +27,6 @@ export async function measureRates(store: Store, overMs: number): Promise<Rates 
   return after && ratesBetween(before, after)
 }
 
-/** Pure. */
 export function ratesBetween(before: Sample, after: Sample): Rates {
   const overMs = Math.round(after.atMs - before.atMs)
   const published = Math.max(0, after.last - before.last)
@@ -49,7 +48,7 @@ async function sample(store: Store): Promise<Sample | undefined> {
   )
 }
 
-/** SQLite has a row for the table once a message was published; PostgreSQL has a sequence that must be readable. */
+/** Selects the last sequence number of the outbox: 0 before the first message, null if access is denied. */
 function lastNumber(store: Store): Sql {
   if (store.dialect.name === 'sqlite') {
     return sql`coalesce((select seq from sqlite_sequence where name = ${store.tableName('outbox')}), 0)`

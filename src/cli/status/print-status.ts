@@ -6,12 +6,12 @@ import { truncateToLine } from '../sagas/one-line.ts'
 import { alignColumns } from '../text-table.ts'
 import type { Rates } from './measure-rates.ts'
 
-/** Returns the lines of the status for people. Pure. */
+/** Formats the output of `holdfast status`. */
 export function printStatus(status: Status, rates: Rates | undefined): string[] {
   const { outboxes, queueGroups, retried, leases, deadLetters, twoPhase, prepared } = status
   const sections = [
     section(
-      'outbox: nothing waits',
+      'outbox: empty',
       ['outbox', 'backlog', 'lag', 'failing', 'later'],
       outboxes.map((o) => [o.name, `${o.backlog}`, age(o), `${o.failing}`, `${o.later}`]),
     ),
@@ -66,7 +66,7 @@ function warningsOf({ unattended, sagas }: Status): string[] {
   ]
 }
 
-/** One line of figures, and the stuck sagas. */
+/** Returns two sections: the totals, and a table of stuck sagas. */
 function printSagas(sagas: Status['sagas']): string[][] {
   if (sagas === undefined) return []
   const { inFlight, stuck, oldestAgeMs, stepMs, stuckSagas } = sagas
@@ -82,14 +82,16 @@ function printSagas(sagas: Status['sagas']): string[][] {
   ]
 }
 
-/** Sagas that wait because no runner handles them. Pure. */
+/** Returns warnings about sagas that no runner handles. */
 function sagaTroubles({ unheld, overdue }: NonNullable<Status['sagas']>): string[] {
   return [
     ...(unheld > 0
       ? [`sagas in partitions that no runner holds: ${unheld}; is a runner of their group running?`]
       : []),
     ...(overdue > 0
-      ? [`sagas that are due and not taken up: ${overdue}; does a runner know their names, and has it room?`]
+      ? [
+          `sagas that are due but not running: ${overdue}; check that a runner knows these sagas and has free capacity`,
+        ]
       : []),
   ]
 }
@@ -103,7 +105,7 @@ function section(none: string, head: readonly string[], rows: readonly (readonly
   return alignColumns([head, ...rows])
 }
 
-/** One line per holder and scope, because a relay holds sixteen partitions. Expired leases are not shown. */
+/** Groups leases by holder and scope, because one relay holds up to 16 of them. Omits expired leases. */
 function leaseRows(leases: readonly LeaseInfo[]): string[][] {
   const groups = new Map<string, LeaseInfo[]>()
   for (const lease of leases.filter((l) => l.running)) {
@@ -114,7 +116,7 @@ function leaseRows(leases: readonly LeaseInfo[]): string[][] {
     const [{ scope, owner }] = group as [LeaseInfo]
     const epochs = group.map((l) => l.epoch).sort((a, b) => (a < b ? -1 : 1))
     const [first, last] = [epochs[0], epochs.at(-1)]
-    const names = group.length <= 3 ? group.map((l) => l.name).join(', ') : `${group.length} of them`
+    const names = group.length <= 3 ? group.map((l) => l.name).join(', ') : `${group.length} leases`
     return [
       scope,
       owner,
