@@ -1,10 +1,15 @@
 /**
- * An action changes only the items that were counted. A filter alone cannot ensure that: an old saga may become stuck after the
- * count. So a plan stores its items. If more than 10,000 dead letters match, it stores the time of the count instead, and each
- * batch selects dead letters that had failed by then.
+ * Runs bulk actions, such as "retry all stuck sagas", in two stages. `planAction` counts the matching items
+ * and stores a plan. After the operator has confirmed the count, `actOnBatch` changes one batch per call.
  *
- * A batch is claimed by advancing the stored cursor, in the transaction that records it in the audit log. A repeated or
- * concurrent request therefore gets the next batch, and a batch that was interrupted is not run again.
+ * An action must change only the items that were counted. Evaluating the filter again would break that rule,
+ * because another saga may have become stuck in the meantime. The plan therefore stores the list of items. If
+ * more than 10,000 dead letters match, it stores the time of the count instead, and each batch selects dead
+ * letters that had failed by then.
+ *
+ * The plan also stores a cursor. A request claims a batch by advancing the cursor, in the same transaction
+ * that records the batch in the audit log. A repeated or concurrent request therefore gets the next batch,
+ * and an interrupted batch never runs again.
  */
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { type Store, sql } from '../store/index.ts'
@@ -16,10 +21,11 @@ import { type Item, type Targets, targetsOf } from './targets.ts'
 interface Selection {
   readonly request: ActionRequest
   readonly asOfMs: number
-  /** Null if each batch selects its items. */
+  /** Null if too many items match. Each batch then queries its own items. */
   readonly items: readonly Item[] | null
 }
 
+/** The cursor of a plan: the number of claimed items, and the last of them. */
 interface Progress {
   readonly taken: number
   readonly last?: Item | undefined
@@ -69,8 +75,9 @@ export async function actOnBatch(
 const COMMAND_ITEMS_MAX = 1_000_000
 
 /**
- * Runs a whole action for the command line, with the cursor in memory. Yields the changed ids of each batch. With `dryRun`
- * it writes nothing. Throws the first error after its batch was recorded.
+ * Runs all batches of an action for the command line, and yields the ids that each batch has changed. With
+ * `dryRun`, it yields the selected ids and writes nothing. If an item fails, it records the batch in the
+ * audit log and throws the first error.
  */
 export async function* actOnAll(
   store: Store,
@@ -147,7 +154,7 @@ async function change(
     } catch (error) {
       errors.push(error)
       results.push(...some.map(([id]) => resultOfError(id, error)))
-      // Each further attempt could take as long as its time limit.
+      // Stop early, because each remaining item could wait for a full timeout before it fails too.
       if (errors.length >= 3 || isHoldfastError(error, 'STORE_UNAVAILABLE')) break
     }
   }
@@ -164,7 +171,7 @@ async function readPlan(store: Store, { id, action }: Pick<ActionPlan, 'id' | 'a
   if (row !== undefined) return row
   throw new HoldfastError('CONFIG_INVALID', {
     subject: action,
-    problems: ['the plan has expired, or has another action or actor; count again'],
+    problems: ['the plan has expired, or belongs to another action or operator; start the action again'],
   })
 }
 

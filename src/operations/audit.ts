@@ -1,8 +1,10 @@
 /**
- * The audit log. An entry is `planned` after the count, `running` from its first batch, and `done` after its last.
+ * The audit log, with one entry per action of an operator. An entry is `planned` once its items are counted,
+ * `running` from the first batch, and `done` after the last batch.
  *
- * Each batch is recorded as `unknown` before it starts, and corrected afterwards. So a crash cannot leave an effect without
- * an entry. `selection` and `progress` exist only while a plan can continue.
+ * The items of a batch are recorded as `unknown` before they are changed, and get their real outcome
+ * afterwards. A crash therefore cannot leave an unrecorded change. The columns `selection` and `progress`
+ * hold the plan (see actions.ts), and are cleared when the entry is done.
  */
 import { randomUUID } from 'node:crypto'
 import { isHoldfastError } from '../core/errors.ts'
@@ -24,7 +26,7 @@ export interface NewEntry {
   readonly filter: object
 }
 
-/** Returns the id. Also prunes more entries than it adds, so the table needs no background work. */
+/** Creates an entry and returns its id. Also prunes old entries, so that no background job is needed. */
 export async function openEntry(
   store: Store,
   { actor, action, filter }: NewEntry,
@@ -48,7 +50,7 @@ async function prune({ table, dialect, execute }: Store): Promise<void> {
   )
 }
 
-/** Records that these items may change from now on. */
+/** Records the outcome `unknown` for items that are about to be changed. */
 export async function recordStart(store: Store, id: string, items: readonly string[]): Promise<void> {
   await record(
     store,
@@ -58,7 +60,7 @@ export async function recordStart(store: Store, id: string, items: readonly stri
   )
 }
 
-/** Replaces the records of `recordStart`. */
+/** Replaces the `unknown` outcomes from `recordStart` with the real outcomes. Returns the new totals. */
 export function recordResults(
   store: Store,
   id: string,
@@ -68,7 +70,7 @@ export function recordResults(
   return record(store, id, results, { replaced: results.length, isDone })
 }
 
-/** Locks the entry, because batches of one plan may run concurrently. */
+/** Adds results to an entry. Locks its row, because batches of one plan may run concurrently. */
 function record(
   store: Store,
   id: string,
@@ -106,7 +108,9 @@ function record(
   )
 }
 
-/** Records an action on one item whose result or error the caller needs. */
+/**
+ * Runs an action on a single item and records it in the audit log. Passes on the result or error of `work`.
+ */
 export async function audited<T>(
   store: Store,
   { item, ...entry }: NewEntry & { readonly item: string },
@@ -115,7 +119,7 @@ export async function audited<T>(
 ): Promise<T> {
   const id = await openEntry(store, entry)
   await recordStart(store, id, [item])
-  // If the result cannot be recorded, the entry stays `unknown`. The caller must still learn what happened.
+  // If recording fails, the entry stays `unknown`. That failure must not hide the result of `work`.
   const end = (result: ItemResult) => recordResults(store, id, [result], true).catch(() => {})
   try {
     const value = await work()

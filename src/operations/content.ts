@@ -4,16 +4,19 @@ import type { BoundedReader } from './reader.ts'
 
 export const CONTENT_BYTES_MAX = 262_144
 
-/** Replaces a value that is too large. A part of the value would not be JSON, so `redact` could miss a secret in it. */
+/**
+ * The placeholder for an oversized value. Values are never truncated, because `redact` could miss a secret in
+ * incomplete JSON.
+ */
 export const TOO_LARGE = '\u0001too large'
 
-/** Selects a column with data of the application, for `toContent`. */
+/** Returns SQL that selects a column, or `TOO_LARGE` if its value exceeds `bytesMax`. */
 export function limited(column: string, bytesMax = CONTENT_BYTES_MAX): Sql {
   const name = sql.raw(column)
   return sql`case when octet_length(${name}) > ${bytesMax} then ${TOO_LARGE} else ${name} end as ${name}`
 }
 
-/** All data of the application passes through this function before it is returned or searched. */
+/** Applies the size limit and `redact`. The studio must pass all application data through this function. */
 export function toContent({ redact }: BoundedReader, text: string, origin: ContentOrigin): Content {
   if (text === TOO_LARGE || text.length > CONTENT_BYTES_MAX) return { text: null, withheld: 'too-large' }
   if (redact === undefined) return { text, withheld: null }
@@ -22,7 +25,7 @@ export function toContent({ redact }: BoundedReader, text: string, origin: Conte
     if (value instanceof Promise) value.catch(() => {})
     else if (value !== undefined) return { text: JSON.stringify(value) ?? 'null', withheld: null }
   } catch {
-    // The error may quote the value.
+    // Discard the error of `redact`, because its message may contain the secret.
   }
   return { text: null, withheld: 'redacted' }
 }

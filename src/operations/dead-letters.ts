@@ -71,6 +71,7 @@ export async function showLetter(reader: BoundedReader, id: string): Promise<Let
   }
 }
 
+/** Translates a filter into the index ranges that contain the matching dead letters. */
 export async function scanLetters(
   reader: BoundedReader,
   { cause, olderThanMs, search, ...fields }: LetterFilter,
@@ -84,13 +85,13 @@ export async function scanLetters(
     cause !== undefined && isNarrow && sql`cause = ${cause}`,
     condition,
   )
-  // If the filter does not name the first column of an index, each value of that column becomes a range.
+  // If the filter does not fix the first column of an index, scan one range for each value of that column.
   const column = lead === undefined ? 'source' : 'topic'
   const isIndexed = isNarrow || fields.topic !== undefined || fields[column] !== undefined
   const found = isIndexed ? undefined : await findKeys(reader, { table: 'dead_letter', columns: [column] })
   return {
     from: store.table('dead_letter'),
-    // With `+ 0`, no index provides the order, so ids are looked up by the primary key.
+    // `+ 0` keeps the planner from using an index on the time, so it looks up the ids by primary key.
     time: fields.ids === undefined ? 'failed_at_ms' : 'failed_at_ms + 0',
     ranges:
       found === undefined || found.hasMore
@@ -109,12 +110,14 @@ function toLetter(row: SummaryRow): Letter {
   return { ...toSummary(row), cause: row.cause }
 }
 
-/** Omits the messages in a stack. Its causes come from drivers and parsers, which quote the values that they reject. */
+/** Keeps only the code locations of a stack trace, because error messages often quote application data. */
 function framesOf(stack: string | null): string | null {
   return stack?.match(/^ {4}at .*:\d+:\d+\)?$|^caused by/gm)?.join('\n') ?? null
 }
 
-/** Reverses the message of PAYLOAD_INVALID, which omits the path of the whole value. */
+/**
+ * Parses a PAYLOAD_INVALID message back into its issues. An issue without a path refers to the whole value.
+ */
 function issuesOf(reason: string): LetterDetails['issues'] {
   const issues = [...reason.matchAll(/[:;] (\$[.[].*?): ([^;]+)/g)].map(([, path = '', message = '']) => ({
     path,

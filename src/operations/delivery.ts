@@ -1,3 +1,4 @@
+/** Counts the messages that wait in outboxes and inboxes. `MessageState` in model.ts explains the states. */
 import { sql } from '../store/index.ts'
 import { countGroups, type Group, type Grouping, mergeGroups, totalOf } from './groups.ts'
 import type { OutboxView, ParkedView } from './model.ts'

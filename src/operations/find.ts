@@ -7,9 +7,12 @@ import { type BoundedReader, type Context, exactReader } from './reader.ts'
 import { readSagaPage } from './sagas.ts'
 
 const PAGE = { limit: 20 }
-/** Lower than in a list, because all kinds are searched together. */
+/** The row limit of each text search. It is low because `find` runs many searches in one request. */
 const SEARCHED_MAX = 1_000
 
+/**
+ * Implements the studio's search box. A part that cannot be read adds a note instead of failing the search.
+ */
 export async function find(context: Context, search: string): Promise<FoundItems> {
   const notes = new Set<string>()
   const few = (reader: BoundedReader): BoundedReader => ({ ...reader, countMax: SEARCHED_MAX })
@@ -25,7 +28,7 @@ export async function find(context: Context, search: string): Promise<FoundItems
   ): Promise<Item[]> {
     const pages = (await context.read(part, work).catch(unreadable(subject))) ?? []
     if (pages.some(({ note }) => note !== null))
-      notes.add(`Only some of the ${subject} were searched. Their own list searches more.`)
+      notes.add(`Only some of the ${subject} were searched. Open their list to search more of them.`)
     return [...new Map(pages.flatMap(({ items }) => items).map((item) => [item.id, item])).values()].slice(
       0,
       PAGE.limit,

@@ -1,9 +1,11 @@
 /**
- * Counts rows by group without reading all of them.
+ * Counts rows by group without reading the whole table.
  *
- * GROUP BY over the first 10,000 rows would hide a rare group behind a common one. So the groups are found by jumping
- * through an index, one lookup each. Each group is then counted up to 100. Groups that exceed a limit are counted again
- * with a higher one, if they are few enough for the budget.
+ * A GROUP BY over the first 10,000 rows could miss a rare group. For a large table, the count therefore has
+ * three steps:
+ * 1. Find the distinct groups with a loose index scan, which costs one index lookup per group.
+ * 2. Count up to 100 rows of each group.
+ * 3. Count the larger groups again, up to 1,000 and then 10,000 rows, if that fits in `ROWS_BUDGET`.
  * @see https://wiki.postgresql.org/wiki/Loose_indexscan
  */
 import { type Sql, sql } from '../store/index.ts'
@@ -13,15 +15,17 @@ import { allOf, type BoundedReader, COUNT_MAX, capped } from './reader.ts'
 export interface Grouping<Column extends string> {
   readonly table: string
   readonly columns: readonly Column[]
-  /** The column that follows `columns` in an index. Without it, only the first rows of the table are counted. */
+  /** The index column after `columns`. Omit it if there is no index: only the first rows are then counted. */
   readonly order?: string
-  /** True if SQLite does not have that index. */
+  /** True if the index exists only on PostgreSQL. */
   readonly isPostgresIndex?: boolean
   /** The condition of a partial index. */
   readonly partial?: Sql
+  /** The timestamp column from which `oldestAgeMs` is computed. */
   readonly time: string
+  /** A condition for a second count within each group, which is returned as `Group.marked`. */
   readonly isMarked?: (reader: BoundedReader) => Sql
-  /** Selects groups by their first column. */
+  /** Filters the groups by the value of their first column. */
   readonly includes?: (value: string) => boolean
 }
 
@@ -30,7 +34,7 @@ export type GroupKey<Column extends string> = Readonly<Record<Column, string>>
 export interface Group<Column extends string> {
   readonly key: GroupKey<Column>
   readonly count: Count
-  /** The counted rows for which `isMarked` is true. */
+  /** The number of counted rows that satisfy `Grouping.isMarked`. */
   readonly marked: number
   readonly oldestAgeMs: number
 }
@@ -47,7 +51,7 @@ const ROWS_BUDGET = 40_000
 
 const counted = new WeakMap<BoundedReader, Map<object, unknown>>()
 
-/** A reader counts each grouping once. */
+/** Counts the rows of each group. The result is cached for the lifetime of `reader`. */
 export async function countGroups<Column extends string>(
   reader: BoundedReader,
   grouping: Grouping<Column>,
@@ -83,7 +87,10 @@ async function count<Column extends string>(
   return { groups, hasMore }
 }
 
-/** Returns the distinct values of `columns`. The limit applies per parent, so one topic cannot displace the others. */
+/**
+ * Returns the distinct value combinations of `columns`. Each value of a column has its own limit for the next
+ * column, so a topic with many failure causes cannot crowd out other topics.
+ */
 export async function findKeys<Column extends string>(
   reader: BoundedReader,
   { table, columns, partial, includes }: Pick<Grouping<Column>, 'table' | 'columns' | 'partial' | 'includes'>,
@@ -114,7 +121,7 @@ export async function findKeys<Column extends string>(
   return { keys, hasMore }
 }
 
-/** Adds up the groups that agree in `columns`, and sorts them by these columns. */
+/** Adds up the groups that have equal values in `columns`, and sorts the result by these columns. */
 export function mergeGroups<Column extends string>(
   reader: BoundedReader,
   groups: readonly Group<NoInfer<Column>>[],
@@ -151,7 +158,7 @@ export function totalOf(
   return { value, isCapped: isCapped || hasMore || groups.some(({ count }) => count.isCapped) }
 }
 
-/** One text, because a subquery in a select list has one column. */
+/** Joins three aggregates into one string, because a scalar subquery can return only one column. */
 const FIGURES = sql`count(*) || ' ' || sum(marked) || ' ' || min(at_ms)`
 
 async function countFirst<Column extends string>(
@@ -174,7 +181,10 @@ async function countFirst<Column extends string>(
   return { groups: groups.filter(({ key }) => includes?.(key[columns[0] as Column]) ?? true), hasMore }
 }
 
-/** The last column is compared as a range. It then stays part of the order, which only the intended index provides. */
+/**
+ * Counts up to `max` rows for each key. The last column uses BETWEEN, because `=` would let the planner drop
+ * it from ORDER BY and choose a less selective index.
+ */
 async function countEach<Column extends string>(
   reader: BoundedReader,
   grouping: Grouping<Column>,

@@ -1,4 +1,4 @@
-/** Validates requests, which may come from a browser. Every function throws CONFIG_INVALID. */
+/** Validates requests, which may come from a browser. Invalid input throws CONFIG_INVALID. */
 
 import * as v from 'valibot'
 import { checkArguments } from '../core/arguments.ts'
@@ -63,7 +63,7 @@ export const SAGAS: EntriesOf<SagaSelection> = {
 
 const position = v.pipe(
   valueThat<string>(
-    'the `next` of a page',
+    'the `next` value of the previous page',
     (text) => v.is(storedName(4_000), text) && /^-?\d{1,15}:/.test(text),
   ),
   v.transform((text): ScanPosition => [Number.parseInt(text, 10), text.slice(text.indexOf(':') + 1)]),
@@ -86,6 +86,7 @@ export function parseTextInput(text: unknown): string {
   return resolveOptions('query', v.object({ text: name }), { text }).text
 }
 
+/** The fields in the id of a waiting message: state, source, topic, partition, position and message id. */
 const Address = v.tuple([
   messageState,
   name,
@@ -96,7 +97,7 @@ const Address = v.tuple([
 ])
 export type MessageAddress = v.InferOutput<typeof Address>
 
-/** Returns undefined for a text that is not the id of a message. */
+/** Parses `WaitingMessage.id`. Returns undefined if the id is malformed. */
 export function parseAddress(id: unknown): MessageAddress | undefined {
   checkArguments('query', typeof id === 'string' || 'the id must be a string')
   const result = v.safeParse(v.pipe(v.string(), v.parseJson(), Address), id)
@@ -153,7 +154,7 @@ export function parseActor(by: unknown): string {
   return resolveOptions('action', v.object({ actor: storedName() }), by).actor
 }
 
-/** Accepts a whole plan too. */
+/** Validates `id` and `action`. Ignores other fields, so that the caller can pass a whole plan. */
 export function parsePlan(plan: { readonly id: string; readonly action: ActionName }) {
   return resolveOptions('action', v.object({ id: name, action }), { id: plan?.id, action: plan?.action })
 }

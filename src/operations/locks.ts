@@ -25,7 +25,9 @@ export async function readLocksAndLeases(context: Context): Promise<LocksAndLeas
   }
 }
 
-/** Longest held first. Returns one more than `LOCKS_MAX` if there are more. */
+/**
+ * Returns the held locks, longest held first. More than `LOCKS_MAX` results mean that the list is incomplete.
+ */
 export async function listLocks(context: Context): Promise<HeldLockView[] | null> {
   const ageOf = ({ holders }: LockInfo) => Math.max(...holders.map(({ ageMs }) => ageMs ?? 0))
   const locks = await inLocks(context, (engine) => engine.list({ limit: LOCKS_MAX + 1 }))
@@ -55,7 +57,7 @@ export async function selectHolders(context: Context, { name, holder, search = '
   }
 }
 
-/** Tokens are too large for a JSON number. */
+/** Converts the fencing tokens to strings, because they can be too large for a JSON number. */
 export function toLockView({ name, holders, waiters }: LockInfo): HeldLockView {
   const entry = (one: LockEntryInfo) => ({ ...one, token: `${one.token}` })
   return { name, holders: holders.map(entry), waiters: waiters.map(entry) }

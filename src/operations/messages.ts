@@ -1,4 +1,7 @@
-/** Lists waiting messages. Their tables are written for every message and have no index for this, so a list reads the head of each partition. */
+/**
+ * Lists waiting messages. Their tables have no index for these lists, because it would slow down every
+ * publish. A list therefore reads only the first messages (the "head") of each partition.
+ */
 import { partitionOf } from '../broker/partition.ts'
 import { KEY_LANE } from '../outbox/relay-statements.ts'
 import { OUTBOX_PARTITIONS, outboxOf } from '../outbox/tables.ts'
@@ -12,6 +15,7 @@ import { allOf, type BoundedReader, countRows, numberOrNull, unionOf } from './r
 import { type PageRequest, type PositionedRow, RANGES_MAX, readPage } from './scan.ts'
 import { withoutHolder } from './unattended.ts'
 
+/** The part of Holdfast whose tables hold the messages in each state. */
 export const PART_OF = {
   ready: 'outbox',
   blocked: 'outbox',
@@ -60,7 +64,7 @@ export async function listMessages(
   const page = await readPage<Row>(
     reader,
     {
-      // The added number makes the order of the texts that of the places.
+      // Adding 10^15 pads the position to a fixed width, so that the ids sort in numeric order.
       from: sql`(select *, (1000000000000000 + place) || ' ' || source || ' ' || topic || ' ' || message_id as id
       from (${first(isCut ? Math.floor(countMax / heads.length) : countMax)}) as heads)`,
       time: 'since_ms',
@@ -87,7 +91,7 @@ export async function listMessages(
   }
 }
 
-/** Compares the message id too, because a store that went back in time uses places again. */
+/** Reads one message. Also compares its id, because a store restored from a backup reuses positions. */
 export async function showMessage(
   reader: BoundedReader,
   [state, source, topic, partition, place, messageId]: MessageAddress,
@@ -222,5 +226,5 @@ function whyOf(
     return `${state === 'blocked' ? 'The broker refused the message' : 'The handler failed'}, and the ${worker} will retry: ${error ?? 'no reason is recorded'}`
   if (state === 'blocked' || state === 'parked')
     return 'The message waits behind a failed message with the same key.'
-  return `The ${worker} of "${source}" runs and has not finished this message yet.`
+  return `The ${worker} of "${source}" is running and has not finished this message yet.`
 }

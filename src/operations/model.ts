@@ -1,11 +1,12 @@
 /**
- * The contract of `createOperations(store, options)`. All values survive JSON, and this file has no imports, so browser code
- * can use its types. Times are on the store's clock.
+ * The interface that `createOperations` returns. All values are JSON-serializable, and this file has no
+ * imports, so browser code can use its types. Times are measured on the store's clock.
  *
- * Every method validates its argument, so a server may pass untrusted JSON. Invalid input throws CONFIG_INVALID.
- * Null means that the item does not exist, or that the tables of the part are not installed.
+ * Every method validates its argument, so a server may pass untrusted JSON. Invalid input throws
+ * CONFIG_INVALID. A null result means that the item does not exist, or that its tables are not installed.
  */
 export interface Operations {
+  /** Returns the overview for the studio's start page. */
   now(): Promise<Now>
   /** Finds sagas, dead letters, waiting messages and locks by id or key. */
   find(text: string): Promise<FoundItems>
@@ -15,49 +16,51 @@ export interface Operations {
   message(id: string): Promise<MessageDetails | null>
 
   deadLetterGroups(): Promise<Groups<LetterGroup> | null>
-  /** Newest first. */
+  /** Lists dead letters, newest first. */
   deadLetters(query?: Query<LetterFilter>): Promise<Page<Letter> | null>
   deadLetter(id: string): Promise<LetterDetails | null>
 
   sagaGroups(): Promise<Groups<SagaGroup> | null>
-  /** Newest first. */
+  /** Lists sagas, newest first. */
   sagas(query?: Query<SagaSelection>): Promise<Page<SagaSummary> | null>
   saga(id: string): Promise<SagaStory | null>
 
   locks(): Promise<LocksAndLeases>
   twoPhase(): Promise<TwoPhaseView | null>
-  /** Null also if the store is not a replica. */
+  /** Returns null if the store is not a replica. */
   replicas(): Promise<ReplicaView | null>
-  /** Newest first. */
+  /** Lists conflicts between replicas, newest first. */
   conflicts(query?: Query<ConflictSelection>): Promise<Page<ConflictSummary> | null>
   conflict(id: string): Promise<ConflictDetails | null>
-  /** Newest first. */
+  /** Lists the entries of the audit log, newest first. */
   audit(query?: Paging): Promise<Page<AuditEntry> | null>
 
   /**
-   * Counts the items to which the action applies, and stores this selection for an hour. Changes no item, but writes.
-   * @throws CONFIG_INVALID for an empty filter
+   * Counts the items to which the action applies, and stores them as a plan that is valid for an hour. Does
+   * not change the items.
+   * @throws CONFIG_INVALID if the filter is empty
    */
   plan(request: ActionRequest, by: Actor): Promise<ActionPlan>
   /**
-   * Acts on the next batch of a plan. Call it until `isDone`. The store keeps the cursor, so no item is handled twice.
-   * @throws CONFIG_INVALID if the plan has expired, or has another action or actor
+   * Runs the next batch of a plan. Call it until the result has `isDone`. The cursor is kept in the store, so
+   * no item is handled twice.
+   * @throws CONFIG_INVALID if the plan has expired, or belongs to another action or actor
    */
   act(plan: Pick<ActionPlan, 'id' | 'action'>, by: Actor): Promise<ActionBatch>
 }
 
 // --- common ------------------------------------------------------------------------------------------------------------
 
-/** If `isCapped`, counting stopped at `value`: show "10,000+". */
+/** A row count. If `isCapped` is true, the real number may be higher, and the studio shows "10,000+". */
 export interface Count {
   readonly value: number
   readonly isCapped: boolean
 }
 
 export interface Paging {
-  /** `next` of the previous page. */
+  /** The `next` value of the previous page. */
   readonly after?: string
-  /** Default 50, at most 200. */
+  /** The page size. Default 50, at most 200. */
   readonly limit?: number
 }
 
@@ -69,7 +72,7 @@ export interface Query<Filter> extends Paging {
 export interface Page<Item> {
   readonly items: readonly Item[]
   readonly next: string | null
-  /** The matches on all pages. */
+  /** The number of matches on all pages together. */
   readonly total: Count
   /** A sentence to show if only some rows were searched. */
   readonly note: string | null
@@ -78,12 +81,12 @@ export interface Page<Item> {
 
 export interface Groups<Group> {
   readonly groups: readonly Group[]
-  /** Further groups exist. */
+  /** True if some groups were omitted. */
   readonly hasMore: boolean
   readonly total: Count
 }
 
-/** Data of the application, after `redact`. No other type carries such data. */
+/** Application data, such as a payload, after redaction. All application data is returned in this type. */
 export interface Content {
   /** Usually JSON. Null if the value is withheld. */
   readonly text: string | null
@@ -97,8 +100,9 @@ export interface ContentOrigin {
 }
 
 /**
- * Receives the parsed JSON, or the text if it is not JSON, and returns the value to show. If it returns undefined or a
- * promise, or throws, the value is withheld. Ids, keys, error messages and stacks do not pass through it.
+ * Receives the parsed JSON, or the raw text if it is not JSON, and returns the value to show. The value is
+ * hidden if the function throws, or returns undefined or a promise. Ids, keys, error messages and stack
+ * traces are not passed to this function.
  */
 export type Redact = (value: unknown, origin: ContentOrigin) => unknown
 
@@ -111,7 +115,7 @@ export interface Now extends DeliveryOverview {
   /** The five locks that have been held longest. */
   readonly locks: readonly HeldLockView[] | null
   readonly twoPhase: {
-    /** Decisions that are not carried out. */
+    /** The number of decisions that some participant has not applied yet. */
     readonly open: number
     /** Prepared transactions in this database. */
     readonly prepared: number
@@ -122,7 +126,7 @@ export interface Now extends DeliveryOverview {
   readonly warnings: readonly Warning[]
 }
 
-/** Work that no process handles, or a part that could not be read (`unreadable`; its field is then null). */
+/** Reports work that no process handles. The kind `unreadable` reports a part that could not be read. */
 export interface Warning {
   readonly kind:
     | 'outbox'
@@ -134,20 +138,20 @@ export interface Warning {
     | 'two-phase'
     | 'saga'
     | 'unreadable'
-  /** `note`: it can be intended. */
+  /** A `note` describes a situation that may be intended. */
   readonly level: 'note' | 'warning'
   readonly subject: string
   readonly found: string
   readonly advice: string
 }
 
-/** At most 20 of each kind. Exact matches come first, then items whose id, key, error or data contains the text. */
+/** Search results, at most 20 of each kind. Exact matches come before substring matches. */
 export interface FoundItems {
   readonly sagas: readonly SagaSummary[]
   readonly deadLetters: readonly Letter[]
   readonly messages: readonly WaitingMessage[]
   readonly locks: readonly HeldLockView[]
-  /** Sentences about the limits that the search has met. */
+  /** Messages for the operator that explain why the results may be incomplete. */
   readonly notes: readonly string[]
   readonly nowMs: number
 }
@@ -164,9 +168,9 @@ export interface DeliveryOverview {
 export interface OutboxView {
   readonly name: string
   readonly ready: Count
-  /** Messages that the broker refused, and those behind them with the same key. */
+  /** Messages that the broker refused, and later messages with the same key. */
   readonly blocked: Count
-  /** The counted blocked messages that the broker refused. */
+  /** The number of blocked messages that the broker itself refused. */
   readonly failing: number
   readonly delayed: Count
   /** The lag: the age of the oldest ready or blocked message. */
@@ -181,30 +185,37 @@ export interface QueueGroupView {
 }
 
 export interface ParkedView {
-  /** `inbox/<group>`. */
+  /** The consumer group, as `inbox/<group>`. */
   readonly source: string
   readonly topic: string
   readonly messages: Count
   readonly oldestAgeMs: number
 }
 
-/** `ready`, `blocked`, `delayed`: in an outbox. `queued`: in the store's queue, for one group. `parked`: in an inbox. */
+/**
+ * The reason why a message waits:
+ * - `ready`: it is in an outbox and waits for the relay.
+ * - `blocked`: the broker refused this message, or an earlier one with the same key.
+ * - `delayed`: it was published with a delay.
+ * - `queued`: it is in the store queue and waits for a consumer group.
+ * - `parked`: a consumer failed on this message, or on an earlier one with the same key.
+ */
 export type MessageState = 'ready' | 'blocked' | 'delayed' | 'queued' | 'parked'
 
-/** These tables have no indexes for operators. A list therefore covers about 10,000 messages, oldest first. */
+/** Selects waiting messages, oldest first. Covers only about 10,000 messages: see messages.ts. */
 export interface MessageQuery extends Paging {
   readonly filter: {
     readonly state: MessageState
     readonly source?: string
     readonly topic?: string
     readonly key?: string
-    /** A part of the message id, key, error or payload. */
+    /** A substring of the message id, key, error or payload. */
     readonly search?: string
   }
 }
 
 export interface WaitingMessage {
-  /** Opaque, for `message(id)`. */
+  /** An opaque id to pass to `Operations.message`. */
   readonly id: string
   readonly state: MessageState
   /** `outbox/<name>` or `inbox/<group>`. */
@@ -213,12 +224,12 @@ export interface WaitingMessage {
   readonly key: string | null
   readonly messageId: string
   readonly sinceMs: number
-  /** The next attempt, or the end of the delay. */
+  /** The time of the next attempt, or the end of the delay. */
   readonly dueAtMs: number | null
-  /** Failed attempts. */
+  /** The number of failed attempts. */
   readonly attempts: number
   readonly error: string | null
-  /** One sentence. */
+  /** One sentence that explains why the message waits. */
   readonly why: string
 }
 
@@ -233,15 +244,18 @@ export interface LetterFilter {
   readonly ids?: readonly string[]
   readonly source?: string
   readonly topic?: string
-  /** The `cause` of a group. */
+  /** A value of `LetterGroup.cause`. */
   readonly cause?: string
   readonly key?: string
   readonly olderThanMs?: number
-  /** A part of the message id, key, reason or payload. Searches the newest 10,000 rows that match the other fields. */
+  /**
+   * A substring of the message id, key, reason or payload. Only the newest 10,000 rows that match the other
+   * fields are searched.
+   */
   readonly search?: string
 }
 
-/** Largest first. The filter of a group is `{ cause, topic }`. */
+/** Dead letters with the same cause and topic. Groups are sorted by size, largest first. */
 export interface LetterGroup {
   /** The reason, with `#` in place of numbers and ids. */
   readonly cause: string
@@ -261,15 +275,15 @@ export interface Letter {
   readonly errorCode: string | null
   readonly attempts: number
   readonly failedAtMs: number
-  /** The dead letter waits for its consumer. */
+  /** True if an operator has requested a retry that the consumer has not run yet. */
   readonly retryRequested: boolean
 }
 
 export interface LetterDetails extends Letter {
   readonly publishedAtMs: number | null
-  /** With `redact`, only the code locations. */
+  /** The stack trace. If `redact` is set, it contains only the code locations. */
   readonly stack: string | null
-  /** The complaints of the schema, with paths such as `$.items[0].price`. */
+  /** The schema validation errors, with paths such as `$.items[0].price`. */
   readonly issues: readonly { readonly path: string; readonly message: string }[]
   readonly payload: Content
   readonly headers: Content
@@ -280,8 +294,13 @@ export interface LetterDetails extends Letter {
 export type SagaStateName = 'running' | 'undoing' | 'stuck' | 'completed' | 'failed' | 'cancelled'
 
 /**
- * `operator`: the saga is stuck. `retry`: a call has failed. `reply`: to a message. `queue`: a place under its limit.
- * `runner`: it is due. `step`: a runner has it in memory.
+ * The event for which an unfinished saga waits. The less obvious values are:
+ * - `operator`: the saga is stuck.
+ * - `retry`: a call has failed and will be retried.
+ * - `reply`: the saga has sent a message and waits for the reply.
+ * - `queue`: a concurrency or rate limit delays the saga.
+ * - `runner`: the saga is due, but no runner has loaded it.
+ * - `step`: a runner is executing the saga.
  */
 export type SagaWait =
   | 'operator'
@@ -300,7 +319,10 @@ export interface SagaSelection {
   readonly state?: SagaStateName
   readonly waitsFor?: SagaWait
   readonly olderThanMs?: number
-  /** A part of the id, reason or input. Searches the newest 10,000 rows that match the other fields. */
+  /**
+   * A substring of the id, reason or input. Only the newest 10,000 rows that match the other fields are
+   * searched.
+   */
   readonly search?: string
 }
 
@@ -318,7 +340,7 @@ export interface SagaSummary {
   readonly name: string
   readonly state: SagaStateName
   readonly waitsFor: SagaWait | null
-  /** One sentence, for the headline. */
+  /** One sentence that explains the state of the saga. */
   readonly why: string
   readonly startedAtMs: number
   readonly endedAtMs: number | null
@@ -337,7 +359,7 @@ export interface SagaStory extends SagaSummary {
   /** The last 500 calls, in order. */
   readonly timeline: readonly TimelineEntry[]
   readonly hasEarlierCalls: boolean
-  /** The last 100. */
+  /** The last 100 signals sent to the saga. */
   readonly signals: readonly {
     readonly name: string
     readonly sentAtMs: number
@@ -348,13 +370,17 @@ export interface SagaStory extends SagaSummary {
 }
 
 export interface TimelineEntry {
-  /** With the names of its branches: `book/flight/reserve`. Empty for the kinds `compensate` and `confirm`. */
+  /** The step name with its branches, as in `book/flight/reserve`. Empty for `compensate` and `confirm`. */
   readonly step: string
   /** `step`, `transaction`, `sleep`, `receive`, `child`, `pivot`, `compensate` and others. */
   readonly kind: string
-  /** `failing`: the call or its undo is retried or stuck. `refused`: no effect. `failed`: it may have had its effect. */
+  /**
+   * `failing`: the call or its undo is being retried, or is stuck.
+   * `refused`: the call failed without an effect.
+   * `failed`: the call failed, but may have taken effect.
+   */
   readonly status: 'begun' | 'failing' | 'done' | 'refused' | 'failed' | 'compensated' | 'confirmed'
-  /** Failed attempts. */
+  /** The number of failed attempts. */
   readonly attempts: number
   readonly error: string | null
   readonly beganAtMs: number
@@ -369,19 +395,19 @@ export interface TimelineEntry {
 // --- locks, two-phase commit, replicas ---------------------------------------------------------------------------------
 
 export interface LocksAndLeases {
-  /** Longest held first. */
+  /** The held locks, longest held first. */
   readonly locks: readonly HeldLockView[] | null
   /** Leases that have not expired. */
   readonly leases: readonly LeaseView[] | null
-  /** One of the lists was cut at 1,000. */
+  /** True if either list was truncated to 1,000 entries. */
   readonly hasMore: boolean
 }
 
-/** Selects holders. Without `name`, it covers 10,000 held locks. */
+/** Selects lock holders. Without `name`, at most 10,000 held locks are searched. */
 export interface LockFilter {
   readonly name?: string
   readonly holder?: string
-  /** A part of the name or the holder, in the same case. */
+  /** A case-sensitive substring of the lock name or the holder. */
   readonly search?: string
 }
 
@@ -411,17 +437,17 @@ export interface TwoPhaseView {
   /** Unfinished transactions, oldest first, at most 1,000. */
   readonly transactions: readonly UnfinishedTwoPhase[]
   readonly unreachable: readonly string[]
-  /** False without the option `participants`. Only this database is then searched for prepared transactions. */
+  /** False if the option `participants` is not set. Only this database is then searched. */
   readonly canRecover: boolean
 }
 
 export interface UnfinishedTwoPhase {
   readonly id: string
   readonly log: string
-  /** Null: in doubt. */
+  /** Null if no decision is recorded: the transaction is in doubt. */
   readonly decision: 'commit' | 'abort' | null
   readonly participants: readonly string[]
-  /** The participants at which it is still prepared and holds locks. */
+  /** The participants at which the transaction is still prepared and holds locks. */
   readonly preparedAt: readonly string[]
   readonly ageMs: number
   readonly why: string
@@ -429,7 +455,7 @@ export interface UnfinishedTwoPhase {
 
 export interface ReplicaView {
   readonly replica: string
-  /** The maximum age of a read. Null if a peer was never pulled from. */
+  /** How far a read can be out of date. Null until this replica has pulled from every peer. */
   readonly staleMs: number | null
   readonly peers: readonly {
     readonly replica: string
@@ -458,7 +484,7 @@ export interface ConflictSummary {
 export interface ConflictDetails extends ConflictSummary {
   /** `value` is null if the side deleted the record. */
   readonly sides: readonly { readonly replica: string; readonly at: string; readonly value: Content | null }[]
-  /** The values that remain. */
+  /** The values that were kept when the conflict was resolved. */
   readonly values: readonly Content[]
   /** The error of the merge function. */
   readonly error: string | null
@@ -487,7 +513,7 @@ export type ActionRequest =
       readonly name: string
       readonly payload?: unknown
     }
-  /** A later holder keeps the lock. */
+  /** Releases only the holders in the plan. A holder that acquired the lock later keeps it. */
   | { readonly action: 'locks.release'; readonly filter: ActionTarget<LockFilter> }
   | {
       readonly action: 'two-phase.recover'
@@ -513,7 +539,11 @@ export interface ActionPlan {
 
 export interface ItemResult {
   readonly id: string
-  /** `skipped`: the action does not apply (any more). `failed`: no effect. `unknown`: it may have had its effect. */
+  /**
+   * `skipped`: the action does not apply to the item in its current state.
+   * `failed`: the action had no effect.
+   * `unknown`: the action may have taken effect.
+   */
   readonly outcome: 'done' | 'skipped' | 'failed' | 'unknown'
   readonly reason: string | null
 }
@@ -522,7 +552,7 @@ export type Totals = Readonly<Record<ItemResult['outcome'], number>>
 
 export interface ActionBatch {
   readonly results: readonly ItemResult[]
-  /** Of all batches so far. */
+  /** The totals of all batches so far. */
   readonly totals: Totals
   readonly isDone: boolean
 }
@@ -533,10 +563,10 @@ export interface AuditEntry {
   readonly actor: string
   /** An `ActionName`, or an action that only the command line has. */
   readonly action: string
-  /** JSON. It never contains the payload of a signal or the result of a step. */
+  /** The filter as JSON. It never contains the payload of a signal or the result of a step. */
   readonly filter: string
   readonly totals: Totals
-  /** At most 100, those that are not `done` first. */
+  /** At most 100 results. Successful results come last. */
   readonly results: readonly ItemResult[]
   /** False if the action still runs or was interrupted. */
   readonly isDone: boolean

@@ -5,8 +5,8 @@ import { listSagas, type SagaInfo } from '../saga/queries.ts'
 import type { Store } from '../store/index.ts'
 
 /**
- * Returns the sagas in the order of `ids`. Reads only their own rows, so a caller can poll it.
- * @throws SAGA_NOT_FOUND if a saga does not exist or has none of the `names`
+ * Returns the sagas in the order of `ids`. Does not read their journals, so it is cheap enough for polling.
+ * @throws SAGA_NOT_FOUND if a saga does not exist, or if `names` is set and does not contain its name
  */
 export async function findSagas(
   store: Store,
@@ -24,7 +24,7 @@ export async function findSagas(
   })
 }
 
-/** The reply to a saga's message is stored as a signal, and must not be forged. */
+/** Replies to a saga's messages are stored as signals with this prefix. Operators must not forge them. */
 export function isReply(signalName: string): boolean {
   return signalName.startsWith('reply:')
 }

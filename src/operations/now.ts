@@ -20,7 +20,7 @@ const FINDERS: Readonly<Record<string, readonly ((reader: BoundedReader) => Prom
   saga: [withoutRunner],
 }
 
-/** Reads one part after the other, on one connection at a time. A part that fails does not hide the others. */
+/** Reads the overview part by part, to use only one connection. An unreadable part becomes a warning. */
 export async function readNow(context: Context): Promise<Now> {
   const warnings: Warning[] = []
   const unreadable = (subject: string) => (error: unknown) => {

@@ -30,7 +30,7 @@ import { readSagaStory } from './saga-story.ts'
 import { groupSagas, readSagaPage } from './sagas.ts'
 import { readTransactions } from './two-phase.ts'
 
-/** Returns the reads and actions of an operator. They keep no state in this process, and need not be closed. */
+/** Returns the queries and actions for operators. The object has no state and does not need to be closed. */
 export function createOperations(store: Store, options: OperationsOptions = {}): Operations {
   checkArguments('createOperations', isStore(store))
   const context = createContext(

@@ -5,13 +5,13 @@ import type { Store } from '../store/index.ts'
 import type { Redact } from './model.ts'
 
 export interface OperationsOptions {
-  /** Removes secrets from the application's data. A search then sees only its result. */
+  /** Removes secrets from application data before it is shown or searched. */
   readonly redact?: Redact | undefined
-  /** Default: the locks in the store. */
+  /** The result of `createLocks`, if you use another lock engine. Default: the locks in the store. */
   readonly locks?: Locks | undefined
   /** The participants of two-phase commits, named as in `createTwoPhase`. Recovery needs them. */
   readonly participants?: Readonly<Record<string, Store>> | undefined
-  /** PostgreSQL cancels a read that takes longer. Default 2,000. */
+  /** The time limit for each read on PostgreSQL. Default 2,000. */
   readonly statementTimeoutMs?: number | undefined
 }
 

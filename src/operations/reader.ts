@@ -7,10 +7,11 @@ import type { OperationsOptions } from './options.ts'
 
 export const COUNT_MAX = 10_000
 
+/** A store with the row limit and the redaction that apply to one read. */
 export interface BoundedReader {
   readonly store: Store
   readonly nowMs: number
-  /** Counts stop here. */
+  /** The maximum number of rows that a count or a search reads. */
   readonly countMax: number
   readonly redact: Redact | undefined
 }
@@ -18,7 +19,7 @@ export interface BoundedReader {
 export interface Context extends OperationsOptions {
   readonly store: Store
   readonly statementTimeoutMs: number
-  /** Runs `work` in a read-only transaction with a time limit. Returns null if the tables of `part` were never installed. */
+  /** Runs `work` in a read-only transaction with a time limit. Returns null if `part` was never migrated. */
   read<T>(part: string, work: (reader: BoundedReader) => Promise<T>): Promise<T | null>
 }
 
@@ -57,8 +58,9 @@ export function createContext(
 }
 
 /**
- * During an incident, tables grow faster than their statistics. Only a plain index scan is sure to stop at its LIMIT.
- * SQLite has no time limit for statements, so the limits in rows have to suffice.
+ * Sets the statement timeout and forces plain index scans on PostgreSQL. During an incident, table statistics
+ * are often out of date, and other plans may read the whole table despite a LIMIT. SQLite has no statement
+ * timeout, so only the row limits protect it.
  */
 function settings({ dialect }: Store, timeoutMs: number): Sql {
   if (dialect.name !== 'postgres') return sql``
@@ -67,14 +69,17 @@ function settings({ dialect }: Store, timeoutMs: number): Sql {
     set_config('max_parallel_workers_per_gather', '0', true)`
 }
 
-/** Returns a store whose reads and transactions are part of `tx`, so that the functions of all parts share its limits and locks. */
+/**
+ * Returns a store that runs its reads and transactions inside `tx`. Functions that expect a `Store` then
+ * share the time limit and the row locks of `tx`.
+ */
 export function storeIn(tx: OwnTransaction): Store {
   const query: Store['query'] = (statement, values) =>
     tx.query(typeof statement === 'string' ? statement : replanned(statement), values)
   return { ...tx.store, transaction: (work) => work(tx, 1), read: query, query }
 }
 
-/** Returns a reader that counts all rows, for a command that runs once. */
+/** Returns a reader without a row limit or redaction. The command line uses it for exact counts. */
 export async function exactReader(store: Store): Promise<BoundedReader> {
   const [row] = await store.read<{ now_ms: unknown }>(sql`select ${store.dialect.nowMs} as now_ms`)
   return { store, nowMs: Number(row?.now_ms), countMax: 2 ** 31 - 2, redact: undefined }

@@ -42,7 +42,7 @@ export async function pageConflicts(
     time: 'at_ms',
     ranges: [matchingConflicts(filter)],
   }
-  // The JSON of a decision begins with its kind. The rest may be large.
+  // Read only the start of the decision's JSON, which contains its kind. The rest may be large.
   const page = await readPage<
     PositionedRow & Record<'collection' | 'record_key' | 'policy' | 'head', string>
   >(reader, scan, sql`collection, record_key, policy, substr(decision, 1, 20) as head`, request)

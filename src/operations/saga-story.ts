@@ -120,7 +120,7 @@ function readLastCalls({ store }: BoundedReader, { incarnation }: Row): Promise<
   )
 }
 
-/** `+ 0` keeps the planner from reading the signals of all sagas in the order of the primary key. */
+/** Reads a saga's newest signals. `+ 0` keeps the planner from scanning all signals in primary key order. */
 function readLastSignals({ store }: BoundedReader, id: string) {
   return store.read<{ id: string; name: string; sent_at_ms: unknown; payload: string | null }>(
     sql`select id, name, sent_at_ms, ${limited('payload', RESULT_BYTES_MAX)} from ${store.table('saga_signal')}
@@ -128,7 +128,7 @@ function readLastSignals({ store }: BoundedReader, id: string) {
   )
 }
 
-/** The text may have been replaced because of its size. */
+/** Parses a JSON object. Returns `{}` for any other text, such as the `TOO_LARGE` placeholder. */
 function parse<T>(text: string | null): Partial<T> {
   return text?.startsWith('{') ? JSON.parse(text) : {}
 }

@@ -1,3 +1,7 @@
+/**
+ * Counts and lists sagas. The queries use the indexed, generated column `standing`. For an unfinished saga it
+ * contains the state and the `SagaWait`, as in `running/timer`. For an ended saga it contains only the state.
+ */
 import {
   failureOf,
   filterSql,
@@ -55,7 +59,10 @@ export async function groupSagas(reader: BoundedReader, grouping = ALL): Promise
   }
 }
 
-/** A saga stays in memory during short pauses between attempts. Only its calls then show that it is failing. */
+/**
+ * Splits a group of sagas in memory into `step` and `retry`. A saga stays in memory during a short back-off,
+ * so only its journal shows that a call is failing.
+ */
 async function splitInMemory(
   { store, nowMs, countMax }: BoundedReader,
   { key }: Group<Column>,
@@ -135,7 +142,7 @@ export async function summarizeSaga(
     })
 }
 
-/** Returns all fields of the first sagas, for the command line. Sorts all matches, to put stuck sagas first. */
+/** Lists sagas with all their fields, for the command line. Sorts all matches to put stuck sagas first. */
 export async function listWholeSagas(
   { store, nowMs }: BoundedReader,
   filter: SagaFilter,
@@ -148,7 +155,7 @@ export async function listWholeSagas(
   })
 }
 
-/** Returns a condition on the saga `s`. Ignores age and search. */
+/** Returns the filter as an SQL condition on the table alias `s`. Ignores `olderThanMs` and `search`. */
 export function isSelected(
   { store }: Pick<BoundedReader, 'store'>,
   { waitsFor, search: _, olderThanMs: __, ...fields }: SagaSelection,
@@ -182,7 +189,10 @@ export async function scanSagas(
   }
 }
 
-/** An error is stored as JSON. A search of that text would match the names of its fields, and fields that are never shown. */
+/**
+ * Returns SQL for the reason as the operator sees it. Errors are stored as JSON, and a search of the raw JSON
+ * would also match field names and hidden fields.
+ */
 function shownReason({ store }: BoundedReader): Sql {
   const messageOf = (error: Sql) =>
     store.dialect.name === 'postgres'
@@ -193,7 +203,7 @@ function shownReason({ store }: BoundedReader): Sql {
     else reason end`
 }
 
-/** Returns undefined if the ranges are too many. */
+/** Returns one index range for each matching `standing` and name, or undefined if there are too many. */
 async function findRanges(
   reader: BoundedReader,
   { name, state, waitsFor }: SagaSelection,

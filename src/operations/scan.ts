@@ -1,4 +1,8 @@
-/** Reads a list page by page. A list is the merge of index ranges, each ordered by time and id, so a deep page costs the same as the first. */
+/**
+ * Keyset pagination for the operator's lists. A `Scan` describes one or more index ranges, each ordered by
+ * time and id. To build a page, the query reads the next rows of each range and merges them. It continues
+ * after the last row of the previous page instead of using OFFSET, so every page costs the same.
+ */
 import { type Sql, sql } from '../store/index.ts'
 import { CONTENT_BYTES_MAX, TOO_LARGE, toContent } from './content.ts'
 import type { ContentOrigin, Page } from './model.ts'
@@ -9,10 +13,13 @@ export type ScanPosition = readonly [atMs: number, id: string]
 export interface Scan {
   /** A table or subquery with the column `id`. Its alias is `s`. */
   readonly from: Sql
+  /** The timestamp column by which the rows are ordered. */
   readonly time: string
-  /** Conditions that no row meets twice. */
+  /** One SQL condition per index range. The ranges must not overlap. */
   readonly ranges: readonly Sql[]
-  /** The index column before the time. It is made part of the order, so that the planner cannot choose an index without it. */
+  /**
+   * The index column before `time`, and its value. ORDER BY includes it, to make the planner use that index.
+   */
   readonly lead?: { readonly column: string; readonly value: string } | undefined
   readonly untilMs?: number | undefined
   readonly isOldestFirst?: boolean
@@ -23,9 +30,9 @@ interface Search {
   readonly text: string
   /** Columns or expressions that do not need `redact`. */
   readonly plain: readonly (string | Sql)[]
-  /** The column with data of the application, which is named after its kind. */
+  /** The kind of application data to search, which is also the name of its column. */
   readonly kind: ContentOrigin['kind']
-  /** The column with the name for `redact`. */
+  /** The column whose value is passed to `redact` as `origin.name`. */
   readonly name: string
 }
 
@@ -39,7 +46,7 @@ export interface PositionedRow {
   readonly at_ms: unknown
 }
 
-/** SQLite allows 500 parts in a union, and each part costs time for planning. */
+/** Limits the terms of a UNION. SQLite allows at most 500, and each term adds planning time. */
 export const RANGES_MAX = 200
 const SEARCH_BYTES_MAX = 16 * 1024 * 1024
 
@@ -84,8 +91,8 @@ export async function countScan(reader: BoundedReader, scan: Scan) {
 }
 
 /**
- * Searches the first `countMax` rows, and returns a scan of the matches. With `redact`, the database never receives the
- * search text, so neither the result nor the duration depends on a secret.
+ * Searches the first `countMax` rows, and returns a scan of the matches. If `redact` is set, the search runs
+ * in this process on the redacted text. Neither its result nor its duration can then reveal a secret.
  */
 export async function applySearch(
   reader: BoundedReader,
@@ -123,7 +130,7 @@ export async function applySearch(
   const searched = rows.filter(({ n }) => Number(n) <= countMax)
   const matches = searched.filter(
     ({ words, origin, body }) =>
-      (redact === undefined && body !== TOO_LARGE) || // the database has compared it
+      (redact === undefined && body !== TOO_LARGE) || // already matched in SQL
       has(words) ||
       (body !== null && has(toContent(reader, body, { kind, name: origin }).text)),
   )
@@ -144,7 +151,9 @@ export async function applySearch(
   }
 }
 
-/** Returns the ids that the page needs. If the last row of the previous page is gone, that can be any of them. */
+/**
+ * Returns the ids for the requested page. Returns all ids if the last row of the previous page was deleted.
+ */
 function around(matches: readonly PositionedRow[], { after, limit }: PageRequest): readonly string[] {
   const start =
     after === undefined

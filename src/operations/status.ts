@@ -1,4 +1,4 @@
-/** Reads the state of all outboxes, groups and sagas in the store, with exact counts: alerts compare them with bounds. */
+/** Reads the data for `holdfast status`. The counts are exact, because alerts compare them with limits. */
 
 import { type GroupFigures, readGroupFigures } from '../broker/store-queue/figures.ts'
 import { type LeaseInfo, listLeases } from '../lease/list.ts'
@@ -11,13 +11,13 @@ import { readUnattended, type Unattended } from './unattended.ts'
 
 export interface OutboxStatus {
   readonly name: string
-  /** Messages that are ready and not yet with the broker. */
+  /** The number of ready and blocked messages, which the broker has not accepted yet. */
   readonly backlog: number
-  /** Age of the oldest of them on the store's clock: the lag. */
+  /** The lag: the age of the oldest message in the backlog, on the store's clock. */
   readonly oldestAgeMs: number
-  /** Of the backlog: the broker refused them before. */
+  /** The number of messages in the backlog that the broker has refused. */
   readonly failing: number
-  /** Delayed, or waiting beside the others for another attempt. */
+  /** The number of delayed messages. */
   readonly later: number
 }
 
@@ -30,16 +30,16 @@ export interface DeadLetterCount {
 }
 
 export interface RetriedGroup {
-  /** `inbox/<group>`. */
+  /** The consumer group, as `inbox/<group>`. */
   readonly scope: string
   /** Messages whose handler was started more than once. */
   readonly messages: number
   readonly attemptsMax: number
 }
 
-/** Messages of failing keys that wait in the inbox's store. */
+/** Messages that a consumer has set aside because a message with their key has failed. */
 export interface ParkedMessages {
-  /** `inbox/<group>`. */
+  /** The consumer group, as `inbox/<group>`. */
   readonly scope: string
   readonly topic: string
   readonly keys: number
@@ -57,15 +57,15 @@ export interface Status {
   readonly twoPhase: readonly TwoPhaseStatus[]
   readonly prepared: PreparedStatus
   readonly unattended: readonly Unattended[]
-  /** Undefined if the store has no tables of sagas. */
+  /** Undefined if the saga tables are not installed. */
   readonly sagas: SagasInFlight | undefined
 }
 
-/** @throws SCHEMA_REVISION when none of the tables is there */
+/** @throws SCHEMA_REVISION if none of the tables exists */
 export async function readStatus(store: Store): Promise<Status> {
   let missing: unknown
   let found = false
-  /** The parts that an application does not use may have no tables. */
+  /** Treats missing tables as empty, because an application may install only some parts. */
   const part = async <T>(read: () => Promise<T[]>): Promise<T[]> => {
     try {
       const rows = await read()

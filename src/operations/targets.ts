@@ -1,4 +1,4 @@
-/** For each action: how to select its items, and how to change them. */
+/** Defines how each action selects and changes its items. actions.ts adds batching and the audit log. */
 
 import { createHash } from 'node:crypto'
 import { checkArguments } from '../core/arguments.ts'
@@ -27,13 +27,20 @@ import { isSelected, scanSagas } from './sagas.ts'
 import { applySearch, type PageRequest, type PositionedRow, readRows, type Scan } from './scan.ts'
 import { readTransactions, recoverTransaction } from './two-phase.ts'
 
-/** `seen` identifies the item as it was counted: the time of a failure, the incarnation of a saga, the holders, or a log. */
+/**
+ * An item in a plan. `seen` records its state at the time of the count, so that `change` can skip an item
+ * that has changed since. It contains the failure time of a dead letter, the incarnation of a saga, or the
+ * holders of a lock. For a two-phase transaction it contains the name of the log.
+ */
 export type Item = readonly [id: string, seen: string]
 
 export interface Targets {
-  /** Items per call of `change`, and per batch. */
+  /** The number of items per call of `change`, and per batch. */
   readonly sizes: { readonly change: number; readonly batch: number }
-  /** True if `seen` is the time since which the item matches. A selection can then continue without meeting new items. */
+  /**
+   * True if `select` can fetch further pages later without including items that began to match after the
+   * count. `seen` must then be the time at which the item began to match.
+   */
   readonly canContinue?: boolean
   /** Returns the items to which the action applied at `asOfMs`, oldest first. */
   select(page: PageRequest, asOfMs: number): Promise<{ items: Item[]; note: string | null }>
@@ -62,7 +69,7 @@ function letters(context: Context, verb: 'retry' | 'purge', filter: LetterFilter
     sizes: { change: 500, batch: 500 },
     canContinue: true,
     async select(page, asOfMs) {
-      // Named dead letters are selected even if a wrong clock has dated them in the future.
+      // A selection by id has no time limit, so it also finds dead letters with a timestamp in the future.
       const bounded = filter.ids === undefined ? { ...filter, olderThanMs: filter.olderThanMs ?? 0 } : filter
       const { rows, note } = await selectRows(
         context,
@@ -109,7 +116,8 @@ function sagas(context: Context, request: SagaRequest): Targets {
   const filter = fieldsOf<SagaSelection>(request.filter)
   const states = SAGA_STATES[request.action]
   const isPurge = request.action === 'sagas.purge'
-  // A decision about one stuck step does not apply to the next one. The position of the step ends the reason.
+  // The action must skip a saga that has since become stuck on another step. The end of `reason` contains the
+  // position of the step, so it is included in `seen`.
   const stuckOn = states.every((state) => state === 'stuck')
     ? sql`substr(reason, ${store.dialect.greatest}(1, length(reason) - 300))`
     : sql`null`
@@ -122,7 +130,7 @@ function sagas(context: Context, request: SagaRequest): Targets {
     return { ...all, ranges: all.ranges.map((range) => allOf(range, applies)) }
   }
   return {
-    // One unfinished saga per transaction, because runners lock many of these rows in another order.
+    // Change one unfinished saga per transaction. Locking several could deadlock with a runner.
     sizes: isPurge ? { change: 500, batch: 500 } : { change: 1, batch: 50 },
     async select(page) {
       const { rows, note } = await selectRows<SeenSaga>(context, 'saga', scan, columns, page)
@@ -202,7 +210,7 @@ function transactions(context: Context, ids: readonly string[] | undefined): Tar
       const { transactions = [], unreachable = [] } = (await readTransactions(context)) ?? {}
       return {
         items: transactions.filter(({ id }) => ids?.includes(id) ?? true).map(({ id, log }) => [id, log]),
-        note: unreachable.length === 0 ? null : `Could not ask ${unreachable.join(', ')}.`,
+        note: unreachable.length === 0 ? null : `Could not reach ${unreachable.join(', ')}.`,
       }
     },
     change: (items) => Promise.all(items.map(([id, log]) => recoverTransaction(context, log, id))),

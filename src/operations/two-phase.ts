@@ -10,13 +10,13 @@ import type { BoundedReader, Context } from './reader.ts'
 export interface TwoPhaseStatus {
   /** The `name` given to createTwoPhase. */
   readonly log: string
-  /** Decisions that a participant has not carried out, as far as recovery knows. */
+  /** The number of decisions that are not yet recorded as applied by every participant. */
   readonly open: number
   readonly oldestAgeMs: number
 }
 
 export interface PreparedStatus {
-  /** Prepared transactions of Holdfast in this database that belong to this role. */
+  /** The number of Holdfast's prepared transactions in this database that belong to the current role. */
   readonly count: number
   readonly oldestAgeMs: number
 }
@@ -43,14 +43,17 @@ export async function readPrepared({ prepared }: Store): Promise<PreparedStatus>
 
 const SHOWN_MAX = 1_000
 
-/** Asks the participants first, so that no transaction stays open while one of them is silent. */
+/**
+ * Lists unfinished transactions. Queries the participants before it opens its own transaction, so that a slow
+ * participant cannot keep that transaction open.
+ */
 export async function readTransactions(context: Context): Promise<TwoPhaseView | null> {
   const { shares, unreachable } = await findShares(context)
   const transactions = await context.read('two-phase', (reader) => describeOpen(reader, shares))
   return transactions && { transactions, unreachable, canRecover: context.participants !== undefined }
 }
 
-/** Returns the prepared transactions of all logs. Without participants, it asks the store itself. */
+/** Returns the prepared transactions of all logs. If `participants` is not set, it queries only the store. */
 export async function findShares({
   store,
   participants,
@@ -68,7 +71,7 @@ export async function findShares({
       const parsed = parseGid(gid)
       return parsed === undefined ? [] : [{ ...parsed, gid, ageMs }]
     })
-  // Two participants may be one database.
+  // Remove duplicates, because two participants may use the same database.
   return { shares: [...new Map(shares.map((share) => [share.gid, share])).values()], unreachable }
 }
 
@@ -77,11 +80,14 @@ export function listLogs(store: Store): Promise<{ name: string; id: string }[]> 
 }
 
 export interface PreparedShare extends Pick<PreparedBranch, 'id' | 'participant' | 'gid' | 'ageMs'> {
-  /** Null: in doubt. */
+  /** Null if no decision is recorded: the transaction is in doubt. */
   readonly decision: Decision | null
 }
 
-/** Returns the decisions and shares of one log that match the filter. `known` also has the decisions of these shares. */
+/**
+ * Returns the decisions and prepared transactions of one log that match the filter. `known` maps ids to
+ * decisions. It includes the decisions of the prepared transactions, even if they are marked as finished.
+ */
 export async function readLog(
   store: Store,
   logId: string | undefined,
@@ -106,7 +112,7 @@ export async function readLog(
   return { decisions, prepared, known }
 }
 
-/** Returns the action that `twoPhase.recover` would take for each share. Writes nothing. */
+/** Returns the action that `twoPhase.recover` would take for each prepared transaction. Writes nothing. */
 export async function previewRecovery(
   twoPhase: Pick<TwoPhase, 'prepared' | 'decisionStore'>,
   logId: string | undefined,
@@ -166,5 +172,5 @@ export async function recoverTransaction(
   const left = [...new Set([...pending.map(({ participant }) => participant), ...unreachable])]
   return left.length === 0
     ? { id, outcome: 'done', reason: null }
-    : { id, outcome: 'unknown', reason: `could not settle it at ${left.join(', ')}` }
+    : { id, outcome: 'unknown', reason: `could not finish the transaction at ${left.join(', ')}` }
 }

@@ -7,23 +7,23 @@ import { countGroups, type Group, type Grouping, mergeGroups } from './groups.ts
 import { type BoundedReader, exactReader } from './reader.ts'
 import { type PreparedStatus, readPrepared, readTwoPhase, type TwoPhaseStatus } from './two-phase.ts'
 
-/** Work that waits although no process handles it, or a group that waits for messages that nobody publishes. */
+/** Waiting work that no process handles, or a consumer group whose topic has never had a message. */
 export interface Unattended {
-  /** Stable, for scripts. */
+  /** A stable name for scripts. */
   readonly kind: 'outbox' | 'group' | 'parked' | 'topic' | 'empty-topic' | 'retry' | 'two-phase'
-  /** `note`: it can be intended. */
+  /** A `note` describes a situation that may be intended. */
   readonly level: 'note' | 'warning'
-  /** As in the lines about lag: `outbox "default"`. */
+  /** The affected component, such as `outbox "default"`. `status --max-lag` uses the same names. */
   readonly subject: string
   readonly found: string
   readonly advice: string
-  /** How long the oldest has waited, by the store's clock. Undefined if the store does not record it. */
+  /** The age of the oldest waiting item, on the store's clock. Undefined if the age is not recorded. */
   readonly oldestAgeMs: number | undefined
 }
 
 /**
- * Reads all unattended work except that of sagas. A process handles work if it holds the lease of its partition, so messages
- * in a partition that no configured process knows are found too.
+ * Finds all unattended work except sagas. A message is unattended if no process holds the lease of its
+ * partition. This also finds partitions for which no worker is configured.
  */
 export async function readUnattended(store: Store): Promise<Unattended[]> {
   const found: Unattended[] = []
@@ -33,6 +33,7 @@ export async function readUnattended(store: Store): Promise<Unattended[]> {
   return [...found, ...unsettled(await ifMigrated(() => readTwoPhase(store)), await readPrepared(store))]
 }
 
+/** Finds due outbox messages in partitions that have no relay. */
 export async function unrelayed(reader: BoundedReader): Promise<Unattended[]> {
   const due = (await countGroups(reader, DELAYED)).groups
     .filter(({ marked }) => marked > 0)
@@ -57,6 +58,7 @@ export async function unrelayed(reader: BoundedReader): Promise<Unattended[]> {
   }))
 }
 
+/** Finds messages of the store queue in partitions that have no consumer. */
 export async function unconsumed({ store }: BoundedReader): Promise<Unattended[]> {
   const rows = await store.read<Waiting & { topic: string; group_name: string }>(
     sql`select p.topic, c.group_name, sum(p.next_offset - c.next_offset) as messages, ${store.dialect.nowMs} - min(${appendedAt(store, sql`c.next_offset`)}) as oldest
@@ -75,6 +77,7 @@ export async function unconsumed({ store }: BoundedReader): Promise<Unattended[]
   }))
 }
 
+/** Finds parked inbox messages in partitions that have no consumer. */
 export async function unresumed(reader: BoundedReader): Promise<Unattended[]> {
   const { groups } = await countGroups(reader, PARKED)
   const unheld = await withoutHolder(reader, groups, (key) => [`${key.scope}/${key.topic}`, key.partition_no])
@@ -114,7 +117,7 @@ function readGroups(store: Store): Promise<{ topic: string; group_name: string }
   )
 }
 
-/** Finds topics that are published and not read, or read and not published. Pure. */
+/** Finds topics with messages but no consumers, and topics with consumers but no messages so far. */
 export function judgeTopics(topics: readonly Topic[]): Unattended[] {
   return topics.flatMap((topic): Unattended[] => {
     const isPublished = Number(topic.published) > 0
@@ -159,7 +162,10 @@ const REQUESTED: Grouping<'source' | 'topic'> = {
   partial: sql`retry_requested = 1`,
 }
 
-/** The consumer of the group takes dead letters back; those of an outbox return to it. */
+/**
+ * Finds dead letters whose retry was requested, but whose consumer is not running. This affects only inboxes,
+ * because a retry moves the dead letters of an outbox immediately.
+ */
 export async function unretried(reader: BoundedReader): Promise<Unattended[]> {
   const { groups } = await countGroups(reader, REQUESTED)
   const rows = (await withoutHolder(reader, groups, (key) => [`${key.source}/${key.topic}`])).map(toWaiting)
@@ -173,7 +179,10 @@ export async function unretried(reader: BoundedReader): Promise<Unattended[]> {
   }))
 }
 
-/** A coordinator finishes its transactions within seconds. Recovery holds no lease, so only their age shows that none runs. */
+/**
+ * A coordinator finishes its transactions within seconds. Recovery holds no lease, so old transactions are
+ * the only sign that recovery is not running.
+ */
 const OLD_TWO_PHASE_MS = 60_000
 
 export function unsettled(logs: readonly TwoPhaseStatus[], prepared: PreparedStatus): Unattended[] {
@@ -202,7 +211,9 @@ function toWaiting<Column extends string>({ key, count, oldestAgeMs }: Group<Col
   return { ...key, messages: `${count.value}${count.isCapped ? '+' : ''}`, oldest: oldestAgeMs }
 }
 
-/** Returns the groups whose lease has no holder. Without a name, any lease of the scope will do. */
+/**
+ * Returns the groups whose lease has no holder. If `leaseOf` returns no name, any lease in the scope counts.
+ */
 export async function withoutHolder<G extends { readonly key: unknown }>(
   { store, nowMs }: BoundedReader,
   groups: readonly G[],
@@ -239,7 +250,7 @@ function count(n: unknown, noun: string): string {
   return `${n} ${noun}${Number(n) === 1 ? '' : 's'}`
 }
 
-/** An application needs only the tables of the parts that it uses. */
+/** Returns no rows if the tables are missing, because an application may install only some parts. */
 async function ifMigrated<T>(rows: () => Promise<T[]>): Promise<T[]> {
   try {
     return await rows()
@@ -249,7 +260,10 @@ async function ifMigrated<T>(rows: () => Promise<T[]>): Promise<T[]> {
   }
 }
 
-/** Names that differ in case, in separators or in up to two letters. Names with other digits are other versions. */
+/**
+ * Returns true if one name may be a misspelling of the other: they differ only in case, in separators, or in
+ * up to two letters. Names with different digits, such as `v1` and `v2`, are never similar.
+ */
 export function isSimilar(a: string, b: string): boolean {
   const [short, long] = [a, b].map(plain).sort((x, y) => x.length - y.length) as [string, string]
   if (short.replaceAll(/\D/g, '') !== long.replaceAll(/\D/g, '')) return false
@@ -260,7 +274,7 @@ function plain(name: string): string {
   return name.toLowerCase().replaceAll(/[^\p{L}\p{N}]/gu, '')
 }
 
-/** The number of letters to insert, delete or replace. @see Levenshtein 1966 */
+/** Returns the Levenshtein distance: the number of letters to insert, delete or replace. */
 function distance(a: string, b: string): number {
   let row = Array.from({ length: b.length + 1 }, (_, i) => i)
   for (let i = 1; i <= a.length; i++) {

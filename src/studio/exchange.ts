@@ -4,7 +4,7 @@ import { HttpRefusal, type StudioReply } from './reply.ts'
 
 export const REQUEST_LIMIT_BYTES = 100_000
 
-/** One request and the way to reply to it. */
+/** An HTTP request and its response, independent of the web framework. */
 export interface Exchange {
   readonly method: string
   readonly query: URLSearchParams
@@ -43,7 +43,7 @@ export function toExchange(request: unknown, response: unknown): Exchange {
   }
 }
 
-/** Hono keeps a body that a middleware has read in `cached`. */
+/** If a Hono middleware has already consumed the body, it is read from `cached`. */
 function fromFetch(request: Request, cached: Pick<Request, 'text'>): Exchange {
   const url = new URL(request.url)
   return {
@@ -65,7 +65,7 @@ function fromNode(request: IncomingMessage, parsed: unknown): Omit<Exchange, 'se
     host: header('host') ?? header(':authority'),
     header,
     json() {
-      // A destroyed request could not receive the refusal of its body.
+      // Keep the request open if its body is too large, so that the client still receives status 413.
       if (!request.readableEnded)
         return readJson(request.iterator({ destroyOnReturn: false })).finally(() => request.resume())
       const isRaw = typeof parsed === 'string' || parsed instanceof Uint8Array

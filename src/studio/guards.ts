@@ -1,11 +1,11 @@
-/** Keeps other web sites from using the browser of an operator. */
+/** Protects against cross-site request forgery (CSRF) and DNS rebinding. */
 import { isIP } from 'node:net'
 import type { Exchange } from './exchange.ts'
 import { HttpRefusal } from './reply.ts'
 
 /**
- * Prevents DNS rebinding, in which a hostile site points its own name at this server. That site can set
- * `X-Forwarded-Host`, so only `Host` counts.
+ * Prevents DNS rebinding, in which a hostile site points its own domain at this server. Checks only `Host`,
+ * because the hostile site can forge `X-Forwarded-Host`.
  */
 export function checkHost({ host }: Exchange, origins: readonly URL[]): void {
   const name = parseUrl(`http://${host ?? ''}`)?.hostname ?? ''
@@ -16,7 +16,9 @@ export function checkHost({ host }: Exchange, origins: readonly URL[]): void {
   )
 }
 
-/** Also protects reads in an application whose CORS middleware allows every origin. */
+/**
+ * Rejects requests from other sites. Checks reads too, because the application's CORS may allow all origins.
+ */
 export function checkOrigin({ header, host, method }: Exchange, origins: readonly URL[]): void {
   const site = header('sec-fetch-site')
   if (site === 'cross-site' || site === 'same-site')
@@ -32,7 +34,9 @@ export function checkOrigin({ header, host, method }: Exchange, origins: readonl
   )
 }
 
-/** A form cannot send JSON, and a script of another site would need a preflight request. */
+/**
+ * Requires a POST with JSON. Forms cannot send JSON, and scripts on other sites need a CORS preflight for it.
+ */
 export function checkJsonPost({ method, header }: Exchange): void {
   if (method !== 'POST') throw new HttpRefusal(405, 'an action needs POST')
   if (!/^application\/json\s*(;|$)/i.test(header('content-type') ?? ''))

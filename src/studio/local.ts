@@ -1,6 +1,7 @@
 /**
- * The login of `holdfast studio`. Other users of the machine can reach a loopback port, so the page exchanges the token in
- * its address for a session. The session is not a cookie, because browsers send cookies to every port of a host.
+ * The login for `holdfast studio`. It is needed because other users of the machine can reach a loopback port.
+ * The command prints a URL with a one-time token, which the page exchanges for a session. The session travels
+ * in a header, because browsers would send a cookie to every port of the host.
  */
 import { createHash, randomBytes } from 'node:crypto'
 import type { IncomingMessage, RequestListener } from 'node:http'
@@ -43,7 +44,7 @@ function newSecret(): string {
   return randomBytes(24).toString('base64url')
 }
 
-/** The time that a comparison of digests takes reveals nothing about the secret. */
+/** Secrets are compared by their hashes, which prevents timing attacks. */
 function digest(secret: string): string {
   return createHash('sha256').update(secret).digest('hex')
 }

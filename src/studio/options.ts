@@ -8,11 +8,14 @@ type Decision = string | false | null | undefined
 
 export interface StudioOptions<Request = unknown> extends OperationsOptions {
   /**
-   * Receives the request of your framework. Returns the name of the operator to allow the action; the audit log records
-   * this name. Any other result, `true` included, denies the action.
+   * Receives the request object of your framework. To allow the action, return the operator's name, which the
+   * audit log records. Any other result, including `true`, denies the action.
    */
   readonly authorize: (request: Request, action: StudioAction) => Decision | Promise<Decision>
-  /** The addresses of the server, such as `https://admin.example.com`. `localhost` and IP addresses need no entry. */
+  /**
+   * The origins of the server, such as `https://admin.example.com`. Not needed for `localhost` or IP
+   * addresses.
+   */
   readonly origins?: readonly string[] | undefined
   /** Refuses all actions. Default false. */
   readonly readOnly?: boolean | undefined

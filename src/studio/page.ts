@@ -6,8 +6,8 @@ import { CONTENT_POLICY, SECURITY_HEADERS, type StudioReply } from './reply.ts'
 let page: ReturnType<typeof buildPage> | undefined
 
 /**
- * Returns the browser app as one document without data. The app calls the address from which it was loaded. The server
- * therefore does not need to know its path, which a framework or a proxy may have rewritten.
+ * Returns the browser app as a single HTML document that contains no data. The app sends its requests to its
+ * own URL, so it works even if a framework or a proxy rewrites the path.
  */
 export function pageReply(status: number, acceptEncoding = ''): StudioReply {
   page ??= buildPage()
@@ -48,7 +48,7 @@ function buildPage() {
   return { headers, html, compressed: gzipSync(html) }
 }
 
-/** The path works from both `src` and `dist`. */
+/** Reads a file of the built browser app. The relative path is valid from both `src` and `dist`. */
 function readBundle(name: string): string {
   return readFileSync(new URL(`../../dist/studio/${name}`, import.meta.url), 'utf8')
 }

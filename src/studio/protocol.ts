@@ -45,18 +45,18 @@ export const ACTIONS = [
   'two-phase.recover',
 ] as const satisfies readonly ActionName[]
 
-/** `read` covers the page and everything that it shows. */
+/** The permissions that `authorize` decides on. `read` allows opening the studio and viewing all its data. */
 export type StudioAction = 'read' | ActionName
 
 export interface StudioReads extends Pick<Operations, (typeof READS)[number]> {
   access(): Promise<StudioAccess>
 }
 
-/** Lets the app disable buttons. The server decides again at each request. */
+/** The operator's permissions, used only to disable buttons. The server still authorizes every request. */
 export interface StudioAccess {
   readonly actor: string
   readonly allowed: readonly ActionName[]
 }
 
-/** Carries the token, and then the session, of `holdfast studio`. */
+/** Used by `holdfast studio`: carries the one-time token at login, and the session afterwards. */
 export const SESSION_HEADER = 'x-holdfast-session'

@@ -20,7 +20,7 @@ export const SECURITY_HEADERS = {
   'x-frame-options': 'DENY',
 }
 
-/** Ends a request with a status. It becomes a reply, and never reaches the application. */
+/** Thrown to reject a request with an HTTP status. The handler catches it and sends the reply. */
 export class HttpRefusal extends Error {
   readonly status: number
 
@@ -35,11 +35,13 @@ export function jsonReply(status: number, value: unknown): StudioReply {
   return { status, headers, body: JSON.stringify(value ?? null) }
 }
 
-/** The messages of other errors than Holdfast's may contain secrets, so only the log receives them. */
+/**
+ * Converts an error to a reply. The message of an unknown error may contain secrets, so it is only logged.
+ */
 export function errorReply(error: unknown, log: Log): StudioReply {
   if (error instanceof HttpRefusal) return jsonReply(error.status, { message: error.message })
   if (isHoldfastError(error, 'CONFIG_INVALID')) return jsonReply(400, { message: error.message })
   log.warn('studio request failed', { error })
   if (isHoldfastError(error)) return jsonReply(503, { code: error.code, message: error.message })
-  return jsonReply(500, { message: 'the request failed; the log of the server has the cause' })
+  return jsonReply(500, { message: 'the request failed; see the server log for the cause' })
 }

@@ -12,14 +12,14 @@ import { ACTIONS, READS, type StudioAccess, type StudioAction } from './protocol
 import { errorReply, HttpRefusal, jsonReply, type StudioReply } from './reply.ts'
 import { SharedReads } from './shared-reads.ts'
 
-/** Takes the arguments of a route of node:http, Express, Fastify or Hono, or a `Request` of the Fetch API. */
-// biome-ignore lint/suspicious/noExplicitAny: each framework expects another result
+/** A route handler for node:http, Express, Fastify or Hono. Also accepts a `Request` of the Fetch API. */
+// biome-ignore lint/suspicious/noExplicitAny: each framework expects a different return type
 export type StudioHandler<Request> = (request: Request, response?: unknown) => Promise<any>
 
 /**
- * Returns a request handler that serves the studio. Route GET and POST of one path to it. The handler runs nothing in the
- * background, so it does not need to be stopped.
- * @throws CONFIG_INVALID, also if `authorize` is missing
+ * Returns a request handler that serves the studio. Route the GET and POST requests of one path to it. The
+ * handler runs nothing in the background, so it does not need to be stopped.
+ * @throws CONFIG_INVALID if an option is invalid or `authorize` is missing
  */
 export function studio<Request = IncomingMessage>(
   store: Store,
@@ -68,7 +68,7 @@ export function studio<Request = IncomingMessage>(
 
   function read(query: URLSearchParams): Promise<StudioReply> {
     const name = READS.find((known) => known === query.get('read'))
-    if (name === undefined) throw new HttpRefusal(404, 'this read does not exist')
+    if (name === undefined) throw new HttpRefusal(404, 'the parameter "read" has an unknown value')
     const text = query.get('input')
     const input = text === null ? undefined : parseJson(text)
     return reads.get(`${name} ${text ?? ''}`, async () => {
@@ -95,7 +95,7 @@ export function studio<Request = IncomingMessage>(
       )
     if (step === 'plan')
       return jsonReply(200, await reads.inTurn(() => operations.plan(body as never, { actor })))
-    // `act` refuses a plan that was made for another action than the authorized one.
+    // `act` checks that the stored plan belongs to the action that was just authorized.
     return jsonReply(200, await operations.act(body as never, { actor }).finally(() => reads.clear()))
   }
 }

@@ -144,7 +144,7 @@ it('the command line, the studio and recovery agree on a transaction in doubt', 
       { ...same, preparedAt: ['orders', 'payments'] },
     ])
 
-    // Recovery rolls back all shares as soon as one of them is old enough.
+    // Recovery rolls back all branches of a transaction as soon as one branch is old enough.
     const shares = (await twoPhase.prepared()).shares.map((share, i) => ({ ...share, ageMs: i * 2_000 }))
     const aged = { ...twoPhase, prepared: async () => ({ shares, unreachable: [] }) }
     const { would } = await previewRecovery(aged, shares[0]?.log, 1_000)

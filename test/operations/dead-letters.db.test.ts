@@ -10,7 +10,7 @@ import { ANN, exactly, fillLetters, finish, hideCard, putLetter, run } from './s
 describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
   const open = () => freshStore(kind, { tables: [deadLetterTables] })
 
-  it('group reasons that differ in ids, show the complaints of the schema, and report absent parts', async () => {
+  it('group reasons that differ only in ids, show validation errors, and report missing parts', async () => {
     await using opened = await open()
     const operations = createOperations(opened.store)
     const issues = [
@@ -36,7 +36,7 @@ describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
     expect((await operations.now()).warnings).toMatchObject([{ kind: 'unreadable' }])
   })
 
-  it('page through equal times without a gap or a repetition', async () => {
+  it('paginate rows with equal timestamps without gaps or duplicates', async () => {
     await using opened = await open()
     await fillLetters(opened.store, 31)
     const operations = createOperations(opened.store)
@@ -59,7 +59,7 @@ describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
     }
   })
 
-  it('cap counts and searches, show a rare reason, and purge all that had failed at the count', async () => {
+  it('cap counts and searches, show a rare reason, and purge only dead letters older than the plan', async () => {
     await using opened = await open()
     await fillLetters(opened.store, 10_100)
     const operations = createOperations(opened.store)
@@ -85,7 +85,7 @@ describe.each(storeKinds)('operations on dead letters on %s', (kind) => {
     ])
   })
 
-  it('neither show nor search what redact removes', async () => {
+  it('neither show nor search redacted data', async () => {
     await using opened = await open()
     const { store } = opened
     const error = new Error('rejected', { cause: new Error('invalid input: "secret"\nsecret') })

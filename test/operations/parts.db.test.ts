@@ -14,7 +14,7 @@ const log = { warn() {}, error() {} }
 afterEach(() => failpoints.reset())
 
 describe.each(storeKinds)('operations on %s', (kind) => {
-  it('follow a key from the outbox to the inbox, and say why it waits', async () => {
+  it('explain why a message waits at each stage from the outbox to the inbox', async () => {
     await using opened = await freshStore(kind)
     const { store } = opened
     const operations = createOperations(store, { redact: hideCard })
@@ -65,7 +65,7 @@ describe.each(storeKinds)('operations on %s', (kind) => {
     })
   })
 
-  it('cap a long backlog', async () => {
+  it('cap the count and the list of a long backlog', async () => {
     await using opened = await freshStore(kind)
     await fill(
       opened.store,

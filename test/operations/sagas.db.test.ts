@@ -12,7 +12,7 @@ const SECRET = { card: 'secret' }
 const fail = () => Promise.reject(new Error('the gate is closed'))
 
 describe.each(storeKinds)('operations on sagas on %s', (kind) => {
-  it('say what each saga waits for, also if it fails in memory', async () => {
+  it('report why each saga waits, including sagas that retry in memory', async () => {
     await using opened = await freshStore(kind)
     const { store } = opened
     const operations = createOperations(store, { redact: hideCard })
@@ -72,7 +72,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
     await expect(order.get(store, 'retry').result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
   })
 
-  it('report a consumed reply as received, also before the calls that are shown', async () => {
+  it('report a reply as received even if its call is too old for the timeline', async () => {
     await using opened = await freshStore(kind)
     const { store } = opened
     const operations = createOperations(store)
@@ -95,10 +95,10 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       expect(shown?.signals.map(({ received }) => received)).toEqual([false, true, true])
   })
 
-  it('search the message of an error, and not its stored form', async () => {
+  it('search the message of an error, but not its other JSON fields', async () => {
     await using opened = await freshStore(kind)
     const operations = createOperations(opened.store)
-    // The limit of the message divides a surrogate pair.
+    // The length limit of the error message falls inside a surrogate pair.
     const error = Object.assign(new Error(`no "soup"${'🍜'.repeat(3_000)}`), { reason: 'secret' })
     const order = saga('order', () => Promise.reject(error))
     await using _runner = await startRunner(opened.store, [order])
@@ -111,7 +111,7 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       expect((await operations.sagas({ filter: { search } }))?.total, search).toEqual(exactly(count))
   })
 
-  it('touch neither a saga nor a step that became stuck after the count', async () => {
+  it('skip sagas and steps that became stuck after the plan was made', async () => {
     await using opened = await freshStore(kind)
     const { store } = opened
     const operations = createOperations(store)

@@ -10,7 +10,7 @@ export async function finish(operations: Operations, plan: ActionPlan): Promise<
   return isDone ? [...results] : [...results, ...(await finish(operations, plan))]
 }
 
-/** Returns the outcome for each item. */
+/** Plans and runs an action, and returns the outcome for each item. */
 export async function run(operations: Operations, request: ActionRequest): Promise<string[]> {
   return (await finish(operations, await operations.plan(request, ANN))).map(({ outcome }) => outcome)
 }
@@ -36,7 +36,7 @@ export function fill(store: Store, count: number, into: string, values: string):
   )
 }
 
-/** Seven dead letters share each time. */
+/** Inserts `count` dead letters. Groups of seven have the same failure time, to test pagination. */
 export function fillLetters(store: Store, count: number): Promise<number> {
   return fill(
     store,

@@ -1,4 +1,7 @@
-/** Drives the studio in Chromium while the demo's services run. The views come first, because the actions remove their rows. */
+/**
+ * Tests the studio in Chromium while the demo's services run. The tests of views must run first, because the
+ * tests of actions delete the rows that the views show.
+ */
 import express from 'express'
 import { sql } from 'holdfast'
 import { saga } from 'holdfast/saga'
@@ -91,19 +94,22 @@ describe('views', () => {
     ['In doubt', 'Recover all', '', ''],
     ['Conflicts', 'last-writer-wins', 'ada', 'mochi'],
     ['menu-import', 'exclusive', '', ''],
-  ])('leads from "%s" to its list and details, within 360 pixels', async (link, inList, item, inDetails) => {
-    await page.setViewportSize({ width: 360, height: 740 })
-    await open('now')
-    for (const [name, text] of [
-      ['', 'Longest-held locks'],
-      [link, inList],
-      [item, inDetails],
-    ]) {
-      if (name) await follow(name)
-      if (text) await see(text)
-      expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(360)
-    }
-  })
+  ])(
+    'links from "%s" to its list and details, and fits a 360-pixel screen',
+    async (link, inList, item, inDetails) => {
+      await page.setViewportSize({ width: 360, height: 740 })
+      await open('now')
+      for (const [name, text] of [
+        ['', 'Longest-held locks'],
+        [link, inList],
+        [item, inDetails],
+      ]) {
+        if (name) await follow(name)
+        if (text) await see(text)
+        expect(await page.evaluate('document.documentElement.scrollWidth')).toBe(360)
+      }
+    },
+  )
 
   it('counts a transaction that is undecided and prepared only in another database', async () => {
     const { store, bank } = night

@@ -46,7 +46,7 @@ it('exchanges each token once for a session that is not a cookie, and stops on a
 })
 
 describeWith(await redisServer(), 'locks in Redis', (url) => {
-  it('lists them, also after a lost connection', async ({ onTestFinished }) => {
+  it('lists the locks after the connection was lost', async ({ onTestFinished }) => {
     const folder = tempFolder('studio')
     const client = new Redis(url)
     onTestFinished(() => folder.remove())

@@ -39,7 +39,7 @@ async function planCancel(url: string, headers: HeaderValues = {}) {
 }
 
 describe('mounting', () => {
-  // Each `authorize` uses a member that only the request of its framework has.
+  // Each `authorize` uses a framework-specific member, to prove that it receives the framework's request.
   const forExpress = () => studio(store, { authorize: (request: express.Request) => request.get('x-user') })
   const forHono = () => studio(store, { authorize: (c: Context) => c.req.header('x-user') })
   const frameworks: Record<string, () => RequestListener | Promise<RequestListener>> = {
@@ -107,7 +107,7 @@ describe('mounting', () => {
     ])
   })
 
-  it('acts behind a proxy that ends TLS, whether it keeps the host or not', async () => {
+  it('runs actions behind a TLS-terminating proxy that keeps or replaces the Host header', async () => {
     const headers = { host: 'admin.example.com', origin: 'https://admin.example.com' }
     using server = await serve({ origins: [headers.origin] })
     using proxy = await listen(proxyTo(server.url))
@@ -126,7 +126,7 @@ describe('security', () => {
   })
 
   it.each([false, undefined, '', true, {}])(
-    'denies every read if authorize returns %j, also a cached one',
+    'denies all reads, including cached reads, if authorize returns %j',
     async (decision) => {
       const authorize = vi.fn().mockResolvedValueOnce('ada').mockResolvedValue(decision)
       using server = await serve({ authorize })
@@ -232,7 +232,7 @@ it('sends the first view in less than 60 kB', async () => {
   expect(Buffer.concat(replies.map(({ bytes }) => bytes)).length).toBeLessThan(60_000)
 })
 
-it('reads once for ten pages', async () => {
+it('shares one database read among ten pages', async () => {
   const redact = vi.fn((value) => value)
   const clock = { ...store.clock, monotonic: () => 0 }
   const frozen = new Proxy(store, { get: (_, name) => (name === 'clock' ? clock : Reflect.get(store, name)) })

@@ -14,7 +14,7 @@ export async function listen(listener: RequestListener, port = 0) {
 
 export type HeaderValues = Record<string, string | undefined>
 
-/** Sends a request as the page does: by POST if it has a body. Unlike `fetch`, it can set or omit any header. */
+/** Sends a GET, or a POST if there is a body. Unlike `fetch`, it can set or omit any header. */
 export async function send(url: string, given: HeaderValues = {}, body?: unknown) {
   const usual = body === undefined ? {} : { origin: new URL(url).origin, 'content-type': 'application/json' }
   const headers = Object.fromEntries(

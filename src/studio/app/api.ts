@@ -11,7 +11,7 @@ export type ApiResult<T> = { readonly value: T; readonly failure?: never } | { r
 
 const TIMEOUT_MS = { GET: 15_000, POST: 120_000 }
 
-/** Calls the server at the address of the page: by POST if there is a body. Never rejects. */
+/** Sends a request to the page's own URL: a POST if there is a body, otherwise a GET. Never rejects. */
 export async function call<T>(
   query: Record<string, string>,
   body?: object,
@@ -44,7 +44,7 @@ export function isDenied(failure: ApiFailure | undefined): boolean {
   return failure?.status === 401 || failure?.status === 403
 }
 
-/** Exchanges the token in an address that `holdfast studio` has printed for a session. */
+/** Exchanges the one-time token for a session, if the page was opened with a URL from `holdfast studio`. */
 export async function signIn(): Promise<void> {
   const token = /^#token=([\w-]+)/.exec(location.hash)?.[1]
   if (token === undefined) return

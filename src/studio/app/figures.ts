@@ -6,7 +6,7 @@ export type Figures = ReturnType<typeof figuresOf>
 
 const SAMPLES_MAX = 100
 
-/** A figure is null if its part is not installed or could not be read. */
+/** Computes the numbers for the overview. A number is null if its part is not installed or not readable. */
 export function figuresOf({ sagas, outboxes, queueGroups, parked, deadLetters, twoPhase, conflicts }: Now) {
   const exactly = (value: number): Count => ({ value, isCapped: false })
   const waitingFor = (wait: SagaWait) =>
@@ -19,7 +19,7 @@ export function figuresOf({ sagas, outboxes, queueGroups, parked, deadLetters, t
     deadLetters: deadLetters?.total ?? null,
     stuck: waitingFor('operator'),
     retrying: waitingFor('retry'),
-    // One transaction can be both decided and prepared, so their number is only a lower limit.
+    // A transaction can be in both counts, so they cannot be added. The larger count is a lower bound.
     inDoubt: twoPhase && {
       value: Math.max(twoPhase.open, twoPhase.prepared),
       isCapped: twoPhase.open > 0 && twoPhase.prepared > 0,

@@ -2,7 +2,7 @@ import type { Count } from '../../operations/model.ts'
 
 let storeAheadMs: number | undefined
 
-/** Ages follow the store's clock, because the browser's may be wrong. */
+/** Records the offset of the store's clock. Ages use that clock, because the browser's may be wrong. */
 export function setStoreTime(nowMs: number): void {
   // A cached result has an older time, so the largest difference is the most accurate.
   storeAheadMs = Math.max(storeAheadMs ?? Number.NEGATIVE_INFINITY, nowMs - Date.now())
@@ -59,7 +59,7 @@ export function indented(text: string): string {
   })
 }
 
-/** Omits the class of an error if it is a general one. */
+/** Removes the prefix "Error:" or "HoldfastError:" from a message. Keeps more specific class names. */
 export function errorText(reason: string): string {
   return capitalized(reason.replace(/^(?:Holdfast)?Error: /, ''))
 }

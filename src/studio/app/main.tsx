@@ -5,6 +5,6 @@ import { applyTheme } from './preferences.ts'
 
 applyTheme()
 await signIn()
-// A new address of `holdfast studio` may be pasted into an open tab.
+// Pasting a new sign-in URL into an open tab changes only the fragment, so force a reload.
 addEventListener('hashchange', () => location.hash.startsWith('#token=') && location.reload())
 render(<App />, document.body.appendChild(document.createElement('div')))

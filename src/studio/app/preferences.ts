@@ -1,6 +1,6 @@
 type Name = 'session' | 'theme'
 
-/** Serves for this page alone if the browser blocks its storage. */
+/** Holds the preferences until the page closes, if the browser blocks `localStorage`. */
 const fallback = new Map<Name, string>()
 
 export function loadPreference(name: Name): string | undefined {

@@ -2,7 +2,7 @@ import { useLayoutEffect, useState } from 'preact/hooks'
 
 export type Params = Readonly<Record<string, string | undefined>>
 
-/** The fragment of the address: `#/sagas?state=stuck`. */
+/** The parsed fragment of the URL, such as `#/sagas?state=stuck`. */
 export interface AppRoute {
   readonly view: string
   readonly params: Params
@@ -13,7 +13,7 @@ export function href(view: string, params: Params = {}): string {
   return `#/${view}${query && `?${query}`}`
 }
 
-/** Changes the filter of the current view, and returns to its first page. */
+/** Returns a link to the current view with changed parameters. By default, it leads to the first page. */
 export function hrefWith(changes: Params): string {
   const { view, params } = currentRoute()
   return href(view, { ...params, after: undefined, ...changes })
@@ -24,7 +24,7 @@ export function pick(params: Params, names: readonly string[]): Record<string, s
   return Object.fromEntries(names.flatMap((name) => (params[name] ? [[name, params[name]]] : [])))
 }
 
-/** The server validates the values. */
+/** Builds a list query from URL parameters. Validation is left to the server. */
 export function queryOf<Filter>(params: Params, names: readonly (keyof Filter & string)[]) {
   const { olderThanMs, ...texts } = pick(params, names)
   const filter = { ...texts, ...(olderThanMs && { olderThanMs: Number(olderThanMs) }) } as Filter

@@ -1,4 +1,4 @@
-/** The navigation. `key` follows `g` on the keyboard, and `icon` is a path in a square of 16. */
+/** The navigation entries. The shortcut is `g` followed by `key`. `icon` is an SVG path in a 16 by 16 box. */
 export const SECTIONS = [
   { view: 'now', title: 'Now', key: 'n', icon: 'M1.5 8h3l2-5 3 10 2-5h3' },
   { view: 'outbox', title: 'Outbox and queue', key: 'o', icon: 'M2 9.5v4h12v-4M8 10V2.5M5 5.5l3-3 3 3' },

@@ -3,7 +3,7 @@ import type { StudioReads } from '../protocol.ts'
 import { type ApiFailure, call, isDenied } from './api.ts'
 import { setStoreTime } from './format.ts'
 
-/** After a failure, `value` is the last good result. */
+/** The state of a polled read. After a failure, `value` keeps the last successful result. */
 export interface Read<T> {
   readonly value?: T
   readonly readAtMs?: number
@@ -13,7 +13,7 @@ export interface Read<T> {
 type ValueOf<Name extends keyof StudioReads> = Awaited<ReturnType<StudioReads[Name]>>
 
 const POLL_MS = 3_000
-/** A search reads many rows. */
+/** Searches are polled less often, because they read many rows. */
 export const SEARCH_POLL_MS = 15_000
 const REFRESH = 'holdfast:refresh'
 

@@ -1,4 +1,4 @@
-/** An action has up to three stages: enter its values, confirm the count, and follow the batches. */
+/** The dialog for an action. The operator enters any values, confirms the count, and watches the progress. */
 import { useEffect, useState } from 'preact/hooks'
 import type { ActionPlan } from '../../../operations/model.ts'
 import { type ApiResult, call } from '../api.ts'

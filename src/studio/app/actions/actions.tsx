@@ -5,7 +5,7 @@ import type { Parent } from '../parts/basics.tsx'
 import { ActionDialog } from './action-dialog.tsx'
 import { ACTION_WORDS } from './words.ts'
 
-/** An action before the operator has entered its values. */
+/** An action that the operator has chosen but not yet confirmed. */
 export interface Intent {
   readonly action: ActionName
   readonly filter: ActionRequest['filter']
@@ -15,7 +15,7 @@ export interface Intent {
 
 const Context = createContext({ allowed: [] as readonly ActionName[], begin: (_: Intent): void => {} })
 
-/** Owns the dialog, which has to stay open when the action removes the item and its button. */
+/** Renders the action dialog at the top level, so that it stays open when the action removes its item. */
 export function Actions({ allowed, children }: Parent & { allowed: readonly ActionName[] }) {
   const [intent, begin] = useState<Intent | undefined>(undefined)
   return (
@@ -43,7 +43,7 @@ export function ActionButton({ isPrimary, children, ...intent }: Intent & Parent
   )
 }
 
-/** Offers the actions for one item, each with its effect. */
+/** Lists the actions for one item, each with a description of its effect. */
 export function Remedies({
   actions,
   id,

@@ -13,8 +13,9 @@ interface BulkProps {
 }
 
 /**
- * Offers actions for the selected rows, or else for all matches of a filter that is not empty. A row stays selected when an
- * update removes it from the page, so that the buttons never widen their target by themselves.
+ * Shows action buttons for the selected rows. If no row is selected, they apply to all matches of the filter.
+ * A row stays selected when a refresh removes it from the page. Otherwise the buttons could switch to all
+ * matches without the operator noticing.
  */
 export function Bulk({ page, filter, actions, children }: BulkProps) {
   const [ids, setIds] = useState<readonly string[]>([])

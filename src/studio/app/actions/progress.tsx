@@ -18,7 +18,9 @@ const NOT_BEGUN: ActionBatch = {
   isDone: false,
 }
 
-/** Requests one batch after another. Stopping, or closing the dialog, takes effect after the batch in flight. */
+/**
+ * Runs the batches of a plan. If the operator stops or closes the dialog, the current batch still finishes.
+ */
 export function ActionProgress({ plan, onClose }: { plan: ActionPlan; onClose: () => void }) {
   const [{ results, totals, isDone }, setBatch] = useState(NOT_BEGUN)
   const [isRunning, setRunning] = useState(true)

@@ -31,7 +31,7 @@ export function Heading({ title, children }: Parent & { title: string }) {
   )
 }
 
-/** Leads from the page of one item to its list. */
+/** Links from the page of one item back to its list. */
 export function Breadcrumb({ children }: Parent) {
   const { view } = currentRoute()
   return (
@@ -42,7 +42,7 @@ export function Breadcrumb({ children }: Parent) {
   )
 }
 
-/** Opens the page of one item with the reason for its state. */
+/** The header of an item's page, with its state and the reason for that state. */
 export function Headline({
   tone,
   state,
@@ -76,7 +76,7 @@ export function Panel({
   )
 }
 
-/** Omits facts that are null. */
+/** Shows a list of labelled values. Omits values that are null. */
 export function Facts({ facts }: { facts: Record<string, ComponentChildren> }) {
   return (
     <dl class="facts">

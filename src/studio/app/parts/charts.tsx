@@ -1,7 +1,7 @@
 import type { Count } from '../../../operations/model.ts'
 import { amount } from '../format.ts'
 
-/** Appears when the figure has changed. */
+/** Draws a small line chart. Renders nothing if all values are equal. */
 export function Sparkline({ values }: { values: readonly number[] }) {
   if (new Set(values).size < 2) return null
   const max = Math.max(...values)

@@ -32,7 +32,7 @@ export function SearchBox({ label, value = '', hrefFor = (search) => hrefWith({ 
   )
 }
 
-/** Sets the parameter `name` of the address. */
+/** A drop-down list that sets the URL parameter `name`. */
 export function FilterChoice({
   name,
   label,
@@ -61,7 +61,7 @@ export function FilterChoice({
   )
 }
 
-/** Shows filters that a link has set. A click removes one. */
+/** Shows the active filters that have no input field. Clicking a filter removes it. */
 export function Chips({ names }: { names: readonly string[] }) {
   const { params } = currentRoute()
   return (

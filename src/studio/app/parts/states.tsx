@@ -19,7 +19,9 @@ interface LoadedProps<T> {
   readonly children: (value: T) => ComponentChildren
 }
 
-/** Shows a read in each of its states: loading, failed, out of date, absent and present. */
+/**
+ * Renders the result of `useRead`, or a placeholder while it loads. Shows a notice if the read has failed.
+ */
 export function Loaded<T>({
   read: { value, failure, readAtMs = 0 },
   absent = <NotInstalled />,

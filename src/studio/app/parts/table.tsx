@@ -6,7 +6,7 @@ import { Empty } from './states.tsx'
 
 export interface Column<Row> {
   readonly title: string
-  /** `text` takes the remaining width. */
+  /** Selects the style of the column. A `text` column fills the remaining width. */
   readonly kind?: 'id' | 'text' | 'number' | 'action'
   readonly hint?: string
   readonly cell: (row: Row) => ComponentChildren
@@ -20,7 +20,7 @@ export interface Selection {
 interface TableProps<Row> {
   readonly rows: readonly Row[]
   readonly columns: readonly Column<Row>[]
-  /** Keeps the focus on its row during updates. */
+  /** Returns a stable key, so that a row keeps the focus when the table is refreshed. */
   readonly idOf: (row: Row) => string
   readonly hrefOf?: (row: Row) => string
   readonly selection?: Selection | undefined

@@ -101,7 +101,7 @@ export function Overview({ read, history }: { read: Read<Now>; history: readonly
 }
 
 function Tiles({ figures, history }: { figures: Figures; history: readonly Figures[] }) {
-  // Only this read asks the other participants, at which a transaction may be prepared without a decision.
+  // The overview covers only this database. `twoPhase` also finds undecided transactions in other databases.
   const twoPhase = useRead('twoPhase').value
   const inDoubt = twoPhase
     ? {

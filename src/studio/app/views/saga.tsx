@@ -31,7 +31,7 @@ export function SagaScreen({ id }: { id: string }) {
 function Story({ saga }: { saga: SagaStory }) {
   const { id, waitsFor, parentId, actions } = saga
   const { title, tone } = statusOf(saga)
-  // The timeline shows replies as the results of their calls.
+  // Hide replies here, because the timeline already shows them as the results of their calls.
   const signals = saga.signals.filter(({ name }) => !name.startsWith('reply:'))
   return (
     <>
@@ -89,7 +89,7 @@ function Story({ saga }: { saga: SagaStory }) {
   )
 }
 
-/** A reply is usually missing because the request, or the reply itself, has failed or still waits. */
+/** Shows failed and waiting messages that mention the saga. They usually explain why a reply is missing. */
 function MissingReply({ id }: { id: string }) {
   const read = useRead('find', id, SEARCH_POLL_MS)
   return (

@@ -26,7 +26,7 @@ const STATES: Record<SagaStateName, { title: string; tone: Tone; actions: readon
   cancelled: { title: 'Cancelled', tone: 'plain', actions: ['sagas.purge'] },
 }
 
-/** Most urgent first. */
+/** The label of each reason for waiting, most urgent first. */
 export const WAITS: Record<SagaWait, string> = {
   operator: 'an operator',
   retry: 'a retry',
