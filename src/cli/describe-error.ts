@@ -20,7 +20,7 @@ const NOT_SEARCHED = ['RACE_BUSY', 'RACE_CLONE_FAILED', 'RACE_MODULE_UNLOADABLE'
 /**
  * `pg` reports an invalid URL only when it connects. The message omits the URL, which may contain a password.
  */
-const ADDRESS = usageError(
+const INVALID_ADDRESS = usageError(
   'the postgres:// address is invalid: percent-encode special characters in the password',
 )
 
@@ -33,7 +33,7 @@ export function describeCommandError(error: unknown): DescribedError {
   if (isHoldfastError(error)) {
     const { code, outcome, cause } = error
     if (code === 'STORE_UNAVAILABLE' && (cause as { code?: unknown } | undefined)?.code === 'ERR_INVALID_URL')
-      return describeCommandError(ADDRESS)
+      return describeCommandError(INVALID_ADDRESS)
     const unreachable = [...UNAVAILABLE, ...NOT_SEARCHED].includes(code) || outcome === 'unknown'
     const failed = unreachable ? EXIT.unreachable : EXIT.problem
     const exitCode = code === 'CONFIG_INVALID' ? EXIT.usage : failed
@@ -41,7 +41,7 @@ export function describeCommandError(error: unknown): DescribedError {
       exitCode,
       code,
       outcome,
-      message: oneSentence(`${error.message}${because(error)}${remedy(error)}`),
+      message: oneSentence(`${error.message}${driverMessage(error)}${remedy(error)}`),
     }
   }
   const message = oneSentence(error instanceof Error ? error.message : String(error))
@@ -56,7 +56,7 @@ export function describeCommandError(error: unknown): DescribedError {
 /**
  * Returns the driver's message in parentheses. It names the actual cause, such as a wrong host or password.
  */
-function because({ code: ours, cause }: Error & { readonly code: string }): string {
+function driverMessage({ code: ours, cause }: Error & { readonly code: string }): string {
   if (![...UNAVAILABLE, 'STATEMENT_FAILED'].includes(ours) || !(cause instanceof Error)) return ''
   const { code, message, errors } = cause as Error & { code?: string; errors?: unknown[] }
   // Node reports one error for each IP address of the host. They are alike, so the first is enough.

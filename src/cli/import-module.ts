@@ -53,7 +53,7 @@ async function importFile(path: string): Promise<Record<string, unknown>> {
       `${path} cannot be loaded: ${messageOf(cause)}`,
       {
         cause,
-        frames: cause instanceof SyntaxError ? placeOfSyntax(path) : framesOf(cause),
+        frames: cause instanceof SyntaxError ? locateSyntaxError(path) : framesOf(cause),
       },
     )
   }
@@ -67,7 +67,7 @@ function unsupported(message: string, cause?: unknown): CliError {
  * Finds the line of a syntax error with `node --check`, because the error object does not contain it. Returns
  * an empty array if the error is in an imported file.
  */
-function placeOfSyntax(path: string): string[] {
+function locateSyntaxError(path: string): string[] {
   const { stderr } = spawnSync(process.execPath, ['--check', path], { encoding: 'utf8' })
   const [head = ''] = stderr.split('\n')
   return /:\d+$/.test(head) ? [`at ${head}`] : []

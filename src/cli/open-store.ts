@@ -8,7 +8,7 @@ import { allTables } from '../tables/index.ts'
 import { CliError, usageError } from './cli-error.ts'
 import { EXIT, type Given, type OptionSpec, textValue } from './command.ts'
 import { loadDriver } from './load-driver.ts'
-import { refuseUnfit } from './revisions.ts'
+import { checkInstalledRevisions } from './revisions.ts'
 import { loadSqlite } from './sqlite-driver.ts'
 
 /** The options of every command that uses a store. */
@@ -66,7 +66,7 @@ export async function withStore<T>(
       ? await openSqlite(address, given, create)
       : await openPostgres(address, given, poolMax)
   try {
-    if (!anyRevision) await refuseUnfit(opened.store, allTables)
+    if (!anyRevision) await checkInstalledRevisions(opened.store, allTables)
     return await use(opened)
   } finally {
     await opened.store.close()

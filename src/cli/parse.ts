@@ -28,7 +28,7 @@ export type Parsed =
  * @throws CliError with exit code 64 if the arguments are invalid
  */
 export function parse(argv: readonly string[], commands: readonly (Command | ForeignCommand)[]): Parsed {
-  argv = wordsFirst(argv, commands)
+  argv = moveCommandFirst(argv, commands)
   const [first, second] = argv
   if (first === undefined) return { kind: 'overview', asked: false }
   if (first === '--version' || first === '-v') return { kind: 'version' }
@@ -58,7 +58,7 @@ export function parse(argv: readonly string[], commands: readonly (Command | For
 }
 
 /** Moves shared options behind the command name, so that `holdfast --json sagas --store URL list` works. */
-function wordsFirst(
+function moveCommandFirst(
   argv: readonly string[],
   commands: readonly (Command | ForeignCommand)[],
 ): readonly string[] {
@@ -73,14 +73,14 @@ function wordsFirst(
       options.push(...argv.slice(at, last + 1))
       at = last
     } else if (name === 'json' || name === 'verbose') options.push(arg)
-    else if (arg.startsWith('-') || !isWord([...words, arg].join(' '), commands)) break
+    else if (arg.startsWith('-') || !isCommandPrefix([...words, arg].join(' '), commands)) break
     else words.push(arg)
   }
   return words.length === 0 ? argv : [...words, ...options, ...argv.slice(at)]
 }
 
 /** Returns true if `text` is the name of a command, or the first words of a name. */
-function isWord(text: string, commands: readonly (Command | ForeignCommand)[]): boolean {
+function isCommandPrefix(text: string, commands: readonly (Command | ForeignCommand)[]): boolean {
   return commands.some(({ name }) => name === text || name.startsWith(`${text} `))
 }
 
@@ -99,7 +99,7 @@ function parseCommand(command: Command, argv: readonly string[]): Parsed {
       },
     })
   } catch (error) {
-    throw usageError(`${refused((error as Error).message)}: ${help}`, { cause: error })
+    throw usageError(`${describeParseError((error as Error).message)}: ${help}`, { cause: error })
   }
   const values = parsed.values as Record<string, string | boolean | undefined>
   if (values.help === true) return { kind: 'help', command }
@@ -119,7 +119,7 @@ function parseCommand(command: Command, argv: readonly string[]): Parsed {
  * Shortens an error of Node's `parseArgs` to its first sentence. The unclear "argument is ambiguous" gets a
  * message of its own.
  */
-function refused(message: string): string {
+function describeParseError(message: string): string {
   const [, option] = /^Option '(?:-\w, )?--([\w-]+)(?: <value>)?' argument is ambiguous/.exec(message) ?? []
   if (option !== undefined)
     return `--${option} needs a value; write a value that begins with "-" as --${option}=-1`

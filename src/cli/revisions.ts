@@ -41,7 +41,7 @@ export async function readRevisions(store: Store, sets: readonly TableSet[]): Pr
  * application may use only some parts.
  * @throws SCHEMA_REVISION for the first part whose tables are too old or too new
  */
-export async function refuseUnfit(store: Store, sets: readonly TableSet[]): Promise<void> {
+export async function checkInstalledRevisions(store: Store, sets: readonly TableSet[]): Promise<void> {
   for (const { capability, found, needed, state } of await readRevisions(store, sets)) {
     if (state === 'older' || state === 'unreadable')
       throw new HoldfastError('SCHEMA_REVISION', { capability: capability, found, needed })
@@ -49,18 +49,18 @@ export async function refuseUnfit(store: Store, sets: readonly TableSet[]): Prom
 }
 
 /** Tables that are missing although their part was migrated, for example after an incomplete restore. */
-export interface Loss {
+export interface DroppedTables {
   readonly capability: string
   /** The table names, including the prefix. */
   readonly tables: readonly string[]
 }
 
 /** Finds the missing tables of all parts that have the current revision. */
-export async function readLosses(
+export async function findDroppedTables(
   store: Store,
   sets: readonly TableSet[],
   revisions: readonly Revision[],
-): Promise<Loss[]> {
+): Promise<DroppedTables[]> {
   const { name: dialect } = store.dialect
   if (dialect === 'mysql') return []
   // Tables of a newer revision may have other names.
@@ -82,7 +82,7 @@ export async function readLosses(
     .filter(({ tables }) => tables.length > 0)
 }
 
-export function printLoss({ capability, tables }: Loss): string {
+export function describeDroppedTables({ capability, tables }: DroppedTables): string {
   return `${capability}: ${tables.join(', ')} ${tables.length === 1 ? 'is' : 'are'} missing, although this part was migrated`
 }
 

@@ -4,7 +4,7 @@ import { commands } from './commands.ts'
 import { commandHelp, overview } from './help.ts'
 import type { Io } from './io.ts'
 import { parse } from './parse.ts'
-import { tellError, toJson } from './tell-error.ts'
+import { printCommandError, toJson } from './print-error.ts'
 import { escaping, terminalText } from './terminal-text.ts'
 
 /**
@@ -43,7 +43,7 @@ export async function runCli(
       }
     }
   } catch (error) {
-    return tellError(error, { io, json, verbose: own.includes('--verbose') })
+    return printCommandError(error, { io, json, verbose: own.includes('--verbose') })
   }
 }
 

@@ -8,15 +8,22 @@ import { type BoundedReader, type Context, exactReader } from './reader.ts'
 import { countConflictsSince } from './replicas.ts'
 import { groupSagas, UNFINISHED, withoutRunner } from './sagas.ts'
 import { readPrepared, readTwoPhase } from './two-phase.ts'
-import { inTopics, unconsumed, unrelayed, unresumed, unretried, unsettled } from './unattended.ts'
+import {
+  findOldTwoPhase,
+  findUnattendedParked,
+  findUnattendedRetries,
+  findUnconsumed,
+  findUnmatchedTopics,
+  findUnrelayed,
+} from './unattended.ts'
 
 const DAY_MS = 86_400_000
 
 const FINDERS: Readonly<Record<string, readonly ((reader: BoundedReader) => Promise<Warning[]>)[]>> = {
-  outbox: [unrelayed],
-  queue: [unconsumed, inTopics],
-  inbox: [unresumed],
-  'dead-letter': [unretried],
+  outbox: [findUnrelayed],
+  queue: [findUnconsumed, findUnmatchedTopics],
+  inbox: [findUnattendedParked],
+  'dead-letter': [findUnattendedRetries],
   saga: [withoutRunner],
 }
 
@@ -44,7 +51,7 @@ export async function readNow(context: Context): Promise<Now> {
       .catch(unreadable(part))
   const logs = await read('two-phase', ({ store }) => readTwoPhase(store))
   const prepared = await readPrepared(context.store)
-  warnings.push(...unsettled(logs ?? [], prepared))
+  warnings.push(...findOldTwoPhase(logs ?? [], prepared))
   return {
     ...(await readDelivery({ ...context, read })),
     deadLetters: await read('dead-letter', groupLetters),

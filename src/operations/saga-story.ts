@@ -6,7 +6,7 @@ import { sql } from '../store/index.ts'
 import { limited, toContent } from './content.ts'
 import type { ContentOrigin, SagaAction, SagaStory, SagaSummary, TimelineEntry } from './model.ts'
 import { type BoundedReader, numberOrNull } from './reader.ts'
-import { summarizeSaga } from './sagas.ts'
+import { summarizeSagas } from './sagas.ts'
 
 const CALLS_MAX = 500
 const SIGNALS_MAX = 100
@@ -26,7 +26,7 @@ interface Call
     Record<'due_at_ms' | 'began_at_ms' | 'settled_at_ms' | 'finished_at_ms', unknown> {}
 
 export async function readSagaStory(reader: BoundedReader, id: string): Promise<SagaStory | null> {
-  const [summary] = await summarizeSaga(reader, [id])
+  const [summary] = await summarizeSagas(reader, [id])
   const [row] = await readSaga(reader, id)
   if (summary === undefined || row === undefined) return null
   const content = (kind: ContentOrigin['kind'], text: string | null) =>

@@ -105,7 +105,7 @@ export async function readSagaPage(
   const page = await readPage(reader, await scanSagas(reader, filter, states), sql`name`, request)
   return {
     ...page,
-    items: await summarizeSaga(
+    items: await summarizeSagas(
       reader,
       page.items.map(({ id }) => id),
     ),
@@ -113,7 +113,7 @@ export async function readSagaPage(
 }
 
 /** Returns the sagas that exist, in the order of `ids`. */
-export async function summarizeSaga(
+export async function summarizeSagas(
   { store, nowMs }: BoundedReader,
   ids: readonly string[],
 ): Promise<SagaSummary[]> {

@@ -143,7 +143,7 @@ export async function applySearch(
       `Rows whose ${kind} exceeded the size limit of the search: ${skipped.toLocaleString('en')}.`,
   ]
   const ranges =
-    ids.length === 0 ? [] : [store.dialect.isOneOf(sql`id`, 'text', page ? around(matches, page) : ids)]
+    ids.length === 0 ? [] : [store.dialect.isOneOf(sql`id`, 'text', page ? idsForPage(matches, page) : ids)]
   return {
     scan: { ...scan, ranges, lead: undefined, untilMs: undefined, search: undefined },
     note: notes.filter(Boolean).join(' ') || null,
@@ -154,7 +154,7 @@ export async function applySearch(
 /**
  * Returns the ids for the requested page. Returns all ids if the last row of the previous page was deleted.
  */
-function around(matches: readonly PositionedRow[], { after, limit }: PageRequest): readonly string[] {
+function idsForPage(matches: readonly PositionedRow[], { after, limit }: PageRequest): readonly string[] {
   const start =
     after === undefined
       ? 0

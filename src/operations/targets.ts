@@ -147,7 +147,7 @@ function sagas(context: Context, request: SagaRequest): Targets {
             )
             const unchanged = rows.filter((row) => seen.get(row.id) === seenOf(row))
             if (isPurge) await removeSagas(tx, unchanged)
-            else for (const { id } of unchanged) await decide(tx, request, id)
+            else for (const { id } of unchanged) await applyToSaga(tx, request, id)
             return resultsOf(
               items,
               unchanged.map(({ id }) => id),
@@ -163,7 +163,7 @@ function sagas(context: Context, request: SagaRequest): Targets {
   }
 }
 
-function decide(tx: OwnTransaction, request: SagaRequest, id: string): Promise<unknown> {
+function applyToSaga(tx: OwnTransaction, request: SagaRequest, id: string): Promise<unknown> {
   if (request.action === 'sagas.signal')
     return sendSignal(tx.store, id, request.name, request.payload, { tx })
   if (request.action === 'sagas.cancel') return sagaHandle(tx.store, id).cancel({ tx })

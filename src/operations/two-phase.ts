@@ -48,13 +48,13 @@ const SHOWN_MAX = 1_000
  * participant cannot keep that transaction open.
  */
 export async function readTransactions(context: Context): Promise<TwoPhaseView | null> {
-  const { shares, unreachable } = await findShares(context)
+  const { shares, unreachable } = await findPreparedBranches(context)
   const transactions = await context.read('two-phase', (reader) => describeOpen(reader, shares))
   return transactions && { transactions, unreachable, canRecover: context.participants !== undefined }
 }
 
 /** Returns the prepared transactions of all logs. If `participants` is not set, it queries only the store. */
-export async function findShares({
+export async function findPreparedBranches({
   store,
   participants,
   statementTimeoutMs,
@@ -72,14 +72,14 @@ export async function findShares({
       return parsed === undefined ? [] : [{ ...parsed, gid, ageMs }]
     })
   // Remove duplicates, because two participants may use the same database.
-  return { shares: [...new Map(shares.map((share) => [share.gid, share])).values()], unreachable }
+  return { shares: [...new Map(shares.map((branch) => [branch.gid, branch])).values()], unreachable }
 }
 
 export function listLogs(store: Store): Promise<{ name: string; id: string }[]> {
   return store.read(sql`select name, id from ${store.table('two_phase_log')} order by name`)
 }
 
-export interface PreparedShare extends Pick<PreparedBranch, 'id' | 'participant' | 'gid' | 'ageMs'> {
+export interface BranchWithDecision extends Pick<PreparedBranch, 'id' | 'participant' | 'gid' | 'ageMs'> {
   /** Null if no decision is recorded: the transaction is in doubt. */
   readonly decision: Decision | null
 }
@@ -98,10 +98,10 @@ export async function readLog(
     logId === undefined ? [] : listDecisions(store, logId, wanted)
   const own = shares.filter(({ log, id }) => log === logId && (filter.ids?.includes(id) ?? true))
   const decisions = await read(filter)
-  const ofShares = await read({ ids: own.map(({ id }) => id), finished: true })
-  const known = new Map([...decisions, ...ofShares].map((row) => [row.id, row]))
+  const ofBranches = await read({ ids: own.map(({ id }) => id), finished: true })
+  const known = new Map([...decisions, ...ofBranches].map((row) => [row.id, row]))
   const prepared = own.map(
-    ({ id, participant, gid, ageMs }): PreparedShare => ({
+    ({ id, participant, gid, ageMs }): BranchWithDecision => ({
       id,
       participant,
       gid,
@@ -120,10 +120,10 @@ export async function previewRecovery(
 ) {
   const { shares, unreachable } = await twoPhase.prepared()
   const { prepared } = await readLog(twoPhase.decisionStore, logId, shares)
-  const would = prepared.map((share) => {
-    const own = shares.filter(({ id }) => id === share.id)
-    if (share.decision === null && mayStillDecide(own, inDoubtMs)) return { ...share, action: 'wait' }
-    return { ...share, action: share.decision === 'commit' ? 'commit' : 'roll back' }
+  const would = prepared.map((branch) => {
+    const own = shares.filter(({ id }) => id === branch.id)
+    if (branch.decision === null && mayStillDecide(own, inDoubtMs)) return { ...branch, action: 'wait' }
+    return { ...branch, action: branch.decision === 'commit' ? 'commit' : 'roll back' }
   })
   return { would, unreachable }
 }
@@ -135,8 +135,8 @@ async function describeOpen(
   const open: UnfinishedTwoPhase[] = []
   for (const log of await listLogs(store)) {
     const { prepared: own, known: decisions } = await readLog(store, log.id, shares, { limit: SHOWN_MAX })
-    for (const id of new Set([...own.map((share) => share.id), ...decisions.keys()])) {
-      const prepared = own.filter((share) => share.id === id)
+    for (const id of new Set([...own.map((branch) => branch.id), ...decisions.keys()])) {
+      const prepared = own.filter((branch) => branch.id === id)
       const preparedAt = [...new Set(prepared.map(({ participant }) => participant))]
       const { decision = null, participants = preparedAt, ageMs = 0 } = decisions.get(id) ?? {}
       open.push({
@@ -145,7 +145,7 @@ async function describeOpen(
         decision,
         participants,
         preparedAt,
-        ageMs: Math.round(Math.max(0, ageMs, ...prepared.map((share) => share.ageMs))),
+        ageMs: Math.round(Math.max(0, ageMs, ...prepared.map((branch) => branch.ageMs))),
         why:
           decision === null
             ? `The coordinator has not decided. Recovery rolls the transaction back once it is ${IN_DOUBT_MS / 1_000} seconds old.`

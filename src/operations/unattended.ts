@@ -28,13 +28,22 @@ export interface Unattended {
 export async function readUnattended(store: Store): Promise<Unattended[]> {
   const found: Unattended[] = []
   const reader = await exactReader(store)
-  for (const find of [unrelayed, unconsumed, unresumed, inTopics, unretried])
+  for (const find of [
+    findUnrelayed,
+    findUnconsumed,
+    findUnattendedParked,
+    findUnmatchedTopics,
+    findUnattendedRetries,
+  ])
     found.push(...(await ifMigrated(() => find(reader))))
-  return [...found, ...unsettled(await ifMigrated(() => readTwoPhase(store)), await readPrepared(store))]
+  return [
+    ...found,
+    ...findOldTwoPhase(await ifMigrated(() => readTwoPhase(store)), await readPrepared(store)),
+  ]
 }
 
 /** Finds due outbox messages in partitions that have no relay. */
-export async function unrelayed(reader: BoundedReader): Promise<Unattended[]> {
+export async function findUnrelayed(reader: BoundedReader): Promise<Unattended[]> {
   const due = (await countGroups(reader, DELAYED)).groups
     .filter(({ marked }) => marked > 0)
     .map((group) => ({
@@ -59,7 +68,7 @@ export async function unrelayed(reader: BoundedReader): Promise<Unattended[]> {
 }
 
 /** Finds messages of the store queue in partitions that have no consumer. */
-export async function unconsumed({ store }: BoundedReader): Promise<Unattended[]> {
+export async function findUnconsumed({ store }: BoundedReader): Promise<Unattended[]> {
   const rows = await store.read<Waiting & { topic: string; group_name: string }>(
     sql`select p.topic, c.group_name, sum(p.next_offset - c.next_offset) as messages, ${store.dialect.nowMs} - min(${appendedAt(store, sql`c.next_offset`)}) as oldest
       from ${store.table('queue_cursor')} as c join ${store.table('queue_partition')} as p on p.id = c.partition_id
@@ -78,7 +87,7 @@ export async function unconsumed({ store }: BoundedReader): Promise<Unattended[]
 }
 
 /** Finds parked inbox messages in partitions that have no consumer. */
-export async function unresumed(reader: BoundedReader): Promise<Unattended[]> {
+export async function findUnattendedParked(reader: BoundedReader): Promise<Unattended[]> {
   const { groups } = await countGroups(reader, PARKED)
   const unheld = await withoutHolder(reader, groups, (key) => [`${key.scope}/${key.topic}`, key.partition_no])
   const rows = mergeGroups(reader, unheld, ['scope', 'topic']).map(toWaiting)
@@ -98,7 +107,7 @@ interface Topic extends Waiting {
   readonly groups: readonly string[]
 }
 
-export async function inTopics({ store }: BoundedReader): Promise<Unattended[]> {
+export async function findUnmatchedTopics({ store }: BoundedReader): Promise<Unattended[]> {
   const topics = await store.read<Omit<Topic, 'groups'>>(
     sql`select p.topic, sum(p.next_offset) as published, sum(p.next_offset - p.first_offset) as messages,
         ${store.dialect.nowMs} - min(${appendedAt(store, sql`p.first_offset`)}) as oldest
@@ -166,7 +175,7 @@ const REQUESTED: Grouping<'source' | 'topic'> = {
  * Finds dead letters whose retry was requested, but whose consumer is not running. This affects only inboxes,
  * because a retry moves the dead letters of an outbox immediately.
  */
-export async function unretried(reader: BoundedReader): Promise<Unattended[]> {
+export async function findUnattendedRetries(reader: BoundedReader): Promise<Unattended[]> {
   const { groups } = await countGroups(reader, REQUESTED)
   const rows = (await withoutHolder(reader, groups, (key) => [`${key.source}/${key.topic}`])).map(toWaiting)
   return rows.map(({ source, topic, messages }) => ({
@@ -185,7 +194,7 @@ export async function unretried(reader: BoundedReader): Promise<Unattended[]> {
  */
 const OLD_TWO_PHASE_MS = 60_000
 
-export function unsettled(logs: readonly TwoPhaseStatus[], prepared: PreparedStatus): Unattended[] {
+export function findOldTwoPhase(logs: readonly TwoPhaseStatus[], prepared: PreparedStatus): Unattended[] {
   const open = logs.reduce((sum, log) => sum + log.open, 0)
   const oldestAgeMs = Math.max(prepared.oldestAgeMs, ...logs.map((log) => log.oldestAgeMs))
   if (oldestAgeMs < OLD_TWO_PHASE_MS) return []

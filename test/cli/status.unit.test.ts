@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { passedBounds } from '../../src/cli/commands/status.ts'
+import { exceededLimits } from '../../src/cli/commands/status.ts'
 import { ratesBetween } from '../../src/cli/status/measure-rates.ts'
 import { printStatus } from '../../src/cli/status/print-status.ts'
 import type { Status } from '../../src/operations/status.ts'
@@ -121,7 +121,7 @@ WARNING: sagas that are due but not running: 1; check that a runner knows these 
     [busy, { lagMaxMs: undefined, deadMax: undefined, stuckMax: 3 }, ['sagas: 1 stuck, 3 without a runner']],
     [quiet, { lagMaxMs: 0, deadMax: 0, stuckMax: 0 }, []],
   ])('reports a bound only if it is exceeded', (status, bounds, problems) => {
-    expect(passedBounds(status, bounds)).toEqual(problems)
+    expect(exceededLimits(status, bounds)).toEqual(problems)
   })
 
   it('computes the relay rate while the backlog grows', () => {

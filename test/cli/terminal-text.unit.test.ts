@@ -1,5 +1,5 @@
 import { expect, it } from 'vitest'
-import { toJson } from '../../src/cli/tell-error.ts'
+import { toJson } from '../../src/cli/print-error.ts'
 import { indentStoredText, terminalText } from '../../src/cli/terminal-text.ts'
 import { alignColumns } from '../../src/cli/text-table.ts'
 

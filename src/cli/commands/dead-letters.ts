@@ -34,7 +34,7 @@ const FILTERS: Readonly<Record<string, OptionSpec>> = {
   },
 }
 
-const CHANGES: Readonly<Record<string, OptionSpec>> = {
+const BULK_OPTIONS: Readonly<Record<string, OptionSpec>> = {
   ...STORE_OPTIONS,
   ...FILTERS,
   all: { type: 'boolean', summary: 'select all dead letters; required if you pass no id or filter' },
@@ -93,11 +93,11 @@ const show: Command = {
           `there is no dead letter "${id}": see "holdfast dead-letters list"`,
         )
       }
-      return { exitCode: EXIT.ok, text: printWhole(letter, store.clock.now()), data: letter }
+      return { exitCode: EXIT.ok, text: printDetails(letter, store.clock.now()), data: letter }
     }),
 }
 
-const retry = change({
+const retry = bulkCommand({
   name: 'dead-letters retry',
   summary: 'deliver dead letters again, after you have fixed the cause',
   description: [
@@ -116,7 +116,7 @@ const retry = change({
   done: 'requeued',
 })
 
-const purge = change({
+const purge = bulkCommand({
   name: 'dead-letters purge',
   summary: 'delete dead letters permanently',
   description: 'Deleted messages are never handled and cannot be restored.',
@@ -130,7 +130,7 @@ const purge = change({
 
 export const deadLetterCommands: readonly Command[] = [list, show, retry, purge]
 
-function change({
+function bulkCommand({
   action,
   done,
   ...about
@@ -141,7 +141,7 @@ function change({
   return {
     ...about,
     positionals: ['ID...?'],
-    options: CHANGES,
+    options: BULK_OPTIONS,
     run(given) {
       const filter = readFilter(given)
       checkDeadLetterFilter(about.name, filter)
@@ -154,7 +154,7 @@ function change({
       if (chosen && all) throw usageError('--all cannot be combined with ids or filters')
       const dryRun = hasFlag(given, 'dry-run')
       return withStore(given, async ({ store }) => {
-        const missing = await idsWithout(store, filter)
+        const missing = await findMissingIds(store, filter)
         let count = 0
         for await (const ids of actOnAll(
           store,
@@ -172,7 +172,7 @@ function change({
 }
 
 /** Returns the ids in `filter.ids` that do not exist or do not match the rest of the filter. */
-async function idsWithout(store: Store, filter: DeadLetterFilter): Promise<readonly string[]> {
+async function findMissingIds(store: Store, filter: DeadLetterFilter): Promise<readonly string[]> {
   const { ids } = filter
   if (ids === undefined) return []
   const { items } = await listLetters(await exactReader(store), filter, { limit: ids.length })
@@ -211,7 +211,7 @@ function printList(letters: readonly DeadLetter[], total: number, nowMs: number)
   return total > letters.length ? [...table, '', `${letters.length} of ${total}: --limit shows more`] : table
 }
 
-function printWhole(letter: DeadLetter, nowMs: number): string[] {
+function printDetails(letter: DeadLetter, nowMs: number): string[] {
   const { payload, stack, headers, publishedAtMs, failedAtMs } = letter
   const fields = alignColumns([
     ['id', letter.id],

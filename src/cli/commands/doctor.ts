@@ -6,14 +6,14 @@ import { judgeClock, measureClock } from '../doctor/clock-difference.ts'
 import type { DoctorFinding } from '../doctor/finding.ts'
 import { findFutureRows } from '../doctor/future-rows.ts'
 import { judgePostgres } from '../doctor/judge-postgres.ts'
-import { judgeLosses, judgeRevisions } from '../doctor/judge-revisions.ts'
+import { judgeDroppedTables, judgeRevisions } from '../doctor/judge-revisions.ts'
 import { readPostgresFacts } from '../doctor/postgres-facts.ts'
 import { judgeProxy, readProxyFacts } from '../doctor/proxy.ts'
 import { judgeSagas, readSagaFacts } from '../doctor/sagas.ts'
 import { judgeSqlite, readSqliteFacts } from '../doctor/sqlite-findings.ts'
 import { judgeUnattended } from '../doctor/unattended.ts'
 import { type OpenedStore, STORE_OPTIONS, withStore } from '../open-store.ts'
-import { readLosses, readRevisions } from '../revisions.ts'
+import { findDroppedTables, readRevisions } from '../revisions.ts'
 import { wholeNumber } from '../whole-number.ts'
 
 /** The default duration of a relay's leases. No other worker has a shorter default. */
@@ -78,7 +78,10 @@ async function examine(opened: OpenedStore, { schema, ...plan }: Plan): Promise<
   const { store } = opened
   // Query the store before the raw pool, because the store has clearer errors for a failed connection.
   const found = await readRevisions(store, allTables)
-  const revisions = [...judgeRevisions(found), ...judgeLosses(await readLosses(store, allTables, found))]
+  const revisions = [
+    ...judgeRevisions(found),
+    ...judgeDroppedTables(await findDroppedTables(store, allTables, found)),
+  ]
   const clock = [judgeClock(await measureClock(store)), ...(await findFutureRows(store))]
   const unattended = judgeUnattended(await readUnattended(store))
   const sagas = judgeSagas(await readSagaFacts(store))

@@ -59,7 +59,7 @@ const show: Command = {
       const name = given.positionals[0] as string
       const info = await locks.show(name)
       if (info === undefined) throw notHeld(name)
-      return { exitCode: EXIT.ok, text: printWhole(info), data: toLockView(info) }
+      return { exitCode: EXIT.ok, text: printDetails(info), data: toLockView(info) }
     }),
 }
 
@@ -120,7 +120,7 @@ function printList(locks: readonly LockInfo[]): string[] {
   return alignColumns([['name', 'mode', 'holder', 'token', 'age', 'left', 'waiters'], ...rows])
 }
 
-function printWhole({ name, holders, waiters }: LockInfo): string[] {
+function printDetails({ name, holders, waiters }: LockInfo): string[] {
   const rows = [
     ...holders.map((entry) => ['holds', entry.mode, ...cells(entry)]),
     ...waiters.map((entry) => ['waits', entry.mode, ...cells(entry)]),

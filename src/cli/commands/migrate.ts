@@ -11,7 +11,7 @@ import {
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, hasFlag, type Report, textValue } from '../command.ts'
 import { STORE_OPTIONS, unconnectedStore, withStore } from '../open-store.ts'
-import { printLoss, type Revision, readLosses, readRevisions } from '../revisions.ts'
+import { describeDroppedTables, findDroppedTables, type Revision, readRevisions } from '../revisions.ts'
 import { linesOf } from '../terminal-text.ts'
 
 export const migrateCommand: Command = {
@@ -53,16 +53,16 @@ export const migrateCommand: Command = {
     if (hasFlag(given, 'diff')) {
       if (hasFlag(given, 'print') || hasFlag(given, 'dry-run'))
         throw usageError('choose one of --diff, --print and --dry-run')
-      return withStore(given, ({ store }) => difference(store, sets), { anyRevision: true })
+      return withStore(given, ({ store }) => reportDiff(store, sets), { anyRevision: true })
     }
-    if (hasFlag(given, 'print')) return printed(printMigrations(unconnectedStore(given), sets))
+    if (hasFlag(given, 'print')) return reportSql(printMigrations(unconnectedStore(given), sets))
     const dryRun = hasFlag(given, 'dry-run')
     return withStore(
       given,
       async ({ store, label }) => {
-        const steps = dryRun ? await planned(store, sets) : await migrate(store, sets)
-        const losses = await readLosses(store, sets, await readRevisions(store, sets))
-        const problems = losses.map(printLoss)
+        const steps = dryRun ? await pendingSteps(store, sets) : await migrate(store, sets)
+        const dropped = await findDroppedTables(store, sets, await readRevisions(store, sets))
+        const problems = dropped.map(describeDroppedTables)
         const lines = steps.map(({ capability, revision }) => `  ${capability}: revision ${revision}`)
         const ifChanged = dryRun ? 'would migrate' : 'migrated'
         const ifUnchanged =
@@ -98,9 +98,11 @@ function setsOf(list: string | undefined): readonly TableSet[] {
 }
 
 /** Implements --diff. The revisions do not reveal dropped tables, so SQL comments report them. */
-async function difference(store: Store, sets: readonly TableSet[]): Promise<Report> {
+async function reportDiff(store: Store, sets: readonly TableSet[]): Promise<Report> {
   const statements = await diffMigrations(store, sets)
-  const problems = (await readLosses(store, sets, await readRevisions(store, sets))).map(printLoss)
+  const problems = (await findDroppedTables(store, sets, await readRevisions(store, sets))).map(
+    describeDroppedTables,
+  )
   return {
     exitCode: problems.length === 0 ? EXIT.ok : EXIT.problem,
     text: [
@@ -116,7 +118,7 @@ async function difference(store: Store, sets: readonly TableSet[]): Promise<Repo
  * Returns the steps that `migrate` would run.
  * @throws SCHEMA_REVISION if the tables are too new for this version
  */
-async function planned(store: Store, sets: readonly TableSet[]): Promise<MigrationStep[]> {
+async function pendingSteps(store: Store, sets: readonly TableSet[]): Promise<MigrationStep[]> {
   const revisions = await readRevisions(store, sets)
   return sets.flatMap((set, i) => {
     const { capability, found, needed, state } = revisions[i] as Revision
@@ -126,7 +128,7 @@ async function planned(store: Store, sets: readonly TableSet[]): Promise<Migrati
   })
 }
 
-function printed(statements: readonly string[]): Report {
+function reportSql(statements: readonly string[]): Report {
   const text = ['begin;', ...statements.flatMap((s) => linesOf(`${s};`)), 'commit;']
   return { exitCode: EXIT.ok, text, data: { statements } }
 }

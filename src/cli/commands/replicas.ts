@@ -93,7 +93,7 @@ const show: Command = {
         const text = `conflict "${id}" does not exist: see "holdfast replicas conflicts list"`
         throw new CliError('NOT_FOUND', EXIT.problem, text)
       }
-      return { exitCode: EXIT.ok, text: printWhole(conflict), data: conflict }
+      return { exitCode: EXIT.ok, text: printDetails(conflict), data: conflict }
     }),
 }
 
@@ -131,7 +131,7 @@ function printList(conflicts: readonly Conflict[]): string[] {
   return alignColumns([['id', 'found at', 'collection', 'key', 'policy', 'sides', 'decision'], ...rows])
 }
 
-function printWhole({ id, atMs, collection, key, policy, sides, decision }: Conflict): string[] {
+function printDetails({ id, atMs, collection, key, policy, sides, decision }: Conflict): string[] {
   return [
     `${id}: "${key}" of "${collection}", ${policy}, found at ${new Date(atMs).toISOString()}`,
     ...sides.map(printSide),

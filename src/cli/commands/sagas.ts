@@ -9,7 +9,7 @@ import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, type Given, hasFlag, type Report, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
 import { printFigures } from '../sagas/figures.ts'
-import { BULK, changeSagas, checkNamed, chosen, FILTERS, readFilter } from '../sagas/filters.ts'
+import { BULK, changeSagas, checkSelectedIds, FILTERS, readBulkFilter, readFilter } from '../sagas/filters.ts'
 import { printList } from '../sagas/list.ts'
 import { loadSagas } from '../sagas/load-module.ts'
 import { printSagaTimeline } from '../sagas/timeline.ts'
@@ -97,7 +97,7 @@ const signal: Command = {
   },
 }
 
-const cancel = bulk({
+const cancel = bulkCommand({
   name: 'sagas cancel',
   summary: 'stop sagas and compensate their steps, unless they have passed their pivot',
   action: 'sagas.cancel',
@@ -111,7 +111,7 @@ const cancel = bulk({
   ],
 })
 
-const retry = bulk({
+const retry = bulkCommand({
   name: 'sagas retry',
   summary: 'retry stuck sagas, after you have fixed the cause',
   action: 'sagas.retry',
@@ -137,7 +137,7 @@ const skipStep: Command = {
   run: (given) => {
     const text = textValue(given, 'result')
     const result = text === undefined ? undefined : parseJson(text)
-    return one(given, 'sagas.skip', 'skipped the failed call', (operations, id) =>
+    return actOnOneSaga(given, 'sagas.skip', 'skipped the failed call', (operations, id) =>
       operations.skipStep(id, { result }),
     )
   },
@@ -151,7 +151,9 @@ const forceUndo: Command = {
   options: STORE_OPTIONS,
   examples: [{ line: 'holdfast sagas force-undo order-17', does: 'reverse all steps that have an undo' }],
   run: (given) =>
-    one(given, 'sagas.compensate', 'compensation requested', (operations, id) => operations.forceUndo(id)),
+    actOnOneSaga(given, 'sagas.compensate', 'compensation requested', (operations, id) =>
+      operations.forceUndo(id),
+    ),
 }
 
 const fork: Command = {
@@ -199,7 +201,7 @@ const purge: Command = {
     },
   ],
   run(given) {
-    const filter = chosen(given)
+    const filter = readBulkFilter(given)
     return withStore(given, async ({ store }) => {
       const dryRun = hasFlag(given, 'dry-run')
       const { length: count } = await changeSagas(given, store, 'sagas.purge', filter)
@@ -255,7 +257,7 @@ export const sagaCommands: readonly Command[] = [
   check,
 ]
 
-function one(
+function actOnOneSaga(
   given: Given,
   action: string,
   done: string,
@@ -273,7 +275,7 @@ function entryOf(given: Given, action: string, details: object = {}) {
   return { actor: actorOf(given), action, item, filter: { ids: [item], ...details } }
 }
 
-function bulk({
+function bulkCommand({
   action,
   done,
   ...about
@@ -286,10 +288,10 @@ function bulk({
     positionals: ['ID...?'],
     options: BULK,
     run(given) {
-      const filter = chosen(given)
+      const filter = readBulkFilter(given)
       const dryRun = hasFlag(given, 'dry-run')
       return withStore(given, async ({ store }) => {
-        await checkNamed(store, action, filter)
+        await checkSelectedIds(store, action, filter)
         const ids = await changeSagas(given, store, action, filter)
         const what = `${ids.length} ${ids.length === 1 ? 'saga' : 'sagas'}`
         const text = `${what} ${dryRun ? 'would be ' : ''}${done}${dryRun && ids.length > 0 ? `: ${ids.slice(0, 20).join(', ')}` : ''}`

@@ -5,7 +5,7 @@ import { parseAge } from '../age.ts'
 import { usageError } from '../cli-error.ts'
 import { type Command, EXIT, type Given, textValue } from '../command.ts'
 import { STORE_OPTIONS, withStore } from '../open-store.ts'
-import { printLoss, readLosses, readRevisions } from '../revisions.ts'
+import { describeDroppedTables, findDroppedTables, readRevisions } from '../revisions.ts'
 import { measureRates } from '../status/measure-rates.ts'
 import { printStatus } from '../status/print-status.ts'
 import { wholeNumber } from '../whole-number.ts'
@@ -61,8 +61,8 @@ export const status: Command = {
       const rates = overMs === undefined ? undefined : await measureRates(store, overMs)
       const found = await readStatus(store)
       // Missing tables would otherwise look like a part that is not used.
-      const losses = await readLosses(store, allTables, await readRevisions(store, allTables))
-      const problems = [...losses.map(printLoss), ...passedBounds(found, bounds)]
+      const dropped = await findDroppedTables(store, allTables, await readRevisions(store, allTables))
+      const problems = [...dropped.map(describeDroppedTables), ...exceededLimits(found, bounds)]
       return {
         exitCode: problems.length > 0 ? EXIT.problem : EXIT.ok,
         text: [
@@ -96,7 +96,7 @@ function readBounds(given: Given): Bounds {
 }
 
 /** Returns one message for each `--max-*` limit that is exceeded. */
-export function passedBounds(found: Status, { lagMaxMs, deadMax, stuckMax }: Bounds): string[] {
+export function exceededLimits(found: Status, { lagMaxMs, deadMax, stuckMax }: Bounds): string[] {
   const lags = new Map<string, number>()
   for (const [subject, ageMs] of [
     ...found.outboxes.map((o) => [`outbox "${o.name}"`, o.oldestAgeMs] as const),

@@ -2,9 +2,9 @@ import { isHoldfastError } from '../../core/errors.ts'
 import { printAge } from '../../core/print-age.ts'
 import { audited } from '../../operations/audit.ts'
 import {
-  findShares,
+  type BranchWithDecision,
+  findPreparedBranches,
   listLogs,
-  type PreparedShare,
   previewRecovery,
   readLog,
 } from '../../operations/two-phase.ts'
@@ -72,7 +72,7 @@ const list: Command = {
           '',
           ...printDecisions(decisions),
           '',
-          ...printShares(prepared),
+          ...printPrepared(prepared),
           ...printUnreachable(unreachable),
         ],
         data: { store: label, decisions, prepared, unreachable },
@@ -105,7 +105,12 @@ const show: Command = {
       }
       return {
         exitCode: EXIT.ok,
-        text: [...printDecisions(decisions), '', ...printShares(prepared), ...printUnreachable(unreachable)],
+        text: [
+          ...printDecisions(decisions),
+          '',
+          ...printPrepared(prepared),
+          ...printUnreachable(unreachable),
+        ],
         data: { id, decision: decisions[0] ?? null, prepared, unreachable },
       }
     }),
@@ -143,7 +148,7 @@ const recover: Command = {
     const inDoubtMs = age === undefined ? IN_DOUBT_MS : parseAge('in-doubt', age)
     return withLog(given, given.positionals, async ({ store, participants = {}, name: log, id }) => {
       const twoPhase = createTwoPhase(store, { participants, name: log, owner: 'holdfast two-phase' })
-      if (hasFlag(given, 'dry-run')) return planned(twoPhase, id, inDoubtMs)
+      if (hasFlag(given, 'dry-run')) return reportDryRun(twoPhase, id, inDoubtMs)
       const report = await audited(
         store,
         { actor: actorOf(given), action: 'two-phase.recover', item: log, filter: { log, inDoubtMs } },
@@ -171,7 +176,7 @@ const recover: Command = {
 
 export const twoPhaseCommands: readonly Command[] = [list, show, recover]
 
-async function planned(twoPhase: TwoPhase, logId: string | undefined, inDoubtMs: number) {
+async function reportDryRun(twoPhase: TwoPhase, logId: string | undefined, inDoubtMs: number) {
   const { would, unreachable } = await previewRecovery(twoPhase, logId, inDoubtMs)
   const rows = would.map((w) => [w.id, w.participant, `would ${w.action}`, printAge(w.ageMs)])
   const table =
@@ -216,7 +221,11 @@ function withLog<T>(
 }
 
 async function read({ store, participants, id }: OpenedLog, filter: DecisionFilter) {
-  const { shares, unreachable } = await findShares({ store, participants, statementTimeoutMs: 5_000 })
+  const { shares, unreachable } = await findPreparedBranches({
+    store,
+    participants,
+    statementTimeoutMs: 5_000,
+  })
   return { ...(await readLog(store, id, shares, filter)), unreachable }
 }
 
@@ -233,7 +242,7 @@ function printDecisions(decisions: readonly DecisionRow[]): string[] {
   return alignColumns([['id', 'decision', 'participants', 'state', 'age', 'decided by'], ...rows])
 }
 
-function printShares(shares: readonly PreparedShare[]): string[] {
+function printPrepared(shares: readonly BranchWithDecision[]): string[] {
   if (shares.length === 0) return ['no prepared transactions']
   const rows = shares.map((s) => [s.id, s.participant, s.decision ?? 'in doubt', printAge(s.ageMs), s.gid])
   return alignColumns([['prepared', 'participant', 'decision', 'age', 'name in the database'], ...rows])

@@ -1,4 +1,4 @@
-import { type Loss, printLoss, type Revision } from '../revisions.ts'
+import { type DroppedTables, describeDroppedTables, type Revision } from '../revisions.ts'
 import { type DoctorFinding, note, ok, problem } from './finding.ts'
 
 /**
@@ -17,12 +17,12 @@ export function judgeRevisions(revisions: readonly Revision[]): DoctorFinding[] 
   return revisions.map(judge)
 }
 
-export function judgeLosses(losses: readonly Loss[]): DoctorFinding[] {
-  return losses.map((loss) =>
+export function judgeDroppedTables(dropped: readonly DroppedTables[]): DoctorFinding[] {
+  return dropped.map((part) =>
     problem(
-      `tables-${loss.capability}`,
-      printLoss(loss),
-      `restore the missing tables from a backup. Or, to start empty, drop the other tables of "${loss.capability}", delete its row in the revision table, and run "holdfast migrate"`,
+      `tables-${part.capability}`,
+      describeDroppedTables(part),
+      `restore the missing tables from a backup. Or, to start empty, drop the other tables of "${part.capability}", delete its row in the revision table, and run "holdfast migrate"`,
     ),
   )
 }

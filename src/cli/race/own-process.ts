@@ -4,7 +4,7 @@ import { CliError } from '../cli-error.ts'
 import { EXIT, type Given, hasFlag } from '../command.ts'
 import { describeCommandError } from '../describe-error.ts'
 import { framesOf } from '../frames.ts'
-import { tellError } from '../tell-error.ts'
+import { printCommandError } from '../print-error.ts'
 
 type Exit = (code?: number | string | null) => never
 let exit: Exit = process.exit
@@ -69,7 +69,7 @@ export function textsOf(cause: unknown, given: Given): { error: string; output: 
 }
 
 function tellEnd(error: unknown, given: Given): number {
-  return tellError(asNotExplored(toInspectable(error)), {
+  return printCommandError(asNotExplored(toInspectable(error)), {
     io: given.io,
     json: hasFlag(given, 'json'),
     verbose: hasFlag(given, 'verbose'),

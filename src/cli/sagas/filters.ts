@@ -59,7 +59,7 @@ export async function changeSagas(
  * @throws SAGA_NOT_FOUND if a saga does not exist
  * @throws SAGA_STATE if a saga's state does not allow the action
  */
-export async function checkNamed(store: Store, action: BulkAction, { ids }: SagaFilter): Promise<void> {
+export async function checkSelectedIds(store: Store, action: BulkAction, { ids }: SagaFilter): Promise<void> {
   if (ids === undefined) return
   const states = SAGA_STATES[action]
   for (const { id, state } of await findSagas(store, ids)) {
@@ -71,7 +71,7 @@ export async function checkNamed(store: Store, action: BulkAction, { ids }: Saga
 }
 
 /** Reads the filter of a bulk command. Requires either a filter or --all, to prevent accidents. */
-export function chosen(given: Given): SagaFilter {
+export function readBulkFilter(given: Given): SagaFilter {
   const filter = readFilter(given)
   const all = hasFlag(given, 'all')
   if (Object.keys(filter).length === 0 && !all)

@@ -62,7 +62,7 @@ function warningsOf({ unattended, sagas }: Status): string[] {
     ...unattended
       .filter(({ level }) => level === 'warning')
       .map(({ found, advice }) => `${found}; ${advice}`),
-    ...(sagas === undefined ? [] : sagaTroubles(sagas)),
+    ...(sagas === undefined ? [] : sagaWarnings(sagas)),
   ]
 }
 
@@ -83,7 +83,7 @@ function printSagas(sagas: Status['sagas']): string[][] {
 }
 
 /** Returns warnings about sagas that no runner handles. */
-function sagaTroubles({ unheld, overdue }: NonNullable<Status['sagas']>): string[] {
+function sagaWarnings({ unheld, overdue }: NonNullable<Status['sagas']>): string[] {
   return [
     ...(unheld > 0
       ? [`sagas in partitions that no runner holds: ${unheld}; is a runner of their group running?`]

@@ -5,7 +5,7 @@ import type { Io } from './io.ts'
 import { indentStoredText, terminalText } from './terminal-text.ts'
 
 /** Prints the error and returns the exit code. */
-export function tellError(
+export function printCommandError(
   error: unknown,
   { io, json, verbose }: { readonly io: Io; readonly json: boolean; readonly verbose: boolean },
 ): number {
