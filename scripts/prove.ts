@@ -17,6 +17,7 @@ import type { HistoryEvent } from '../src/history/index.ts'
 
 const orders = process.argv[2] ?? '200'
 const main = fileURLToPath(new URL('../dist/cli/main.js', import.meta.url))
+const demoMain = fileURLToPath(new URL('../dist/examples/food-delivery/main.js', import.meta.url))
 const READ_EVERY_MS = 20
 
 let passed = true
@@ -52,8 +53,8 @@ async function runDemo(
   version: 'holdfast' | 'naive',
   folder: string,
 ): Promise<{ bank: HistoryEvent[]; total: number }> {
-  const args = ['demo', '--only', version, '--orders', orders, '--faults', 'heavy', '--keep', folder]
-  const demo = spawn(process.execPath, [main, ...args], { stdio: ['ignore', 'ignore', 'inherit'] })
+  const args = ['--only', version, '--orders', orders, '--faults', 'heavy', '--keep', folder]
+  const demo = spawn(process.execPath, [demoMain, ...args], { stdio: ['ignore', 'ignore', 'inherit'] })
   let ended = false
   const exit = new Promise<number | null>((resolve) =>
     demo.once('close', (code) => {

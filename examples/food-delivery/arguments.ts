@@ -18,7 +18,7 @@ export interface CommonOptions<Mechanism extends string> {
   readonly json: boolean
 }
 
-/** The options of `CommonOptions`, and `--verbose`, which `holdfast demo` looks for before it knows the flow. */
+/** The options of `CommonOptions`, and `--verbose`, which `npm start` looks for before it knows the flow. */
 export const COMMON_OPTIONS = {
   orders: { type: 'string' },
   seed: { type: 'string' },

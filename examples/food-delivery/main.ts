@@ -1,4 +1,4 @@
-/** `holdfast demo`: the food-delivery system under faults, without and with Holdfast. */
+/** `npm start`: the food-delivery system under faults, without and with Holdfast. */
 import { pathToFileURL } from 'node:url'
 import { UsageError } from './arguments.ts'
 import { runDemo } from './demo.ts'
@@ -6,7 +6,7 @@ import { readFlow } from './flows.ts'
 import { MESSAGES } from './options.ts'
 import { killAllProcesses } from './process/child.ts'
 
-/** Where the demo writes; the command line's own streams. */
+/** The output streams of the demo. */
 export interface Io {
   out(text: string): void
   err(text: string): void
@@ -30,7 +30,7 @@ export async function main(argv: readonly string[], io: Io): Promise<number> {
     if (interrupted.signal.aborted) return EXIT.interrupted
     const usage = error instanceof UsageError
     const message = inOneSentence((error as Error).message) + remedy(error)
-    io.err(`holdfast demo: ${verbose ? (error as Error).stack : message}\n`)
+    io.err(`demo: ${verbose ? (error as Error).stack : message}\n`)
     if (argv.includes('--json')) {
       const code = usage ? 'USAGE' : 'DEMO_FAILED'
       io.out(`${JSON.stringify({ error: { code, outcome: 'not-applied', message }, ok: false })}\n`)
@@ -59,12 +59,22 @@ function remedy(error: unknown): string {
   return ofServer ? ': check the address of --store, and that the server runs' : ''
 }
 
-/** `node main.js` runs it by itself. */
+/** The entry point of `npm start`. */
 if (process.argv[1] !== undefined && import.meta.url === pathToFileURL(process.argv[1]).href) {
-  process.stdout.on('error', () => process.exit(EXIT.problem)) // the reader went away
-  process.exitCode = await main(process.argv.slice(2), {
+  for (const stream of [process.stdout, process.stderr]) {
+    stream.on('error', (error: NodeJS.ErrnoException) => {
+      if (error.code === 'EPIPE') process.exit(EXIT.ok) // as in `npm start | head`
+      throw error
+    })
+  }
+  const exitCode = await main(process.argv.slice(2), {
     out: (text) => void process.stdout.write(text),
     err: (text) => void process.stderr.write(text),
     colour: process.stdout.isTTY === true && !process.env.NO_COLOR,
   })
+  // Flush the output and exit explicitly, because a failed run may have left connections open.
+  for (const stream of [process.stdout, process.stderr]) {
+    await new Promise<void>((resolve) => stream.write('', () => resolve()))
+  }
+  process.exit(exitCode)
 }

@@ -78,21 +78,21 @@ const MESSAGES_ORDERS = 1000
 /** Each service tells the others by messages what has happened. */
 export const MESSAGES: Edition<Mechanism> = {
   help: helpOf({
-    title: 'holdfast demo: run four services under faults, without and with Holdfast, and compare what broke',
-    usage: 'holdfast demo',
+    title: 'demo: run four services under faults, without and with Holdfast, and compare what broke',
+    usage: 'npm start --',
     orders: MESSAGES_ORDERS,
     options:
-      '  --flow NAME        another way through the system, with options of its own: replicas, saga, two-phase (holdfast demo --flow NAME --help)\n',
+      '  --flow NAME        another way through the system, with options of its own: replicas, saga, two-phase (npm start -- --flow NAME --help)\n',
     mechanisms: MECHANISMS,
     examples: [
-      'holdfast demo',
-      'holdfast demo --orders 200 --seed 7 --html demo.html',
-      'holdfast demo --without inbox',
-      'holdfast demo --ablation --json',
-      'holdfast demo --store postgres://postgres@localhost/postgres',
+      'npm start',
+      'npm start -- --orders 200 --seed 7 --html demo.html',
+      'npm start -- --without inbox',
+      'npm start -- --ablation --json',
+      'npm start -- --store postgres://postgres@localhost/postgres',
     ],
   }),
-  helpCommand: 'holdfast demo --help',
+  helpCommand: 'npm start -- --help',
   orders: MESSAGES_ORDERS,
   version: (without) => ({ name: 'holdfast', without }),
   prevents: PREVENTS,

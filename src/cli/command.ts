@@ -38,13 +38,6 @@ export interface Command {
   run(given: Given): Promise<Report>
 }
 
-/** A command that reads its own arguments, `--help` included. */
-export interface ForeignCommand {
-  readonly name: string
-  readonly summary: string
-  runForeign(argv: readonly string[], io: Io): Promise<number>
-}
-
 interface Example {
   readonly line: string
   readonly does: string

@@ -1,7 +1,6 @@
-import type { Command, ForeignCommand } from './command.ts'
+import type { Command } from './command.ts'
 import { check } from './commands/check.ts'
 import { deadLetterCommands } from './commands/dead-letters.ts'
-import { demo } from './commands/demo.ts'
 import { doctor } from './commands/doctor.ts'
 import { fenceCommands } from './commands/fences.ts'
 import { huntCommand } from './commands/hunt.ts'
@@ -35,8 +34,7 @@ import { twoPhaseCommands } from './commands/two-phase.ts'
  * 6. Add a test to `test/cli/`. The function `holdfast` in `test/cli/run.ts` runs a command in the test's
  *    process. To try the command by hand, run `npm run holdfast -- NAME`.
  */
-export const commands: readonly (Command | ForeignCommand)[] = [
-  demo,
+export const commands: readonly Command[] = [
   migrateCommand,
   huntCommand,
   raceCommand,

@@ -1,4 +1,4 @@
-import type { Command, ForeignCommand, OptionSpec } from './command.ts'
+import type { Command, OptionSpec } from './command.ts'
 import { COMMON_OPTIONS } from './parse.ts'
 import { alignColumns } from './text-table.ts'
 
@@ -6,7 +6,7 @@ const EXIT_CODES =
   'Exit codes: 0 ok, 1 problems found or failed, 2 store unreachable or outcome unknown, 64 usage.'
 
 /** Returns the help text that lists all commands, or only the subcommands of `group`. */
-export function overview(commands: readonly (Command | ForeignCommand)[], group?: string): string {
+export function overview(commands: readonly Command[], group?: string): string {
   const shown = commands.filter((c) => group === undefined || c.name.startsWith(`${group} `))
   return [
     group === undefined ? 'Usage: holdfast COMMAND [options]' : `Usage: holdfast ${group} COMMAND [options]`,

@@ -1,6 +1,6 @@
 import { parseArgs } from 'node:util'
 import { usageError } from './cli-error.ts'
-import type { Command, ForeignCommand, OptionSpec } from './command.ts'
+import type { Command, OptionSpec } from './command.ts'
 import { STORE_OPTIONS } from './open-store.ts'
 
 /** The options that every command accepts. */
@@ -15,7 +15,6 @@ export type Parsed =
   /** Lists the subcommands of `group`, or all commands. `asked` is true if the user passed --help. */
   | { readonly kind: 'overview'; readonly group?: string; readonly asked: boolean }
   | { readonly kind: 'help'; readonly command: Command }
-  | { readonly kind: 'foreign'; readonly command: ForeignCommand; readonly argv: readonly string[] }
   | {
       readonly kind: 'run'
       readonly command: Command
@@ -27,7 +26,7 @@ export type Parsed =
  * Finds the command that `argv` selects, and parses its arguments.
  * @throws CliError with exit code 64 if the arguments are invalid
  */
-export function parse(argv: readonly string[], commands: readonly (Command | ForeignCommand)[]): Parsed {
+export function parse(argv: readonly string[], commands: readonly Command[]): Parsed {
   argv = moveCommandFirst(argv, commands)
   const [first, second] = argv
   if (first === undefined) return { kind: 'overview', asked: false }
@@ -36,9 +35,6 @@ export function parse(argv: readonly string[], commands: readonly (Command | For
   if (first === 'help') return parse([...argv.slice(1), '--help'], commands)
 
   const exact = commands.find((c) => c.name === first)
-  if (exact !== undefined && 'runForeign' in exact) {
-    return { kind: 'foreign', command: exact, argv: argv.slice(1) }
-  }
   const group = commands.filter((c) => c.name.startsWith(`${first} `))
   const command = exact ?? group.find((c) => c.name.split(' ').every((word, i) => argv[i] === word))
   if (command === undefined && group.length > 0) {
@@ -50,7 +46,7 @@ export function parse(argv: readonly string[], commands: readonly (Command | For
     }
     return { kind: 'overview', group: first, asked }
   }
-  if (command === undefined || !('run' in command)) {
+  if (command === undefined) {
     const names = [...new Set(commands.map((c) => c.name.split(' ')[0] as string))]
     throw usageError(`there is no command "${first}": choose ${list(names)}, or run "holdfast --help"`)
   }
@@ -58,10 +54,7 @@ export function parse(argv: readonly string[], commands: readonly (Command | For
 }
 
 /** Moves shared options behind the command name, so that `holdfast --json sagas --store URL list` works. */
-function moveCommandFirst(
-  argv: readonly string[],
-  commands: readonly (Command | ForeignCommand)[],
-): readonly string[] {
+function moveCommandFirst(argv: readonly string[], commands: readonly Command[]): readonly string[] {
   const words: string[] = []
   const options: string[] = []
   let at = 0
@@ -80,7 +73,7 @@ function moveCommandFirst(
 }
 
 /** Returns true if `text` is the name of a command, or the first words of a name. */
-function isCommandPrefix(text: string, commands: readonly (Command | ForeignCommand)[]): boolean {
+function isCommandPrefix(text: string, commands: readonly Command[]): boolean {
   return commands.some(({ name }) => name === text || name.startsWith(`${text} `))
 }
 

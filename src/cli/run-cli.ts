@@ -1,5 +1,5 @@
 import { readFileSync } from 'node:fs'
-import { type Command, EXIT, type ForeignCommand } from './command.ts'
+import { type Command, EXIT } from './command.ts'
 import { commands } from './commands.ts'
 import { commandHelp, overview } from './help.ts'
 import type { Io } from './io.ts'
@@ -14,7 +14,7 @@ import { escaping, terminalText } from './terminal-text.ts'
 export async function runCli(
   argv: readonly string[],
   io: Io,
-  table: readonly (Command | ForeignCommand)[] = commands,
+  table: readonly Command[] = commands,
 ): Promise<number> {
   // Options after `--` belong to the user's own command.
   const own = argv.includes('--') ? argv.slice(0, argv.indexOf('--')) : argv
@@ -33,8 +33,6 @@ export async function runCli(
       case 'help':
         io.out(commandHelp(parsed.command))
         return EXIT.ok
-      case 'foreign':
-        return await parsed.command.runForeign(parsed.argv, io)
       case 'run': {
         const { command, values, positionals } = parsed
         const { exitCode, text, data } = await command.run({ values, positionals, io: escaping(io) })

@@ -8,26 +8,20 @@ import { printAge } from '../../src/core/print-age.ts'
 import { holdfast } from './run.ts'
 
 describe('the command line', () => {
-  it.each(commands.filter((c) => 'run' in c).map((c) => c.name))(
-    '%s --help shows examples and exits with 0',
-    async (name) => {
-      const { code, out, err } = await holdfast([...name.split(' '), '--help'])
-      expect({ code, err }).toEqual({ code: 0, err: '' })
-      expect(out).toMatch(/^Usage: holdfast /)
-      expect(out).toMatch(/Examples:\n {2}# .+\n {2}holdfast /)
-      expect(out).toMatch(/--json /)
-      expect(out).toMatch(/Exit codes: 0 /)
-    },
-  )
+  it.each(commands.map((c) => c.name))('%s --help shows examples and exits with 0', async (name) => {
+    const { code, out, err } = await holdfast([...name.split(' '), '--help'])
+    expect({ code, err }).toEqual({ code: 0, err: '' })
+    expect(out).toMatch(/^Usage: holdfast /)
+    expect(out).toMatch(/Examples:\n {2}# .+\n {2}holdfast /)
+    expect(out).toMatch(/--json /)
+    expect(out).toMatch(/Exit codes: 0 /)
+  })
 
-  it.each(commands.flatMap((c) => ('run' in c ? c.examples : [])))(
-    'parses the example "$line"',
-    ({ line }) => {
-      const [program, ...argv] = line.replace(/ [>|].*$/, '').split(' ')
-      expect(program).toBe('holdfast')
-      expect(parse(argv, commands).kind).toBe('run')
-    },
-  )
+  it.each(commands.flatMap((c) => c.examples))('parses the example "$line"', ({ line }) => {
+    const [program, ...argv] = line.replace(/ [>|].*$/, '').split(' ')
+    expect(program).toBe('holdfast')
+    expect(parse(argv, commands).kind).toBe('run')
+  })
 
   it.each([
     '--json --store sqlite:x sagas list --limit 3',
@@ -55,7 +49,7 @@ describe('the command line', () => {
   })
 
   it.each([
-    ['stauts', /^holdfast: there is no command "stauts": choose demo, migrate, .*\n$/],
+    ['stauts', /^holdfast: there is no command "stauts": choose migrate, .*\n$/],
     ['migrate --stroe x', /^holdfast: unknown option '--stroe': run "holdfast migrate --help"\n$/],
     [
       'migrate --store',

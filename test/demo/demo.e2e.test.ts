@@ -61,7 +61,7 @@ function childrenOf(pid: number): number[] {
     })
 }
 
-describe('holdfast demo', () => {
+describe('npm start', () => {
   it(
     'breaks without Holdfast and holds with it, under the same faults',
     async () => {
@@ -196,9 +196,7 @@ describe('holdfast demo', () => {
   it('answers wrong usage with one sentence and exit code 64', async () => {
     const demo = startDemo(['--orders', 'many', '--json'])
     expect(await demo.exited).toBe(64)
-    expect(demo.stderr()).toBe(
-      'holdfast demo: --orders must be a whole number from 1 to 100000, got "many"\n',
-    )
+    expect(demo.stderr()).toBe('demo: --orders must be a whole number from 1 to 100000, got "many"\n')
     expect(JSON.parse(demo.stdout())).toMatchObject({
       ok: false,
       error: { code: 'USAGE', outcome: 'not-applied' },
@@ -208,9 +206,7 @@ describe('holdfast demo', () => {
   it('names the option when the server cannot be reached', async () => {
     const demo = startDemo(['--orders', '5', '--store', 'postgres://127.0.0.1:1/x', '--json'])
     expect(await demo.exited).toBe(1)
-    expect(demo.stderr()).toMatch(
-      /^holdfast demo: connect ECONNREFUSED .*: check the address of --store, .*\n$/m,
-    )
+    expect(demo.stderr()).toMatch(/^demo: connect ECONNREFUSED .*: check the address of --store, .*\n$/m)
     expect(JSON.parse(demo.stdout())).toMatchObject({ error: { code: 'DEMO_FAILED' }, ok: false })
   })
 
@@ -218,9 +214,7 @@ describe('holdfast demo', () => {
     for (const option of ['--html', '--history', '--keep']) {
       const demo = startDemo(['--orders', '5', option, '/dev/null/x'])
       expect([option, await demo.exited, demo.stdout()]).toEqual([option, 64, ''])
-      expect(demo.stderr()).toMatch(
-        new RegExp(`^holdfast demo: ${option}: /dev/null/x cannot be written: .*\\n$`),
-      )
+      expect(demo.stderr()).toMatch(new RegExp(`^demo: ${option}: /dev/null/x cannot be written: .*\\n$`))
     }
   })
 })

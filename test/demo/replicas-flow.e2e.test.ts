@@ -1,4 +1,4 @@
-/** `holdfast demo --flow replicas` as a program: three sites, killed and cut off. */
+/** `npm start -- --flow replicas` as a program: three sites, killed and cut off. */
 import { expect, it } from 'vitest'
 import { audit, type SiteDump } from '../../examples/food-delivery/replicas/audit.ts'
 import type { Entry, Reading, SiteName } from '../../examples/food-delivery/replicas/operations.ts'

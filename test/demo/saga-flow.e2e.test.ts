@@ -1,4 +1,4 @@
-/** `holdfast demo --flow saga` as a program. */
+/** `npm start -- --flow saga` as a program. */
 import { expect, it } from 'vitest'
 import { runFlow } from './start-demo.ts'
 

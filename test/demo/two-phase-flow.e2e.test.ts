@@ -1,4 +1,4 @@
-/** `holdfast demo --flow two-phase` as a program, on the tests' own server. */
+/** `npm start -- --flow two-phase` as a program, on the tests' own server. */
 import { expect, inject, it } from 'vitest'
 import { readFlow } from '../../examples/food-delivery/flows.ts'
 import { readTwoPhaseOptions } from '../../examples/food-delivery/two-phase/options.ts'

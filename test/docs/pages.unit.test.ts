@@ -61,7 +61,6 @@ describe('cli.md', () => {
     (name, command) => {
       const section = text.split(/^## /m).find((part) => part.startsWith(`${name}\n`))
       expect(section).toBeDefined()
-      if ('runForeign' in command) return
       const shared = [
         ...Object.keys(STORE_OPTIONS),
         ...(/ (retry|purge)$/.test(name) ? filters(commands) : []),

@@ -77,10 +77,10 @@ it('brings no driver that the user did not ask for', () => {
   expect(brought).toEqual(['croner', 'holdfast', 'valibot'])
 })
 
-it('has no examples, and says where the demo is', () => {
+it('has no examples and no demo command', () => {
   expect(existsSync(application.file('node_modules/holdfast/dist/examples'))).toBe(false)
   const cli = application.file('node_modules/holdfast/dist/cli/main.js')
-  expect(() => run(process.execPath, [cli, 'demo'], application.path)).toThrow('in a checkout')
+  expect(() => run(process.execPath, [cli, 'demo'], application.path)).toThrow('no command "demo"')
 })
 
 describe.each(['20', '22', '24'])('on Node %s', (major) => {
@@ -97,8 +97,8 @@ describe.each(['20', '22', '24'])('on Node %s', (major) => {
   })
 
   it('the demo of the checkout runs', () => {
-    const cli = join(root, 'dist/cli/main.js')
-    const result = JSON.parse(run(node, [cli, 'demo', '--orders', '50', '--json'], application.path))
+    const demo = join(root, 'dist/examples/food-delivery/main.js')
+    const result = JSON.parse(run(node, [demo, '--orders', '50', '--json'], application.path))
     expect(result.ok).toBe(true)
   })
 })

@@ -1,4 +1,4 @@
-/** `holdfast demo --flow replicas`: one set of records at three sites, which are killed and cut off. */
+/** `npm start -- --flow replicas`: one set of records at three sites, which are killed and cut off. */
 import type { Io } from '../main.ts'
 import { paint } from '../report/table.ts'
 import { ANOMALIES } from './audit.ts'

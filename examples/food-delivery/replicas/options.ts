@@ -1,9 +1,9 @@
 import { Arguments, COMMON_OPTIONS, type CommonOptions } from '../arguments.ts'
 import { MISSING, type Missing } from './without.ts'
 
-export const HELP = `holdfast demo --flow replicas: dishes, carts and likes at three sites, each written at all of them
+export const HELP = `npm start -- --flow replicas: dishes, carts and likes at three sites, each written at all of them
 
-Usage: holdfast demo --flow replicas [options]
+Usage: npm start -- --flow replicas [options]
 
 Three processes in Berlin, Oslo and Paris, each with a SQLite store of its own. Customers write at all three while sites are
 killed and cut off, and messages come twice, late, out of order, or not at all. Then an audit compares what they hold.
@@ -23,6 +23,6 @@ usage; 130 interrupted.
 
 /** @throws UsageError */
 export function readReplicasOptions(argv: readonly string[]): CommonOptions<Missing> {
-  const given = new Arguments(argv, COMMON_OPTIONS, 'holdfast demo --flow replicas --help')
+  const given = new Arguments(argv, COMMON_OPTIONS, 'npm start -- --flow replicas --help')
   return given.common({ orders: 1500, faults: 'default', mechanisms: MISSING })
 }

@@ -1,4 +1,4 @@
-/** `holdfast demo --flow saga`: the same orders, each of them one saga in the order service. */
+/** `npm start -- --flow saga`: the same orders, each of them one saga in the order service. */
 import { runDemo } from '../demo.ts'
 import type { Io } from '../main.ts'
 import { type Edition, helpOf } from '../options.ts'
@@ -8,16 +8,16 @@ const ORDERS = 500
 
 const SAGAS: Edition<SagaMechanism> = {
   help: helpOf({
-    title: `holdfast demo --flow saga: the same orders under the same faults, each of them one saga in the order service
+    title: `npm start -- --flow saga: the same orders under the same faults, each of them one saga in the order service
 
 The saga calls payment over HTTP, and restaurant and delivery by message. The order service has two processes: besides being
 killed they are stopped now and then for longer than their leases, and go on when the other one has taken over.`,
-    usage: 'holdfast demo --flow saga',
+    usage: 'npm start -- --flow saga',
     orders: ORDERS,
     mechanisms: SAGA_MECHANISMS,
-    examples: ['holdfast demo --flow saga --orders 150', 'holdfast demo --flow saga --without barrier'],
+    examples: ['npm start -- --flow saga --orders 150', 'npm start -- --flow saga --without barrier'],
   }),
-  helpCommand: 'holdfast demo --flow saga --help',
+  helpCommand: 'npm start -- --flow saga --help',
   orders: ORDERS,
   version: (without) => ({ name: 'saga', without }),
   prevents: SAGA_PREVENTS,

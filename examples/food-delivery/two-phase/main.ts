@@ -1,4 +1,4 @@
-/** `holdfast demo --flow two-phase`: money and stock across two databases, the coordinators killed at random. */
+/** `npm start -- --flow two-phase`: money and stock across two databases, the coordinators killed at random. */
 import { randomBytes } from 'node:crypto'
 import { migrate } from 'holdfast'
 import { postgres } from 'holdfast/postgres'

@@ -4,9 +4,9 @@ export interface TwoPhaseDemoOptions extends CommonOptions<'decision'> {
   readonly postgresUrl: string | undefined
 }
 
-export const HELP = `holdfast demo --flow two-phase: money and stock move across two databases by two-phase commit
+export const HELP = `npm start -- --flow two-phase: money and stock move across two databases by two-phase commit
 
-Usage: holdfast demo --flow two-phase [options]
+Usage: npm start -- --flow two-phase [options]
 
 Two coordinator processes take orders: each charges an account in one PostgreSQL database and takes portions in another
 one. The coordinators are killed at random, and at the places between two effects. Then an audit compares the databases.
@@ -30,7 +30,7 @@ const OPTIONS = { ...COMMON_OPTIONS, store: { type: 'string' } } as const
 
 /** @throws UsageError */
 export function readTwoPhaseOptions(argv: readonly string[]): TwoPhaseDemoOptions {
-  const given = new Arguments(argv, OPTIONS, 'holdfast demo --flow two-phase --help')
+  const given = new Arguments(argv, OPTIONS, 'npm start -- --flow two-phase --help')
   return {
     ...given.common({ orders: 1000, faults: 'default', mechanisms: ['decision'] }),
     postgresUrl: given.postgresUrl('store', 'a server of its own'),
