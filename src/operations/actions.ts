@@ -11,6 +11,7 @@
  * that records the batch in the audit log. A repeated or concurrent request therefore gets the next batch,
  * and an interrupted batch never runs again.
  */
+import { checkArguments } from '../core/arguments.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { type Store, sql } from '../store/index.ts'
 import { type NewEntry, openEntry, PLAN_MS, recordResults, recordStart, resultOfError } from './audit.ts'
@@ -38,11 +39,13 @@ export async function planAction(
   request: ActionRequest,
   actor: string,
 ): Promise<ActionPlan> {
-  const { selection, ...plan } = await select(context, request, COUNT_MAX)
+  const { selection, count, sample, note } = await select(context, request, COUNT_MAX)
   return {
     id: await openEntry(context.store, entryOf(request, actor), JSON.stringify(selection)),
     action: request.action,
-    ...plan,
+    count,
+    sample,
+    note,
   }
 }
 
@@ -72,21 +75,32 @@ export async function actOnBatch(
   }
 }
 
-const COMMAND_ITEMS_MAX = 1_000_000
+interface CommandOptions {
+  readonly actor: string
+  readonly dryRun: boolean
+  /** Limits the selection, which is held in memory. Does not apply to dead letters. Default 1,000,000. */
+  readonly itemsMax?: number
+}
 
 /**
  * Runs all batches of an action for the command line, and yields the ids that each batch has changed. With
  * `dryRun`, it yields the selected ids and writes nothing. If an item fails, it records the batch in the
  * audit log and throws the first error.
+ * @throws CONFIG_INVALID if more than `itemsMax` items match; nothing is changed
  */
 export async function* actOnAll(
   store: Store,
   request: ActionRequest,
-  { actor, dryRun }: { readonly actor: string; readonly dryRun: boolean },
+  { actor, dryRun, itemsMax = 1_000_000 }: CommandOptions,
 ): AsyncGenerator<string[]> {
   const context = createContext(store, { statementTimeoutMs: 30_000 })
   const targets = targetsOf(context, request)
-  const { selection } = await select(context, request, targets.canContinue ? COUNT_MAX : COMMAND_ITEMS_MAX)
+  const { selection, isCut } = await select(context, request, targets.canContinue ? COUNT_MAX : itemsMax)
+  checkArguments(
+    request.action,
+    !isCut ||
+      `more than ${itemsMax.toLocaleString('en')} items match, so nothing was changed; select fewer, for example with --older-than`,
+  )
   const id = dryRun ? undefined : await openEntry(store, entryOf(request, actor))
   for (let progress = START; ; ) {
     const batch = await nextBatch(targets, selection, progress)
@@ -111,6 +125,7 @@ async function select(context: Context, request: ActionRequest, max: number) {
   const isCut = items.length > max && !isOpen
   return {
     selection: { request, asOfMs, items: isOpen ? null : items.slice(0, max) } satisfies Selection,
+    isCut,
     count: capped(isCut ? max : items.length, max),
     sample: idsOf(items.slice(0, 10)),
     note: isCut ? `More items match. This action covers the oldest ${max.toLocaleString('en')}.` : note,

@@ -1,6 +1,7 @@
 import { createOutbox } from 'holdfast/outbox'
 import { deliverReply, saga, sagaOperations } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
+import { actOnAll } from '../../src/operations/actions.ts'
 import { createOperations } from '../../src/operations/index.ts'
 import { startRunner } from '../saga/stores.ts'
 import { freshStore, storeKinds } from '../support/stores.ts'
@@ -143,5 +144,21 @@ describe.each(storeKinds)('operations on sagas on %s', (kind) => {
       expect(await finish(operations, stale)).toMatchObject([{ id: 'new', outcome: 'skipped' }])
     expect(await run(operations, { action: 'sagas.compensate', filter: { ids: ['old'] } })).toEqual(['done'])
     await expect(old.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
+  })
+
+  it('reject a bulk command that would cover only some of the matching sagas', async () => {
+    await using opened = await freshStore(kind)
+    const { store } = opened
+    const order = saga('order', async () => {})
+    for (const id of ['a', 'b', 'c']) await order.start(store, undefined, { id })
+    const cancel = (itemsMax: number) =>
+      actOnAll(
+        store,
+        { action: 'sagas.cancel', filter: { all: true } },
+        { ...ANN, dryRun: false, itemsMax },
+      ).next()
+    await expect(cancel(2)).rejects.toThrow('more than 2 items match')
+    expect(await store.read('select id from holdfast_saga where cancel <> 0')).toEqual([])
+    expect((await cancel(3)).value).toEqual(['a', 'b', 'c'])
   })
 })
