@@ -110,7 +110,7 @@ function parseCommand(command: Command, argv: readonly string[]): Parsed {
 
 /**
  * Shortens an error of Node's `parseArgs` to its first sentence. The unclear "argument is ambiguous" gets a
- * message of its own.
+ * clearer message.
  */
 function describeParseError(message: string): string {
   const [, option] = /^Option '(?:-\w, )?--([\w-]+)(?: <value>)?' argument is ambiguous/.exec(message) ?? []

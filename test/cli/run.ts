@@ -6,7 +6,7 @@ export interface Outcome {
   readonly out: string
   readonly err: string
   /** The object that `--json` printed. */
-  // biome-ignore lint/suspicious/noExplicitAny: each command has a shape of its own
+  // biome-ignore lint/suspicious/noExplicitAny: each command prints different JSON
   json(): any
 }
 
