@@ -12,13 +12,14 @@ import { byHand, type Call } from './by-hand.ts'
 const ACCOUNTS = 5_000
 
 /**
- * What the barrier adds to one business transaction, on PostgreSQL: an account is locked, charged, and the charge written
- * down. For comparison also to the smallest transaction there is, which inserts one row. Each call is the first of its
- * saga, which is the dearest. `no result` is the barrier around work that gives none.
+ * Measures the overhead of the barrier on PostgreSQL, for two workloads: charging an account, and inserting a
+ * single row. Each call is the first of its saga, which is the most expensive case.
  *
- * What no barrier can do without stands beside it: `one row first`, a bare insert of one key in front of the work, without
- * a gate, an epoch or a result; and, cheaper still, `one row with COMMIT`: the same insert behind the work, in the flight of
- * COMMIT, which is no barrier, since the work of a repetition would have run. `by hand` is without Holdfast.
+ * The other variants are for comparison:
+ * - `no result`: the barrier around work that returns nothing.
+ * - `one row first`: inserts one key before the work. This is the minimum that any barrier must do.
+ * - `one row with COMMIT`: sends that insert with COMMIT. It is cheaper, but duplicates would run the work.
+ * - `by hand`: the same statements without Holdfast.
  */
 export const bench: Bench = {
   async run({ serverUrl, rounds, scale, only, progress }) {
@@ -38,8 +39,8 @@ export const bench: Bench = {
         await pool.query('create table seen (id text primary key)')
         const participant = createParticipant(store)
         let n = 0
-        // The account is settled with the call. Were it chosen when the work begins, calls that have waited for the barrier
-        // side by side would begin in one turn of the event loop, choose the same one, and wait for each other's row lock.
+        // Choose the account before the barrier. Otherwise calls that leave the barrier in the same turn of
+        // the event loop would choose the same account and wait for each other's row lock.
         const nextCall = (): Call => ({ id: `${round}-${n}`, account: (n++ * 7919) % ACCOUNTS })
         const charge = async (tx: OwnTransaction, { id, account }: Call) => {
           const [row] = await tx.query<{ balance: number }>(
@@ -67,7 +68,7 @@ export const bench: Bench = {
               const call = nextCall()
               return store.transaction(async (tx) => {
                 const first = sql`insert into seen (id) values (${call.id}) on conflict do nothing`
-                if ((await tx.execute(first)) === 0) throw new Error('it was there before')
+                if ((await tx.execute(first)) === 0) throw new Error('duplicate call')
                 return work(tx, call)
               })
             },
@@ -89,14 +90,14 @@ export const bench: Bench = {
               return participant.transaction(stepOf(call), (tx) => work(tx, call))
             },
           }
-          const tell = (text: string) => progress(`round ${round}: ${text}`)
+          const report = (text: string) => progress(`round ${round}: ${text}`)
           const measured = { name, unit: 'transactions/s', only }
           samples.push(
             ...(await sampleOneAndMany(
               { ...ways, ...others },
               measured,
               { turns: 8, durationMs: 3_000 * scale },
-              tell,
+              report,
             )),
           )
           const counted = { clients: MANY, calls: 1_500 }
@@ -122,7 +123,7 @@ function stepOf({ id }: Call): StepCall {
   return { saga: id, step: 'charge', phase: 'do', epoch: 1n }
 }
 
-/** For `beforeCommit`. */
+/** A `beforeCommit` hook. */
 async function insertSeen(_: Transaction, [id]: readonly string[]) {
   return sql`insert into seen (id) values (${id as string})`
 }

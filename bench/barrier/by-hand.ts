@@ -1,18 +1,18 @@
 import { inFlights } from '../lib/flights.ts'
 import { openPool } from '../lib/server.ts'
 
-/** One call: the id of its charge and of its saga, and the account that is charged, which no call beside it charges. */
+/** `id` identifies both the charge and its saga. Concurrent calls use different accounts. */
 export interface Call {
   readonly id: string
   readonly account: number
 }
 
 /**
- * The charge of an account and its barrier without Holdfast: the same statements, put together beforehand, in the same
- * flights, with nothing promised beyond them. What the barrier costs there, it costs any library.
+ * Charges an account without Holdfast, using the same statements and round trips (flights). This measures the
+ * part of the barrier's cost that no library can avoid.
  *
- * `in the first flight` tells what the flight of the barrier's own costs: there the work's first statement leaves before it is known
- * whether the call was made before.
+ * The variant `in the first flight` sends the work's first statement together with the barrier's statement.
+ * It shows the cost of the barrier's extra round trip.
  */
 export function byHand(url: string, nextCall: () => Call) {
   const pool = openPool(url, 16, { pipeline: true })
@@ -20,7 +20,7 @@ export function byHand(url: string, nextCall: () => Call) {
     ways: {
       'by hand, plain': () => {
         const call = nextCall()
-        return inFlights(pool, [['begin', lock(call)], [charge(call)], [writeDown(call)], ['commit']])
+        return inFlights(pool, [['begin', lock(call)], [charge(call)], [recordCharge(call)], ['commit']])
       },
       'by hand, barrier': () => {
         const call = nextCall()
@@ -29,14 +29,19 @@ export function byHand(url: string, nextCall: () => Call) {
           ['begin', enter(call)],
           [lock(call)],
           [charge(call)],
-          [writeDown(call)],
+          [recordCharge(call)],
           last,
         ])
       },
       'by hand, barrier in the first flight': () => {
         const call = nextCall()
         const last = [storeResult(call), 'commit'] as const
-        return inFlights(pool, [['begin', enter(call), lock(call)], [charge(call)], [writeDown(call)], last])
+        return inFlights(pool, [
+          ['begin', enter(call), lock(call)],
+          [charge(call)],
+          [recordCharge(call)],
+          last,
+        ])
       },
     },
     end: () => pool.end(),
@@ -55,7 +60,7 @@ const charge = ({ account }: Call) => ({
   values: [account],
 })
 
-const writeDown = ({ id, account }: Call) => ({
+const recordCharge = ({ id, account }: Call) => ({
   name: 'write',
   text: 'insert into charge (id, account, amount) values ($1, $2, 1)',
   values: [id, account],
@@ -63,7 +68,7 @@ const writeDown = ({ id, account }: Call) => ({
 
 const NOW = '(extract(epoch from clock_timestamp()) * 1000)::bigint'
 
-/** The gate of the saga and the row of the step, as the participant sends them. */
+/** Inserts the gate row and the step row, with the same statement as `createParticipant`. */
 const enter = ({ id }: Call) => ({
   name: 'enter',
   text: `insert into holdfast_effect as present (scope, id, phase, epoch, result, recorded_at_ms)

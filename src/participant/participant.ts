@@ -1,73 +1,96 @@
-import {
-  checkArguments,
-  checkOptions,
-  isFunction,
-  isName,
-  isObject,
-  optionsOf,
-  show,
-} from '../core/arguments.ts'
+/**
+ * The barrier, which makes each call of a saga step take effect at most once.
+ *
+ * Calls can be duplicated, delayed and reordered, and a saga runner can keep sending after it has lost its
+ * lease. The barrier therefore writes two kinds of rows to the effect table, in the transaction of the work:
+ *
+ * - The gate row, one per saga, stores the highest epoch seen. Every call locks this row first. So the calls
+ *   of a saga run one at a time, and a call with an older epoch is rejected.
+ * - A step row, one per step and phase, stores the result. A duplicate finds the row and returns that result.
+ *
+ * The row of a forward phase (`do` or `try`) is written once, in one of three states: applied, refused, or
+ * undone before the call arrived. barrier-rules.ts decides how each later call reacts to that state.
+ *
+ * Simpler designs fail in these cases:
+ *
+ * - An `undo` arrives before its `do`. If the `undo` wrote nothing, the delayed `do` would be applied and
+ *   never compensated. So the `undo` inserts the row of the `do` too, marked as undone.
+ * - Two duplicates arrive together. If they read before they insert, both could see no row and both would
+ *   run. So a call inserts first.
+ * - A new runner has called step A, and a stale runner then calls step B. An epoch per step would accept that
+ *   call. So the epoch is stored per saga.
+ *
+ * @see docs/design/0007-participants-and-two-phase.md
+ */
+import * as v from 'valibot'
+import { checkArguments, isFunction, isObject } from '../core/arguments.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
+import { abortSignal, type EntriesOf, resolveOptions, storedName, valueThat } from '../core/option-schemas.ts'
 import { pruneEffects } from '../effects/index.ts'
 import { isStore } from '../store/arguments.ts'
 import { callIn } from '../store/call-in.ts'
 import type { OwnTransaction, Store, Transaction, TransactionOptions } from '../store/index.ts'
 import type { AnyTransaction } from '../store/transaction.ts'
-import { findPhaseRows, forgetRows, keyOf, passGate } from './gate.ts'
-import { storeResults } from './results.ts'
-import {
-  describeStepCall,
-  isForward,
-  STEP_PHASES,
-  type StepCall,
-  type StepPhase,
-  stepChecks,
-} from './step.ts'
-import { encodeBarrierResult, encodeRefusal } from './stored.ts'
-import { type BarrierVerdict, isClear, judge, rowsOf } from './verdict.ts'
+import { type BarrierVerdict, decideStepCall, stepRowsToInsert, verdictFromInserts } from './barrier-rules.ts'
+import { checkStepCall } from './call-options.ts'
+import { deleteStepRows, findPhaseRows, passGate, stepRowKey } from './gate.ts'
+import { encodeBarrierResult, encodeRefusal } from './result-encoding.ts'
+import { describeStepCall, isForward, STEP_PHASES, type StepCall, type StepPhase } from './step.ts'
+import { storeResults } from './store-results.ts'
 
 export interface ParticipantOptions {
-  /** Tells the participants of one database apart. Default `default`. */
+  /** Distinguishes participants that share a database. Default `default`. */
   readonly name?: string
   /**
-   * How long a step is remembered, by the store's clock. A repetition, or an undo, that comes later finds nothing and
-   * runs again (or leaves a mark), so it has to outlast the longest saga and its longest delay. Default 30 days.
+   * How long step rows are kept, by the store's clock. After a row is pruned, a duplicate runs again and an
+   * undo has no effect. The window must exceed the longest saga, including delays. Default 30 days.
    */
   readonly windowMs?: number
 }
 
-/** What became of a call. Results have been through JSON, on every way. */
+const Options = v.object({
+  name: v.optional(storedName(150), 'default'),
+  windowMs: v.optional(
+    valueThat<number>('at least 1000 milliseconds', (ms) => Number.isFinite(ms) && Number(ms) >= 1_000),
+    30 * 86_400_000,
+  ),
+} satisfies EntriesOf<ParticipantOptions>)
+
+const PruneOptions = v.object({ signal: v.optional(abortSignal) })
+
+/** The outcome of a call. The result is always converted to JSON and back, even for the first call. */
 export interface StepOutcome<Result> {
   /**
-   * `done`: the work ran. `repeated`: it had run before, and this is what it gave then. `nothing`: an undo or cancel of
-   * what never happened (or was refused); it can never happen any more.
+   * - `done`: the work ran.
+   * - `repeated`: the call was handled earlier, and `result` is the stored result.
+   * - `nothing`: an undo or cancel found no applied step. The step can no longer be applied.
    */
   readonly kind: 'done' | 'repeated' | 'nothing'
   readonly result: Result | undefined
 }
 
 export interface StepContext extends StepCall {
-  /** What the forward phase gave, for undo, confirm and cancel. Undefined where it gave nothing. */
+  /** In `undo`, `confirm` and `cancel`: the result of `do` or `try`, if there was a result. */
   readonly forward: unknown
   readonly signal: AbortSignal
 }
 
-/** The side of a saga's step that has the effect: each call at most once, in order, and never for a stale attempt. */
+/** Applies the steps of sagas to one database: at most once, in order, and never after a newer epoch. */
 export interface Participant {
   readonly store: Store
   readonly name: string
   readonly windowMs: number
 
   /**
-   * Runs `work` in the transaction that you have open (Holdfast's or your library's), unless the call was run before.
+   * Runs `work` in your open transaction, unless the call was already handled.
    *
-   * Guarantee: of all calls with the same saga, step and phase, one committed transaction holds the writes of `work`. A
-   * repetition gets the stored result; a forward step that comes after its undo is refused; so is an older epoch once a
-   * newer one was seen here for this saga, whatever the step. Other calls of the same saga wait here until this
-   * transaction has ended.
-   * What `work` throws passes through, and nothing is recorded: let it end the transaction.
-   * Bounds: one statement before `work`, and one with COMMIT when it gave a result. A result of at most 1 000 000 bytes as JSON.
+   * Among all calls with the same saga, step and phase, at most one commits the writes of `work`. Duplicates
+   * receive the stored result. A step that arrives after its undo is rejected. So is a call whose epoch is
+   * older than the highest epoch seen for the saga. Other calls of the saga wait until this transaction ends.
+   *
+   * If `work` throws, the call is not recorded and the error is rethrown. Let it roll your transaction back.
+   * A first `do` or `try` costs one extra statement, and a second one if it returns a result.
    * @throws STALE_EPOCH, STEP_UNDONE, STEP_CONFIRMED, STEP_NOT_TRIED
    * @throws STEP_REFUSED if the step was refused earlier
    * @throws PAYLOAD_INVALID if the result cannot be encoded as JSON or exceeds 1,000,000 bytes
@@ -89,30 +112,20 @@ export interface Participant {
   ): Promise<StepOutcome<Result>>
 
   /**
-   * Makes the call's epoch the one that was seen here for the saga, and does nothing else: from the COMMIT on, older ones
-   * are refused. Waits for a call of the saga that is under way.
-   * @throws STALE_EPOCH when a newer one was seen
+   * Stores the call's epoch without running a step. After the commit, calls of this saga with older epochs
+   * are rejected. If another call of the saga is in flight, waits for it to end.
+   * @throws STALE_EPOCH if a newer epoch is already stored
    */
   advance(tx: AnyTransaction, call: StepCall): Promise<void>
 
-  /** Forgets what is older than the window, in bounded batches. Gives the number of rows removed. */
+  /** Deletes rows older than `windowMs` in batches. Returns the number of deleted rows. */
   prune(options?: { readonly signal?: AbortSignal }): Promise<number>
 }
 
-/** @throws CONFIG_INVALID for options that cannot work */
+/** @throws CONFIG_INVALID */
 export function createParticipant(store: Store, options: ParticipantOptions = {}): Participant {
-  checkArguments('createParticipant', isStore(store), isObject('options', options))
-  const { name = 'default', windowMs = 30 * 86_400_000 } = options
-  checkOptions(
-    'createParticipant',
-    options,
-    ['name', 'windowMs'],
-    [
-      isName('name', name, 150),
-      (Number.isFinite(windowMs) && windowMs >= 1_000) ||
-        `windowMs must be at least 1000 milliseconds, got ${show(windowMs)}`,
-    ],
-  )
+  checkArguments('createParticipant', isStore(store))
+  const { name, windowMs } = resolveOptions('createParticipant', Options, options)
   const scope = `participant/${name}`
 
   function advance(tx: AnyTransaction, call: StepCall): Promise<void> {
@@ -121,7 +134,7 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
 
   async function advanceIn(tx: Transaction, call: StepCall): Promise<void> {
     checkArguments('participant.advance', isObject('call', call))
-    checkOptions('participant.advance', call, ['saga', 'step', 'phase', 'epoch'], stepChecks(call))
+    checkStepCall('participant.advance', call)
     await passGate(tx, scope, call, [])
   }
 
@@ -141,12 +154,12 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
     work: (context: StepContext) => Promise<Result>,
   ): Promise<StepOutcome<Result>> {
     checkArguments('participant.run', isObject('call', call), isFunction('the work', work))
-    checkOptions('participant.run', call, ['saga', 'step', 'phase', 'epoch'], stepChecks(call))
+    checkStepCall('participant.run', call)
     await failpoint('participant.begun')
-    const { verdict, inserted } = await enter(tx, call, rowsOf(call.phase))
+    const { verdict, inserted } = await enter(tx, call, stepRowsToInsert(call.phase))
     await failpoint('participant.recorded')
     if (verdict.kind === 'refuse') {
-      await forgetRows(tx, scope, call, inserted)
+      await deleteStepRows(tx, scope, call, inserted)
       throw verdict.error
     }
     if (verdict.kind === 'repeated') return { kind: 'repeated', result: verdict.result as Result }
@@ -156,35 +169,35 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
       await failpoint('participant.worked')
       if (result === undefined) return { kind: 'done', result: undefined }
       const text = encodeBarrierResult(describeStepCall(call), result)
-      tx.beforeCommit(storeResults, { scope, id: call.saga, phase: keyOf(call.step, call.phase), text })
+      tx.beforeCommit(storeResults, { scope, id: call.saga, phase: stepRowKey(call.step, call.phase), text })
       return { kind: 'done', result: JSON.parse(text) as Result }
     } catch (error) {
-      // A caller that catches this and goes on must not commit a step without its work. When the transaction has failed
-      // as a whole this fails too, and nothing commits.
-      await forgetRows(tx, scope, call, inserted).catch(() => {})
+      // If the caller catches this error and commits, the step must not be recorded as done. The delete fails
+      // if the whole transaction has failed, which is harmless because nothing can commit then.
+      await deleteStepRows(tx, scope, call, inserted).catch(() => {})
       throw error
     }
   }
 
-  /** Inserts first. Looks only when a row was there, and then it is certain that the gate is held. */
+  /** Inserts the call's rows. Reads the step's other rows only if needed, while the gate is locked. */
   async function enter(
     tx: Transaction,
     call: StepCall,
     rows: readonly { readonly phase: StepPhase; readonly result: string | null }[],
   ): Promise<{ verdict: Exclude<BarrierVerdict, { kind: 'again' }>; inserted: Set<StepPhase> }> {
     const inserted = await passGate(tx, scope, call, rows)
-    const clear = isClear(call.phase, inserted)
-    if (clear !== undefined && clear.kind !== 'again') return { verdict: clear, inserted }
+    const early = verdictFromInserts(call.phase, inserted)
+    if (early !== undefined && early.kind !== 'again') return { verdict: early, inserted }
     const found = await findPhaseRows(
       tx,
       scope,
       call,
       STEP_PHASES.filter((phase) => !inserted.has(phase)),
     )
-    const verdict = judge(call, inserted, found)
+    const verdict = decideStepCall(call, inserted, found)
     if (verdict.kind === 'again')
       throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
-        cause: new Error('the step was forgotten meanwhile'),
+        cause: new Error('a row of the step was pruned during the call'),
       })
     return { verdict, inserted }
   }
@@ -199,7 +212,8 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
       return await store.transaction(
         (tx) =>
           runIn(tx, call, (context) => {
-            // The barrier's reply can arrive after an abort, when the caller has already compensated the step.
+            // The signal can fire during the barrier's statement. The caller may then already have
+            // compensated the step.
             given.signal?.throwIfAborted()
             return work(tx, context)
           }),
@@ -209,28 +223,24 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
       if (!isHoldfastError(error, 'STEP_REFUSED') || error.details.repeated || !isForward(call.phase))
         throw error
       await failpoint('participant.refused')
-      return keepRefusal<Result>(call, error, given)
+      return storeRefusal<Result>(call, error, given)
     }
   }
 
-  /** The refusal competes with copies of the call for the row of the step; one that was accepted meanwhile has won. */
-  function keepRefusal<Result>(
+  /** Stores the refusal and rethrows it. If a duplicate has succeeded meanwhile, returns its result. */
+  async function storeRefusal<Result>(
     call: StepCall,
     error: HoldfastError<'STEP_REFUSED'>,
     given: TransactionOptions,
   ): Promise<StepOutcome<Result>> {
     const rows = [{ phase: call.phase, result: encodeRefusal(error) }]
-    return store
-      .transaction(async (tx) => {
-        const { verdict } = await enter(tx, call, rows)
-        if (verdict.kind === 'refuse') throw verdict.error
-        if (verdict.kind === 'repeated') return { kind: 'repeated', result: verdict.result as Result }
-        return undefined
-      }, given)
-      .then((outcome) => {
-        if (outcome === undefined) throw error
-        return outcome as StepOutcome<Result>
-      })
+    const verdict = await store.transaction(async (tx) => {
+      const { verdict } = await enter(tx, call, rows)
+      if (verdict.kind === 'refuse') throw verdict.error
+      return verdict
+    }, given)
+    if (verdict.kind !== 'repeated') throw error
+    return { kind: 'repeated', result: verdict.result as Result }
   }
 
   return {
@@ -241,14 +251,13 @@ export function createParticipant(store: Store, options: ParticipantOptions = {}
     transaction,
     advance,
     async prune(options = {}) {
-      const { signal } = optionsOf('participant.prune', options)
-      checkOptions('participant.prune', options, ['signal'], [])
+      const { signal } = resolveOptions('participant.prune', PruneOptions, options)
       return pruneEffects(store, { scope, olderThanMs: windowMs, ...(signal && { signal }) })
     },
   }
 }
 
-/** A signal is made when somebody asks for it: that costs as much as the rest of what is done here. */
+/** `signal` is a getter, because creating an AbortSignal is expensive and most steps do not use it. */
 function contextOf(tx: Transaction, call: StepCall, forward: unknown): StepContext {
   return {
     ...call,

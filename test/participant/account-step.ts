@@ -1,4 +1,4 @@
-/** The service that the conformance suite examines: one step on accounts, once for each framework. */
+/** The account service that the conformance suite tests, for each supported web framework. */
 import { createServer } from 'node:http'
 import express from 'express'
 import fastify from 'fastify'
@@ -106,7 +106,7 @@ async function overExpress(
   })
   if (parsed) {
     const onError: express.ErrorRequestHandler = (_error, _request, response, _next) => {
-      response.status(400).json({ error: { code: 'STEP_INVALID', message: 'the body is no JSON' } })
+      response.status(400).json({ error: { code: 'STEP_INVALID', message: 'the body is not valid JSON' } })
     }
     app.use(onError)
   }

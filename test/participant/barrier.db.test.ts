@@ -1,4 +1,4 @@
-/** What goes wrong in other barriers, as titles; on both stores. */
+/** Tests the barrier against duplicated, reordered and stale calls, on SQLite and PostgreSQL. */
 import { HoldfastError, type Store, sql } from 'holdfast'
 import { createParticipant, type Participant, type StepCall } from 'holdfast/participant'
 import { failpoints } from 'holdfast/testing'
@@ -14,7 +14,7 @@ const call = (phase: StepCall['phase'], over: Partial<StepCall> = {}): StepCall 
   ...over,
 })
 
-/** The step's effect: one row that says what was done. */
+/** Runs a step that inserts one row with `note`. */
 const step = (p: Participant, c: StepCall, note = `${c.step} ${c.phase}`) =>
   p.transaction(c, async (tx) => {
     await tx.execute(apply(c.saga, note))
@@ -58,7 +58,7 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(starts).toBe(0)
   })
 
-  it('null compensation that forgets its mark: the undo of a step that never came leaves one, and the step is refused', async () => {
+  it('rejects a step whose undo arrived first (null compensation)', async () => {
     const { store } = opened
     const p = createParticipant(store)
     expect(await step(p, call('undo'))).toEqual({ kind: 'nothing', result: undefined })
@@ -68,7 +68,7 @@ describe.each(stores)('on $name', ({ open }) => {
     expect((await rows(store)).map((r) => r.phase)).toEqual(['charge/do', 'charge/undo'])
   })
 
-  it('hanging try: a try that comes after its cancel holds nothing', async () => {
+  it('rejects a try that arrives after its cancel (hanging try)', async () => {
     const p = createParticipant(opened.store)
     await step(p, call('cancel'))
     await expect(step(p, call('try'))).rejects.toMatchObject({ code: 'STEP_UNDONE' })
@@ -76,7 +76,7 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(await applied(opened.store)).toEqual([])
   })
 
-  it('select-then-insert deadlock: forty calls of one step at once run it once, and none is a deadlock', async () => {
+  it('runs forty concurrent do and undo calls without duplicates or deadlocks', async () => {
     const p = createParticipant(opened.store)
     const phases = ['do', 'undo', 'do', 'undo'] as const
     const ended = await Promise.allSettled(
@@ -91,7 +91,7 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(new Set(notes).size).toBe(notes.length)
   })
 
-  it('business error swallowed by the barrier: it reaches the caller, nothing is applied, and it is not recorded as done', async () => {
+  it('rethrows an error of the work, rolls back, and does not record the step as done', async () => {
     const { store } = opened
     const p = createParticipant(store)
     const failing = (error: Error) =>
@@ -107,7 +107,7 @@ describe.each(stores)('on $name', ({ open }) => {
     })
     const refusal = new HoldfastError('STEP_REFUSED', { reason: 'no_money', details: { short: 5 } })
     await expect(failing(refusal)).rejects.toBe(refusal)
-    // The refusal is kept: a copy that comes when there is money is refused as the first one was.
+    // The refusal is stored, so a duplicate is refused even though its work would succeed.
     await expect(step(p, call('do'))).rejects.toMatchObject({
       code: 'STEP_REFUSED',
       details: { reason: 'no_money', details: { short: 5 }, repeated: true },
@@ -116,7 +116,7 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(await applied(store)).toEqual([])
   })
 
-  it('a refusal and an accepted copy of the same call: the first to commit decides for both', async () => {
+  it('returns the result of a duplicate that succeeds before the refusal is stored', async () => {
     const p = createParticipant(opened.store)
     const outcome = await p
       .transaction(
@@ -128,7 +128,7 @@ describe.each(stores)('on $name', ({ open }) => {
       )
       .catch((error: unknown) => error)
     expect(outcome).toMatchObject({ code: 'STEP_REFUSED' })
-    const { failpoints } = await import('holdfast/testing')
+    // A duplicate succeeds after the rollback, but before the refusal is stored.
     const armed = failpoints.arm(
       'participant.refused',
       async () => void (await step(p, call('do', { saga: 'order-2' }))),
@@ -142,7 +142,7 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(await applied(opened.store)).toEqual(['charge do'])
   })
 
-  it('a refusal of undo, confirm or cancel is a fault: it is not kept', async () => {
+  it('does not store the refusal of an undo', async () => {
     const p = createParticipant(opened.store)
     await step(p, call('do'))
     const refuse = p.transaction(call('undo'), async () => {
@@ -152,26 +152,26 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(await step(p, call('undo'))).toMatchObject({ kind: 'done' })
   })
 
-  it('a repeated step gives the stored result, and undo is told what the step gave', async () => {
+  it('returns the stored result to duplicates and passes it to the undo', async () => {
     const p = createParticipant(opened.store)
     const charge = () =>
       p.transaction(call('do'), async () => ({ id: 'pay-7', at: new Date(0), gone: undefined }))
     const stored = { id: 'pay-7', at: '1970-01-01T00:00:00.000Z' }
     expect(await charge()).toEqual({ kind: 'done', result: stored })
     expect(await charge()).toEqual({ kind: 'repeated', result: stored })
-    let told: unknown
+    let forward: unknown
     await p.transaction(call('undo'), async (_tx, context) => {
-      told = context.forward
+      forward = context.forward
     })
-    expect(told).toEqual(stored)
+    expect(forward).toEqual(stored)
     await p.transaction(call('do', { step: 'b' }), async () => {})
     await p.transaction(call('undo', { step: 'b' }), async (_tx, context) => {
-      told = context.forward
+      forward = context.forward
     })
-    expect(told).toBeUndefined()
+    expect(forward).toBeUndefined()
   })
 
-  it('an older epoch is refused at every step of the saga, also by one that repeats', async () => {
+  it('rejects an older epoch at every step of the saga, even for a duplicate', async () => {
     const p = createParticipant(opened.store)
     await step(p, call('do', { epoch: 3n }))
     for (const late of [
@@ -189,7 +189,7 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(await step(p, call('do', { saga: 'order-2' }))).toMatchObject({ kind: 'done' })
   })
 
-  it('a successor that only advances the epoch has older ones refused, and leaves no step behind', async () => {
+  it('rejects older epochs after advance, which does not record a step', async () => {
     const { store } = opened
     const p = createParticipant(store)
     await step(p, call('do', { epoch: 1n }))
@@ -205,14 +205,14 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(await step(p, call('undo', { epoch: 2n }))).toMatchObject({ kind: 'done' })
   })
 
-  it('participants of one database do not know of each other', async () => {
+  it('keeps participants in the same database independent', async () => {
     await step(createParticipant(opened.store, { name: 'a' }), call('undo', { epoch: 9n }))
     expect(await step(createParticipant(opened.store, { name: 'b' }), call('do'))).toMatchObject({
       kind: 'done',
     })
   })
 
-  it('inside a transaction of yours: step and effect commit together or not at all', async () => {
+  it('commits or rolls back the step row with the transaction of the caller', async () => {
     const { store } = opened
     const p = createParticipant(store)
     const inside = (fail: boolean) =>
@@ -228,7 +228,7 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(await applied(store)).toEqual(['inside'])
   })
 
-  it('a caller that catches what the work threw does not commit a step without its work', async () => {
+  it('does not record the step if the caller catches an error of the work and commits', async () => {
     const { store } = opened
     const p = createParticipant(store)
     await store.transaction(async (tx) => {
@@ -237,7 +237,7 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(await rows(store)).toEqual([])
   })
 
-  it('what cannot be a result is refused, and the step is not done', async () => {
+  it('rolls back if the result cannot be stored as JSON', async () => {
     const { store } = opened
     const p = createParticipant(store)
     const cyclic: Record<string, unknown> = {}
@@ -253,7 +253,7 @@ describe.each(stores)('on $name', ({ open }) => {
     expect([await applied(store), await rows(store)]).toEqual([[], []])
   })
 
-  it('a name of odd characters is a name like others; one that cannot be stored is refused before anything', async () => {
+  it('accepts special characters in names and rejects invalid calls', async () => {
     const p = createParticipant(opened.store)
     const odd = call('do', { saga: `o'rder "1" ; -- \u6f22 \u{1f355}`, step: 'a/b\n' })
     expect(await step(p, odd)).toMatchObject({ kind: 'done' })
@@ -270,7 +270,7 @@ describe.each(stores)('on $name', ({ open }) => {
     }
   })
 
-  it('after the window a step is forgotten, and not before', async () => {
+  it('prunes a step only after windowMs', async () => {
     const { store } = opened
     const p = createParticipant(store, { windowMs: 60_000 })
     await step(p, call('do'))
@@ -280,7 +280,7 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(await step(p, call('do'))).toMatchObject({ kind: 'done' })
   })
 
-  it('the gate of a saga that still comes outlives its old steps', async () => {
+  it('keeps the gate row of an active saga when it prunes old steps', async () => {
     const { store } = opened
     const p = createParticipant(store, { windowMs: 86_400_000 })
     await step(p, call('do', { epoch: 5n }))
@@ -294,7 +294,7 @@ describe.each(stores)('on $name', ({ open }) => {
 describe('on postgres', () => {
   const opened = useStore((stores[1] as (typeof stores)[number]).open)
 
-  it('a zombie does not commit beside its successor: it waits at the gate, and is refused', async () => {
+  it('makes a stale attempt wait for a newer attempt, then rejects it', async () => {
     const p = createParticipant(opened.store)
     let go = (): void => {}
     const successor = p.transaction(call('do', { epoch: 2n }), async (tx) => {
@@ -328,7 +328,7 @@ describe('on postgres', () => {
     expect(await applied(opened.store)).toEqual(['successor'])
   })
 
-  it.each(['repeatable-read', 'serializable'] as const)('holds at %s', async (isolation) => {
+  it.each(['repeatable-read', 'serializable'] as const)('runs duplicates once at %s', async (isolation) => {
     const p = createParticipant(opened.store)
     const copies = Array.from({ length: 6 }, () =>
       p.transaction(call('do'), (tx) => tx.execute(apply('order-1', 'once')), { isolation, retries: 50 }),

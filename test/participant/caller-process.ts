@@ -1,4 +1,4 @@
-/** Holds a lease and calls one step under its epoch, in a store or over HTTP; may be stopped, as by SIGSTOP, on the way. */
+/** Acquires a lease and calls one step, directly or over HTTP. Suspends itself with SIGSTOP at `stopAt`. */
 import { sql } from 'holdfast'
 import { acquireLease } from 'holdfast/lease'
 import { callStep, createParticipant } from 'holdfast/participant'
@@ -8,21 +8,21 @@ import { until } from '../support/wait.ts'
 
 const { at, url, name, step, stopAt } = JSON.parse(process.argv[2] as string) as {
   at: string
-  /** Of an HTTP participant; undefined for one in the store. */
+  /** The URL of an HTTP participant. Without it, the step runs directly in the store. */
   url?: string
   name: string
   step: string
   stopAt?: string
 }
-const say = (line: object): void => void process.stdout.write(`${JSON.stringify({ name, ...line })}\n`)
+const print = (line: object): void => void process.stdout.write(`${JSON.stringify({ name, ...line })}\n`)
 
-// Bounds how long a stopped process can hold what it has locked.
+// The timeout limits how long a suspended process can hold row locks.
 const opened = openStoreAt(at, { idle_in_transaction_session_timeout: 700 })
 const { store } = opened
 const lease = await until(() =>
   acquireLease(store, { scope: 'sagas', name: 'order-1', owner: name, ttlMs: 1_000 }),
 )
-say({ epoch: Number(lease.epoch) })
+print({ epoch: Number(lease.epoch) })
 if (stopAt !== undefined) failpoints.arm(stopAt, 'stop', { times: 1 })
 const call = { saga: 'order-1', step, phase: 'do', epoch: lease.epoch } as const
 try {
@@ -32,14 +32,14 @@ try {
       (tx) => tx.execute(sql`insert into applied (message_id, note) values ('order-1', ${name})`),
       { retries: 0 },
     )
-    say({ kind })
+    print({ kind })
   } else {
-    // The participant is another process: the caller stops between learning its epoch and sending.
+    // Suspend this process after it has acquired its epoch, but before it sends the request.
     if (stopAt === 'send') process.kill(process.pid, 'SIGSTOP')
     const { kind } = await callStep(url, { ...call, input: { note: name } })
-    say({ kind })
+    print({ kind })
   }
 } catch (error) {
-  say({ code: (error as { code?: string }).code })
+  print({ code: (error as { code?: string }).code })
 }
 await opened[Symbol.asyncDispose]()

@@ -2,7 +2,7 @@ import { createServer } from 'node:http'
 import type { Hono } from 'hono'
 import { listen, type Service } from './listen.ts'
 
-/** Hono speaks the Request and Response of the web; this is what stands between them and Node's server. */
+/** Serves a Hono app with `node:http`, converting to and from the Fetch API's Request and Response. */
 export function serve(app: Hono): Promise<Service> {
   return listen(
     createServer(async (request, response) => {

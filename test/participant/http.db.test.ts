@@ -39,10 +39,10 @@ describe('holdfast participant check', () => {
     expect([code, out]).toEqual([0, expect.stringMatching(/(\d+) of \1 passed/)])
   })
 
-  it('finds a participant whose undo forgets its mark, and says what came instead', async () => {
+  it('reports a participant that accepts a step after its undo', async () => {
     const store = postgres(database.pool)
     const participant = createParticipant(store, { name: 'forgetful' })
-    // The mark is left in another step's place, as if it had not been left.
+    // Simulate the bug by recording each undo under a different saga.
     const forgetful = {
       ...participant,
       transaction: ((call, work, options) =>
@@ -60,13 +60,13 @@ describe('holdfast participant check', () => {
     const { code, json } = await holdfast(['participant', 'check', service.url, '--json'])
     expect(code).toBe(1)
     expect(json().results).toContainEqual({
-      name: 'undo of a step that never came leaves a mark: the step that comes late is refused',
+      name: 'rejects a step whose undo arrived first',
       passed: false,
-      problem: 'do, late: the status: want 410, got 200',
+      problem: 'do, late: the status: expected 410, got 200',
     })
   })
 
-  it('says that nothing answers, and refuses what is no URL', async () => {
+  it('reports an unreachable service and rejects an invalid URL', async () => {
     const { code, out } = await holdfast(['participant', 'check', 'http://127.0.0.1:1/x'])
     expect([code, out]).toEqual([1, expect.stringMatching(/ECONNREFUSED|bad port/)])
     expect((await holdfast(['participant', 'check', 'shop'])).code).toBe(64)
@@ -74,7 +74,7 @@ describe('holdfast participant check', () => {
 })
 
 describe('callStep', () => {
-  it('gives the result, and each refusal as its own error', async () => {
+  it('returns the result, and maps each error response to its code', async () => {
     const store = postgres(database.pool)
     await using service = await serveAccounts('fastify', store)
     const url = `${service.url}/step`
@@ -109,7 +109,7 @@ describe('callStep', () => {
     expect(await readAccount(store, 'c1')).toEqual({ balance: 0, held: 0, applied: 0 })
   })
 
-  it('a result that lacks a field is an error of the step, not an undefined later', async () => {
+  it('throws if the result does not match the schema', async () => {
     await using service = await serveAccounts('hono', postgres(database.pool))
     const call = {
       saga: 'call/2',
@@ -123,7 +123,7 @@ describe('callStep', () => {
     ).rejects.toMatchObject({ code: 'STEP_ANSWER_INVALID', outcome: 'applied' })
   })
 
-  it('no answer leaves it open whether the step ran', async () => {
+  it('reports an unknown outcome if no response arrives', async () => {
     const call = { saga: 's', step: 's', phase: 'do', epoch: 0n } as const
     await expect(callStep('http://127.0.0.1:9/', { ...call, timeoutMs: 2_000 })).rejects.toMatchObject({
       code: 'STEP_UNANSWERED',

@@ -17,13 +17,13 @@ describe('Retry-After', () => {
   })
 
   it.each(['', '-1', '1.5', '1e3', 'soon', '2027-01-01', '0x10', 'Sun, nonsense GMT', '12345678901'])(
-    '"%s" says nothing',
+    'ignores the malformed value "%s"',
     (text) => {
       expect(waits({ 'retry-after': text })).toBeUndefined()
     },
   )
 
-  it('a date is taken from the Date of the answer, whatever our own clock says', () => {
+  it('compares a date with the Date header instead of the local clock', () => {
     const date = 'Tue, 01 Jan 2030 00:00:00 GMT'
     expect(waits({ 'retry-after': 'Tue, 01 Jan 2030 00:00:05 GMT', date })).toBe(5_000)
   })

@@ -1,4 +1,4 @@
-/** An HTTP participant as a process of its own, which a test may stop in the middle of a step. */
+/** An HTTP participant in a separate process, so that a test can suspend it during a step. */
 import { createServer } from 'node:http'
 import { sql } from 'holdfast'
 import { createParticipant, expressStep } from 'holdfast/participant'

@@ -21,8 +21,8 @@ const [, pgStore] = stores as [unknown, (typeof stores)[number]]
 const start = (options: object) => startFixture<Line>(CALLER, { args: [JSON.stringify(options)] })
 const stopped = (pid: number) => until(() => isStopped(pid), { everyMs: 50, what: 'the process to stop' })
 
-describe('a saga runner that is stopped (SIGSTOP) past its lease and goes on (SIGCONT) after its successor was there', () => {
-  // Before the barrier, with the gate locked, and with the work done: the last two end with their connection.
+describe('a saga runner that is suspended until another runner has taken over', () => {
+  // If the runner is suspended inside its transaction, the server's idle timeout closes its connection.
   it.each([
     ['participant.begun', 'charge', 'STALE_EPOCH'],
     ['participant.begun', 'ship', 'STALE_EPOCH'],
@@ -70,9 +70,9 @@ describe('a saga runner that is stopped (SIGSTOP) past its lease and goes on (SI
   )
 })
 
-describe('an HTTP participant that is stopped in the middle of a step', () => {
+describe('an HTTP participant that is suspended during a step', () => {
   it.each(['participant.begun', 'participant.worked'])(
-    'at %s, does not apply it beside another instance that was called meanwhile',
+    'does not apply the step after another instance has applied it (suspended at %s)',
     async (stopAt) => {
       await using opened = await pgStore.open()
       const { store, at } = opened
@@ -87,7 +87,7 @@ describe('an HTTP participant that is stopped in the middle of a step', () => {
         (e) => e,
       )
       await stopped(frozen.pid)
-      // The gate may still be held by the stopped one, until the server ends its transaction.
+      // The suspended process may hold the gate row's lock until the server ends its transaction.
       const second = await callStep(urls[1] as string, { ...call, epoch: 2n, input: { note: 'second' } })
       expect(second).toMatchObject({ kind: 'done' })
       frozen.thaw()

@@ -1,11 +1,17 @@
+/** The contract of a participant, as checks that run against its HTTP endpoint. */
 import { systemClock } from '../../core/clock.ts'
-/** What a participant must do, seen from outside: one fact for each check. The list is the contract in code. */
 import { STEP_HEADERS } from '../http/wire.ts'
 import type { ConformanceClient, ConformanceResponse } from './client.ts'
-import { accountIs, expectError, isFault, isResult, same } from './expectations.ts'
+import {
+  expectAccount,
+  expectError,
+  expectSameJson,
+  expectServerError,
+  expectStepResult,
+} from './expectations.ts'
 
 export interface ConformanceCheck {
-  /** A fact. */
+  /** The required behavior, as a sentence. */
   readonly name: string
   run(client: ConformanceClient): Promise<void>
 }
@@ -15,59 +21,59 @@ const TEN = { balance: 10, held: 0, applied: 1 }
 
 export const conformanceChecks: readonly ConformanceCheck[] = [
   {
-    name: 'a step runs and answers with its result',
+    name: 'runs a step and returns its result',
     async run(client) {
-      isResult('do', await client.call('do'), { balance: 10 }, false)
-      await accountIs(client, TEN)
+      expectStepResult('do', await client.call('do'), { balance: 10 }, false)
+      await expectAccount(client, TEN)
     },
   },
   {
-    name: 'a repeated step answers with the stored result and runs nothing',
+    name: 'returns the stored result for a repeated step and does not run it again',
     async run(client) {
       await client.call('do')
       await client.call('do', { step: 'b', input: { amount: 5 } })
-      isResult('do again', await client.call('do'), { balance: 10 }, true)
-      await accountIs(client, { balance: 15, held: 0, applied: 2 })
+      expectStepResult('do again', await client.call('do'), { balance: 10 }, true)
+      await expectAccount(client, { balance: 15, held: 0, applied: 2 })
     },
   },
   {
-    name: 'eight copies at once run once, and all that are answered get one result',
+    name: 'runs eight concurrent duplicates once and returns the same result to all',
     async run(client) {
       const answers = await Promise.all(Array.from({ length: 8 }, () => client.call('do')))
-      for (const answer of await repeatBusy(answers, () => client.call('do')))
-        same('the body', answer.body, { result: { balance: 10 } })
-      await accountIs(client, TEN)
+      for (const answer of await retryBusy(answers, () => client.call('do')))
+        expectSameJson('the body', answer.body, { result: { balance: 10 } })
+      await expectAccount(client, TEN)
     },
   },
   {
-    name: 'undo gives back, once',
+    name: 'applies an undo only once',
     async run(client) {
       await client.call('do')
-      isResult('undo', await client.call('undo'), { balance: 0 }, false)
-      isResult('undo again', await client.call('undo'), { balance: 0 }, true)
-      await accountIs(client, NONE)
+      expectStepResult('undo', await client.call('undo'), { balance: 0 }, false)
+      expectStepResult('undo again', await client.call('undo'), { balance: 0 }, true)
+      await expectAccount(client, NONE)
     },
   },
   {
-    name: 'undo of a step that never came leaves a mark: the step that comes late is refused',
+    name: 'rejects a step whose undo arrived first',
     async run(client) {
-      isResult('undo', await client.call('undo'), null, true)
+      expectStepResult('undo', await client.call('undo'), null, true)
       expectError('do, late', await client.call('do'), 410, 'STEP_UNDONE')
-      isResult('undo again', await client.call('undo'), null, true)
-      await accountIs(client, NONE)
+      expectStepResult('undo again', await client.call('undo'), null, true)
+      await expectAccount(client, NONE)
     },
   },
   {
-    name: 'a copy of a step that comes after its undo is refused',
+    name: 'rejects a duplicate of a step that was undone',
     async run(client) {
       await client.call('do')
       await client.call('undo')
       expectError('do, late', await client.call('do'), 410, 'STEP_UNDONE')
-      await accountIs(client, NONE)
+      await expectAccount(client, NONE)
     },
   },
   {
-    name: 'do and undo at once leave nothing, whichever comes first',
+    name: 'leaves no effect if do and undo run concurrently',
     async run(client) {
       for (let i = 0; i < 5; i++) {
         const step = `s${i}`
@@ -77,43 +83,43 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
           client.call('do', { step }),
         ])
         if (answers[1]?.status !== 200) {
-          await repeatBusy([answers[1] as ConformanceResponse], () => client.call('undo', { step }))
+          await retryBusy([answers[1] as ConformanceResponse], () => client.call('undo', { step }))
         }
       }
-      await accountIs(client, NONE)
+      await expectAccount(client, NONE)
     },
   },
   {
-    name: 'a refusal says why, and nothing of the step stays',
+    name: 'returns the reason for a refusal and rolls the step back',
     async run(client) {
       const answer = await client.call('do', { input: { outcome: 'refuse' } })
       expectError('do', answer, 409, 'STEP_REFUSED')
-      same('error.reason', answer.body.error.reason, 'asked_to')
-      await accountIs(client, NONE)
+      expectSameJson('error.reason', answer.body.error.reason, 'asked_to')
+      await expectAccount(client, NONE)
     },
   },
   {
-    name: 'what was refused stays refused: a copy that comes late is not accepted',
+    name: 'refuses a late duplicate of a refused step',
     async run(client) {
       await client.call('do', { input: { outcome: 'refuse' } })
       const answer = await client.call('do')
       expectError('do again', answer, 409, 'STEP_REFUSED')
-      same('error.reason', answer.body.error.reason, 'asked_to')
-      isResult('undo', await client.call('undo'), null, true)
-      await accountIs(client, NONE)
+      expectSameJson('error.reason', answer.body.error.reason, 'asked_to')
+      expectStepResult('undo', await client.call('undo'), null, true)
+      await expectAccount(client, NONE)
     },
   },
   {
-    name: 'a fault is neither a result nor a refusal: nothing stays, and the step can be repeated',
+    name: 'rolls back after an unexpected error and allows a retry',
     async run(client) {
-      isFault('do', await client.call('do', { input: { outcome: 'fail' } }))
-      await accountIs(client, NONE)
-      isResult('do again', await client.call('do'), { balance: 10 }, false)
-      await accountIs(client, TEN)
+      expectServerError('do', await client.call('do', { input: { outcome: 'fail' } }))
+      await expectAccount(client, NONE)
+      expectStepResult('do again', await client.call('do'), { balance: 10 }, false)
+      await expectAccount(client, TEN)
     },
   },
   {
-    name: 'an older epoch is refused once a newer was seen, at every step of the saga',
+    name: 'rejects an older epoch at every step of the saga',
     async run(client) {
       await client.call('do', { epoch: 2n })
       for (const [phase, step] of [
@@ -124,69 +130,69 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
       ] as const) {
         const answer = await client.call(phase, { step, epoch: 1n })
         expectError(`${phase} of ${step}`, answer, 412, 'STALE_EPOCH')
-        same('error.currentEpoch', answer.body.error.currentEpoch, '2')
+        expectSameJson('error.currentEpoch', answer.body.error.currentEpoch, '2')
       }
-      await accountIs(client, TEN)
-      isResult('do again', await client.call('do', { epoch: 3n }), { balance: 10 }, true)
+      await expectAccount(client, TEN)
+      expectStepResult('do again', await client.call('do', { epoch: 3n }), { balance: 10 }, true)
     },
   },
   {
-    name: 'a repetition raises the epoch too',
+    name: 'stores the newer epoch of a repeated call',
     async run(client) {
       await client.call('do', { epoch: 1n })
       await client.call('do', { epoch: 2n })
       expectError('do of b', await client.call('do', { step: 'b', epoch: 1n }), 412, 'STALE_EPOCH')
-      await accountIs(client, TEN)
+      await expectAccount(client, TEN)
     },
   },
   {
-    name: 'epochs of one saga say nothing about another one',
+    name: 'keeps a separate epoch for each saga',
     async run(client) {
       await client.call('do', { epoch: 9n })
       const other = await client.call('do', { saga: `${client.saga}-2`, epoch: 1n })
-      isResult('do', other, { balance: 20 }, false)
-      await accountIs(client, { balance: 20, held: 0, applied: 2 })
+      expectStepResult('do', other, { balance: 20 }, false)
+      await expectAccount(client, { balance: 20, held: 0, applied: 2 })
     },
   },
   {
-    name: 'epochs have 63 bits',
+    name: 'supports epochs up to 2^63 - 1',
     async run(client) {
       await client.call('do', { epoch: 2n ** 63n - 1n })
       const answer = await client.call('do', { step: 'b', epoch: 2n ** 63n - 2n })
       expectError('do', answer, 412, 'STALE_EPOCH')
-      same('error.currentEpoch', answer.body.error.currentEpoch, `${2n ** 63n - 1n}`)
+      expectSameJson('error.currentEpoch', answer.body.error.currentEpoch, `${2n ** 63n - 1n}`)
     },
   },
   {
-    name: 'try reserves and confirm completes, each once',
+    name: 'applies try and confirm once each',
     async run(client) {
       await client.call('try')
-      await accountIs(client, { balance: 0, held: 10, applied: 0 })
+      await expectAccount(client, { balance: 0, held: 10, applied: 0 })
       await client.call('try')
-      isResult('confirm', await client.call('confirm'), { balance: 10 }, false)
-      isResult('confirm again', await client.call('confirm'), { balance: 10 }, true)
-      await accountIs(client, TEN)
+      expectStepResult('confirm', await client.call('confirm'), { balance: 10 }, false)
+      expectStepResult('confirm again', await client.call('confirm'), { balance: 10 }, true)
+      await expectAccount(client, TEN)
     },
   },
   {
-    name: 'try reserves and cancel gives back, each once',
+    name: 'applies try and cancel once each',
     async run(client) {
       await client.call('try')
-      same('cancel', (await client.call('cancel')).status, 200)
-      same('cancel again', (await client.call('cancel')).status, 200)
-      await accountIs(client, NONE)
+      expectSameJson('cancel', (await client.call('cancel')).status, 200)
+      expectSameJson('cancel again', (await client.call('cancel')).status, 200)
+      await expectAccount(client, NONE)
     },
   },
   {
-    name: 'cancel of a try that never came leaves a mark: the try that comes late does not hang',
+    name: 'rejects a try whose cancel arrived first',
     async run(client) {
-      isResult('cancel', await client.call('cancel'), null, true)
+      expectStepResult('cancel', await client.call('cancel'), null, true)
       expectError('try, late', await client.call('try'), 410, 'STEP_UNDONE')
-      await accountIs(client, NONE)
+      await expectAccount(client, NONE)
     },
   },
   {
-    name: 'confirm after cancel, cancel after confirm and confirm without try are refused',
+    name: 'rejects confirm after cancel, cancel after confirm, and confirm without try',
     async run(client) {
       await client.call('try', { step: 'a' })
       await client.call('cancel', { step: 'a' })
@@ -195,23 +201,33 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
       await client.call('confirm', { step: 'b' })
       expectError('cancel after confirm', await client.call('cancel', { step: 'b' }), 410, 'STEP_CONFIRMED')
       expectError('confirm without try', await client.call('confirm', { step: 'c' }), 410, 'STEP_NOT_TRIED')
-      await accountIs(client, TEN)
+      await expectAccount(client, TEN)
     },
   },
   {
-    name: 'names are percent-encoded, and a slash does not make two steps one',
+    name: 'accepts percent-encoded names and does not confuse names that contain a slash',
     async run(client) {
       const saga = encodeURIComponent(`${client.saga} é 漢 "x"`)
-      same('do', (await client.call('do', { saga, step: '%E6%BC%A2%2F%25' })).status, 200)
-      isResult('do again', await client.call('do', { saga, step: '%E6%BC%A2%2F%25' }), { balance: 10 }, true)
-      isResult(
+      expectSameJson('do', (await client.call('do', { saga, step: '%E6%BC%A2%2F%25' })).status, 200)
+      expectStepResult(
+        'do again',
+        await client.call('do', { saga, step: '%E6%BC%A2%2F%25' }),
+        { balance: 10 },
+        true,
+      )
+      expectStepResult(
         'do of a',
         await client.call('do', { saga: `${client.saga}/x`, step: 'y' }),
         { balance: 20 },
         false,
       )
-      isResult('do of b', await client.call('do', { saga: client.saga, step: 'x/y' }), { balance: 30 }, false)
-      isResult(
+      expectStepResult(
+        'do of b',
+        await client.call('do', { saga: client.saga, step: 'x/y' }),
+        { balance: 30 },
+        false,
+      )
+      expectStepResult(
         'do of c',
         await client.call('do', { saga: client.saga, step: 'undo/do' }),
         { balance: 40 },
@@ -220,7 +236,7 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
     },
   },
   {
-    name: 'a call that lacks a header, or has a malformed one, is refused and writes nothing',
+    name: 'rejects a missing or malformed header and writes nothing',
     async run(client) {
       const good: Record<string, string> = {
         [STEP_HEADERS.saga]: client.saga,
@@ -251,11 +267,11 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
           'STEP_INVALID',
         )
       }
-      await accountIs(client, NONE)
+      await expectAccount(client, NONE)
     },
   },
   {
-    name: 'a body that is no JSON is refused and writes nothing',
+    name: 'rejects a body that is not JSON and writes nothing',
     async run(client) {
       const headers = {
         [STEP_HEADERS.saga]: client.saga,
@@ -264,13 +280,13 @@ export const conformanceChecks: readonly ConformanceCheck[] = [
         [STEP_HEADERS.epoch]: '1',
       }
       expectError('do', await client.send({ headers, body: '{"account":' }), 400, 'STEP_INVALID')
-      await accountIs(client, NONE)
+      await expectAccount(client, NONE)
     },
   },
 ]
 
-/** A participant may answer STEP_BUSY to a copy that meets another one; the caller repeats, and so does the check. */
-async function repeatBusy(
+/** Retries 5xx responses as a real caller would, because concurrent duplicates may receive STEP_BUSY. */
+async function retryBusy(
   answers: readonly ConformanceResponse[],
   again: () => Promise<ConformanceResponse>,
 ): Promise<ConformanceResponse[]> {
@@ -280,7 +296,7 @@ async function repeatBusy(
       await systemClock.sleep(50)
       answer = await again()
     }
-    same('the status', answer.status, 200)
+    expectSameJson('the status', answer.status, 200)
     settled.push(answer)
   }
   return settled

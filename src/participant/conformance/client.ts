@@ -3,31 +3,31 @@ import { checkArguments, isDuration, isUrl } from '../../core/arguments.ts'
 import { STEP_HEADERS } from '../http/wire.ts'
 import type { StepPhase } from '../step.ts'
 
-/** What the service under examination has to keep for an account; see docs/reference/participants.md. */
+/** The state that the service under test stores for each account. See docs/reference/participants.md. */
 export interface Account {
   readonly balance: number
   readonly held: number
-  /** How many times a `do` or a `confirm` was applied, less those undone. */
+  /** The number of applied `do` and `confirm` calls, minus the number of applied `undo` calls. */
   readonly applied: number
 }
 
-/** The input of the step under examination. */
+/** The input of the step under test. */
 export interface AccountInput {
   readonly account: string
   readonly amount: number
-  /** After the writes: refuse with reason `asked_to`, or fail as by a fault. */
+  /** Makes the step fail after its writes: with the refusal `asked_to`, or with an unexpected error. */
   readonly outcome?: 'refuse' | 'fail'
 }
 
 export interface ConformanceResponse {
   readonly status: number
-  // biome-ignore lint/suspicious/noExplicitAny: a stranger's JSON, looked into field by field
+  // biome-ignore lint/suspicious/noExplicitAny: untrusted JSON, which the checks inspect field by field
   readonly body: any
   readonly repeated: boolean
   readonly contentType: string
 }
 
-/** One saga's calls to one service, sent as any client would: nothing of Holdfast's own client is used. */
+/** Sends the calls of one saga. It uses plain `fetch`, so that the checks do not depend on `callStep`. */
 export class ConformanceClient {
   readonly #url: string
   readonly #timeoutMs: number
@@ -74,11 +74,12 @@ export class ConformanceClient {
     }
   }
 
-  async look(account = this.account): Promise<Account> {
+  async readAccount(account = this.account): Promise<Account> {
     const response = await fetch(`${this.#url}/accounts/${encodeURIComponent(account)}`, {
       signal: AbortSignal.timeout(this.#timeoutMs),
     })
-    if (response.status !== 200) throw new Error(`GET /accounts/… answered ${response.status}, want 200`)
+    if (response.status !== 200)
+      throw new Error(`GET /accounts/…: expected status 200, got ${response.status}`)
     return (await response.json()) as Account
   }
 }

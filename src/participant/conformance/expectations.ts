@@ -1,37 +1,42 @@
 import { canonicalJson } from '../../core/index.ts'
 import type { Account, ConformanceClient, ConformanceResponse } from './client.ts'
 
-/** Throws with what was wanted and what came. */
-export function same(what: string, got: unknown, want: unknown): void {
+export function expectSameJson(subject: string, got: unknown, want: unknown): void {
   const [g, w] = [canonicalJson(got ?? null), canonicalJson(want ?? null)]
-  if (g !== w) throw new Error(`${what}: want ${w}, got ${g}`)
+  if (g !== w) throw new Error(`${subject}: expected ${w}, got ${g}`)
 }
 
-export async function accountIs(client: ConformanceClient, want: Account): Promise<void> {
-  const { balance, held, applied } = await client.look()
-  same('the account', { balance, held, applied }, want)
+export async function expectAccount(client: ConformanceClient, want: Account): Promise<void> {
+  const { balance, held, applied } = await client.readAccount()
+  expectSameJson('the account', { balance, held, applied }, want)
 }
 
-export function isResult(
-  what: string,
+export function expectStepResult(
+  subject: string,
   answer: ConformanceResponse,
   result: unknown,
   repeated: boolean,
 ): void {
-  same(`${what}: the status`, answer.status, 200)
-  same(`${what}: the body`, answer.body, { result })
-  same(`${what}: the header holdfast-repeated`, answer.repeated, repeated)
+  expectSameJson(`${subject}: the status`, answer.status, 200)
+  expectSameJson(`${subject}: the body`, answer.body, { result })
+  expectSameJson(`${subject}: the header holdfast-repeated`, answer.repeated, repeated)
 }
 
-export function expectError(what: string, answer: ConformanceResponse, status: number, code: string): void {
-  same(`${what}: the status`, answer.status, status)
-  same(`${what}: error.code`, answer.body?.error?.code, code)
-  if (typeof answer.body.error.message !== 'string') throw new Error(`${what}: error.message is no text`)
+export function expectError(
+  subject: string,
+  answer: ConformanceResponse,
+  status: number,
+  code: string,
+): void {
+  expectSameJson(`${subject}: the status`, answer.status, status)
+  expectSameJson(`${subject}: error.code`, answer.body?.error?.code, code)
+  if (typeof answer.body.error.message !== 'string')
+    throw new Error(`${subject}: error.message is not a string`)
   if (!/^application\/json\b/i.test(answer.contentType))
-    throw new Error(`${what}: the content type is "${answer.contentType}", want application/json`)
+    throw new Error(`${subject}: expected content type application/json, got "${answer.contentType}"`)
 }
 
-export function isFault(what: string, answer: ConformanceResponse): void {
+export function expectServerError(subject: string, answer: ConformanceResponse): void {
   if (answer.status < 500 || answer.status > 599)
-    throw new Error(`${what}: want a status from 500 to 599, got ${answer.status}`)
+    throw new Error(`${subject}: expected a status from 500 to 599, got ${answer.status}`)
 }

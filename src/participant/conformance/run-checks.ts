@@ -1,47 +1,40 @@
-import {
-  checkArguments,
-  checkOptions,
-  isDuration,
-  isFunction,
-  isObject,
-  isUrl,
-} from '../../core/arguments.ts'
+import * as v from 'valibot'
+import { checkArguments, isUrl } from '../../core/arguments.ts'
+import { durationMs, functionOf, resolveOptions } from '../../core/option-schemas.ts'
 import { type ConformanceCheck, conformanceChecks } from './checks.ts'
 import { ConformanceClient } from './client.ts'
 
 export interface CheckResult {
   readonly name: string
   readonly passed: boolean
-  /** What was wanted and what came; absent when it passed. */
+  /** The expected and the actual behavior. Missing if the check passed. */
   readonly problem?: string
 }
 
+const Options = v.object({
+  /** The time limit for each request. */
+  timeoutMs: v.optional(durationMs(), 10_000),
+  onResult: v.optional(functionOf<(result: CheckResult) => void>()),
+})
+
 /**
- * Examines the participant at `url` from outside: each check with a saga and an account of its own, so that a service may
- * be examined again and again. The service offers `POST <url>/step` and `GET <url>/accounts/<id>` as
- * docs/reference/participants.md says.
+ * Runs the conformance checks against the participant at `url`. Each check uses a new saga and a new account,
+ * so you can test the same service repeatedly. The service must implement `POST <url>/step` and
+ * `GET <url>/accounts/<id>` as described in docs/reference/participants.md.
  *
- * Bounds: each request `timeoutMs`, default 10 000. Rejects for options that cannot work, and for nothing else.
- @throws CONFIG_INVALID
+ * A failed check appears in the results and does not throw.
+ * @throws CONFIG_INVALID
  */
 export async function checkParticipant(
   url: string,
-  options: { readonly timeoutMs?: number; readonly onResult?: (result: CheckResult) => void } = {},
+  options: v.InferInput<typeof Options> = {},
 ): Promise<CheckResult[]> {
-  checkArguments('checkParticipant', isUrl('url', url), isObject('options', options))
-  checkOptions(
-    'checkParticipant',
-    options,
-    ['timeoutMs', 'onResult'],
-    [
-      options.timeoutMs === undefined || isDuration('timeoutMs', options.timeoutMs),
-      options.onResult === undefined || isFunction('onResult', options.onResult),
-    ],
-  )
+  checkArguments('checkParticipant', isUrl('url', url))
+  const { timeoutMs, onResult } = resolveOptions('checkParticipant', Options, options)
   const results: CheckResult[] = []
   for (const check of conformanceChecks) {
-    const result = await runCheck(check, url, options)
-    options.onResult?.(result)
+    const result = await runCheck(check, url, timeoutMs)
+    onResult?.(result)
     results.push(result)
   }
   return results
@@ -50,7 +43,7 @@ export async function checkParticipant(
 async function runCheck(
   { name, run }: ConformanceCheck,
   url: string,
-  { timeoutMs = 10_000 }: { readonly timeoutMs?: number },
+  timeoutMs: number,
 ): Promise<CheckResult> {
   try {
     await run(new ConformanceClient(url, timeoutMs))

@@ -1,49 +1,50 @@
-import {
-  checkArguments,
-  checkOptions,
-  hasMethods,
-  isCount,
-  isDuration,
-  isFunction,
-  isName,
-  isObject,
-  isSchema,
-} from '../../core/arguments.ts'
+import * as v from 'valibot'
+import { checkArguments, hasMethods, isObject } from '../../core/arguments.ts'
 import { isHoldfastError } from '../../core/errors.ts'
 import { type Logger, toLog } from '../../core/log.ts'
+import {
+  count,
+  durationMs,
+  type EntriesOf,
+  functionOf,
+  log,
+  resolveOptions,
+  storedName,
+} from '../../core/option-schemas.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../core/standard-schema.ts'
 import type { OwnTransaction } from '../../store/index.ts'
+import { standardSchemaOption } from '../call-options.ts'
 import type { Participant, StepContext } from '../participant.ts'
-import { isForward, STEP_PHASES, type StepPhase } from '../step.ts'
+import { isForward, STEP_MAX, STEP_PHASES, type StepPhase } from '../step.ts'
 import { answerOfError, invalidCall, readStepHeaders, STEP_HEADERS } from './wire.ts'
 
-/** What runs for one phase: all its effects through `tx`. */
+/** Runs one phase of a step. The handler must make all its changes through `tx`. */
 export type StepHandler<Input> = (tx: OwnTransaction, input: Input, context: StepContext) => Promise<unknown>
 
 /**
- * One step as an HTTP endpoint. Give `do` and, where it can be undone, `undo`; or `try`, `confirm` and `cancel`.
+ * One step as an HTTP endpoint. Define `do` with an optional `undo`, or `try`, `confirm` and `cancel`.
  *
- * `undo`, `confirm` and `cancel` get the input unchecked: a call that must succeed in the end is not to fail on its form.
+ * The input of `undo`, `confirm` and `cancel` is not validated, because these calls must eventually succeed.
  */
 export interface HttpStep<Input = unknown> {
-  /** The only step that may come here. Default: any; the path is the name. */
+  /** If set, the endpoint rejects calls with any other step name. */
   readonly step?: string
-  /** Checks the input of `do` and `try`; an input that does not fit is STEP_INVALID. */
+  /** Validates the input of `do` and `try`. Invalid input is rejected with STEP_INVALID. */
   readonly schema?: StandardSchemaV1<unknown, Input>
   readonly do?: StepHandler<Input>
   readonly undo?: StepHandler<unknown>
   readonly try?: StepHandler<Input>
   readonly confirm?: StepHandler<unknown>
   readonly cancel?: StepHandler<unknown>
-  /** The largest body. Default 1 000 000. */
+  /** The maximum size of a request body. Default 1,000,000. */
   readonly limitBytes?: number
-  /** Bound of the transaction. Default 10 000. */
+  /** The time limit for the transaction. Default 10,000. */
   readonly timeoutMs?: number
-  /** Told of faults, which the caller sees only as STEP_FAILED. Default: silent. */
+  /** Receives the causes of 5xx responses, which the caller does not see. */
   readonly log?: Logger
 }
 
-/** A request as every framework has it. `body`: the text, or what the framework made of its JSON; undefined when empty. */
+/** A request in a form that is independent of the web framework. The body is raw text or parsed JSON. */
 export interface StepRequest {
   readonly method: string
   header(name: string): string | undefined
@@ -58,33 +59,38 @@ export interface StepAnswer {
 
 export const BODY_LIMIT_BYTES = 1_000_000
 
-/** @throws CONFIG_INVALID for a step that cannot be served */
+const Options = v.object({
+  step: v.optional(storedName(STEP_MAX)),
+  schema: v.optional(standardSchemaOption),
+  do: v.optional(functionOf()),
+  undo: v.optional(functionOf()),
+  try: v.optional(functionOf()),
+  confirm: v.optional(functionOf()),
+  cancel: v.optional(functionOf()),
+  limitBytes: v.optional(count(1, 100_000_000)),
+  timeoutMs: v.optional(durationMs()),
+  log,
+} satisfies EntriesOf<HttpStep>)
+
+/** @throws CONFIG_INVALID */
 export function checkHttpStep<Input>(participant: Participant, step: HttpStep<Input>): void {
   checkArguments(
     'http step',
-    hasMethods('participant', participant, 'what createParticipant gives', 'run', 'transaction'),
+    hasMethods('participant', participant, 'the result of createParticipant', 'run', 'transaction'),
     isObject('step', step),
   )
-  checkOptions(
+  resolveOptions('http step', Options, step)
+  checkArguments(
     'http step',
-    step,
-    ['step', 'schema', ...STEP_PHASES, 'limitBytes', 'timeoutMs', 'log'],
-    [
-      ...STEP_PHASES.map((phase) => step[phase] === undefined || isFunction(phase, step[phase])),
-      STEP_PHASES.some((phase) => typeof step[phase] === 'function') || 'give at least one of do, try',
-      step.undo === undefined || step.do !== undefined || 'undo without do: there is nothing to undo',
-      (step.try === undefined) === (step.confirm === undefined) || 'try and confirm belong together',
-      (step.try === undefined) === (step.cancel === undefined) || 'try and cancel belong together',
-      step.step === undefined || isName('step', step.step, 150),
-      step.schema === undefined || isSchema('schema', step.schema),
-      step.limitBytes === undefined || isCount('limitBytes', step.limitBytes, 1, 100_000_000),
-      step.timeoutMs === undefined || isDuration('timeoutMs', step.timeoutMs),
-    ],
+    STEP_PHASES.some((phase) => step[phase] !== undefined) || 'a step must define "do" or "try"',
+    step.undo === undefined || step.do !== undefined || '"undo" requires "do"',
+    (step.try === undefined) === (step.confirm === undefined) || 'define "try" and "confirm" together',
+    (step.try === undefined) === (step.cancel === undefined) || 'define "try" and "cancel" together',
   )
 }
 
 /**
- * Answers one call of a step: reads the headers, runs the phase behind the barrier, and says how it went in the wire form.
+ * Handles one request: reads the headers, runs the phase through the barrier, and returns the HTTP response.
  * Never rejects.
  */
 export async function answerStep<Input>(
@@ -100,7 +106,7 @@ export async function answerStep<Input>(
   }
 }
 
-/** Also for what a framework throws before a step is reached: a body too large, a body that is no JSON. */
+/** Returns the HTTP response for an error. Logs the error if the status is 5xx. */
 export function answerError(error: unknown, log?: Logger): StepAnswer {
   const { status, body, retryAfterS } = answerOfError(error)
   if (status >= 500) toLog(log).error('a step failed', { error })

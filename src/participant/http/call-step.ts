@@ -1,37 +1,40 @@
+import * as v from 'valibot'
 import { anySignal, throwIfAborted } from '../../core/abort.ts'
-import {
-  checkArguments,
-  checkOptions,
-  isCount,
-  isDuration,
-  isObject,
-  isSchema,
-  isUrl,
-} from '../../core/arguments.ts'
+import { checkArguments, isObject, isUrl } from '../../core/arguments.ts'
 import { systemClock } from '../../core/clock.ts'
 import { HoldfastError } from '../../core/errors.ts'
 import { encodeJson } from '../../core/json.ts'
+import { type EntriesOf, functionOf, resolveOptions, valueThat } from '../../core/option-schemas.ts'
 import { checkSchema, type StandardSchemaV1 } from '../../core/standard-schema.ts'
+import { remoteCallEntries } from '../call-options.ts'
 import { isOutOfOrderCode, type RefusalDetails } from '../errors.ts'
 import type { StepOutcome } from '../participant.ts'
-import { describeStepCall, type StepCall, stepChecks } from '../step.ts'
+import { describeStepCall, isForward, type StepCall } from '../step.ts'
 import { retryAfterMs } from './retry-after.ts'
 import { invalidCall, STEP_HEADERS, type StepErrorBody, stepHeaders } from './wire.ts'
 
 export interface CallStepOptions<Result> extends StepCall {
   /** Sent as JSON. Default null. */
   readonly input?: unknown
-  /** Checks the result, and gives it its type. */
+  /** Validates the result of `do` or `try`, and determines its type. */
   readonly schema?: StandardSchemaV1<unknown, Result>
   readonly signal?: AbortSignal
-  /** Bound of the whole call. Default 30 000. */
+  /** The time limit for the whole call. Default 30,000. */
   readonly timeoutMs?: number
-  /** Sent as well: authorization, tracing. */
+  /** Additional request headers, for example for authorization or tracing. */
   readonly headers?: Readonly<Record<string, string>>
   readonly fetch?: typeof fetch
-  /** The largest answer that is read. Default 2 000 000. */
+  /** The maximum size of the response body. Default 2,000,000. */
   readonly limitBytes?: number
 }
+
+const Options = v.object({
+  ...remoteCallEntries,
+  headers: v.optional(
+    valueThat<Record<string, string>>('an object', (value) => isObject('', value) === true),
+  ),
+  fetch: v.optional(functionOf<typeof fetch>()),
+} satisfies EntriesOf<CallStepOptions<unknown>>)
 
 /**
  * Calls one phase of a step over HTTP. Makes one attempt; it is safe to retry with the same options.
@@ -47,41 +50,11 @@ export async function callStep<Result = unknown>(
   options: CallStepOptions<Result>,
 ): Promise<StepOutcome<Result>> {
   checkArguments('callStep', isUrl('url', url), isObject('options', options))
-  const {
-    input = null,
-    schema,
-    signal,
-    timeoutMs = 30_000,
-    headers,
-    limitBytes = 2_000_000,
-    ...call
-  } = options
-  const { fetch: send = globalThis.fetch, saga, step, phase, epoch } = call
-  checkOptions(
-    'callStep',
-    options,
-    [
-      'saga',
-      'step',
-      'phase',
-      'epoch',
-      'input',
-      'schema',
-      'signal',
-      'timeoutMs',
-      'headers',
-      'fetch',
-      'limitBytes',
-    ],
-    [
-      ...stepChecks(call),
-      schema === undefined || isSchema('schema', schema),
-      isDuration('timeoutMs', timeoutMs),
-      isCount('limitBytes', limitBytes, 1, 1_000_000_000),
-    ],
-  )
-  const what = describeStepCall({ saga, step, phase, epoch })
-  const body = encodeJson(`input of ${what}`, input, 100_000_000)
+  const call = resolveOptions('callStep', Options, options)
+  const { input, signal, timeoutMs, headers, limitBytes, fetch: send = globalThis.fetch } = call
+  const { schema } = options
+  const subject = describeStepCall(call)
+  const body = encodeJson(`input of ${subject}`, input, 100_000_000)
   throwIfAborted(signal)
   let response: Response
   let text: string
@@ -100,32 +73,31 @@ export async function callStep<Result = unknown>(
     })
     text = await readText(response, limitBytes)
   } catch (cause) {
-    throw unanswered(what, url, cause)
+    throw unanswered(subject, url, cause)
   }
   const parsed = parse(text)
   if (response.status !== 200)
-    throw errorOf(what, url, call, response, parsed as Partial<StepErrorBody> | undefined)
+    throw errorOf(subject, url, call, response, parsed as Partial<StepErrorBody> | undefined)
   if (typeof parsed !== 'object' || parsed === null || !('result' in parsed))
-    throw new HoldfastError('STEP_ANSWER_INVALID', { subject: what, reason: 'the field "result" is missing' })
-  const repeated = response.headers.get(STEP_HEADERS.repeated) === 'true'
+    throw new HoldfastError('STEP_ANSWER_INVALID', {
+      subject: subject,
+      reason: 'the field "result" is missing',
+    })
+  const kind = response.headers.get(STEP_HEADERS.repeated) === 'true' ? 'repeated' : 'done'
   const result = (parsed.result ?? undefined) as Result | undefined
-  if (schema === undefined || (phase !== 'do' && phase !== 'try'))
-    return { kind: repeated ? 'repeated' : 'done', result }
+  if (schema === undefined || !isForward(call.phase)) return { kind, result }
   try {
-    return {
-      kind: repeated ? 'repeated' : 'done',
-      result: await checkSchema(`result of ${what}`, schema, parsed.result),
-    }
+    return { kind, result: await checkSchema(`result of ${subject}`, schema, parsed.result) }
   } catch (cause) {
     throw new HoldfastError(
       'STEP_ANSWER_INVALID',
-      { subject: what, reason: (cause as Error).message },
+      { subject: subject, reason: (cause as Error).message },
       { cause },
     )
   }
 }
 
-/** Errors of connections that were never made. */
+/** Error codes that occur if a connection cannot be established. */
 const NOT_CONNECTED: ReadonlySet<unknown> = new Set([
   'ECONNREFUSED',
   'ENOTFOUND',
@@ -135,8 +107,9 @@ const NOT_CONNECTED: ReadonlySet<unknown> = new Set([
   'UND_ERR_CONNECT_TIMEOUT',
 ])
 
-function unanswered(what: string, url: string | URL, cause: unknown): Error {
-  // `fetch` hides the reason in the cause. For several addresses of one host, that is an AggregateError without a message.
+function unanswered(subject: string, url: string | URL, cause: unknown): Error {
+  // `fetch` puts the network error in `cause`. If the host has several addresses, that error is an
+  // AggregateError without a message.
   const reason = ((cause as Error).cause ?? cause) as Error & { code?: unknown; syscall?: unknown }
   const isUnavailable = NOT_CONNECTED.has(reason.code)
   const text = reason.message || String(reason.code ?? reason.name)
@@ -144,12 +117,12 @@ function unanswered(what: string, url: string | URL, cause: unknown): Error {
   const isUnsent = isUnavailable && reason.syscall !== 'read' && reason.syscall !== 'write'
   return new HoldfastError(
     'STEP_UNANSWERED',
-    { subject: what, reason: `no answer from ${addressOf(url)}: ${text}`, isUnavailable },
+    { subject: subject, reason: `no answer from ${addressOf(url)}: ${text}`, isUnavailable },
     { cause, outcome: isUnsent ? 'not-applied' : 'unknown' },
   )
 }
 
-/** Without the query, which may contain secrets. */
+/** Returns the URL without its query string, which may contain secrets. */
 function addressOf(url: string | URL): string {
   const { origin, pathname } = new URL(url)
   return `${origin}${pathname}`
@@ -160,7 +133,7 @@ async function readText(response: Response, limitBytes: number): Promise<string>
   let bytes = 0
   for await (const chunk of (response.body ?? []) as AsyncIterable<Uint8Array>) {
     bytes += chunk.byteLength
-    if (bytes > limitBytes) throw new Error(`the answer has more than ${limitBytes} bytes`)
+    if (bytes > limitBytes) throw new Error(`the response has more than ${limitBytes} bytes`)
     chunks.push(chunk)
   }
   return Buffer.concat(chunks).toString('utf8')
@@ -174,9 +147,9 @@ function parse(text: string): unknown {
   }
 }
 
-/** The status decides what may be done next; the code says more where it is known. */
+/** Converts an error response to an error. A code in the body counts only if it matches the HTTP status. */
 function errorOf(
-  what: string,
+  subject: string,
   url: string | URL,
   call: StepCall,
   response: Response,
@@ -188,22 +161,24 @@ function errorOf(
     const { reason, message, details } = error
     return new HoldfastError('STEP_REFUSED', {
       reason: typeof reason === 'string' ? reason : 'refused',
-      message: `${what}: ${message}`,
+      message: `${subject}: ${message}`,
       ...(typeof details === 'object' && details !== null ? { details: details as RefusalDetails } : {}),
     })
   }
-  if (status === 410 && isOutOfOrderCode(error?.code)) return new HoldfastError(error.code, { subject: what })
+  if (status === 410 && isOutOfOrderCode(error?.code))
+    return new HoldfastError(error.code, { subject: subject })
   if (status === 412 && error?.code === 'STALE_EPOCH') {
     const { currentEpoch } = error
     const current = /^\d{1,19}$/.test(currentEpoch ?? '') ? BigInt(currentEpoch as string) : undefined
-    return new HoldfastError('STALE_EPOCH', { subject: what, presented: call.epoch, current })
+    return new HoldfastError('STALE_EPOCH', { subject: subject, presented: call.epoch, current })
   }
   const isRejection = status >= 400 && status < 500 && status !== 408 && status !== 429
-  // Without a code of the participant, the answer can come from a proxy, for example while the service is being deployed.
+  // A 4xx response without STEP_INVALID may come from a proxy, for example during a deployment. A retry can
+  // then succeed.
   if (isRejection && error?.code === 'STEP_INVALID')
-    return invalidCall(`${what}: ${error.message ?? `the participant answered ${status}`}`, { status })
+    return invalidCall(`${subject}: ${error.message ?? `the participant answered ${status}`}`, { status })
   return new HoldfastError('STEP_UNANSWERED', {
-    subject: what,
+    subject: subject,
     reason: `${addressOf(url)} answered ${status}`,
     status,
     isUnavailable: [429, 502, 503, 504].includes(status),

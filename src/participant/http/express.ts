@@ -9,26 +9,26 @@ import {
 } from './answer-step.ts'
 import { invalidCall } from './wire.ts'
 
-/** The part of an Express request that is read. */
+/** The members of an Express request that Holdfast uses. */
 export interface ExpressRequestLike extends AsyncIterable<unknown> {
   readonly method?: string | undefined
   readonly headers: Readonly<Record<string, string | string[] | undefined>>
-  /** Set where a body parser ran before. */
+  /** Set if a body parser has already run. */
   readonly body?: unknown
 }
 
-/** The part of an Express response that is written. Node's own ServerResponse has it too. */
+/** The members of an Express response that Holdfast uses. Node's ServerResponse has them too. */
 export interface ExpressResponseLike {
-  // biome-ignore lint/suspicious/noExplicitAny: Node overloads it
+  // biome-ignore lint/suspicious/noExplicitAny: must match all of Node's overloads
   writeHead(status: number, headers: any): unknown
-  // biome-ignore lint/suspicious/noExplicitAny: Node overloads it
+  // biome-ignore lint/suspicious/noExplicitAny: must match all of Node's overloads
   end(body: any): unknown
 }
 
 /**
- * A step as a handler for Express (or a bare `node:http` server): `app.post('/charge', expressStep(payments, { do: … }))`.
- * With or without `express.json()` before it; without, it reads the body itself.
- * @throws CONFIG_INVALID for a step that cannot be served
+ * Returns a handler for Express or `node:http`: `app.post('/charge', expressStep(payments, { do: … }))`.
+ * If `express.json()` has not parsed the body, the handler reads the body itself.
+ * @throws CONFIG_INVALID
  */
 export function expressStep<Input>(
   participant: Participant,

@@ -10,14 +10,14 @@ import {
   type StepAnswer,
 } from './answer-step.ts'
 
-/** The part of a Fastify request that is read. */
+/** The members of a Fastify request that Holdfast uses. */
 export interface FastifyRequestLike {
   readonly method: string
   readonly headers: Readonly<Record<string, string | string[] | undefined>>
   readonly body: unknown
 }
 
-/** The part of a Fastify reply that is written. */
+/** The members of a Fastify reply that Holdfast uses. */
 export interface FastifyReplyLike {
   // biome-ignore lint/suspicious/noExplicitAny: each of Fastify's types depends on the route
   code(status: number): any
@@ -36,9 +36,9 @@ export interface FastifyStepRoute {
 }
 
 /**
- * A step as a route of Fastify: `app.route(fastifyStep(payments, '/charge', { do: … }))`. A body that Fastify refuses is
- * answered in the wire form too.
- * @throws CONFIG_INVALID for a step that cannot be served
+ * Returns a Fastify route: `app.route(fastifyStep(payments, '/charge', { do: … }))`. If Fastify cannot parse
+ * the body, the route responds with STEP_INVALID.
+ * @throws CONFIG_INVALID
  */
 export function fastifyStep<Input>(
   participant: Participant,

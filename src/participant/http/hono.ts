@@ -1,7 +1,7 @@
 import type { Participant } from '../participant.ts'
 import { answerStep, checkHttpStep, type HttpStep } from './answer-step.ts'
 
-/** The part of Hono's context that is read. */
+/** The members of a Hono context that Holdfast uses. */
 export interface HonoContextLike {
   readonly req: {
     readonly method: string
@@ -11,8 +11,8 @@ export interface HonoContextLike {
 }
 
 /**
- * A step as a handler for Hono: `app.post('/charge', honoStep(payments, { do: … }))`.
- * @throws CONFIG_INVALID for a step that cannot be served
+ * Returns a Hono handler: `app.post('/charge', honoStep(payments, { do: … }))`.
+ * @throws CONFIG_INVALID
  */
 export function honoStep<Input>(
   participant: Participant,

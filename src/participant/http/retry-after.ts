@@ -1,11 +1,11 @@
-/** Delay-seconds, and nothing but digits. */
 const SECONDS = /^\d{1,9}$/
 
 /**
- * How long a participant asks to wait: `Retry-After` as seconds, or as a date, whose distance is taken from the answer's
- * own `Date`, so that the difference of two machines' clocks does not count. Undefined when it does not say, or says
- * what cannot be read; 0 for a date that is past. Pure.
- * @see RFC 9110, 10.2.3 Retry-After and 5.6.7 Date/Time Formats (all three of which are read)
+ * Returns the delay in a `Retry-After` header, or undefined if the header is missing or malformed.
+ *
+ * The header contains seconds or a date. A date is compared with the response's `Date` header, so clock skew
+ * between the machines does not matter. A date in the past means a delay of 0.
+ * @see RFC 9110, sections 10.2.3 and 5.6.7. All three date formats are supported.
  */
 export function retryAfterMs(headers: Pick<Headers, 'get'>, nowMs: number): number | undefined {
   const text = headers.get('retry-after')?.trim() ?? ''
@@ -16,7 +16,7 @@ export function retryAfterMs(headers: Pick<Headers, 'get'>, nowMs: number): numb
 }
 
 function dateMs(text: string): number | undefined {
-  // Only what begins with the name of a day: `Date.parse` takes nearly anything.
+  // Require a weekday at the start, because `Date.parse` accepts almost any text.
   if (!/^(Mon|Tues?|Wed(nes)?|Thu(rs)?|Fri|Sat(ur)?|Sun)(day)?,? /.test(text)) return undefined
   const ms = Date.parse(text.endsWith('GMT') ? text : `${text} GMT`)
   return Number.isNaN(ms) ? undefined : ms

@@ -1,16 +1,16 @@
-/** The bodies of the wire form as JSON Schema (2020-12), for other languages and for tests. */
+/** JSON Schemas (draft 2020-12) of the response bodies, for participants in other languages. */
 export const stepResultSchema = {
   $schema: 'https://json-schema.org/draft/2020-12/schema',
-  title: 'The body of an answer with status 200',
+  title: 'The body of a response with status 200',
   type: 'object',
   required: ['result'],
-  properties: { result: { description: 'any JSON; null when the step gives nothing' } },
+  properties: { result: { description: 'any JSON value; null if the step returns nothing' } },
   additionalProperties: false,
 } as const
 
 export const stepErrorSchema = {
   $schema: 'https://json-schema.org/draft/2020-12/schema',
-  title: 'The body of every other answer',
+  title: 'The body of an error response',
   type: 'object',
   required: ['error'],
   properties: {
@@ -31,8 +31,11 @@ export const stepErrorSchema = {
           ],
         },
         message: { type: 'string' },
-        reason: { type: 'string', minLength: 1, description: 'with STEP_REFUSED: a word for programs' },
-        details: { type: 'object', description: 'with STEP_REFUSED: more, for programs' },
+        reason: { type: 'string', minLength: 1, description: 'with STEP_REFUSED: a machine-readable word' },
+        details: {
+          type: 'object',
+          description: 'with STEP_REFUSED: additional machine-readable information',
+        },
         currentEpoch: {
           type: 'string',
           pattern: '^[0-9]{1,19}$',
@@ -45,7 +48,7 @@ export const stepErrorSchema = {
             required: ['path', 'message'],
             properties: { path: { type: 'string' }, message: { type: 'string' } },
           },
-          description: 'with STEP_INVALID: where the body does not fit',
+          description: 'with STEP_INVALID: the fields that do not match the schema',
         },
       },
       additionalProperties: false,

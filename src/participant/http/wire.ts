@@ -1,9 +1,10 @@
-/** The wire form of a step over HTTP (docs/reference/participants.md). Pure. */
+/** The HTTP headers, status codes and error bodies of a step call. See docs/reference/participants.md. */
 
-import { checkArguments, optionsOf } from '../../core/arguments.ts'
+import { checkArguments, isObject } from '../../core/arguments.ts'
 import { HoldfastError, isHoldfastError, type PayloadIssue } from '../../core/errors.ts'
+import { checkStepCall } from '../call-options.ts'
 import { isOutOfOrderCode } from '../errors.ts'
-import { SAGA_MAX, STEP_MAX, STEP_PHASES, type StepCall, type StepPhase, stepChecks } from '../step.ts'
+import { SAGA_MAX, STEP_MAX, STEP_PHASES, type StepCall, type StepPhase } from '../step.ts'
 
 export const STEP_HEADERS = {
   saga: 'holdfast-saga',
@@ -13,17 +14,17 @@ export const STEP_HEADERS = {
   repeated: 'holdfast-repeated',
 } as const
 
-/** The body of an answer that is not 200. */
+/** The body of an error response. */
 export interface StepErrorBody {
   readonly error: {
     readonly code: string
     readonly message: string
-    /** With STEP_REFUSED. */
+    /** Set for STEP_REFUSED. */
     readonly reason?: string
     readonly details?: unknown
-    /** With STALE_EPOCH: the epoch that was seen, in decimal. */
+    /** Set for STALE_EPOCH: the saga's highest epoch, as a decimal string. */
     readonly currentEpoch?: string
-    /** With STEP_INVALID, where a field does not fit. */
+    /** Set for STEP_INVALID: the fields that do not match the schema. */
     readonly issues?: readonly { readonly path: string; readonly message: string }[]
   }
 }
@@ -36,10 +37,11 @@ export function invalidCall(
   return new HoldfastError('STEP_INVALID', { reason, status, ...(issues && { issues }) }, errorOptions)
 }
 
-/** The headers that name a call, for a client. */
+/** Returns the request headers that identify a call. Use it if you write your own HTTP client. */
 export function stepHeaders(call: StepCall): Record<string, string> {
-  const { saga, step, phase, epoch } = optionsOf('stepHeaders', call)
-  checkArguments('stepHeaders', ...stepChecks(call))
+  checkArguments('stepHeaders', isObject('call', call))
+  const { saga, step, phase, epoch } = call
+  checkStepCall('stepHeaders', { saga, step, phase, epoch })
   return {
     [STEP_HEADERS.saga]: encodeHeader(saga),
     [STEP_HEADERS.step]: encodeHeader(step),
@@ -80,7 +82,7 @@ function required(header: (name: string) => string | undefined, name: string): s
   return value
 }
 
-/** Visible ASCII stays as it is, but for `%`. */
+/** Percent-encodes `%` and all characters that are not visible ASCII. */
 function encodeHeader(text: string): string {
   return text.replaceAll(/[^\x21-\x24\x26-\x7e]+/gu, encodeURIComponent)
 }
@@ -105,13 +107,13 @@ const BUSY: ReadonlySet<string> = new Set([
   'COMMIT_UNKNOWN',
 ])
 
-/** The answer that stands for an error. What a fault says is not told to the caller, since it may hold data. */
+/** Maps an error to a response. Hides the messages of unexpected errors, which may contain private data. */
 export function answerOfError(error: unknown): {
   readonly status: number
   readonly body: StepErrorBody
   readonly retryAfterS?: number
 } {
-  if (!isHoldfastError(error)) return fault()
+  if (!isHoldfastError(error)) return internalError()
   const { code, message } = error
   if (isHoldfastError(error, 'STEP_REFUSED')) {
     const { reason = 'refused', details } = error.details
@@ -138,18 +140,20 @@ export function answerOfError(error: unknown): {
       body: {
         error: {
           code: 'STEP_BUSY',
-          message: 'try again: it may have run, and running it again does no harm',
+          message: 'the database is busy or unavailable; the step may have run, but it is safe to retry',
         },
       },
       retryAfterS: 1,
     }
   }
-  return fault()
+  return internalError()
 }
 
-function fault(): { readonly status: number; readonly body: StepErrorBody } {
+function internalError(): { readonly status: number; readonly body: StepErrorBody } {
   return {
     status: 500,
-    body: { error: { code: 'STEP_FAILED', message: 'the step failed; nothing of it was applied' } },
+    body: {
+      error: { code: 'STEP_FAILED', message: 'the step failed; the log of the participant has the cause' },
+    },
   }
 }

@@ -1,19 +1,10 @@
 import * as v from 'valibot'
 import { orAbort, throwIfAborted } from '../../core/abort.ts'
-import { isName, isSchema, isToken } from '../../core/arguments.ts'
+import { isName } from '../../core/arguments.ts'
 import { systemClock } from '../../core/clock.ts'
 import { HoldfastError } from '../../core/errors.ts'
 import { encodeJson } from '../../core/json.ts'
-import {
-  abortSignal,
-  count,
-  durationMs,
-  type EntriesOf,
-  oneOf,
-  resolveOptions,
-  storedName,
-  valueThat,
-} from '../../core/option-schemas.ts'
+import { type EntriesOf, resolveOptions, storedName } from '../../core/option-schemas.ts'
 import { checkSchema } from '../../core/standard-schema.ts'
 import { messageOf } from '../../core/thrown.ts'
 import { within } from '../../core/timer.ts'
@@ -23,30 +14,23 @@ import { parseExactJson } from '../../thrift/exact-json.ts'
 import { type Exceptions, holdfastStep } from '../../thrift/idl.ts'
 import { returnConnection, takeConnection } from '../../thrift/pool.ts'
 import { pem, token } from '../../thrift/secret-options.ts'
+import { remoteCallEntries } from '../call-options.ts'
 import { isOutOfOrderCode, type RefusalDetails } from '../errors.ts'
 import type { CallStepOptions } from '../http/call-step.ts'
 import { invalidCall } from '../http/wire.ts'
 import type { StepOutcome } from '../participant.ts'
-import { describeStepCall, isForward, SAGA_MAX, STEP_MAX, STEP_PHASES } from '../step.ts'
-import { type ParsedThriftTarget, targetOf } from './target.ts'
+import { describeStepCall, isForward } from '../step.ts'
+import { type ParsedThriftTarget, parseThriftTarget } from './target.ts'
 
 export interface CallThriftStepOptions<Result> extends Omit<CallStepOptions<Result>, 'headers' | 'fetch'> {
-  /** The participant's token. */
+  /** The secret token that the participant requires. */
   readonly token?: string | undefined
-  /** For a `thrifts://` URL. */
+  /** TLS settings. Allowed only with a `thrifts://` URL. */
   readonly tls?: ThriftClientTls | undefined
 }
 
 const Options = v.object({
-  saga: storedName(SAGA_MAX),
-  step: storedName(STEP_MAX),
-  phase: oneOf(...STEP_PHASES),
-  epoch: valueThat<bigint>('a bigint from 0 to 2^63 - 1', (value) => isToken('', value) === true),
-  input: v.optional(v.unknown(), null),
-  schema: v.optional(valueThat('a Standard Schema', (value) => isSchema('', value) === true)),
-  signal: v.optional(abortSignal),
-  timeoutMs: v.optional(durationMs(), 30_000),
-  limitBytes: v.optional(count(1, 1_000_000_000), 2_000_000),
+  ...remoteCallEntries,
   token: v.optional(token(1)),
   tls: v.optional(
     v.object(
@@ -63,18 +47,18 @@ const Options = v.object({
 
 /**
  * Calls one phase of a step at `thrift://HOST:PORT/ACTION`, or with TLS at `thrifts://`. Makes one attempt.
- * @throws the errors of `callStep`. STEP_UNANSWERED has the outcome `unknown` if the request was sent and the connection was
- * lost or `timeoutMs` has passed.
+ * @throws the same errors as `callStep`. If the connection is lost or `timeoutMs` passes after the request
+ * was sent, STEP_UNANSWERED has the outcome `unknown`.
  */
 export async function callThriftStep<Result = unknown>(
   url: string | URL,
   options: CallThriftStepOptions<Result>,
 ): Promise<StepOutcome<Result>> {
   const resolved = resolveOptions('callThriftStep', Options, options)
-  const target = targetOf(url, resolved.tls)
-  const what = describeStepCall(resolved)
-  const reply = await send(what, target, resolved)
-  if (reply.success === undefined) throw errorOf(what, target, resolved.epoch, reply)
+  const target = parseThriftTarget(url, resolved.tls)
+  const subject = describeStepCall(resolved)
+  const reply = await send(subject, target, resolved)
+  if (reply.success === undefined) throw errorOf(subject, target, resolved.epoch, reply)
   const { resultJson, repeated } = reply.success
   const kind = repeated ? 'repeated' : 'done'
   try {
@@ -84,17 +68,17 @@ export async function callThriftStep<Result = unknown>(
     if (options.schema === undefined) return { kind, result: (result ?? undefined) as Result | undefined }
     return { kind, result: await checkSchema('result', options.schema, result) }
   } catch (cause) {
-    throw new HoldfastError('STEP_ANSWER_INVALID', { subject: what, reason: messageOf(cause) }, { cause })
+    throw new HoldfastError('STEP_ANSWER_INVALID', { subject: subject, reason: messageOf(cause) }, { cause })
   }
 }
 
 async function send(
-  what: string,
+  subject: string,
   target: ParsedThriftTarget,
   options: v.InferOutput<typeof Options>,
 ): Promise<ThriftValueOf<typeof holdfastStep.reply>> {
   const { saga, step, phase, epoch, input, token, signal, timeoutMs, limitBytes } = options
-  const inputJson = encodeJson(`input of ${what}`, input, 100_000_000)
+  const inputJson = encodeJson(`input of ${subject}`, input, 100_000_000)
   const call = { action: target.action, saga, step, phase, epoch, inputJson }
   throwIfAborted(signal)
   let connection: ClientConnection | undefined
@@ -115,16 +99,16 @@ async function send(
     const { code, message } = (cause ?? {}) as { code?: string; message?: string }
     const reason = `no answer from ${target.label}: ${message || code || 'aborted'}`
     // An error without a code is a timeout. Waiting does not fix other errors, such as a wrong certificate.
-    const isUnavailable = !isSent && (code === undefined || AWAY.has(code))
+    const isUnavailable = !isSent && (code === undefined || UNREACHABLE_CODES.has(code))
     throw new HoldfastError(
       'STEP_UNANSWERED',
-      { subject: what, reason, isUnavailable },
+      { subject: subject, reason, isUnavailable },
       { cause, outcome: isSent ? 'unknown' : 'not-applied' },
     )
   }
 }
 
-const AWAY: ReadonlySet<string> = new Set([
+const UNREACHABLE_CODES: ReadonlySet<string> = new Set([
   'ECONNREFUSED',
   'ENOTFOUND',
   'EAI_AGAIN',
@@ -133,33 +117,37 @@ const AWAY: ReadonlySet<string> = new Set([
   'ETIMEDOUT',
 ])
 
-function errorOf(what: string, { label }: ParsedThriftTarget, epoch: bigint, reply: Exceptions): Error {
+function errorOf(subject: string, { label }: ParsedThriftTarget, epoch: bigint, reply: Exceptions): Error {
   const { refused, stale, conflict, invalid, unauthorized, unavailable } = reply
   if (refused) {
     const reason = isName('', refused.reason) === true ? refused.reason : 'refused'
     return new HoldfastError('STEP_REFUSED', {
       reason,
-      message: `${what}: ${refused.message ?? reason}`,
+      message: `${subject}: ${refused.message ?? reason}`,
       ...detailsOf(refused.detailsJson),
     })
   }
   if (stale)
-    return new HoldfastError('STALE_EPOCH', { subject: what, presented: epoch, current: stale.currentEpoch })
-  if (isOutOfOrderCode(conflict?.code)) return new HoldfastError(conflict.code, { subject: what })
-  if (invalid) return invalidCall(`${what}: ${invalid.message}`)
+    return new HoldfastError('STALE_EPOCH', {
+      subject: subject,
+      presented: epoch,
+      current: stale.currentEpoch,
+    })
+  if (isOutOfOrderCode(conflict?.code)) return new HoldfastError(conflict.code, { subject: subject })
+  if (invalid) return invalidCall(`${subject}: ${invalid.message}`)
   if (unauthorized) {
-    const details = { subject: what, reason: `${label} rejected the token`, isUnavailable: false }
+    const details = { subject: subject, reason: `${label} rejected the token`, isUnavailable: false }
     return new HoldfastError('STEP_UNANSWERED', details, { outcome: 'not-applied' })
   }
   return new HoldfastError('STEP_UNANSWERED', {
-    subject: what,
+    subject: subject,
     reason: unavailable ? `${label} is unavailable` : `${label} failed; its log has the cause`,
     isUnavailable: unavailable !== undefined,
     retryAfterMs: unavailable?.retryAfterMs,
   })
 }
 
-/** A refusal with unreadable details is still a refusal. */
+/** Parses the details of a refusal. Ignores malformed details, so that the refusal still reaches the saga. */
 function detailsOf(json = 'null'): { details?: RefusalDetails } {
   try {
     const details: unknown = JSON.parse(json)

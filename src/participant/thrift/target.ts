@@ -8,8 +8,8 @@ export interface ParsedThriftTarget extends ThriftAddress {
 
 const FORM = /^thrift(s?):\/\/(?:([\w.-]+)|\[([\da-fA-F:.]+)\]):(\d{1,5})\/([\w./-]{1,200})$/
 
-/** @throws CONFIG_INVALID without the URL, which may contain a password */
-export function targetOf(url: string | URL, tls: ThriftClientTls | undefined): ParsedThriftTarget {
+/** @throws CONFIG_INVALID. The message omits the URL, which may contain a password. */
+export function parseThriftTarget(url: string | URL, tls: ThriftClientTls | undefined): ParsedThriftTarget {
   const label = url instanceof URL ? url.href : url
   const [, secure, name, ipv6, port, action] = (typeof label === 'string' && FORM.exec(label)) || []
   const host = name ?? ipv6

@@ -4,13 +4,13 @@ export interface StepResult {
   readonly scope: string
   readonly id: string
   readonly phase: string
-  /** JSON. */
+  /** The result as JSON. */
   readonly text: string
 }
 
 /**
- * Stores what steps gave in their rows, which this transaction has inserted. Queued until COMMIT, with which the last one
- * travels: nobody else can look at the row before.
+ * A `beforeCommit` hook that writes results into their step rows. The writes can wait until the commit,
+ * because other transactions cannot see the rows yet. The returned statement is sent together with COMMIT.
  */
 export async function storeResults(
   tx: Transaction,

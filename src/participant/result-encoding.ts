@@ -1,32 +1,32 @@
 /**
- * What stands in the `result` of a step's row. A result is JSON text, which never begins with `!`; the two other things
- * that a row of a forward phase can be do.
+ * The encoding of a step row's `result` column. A result is JSON text. The markers for undone and refused
+ * steps start with `!`, so they cannot be confused with JSON.
  */
 import { checkArguments, isName, isObject } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { encodeJson } from '../core/json.ts'
 
-/** Left in the place of a step that was undone before it came. */
+/** Marks a `do` or `try` whose compensation arrived first. */
 export const UNDONE_MARK = '!undone'
 const REFUSED = '!refused '
 
 const RESULT_LIMIT_BYTES = 1_000_000
 const REFUSAL_LIMIT_BYTES = 16_000
 
-export type Stored =
+export type StoredStepState =
   | { readonly kind: 'result'; readonly text: string | null }
   | { readonly kind: 'undone' }
   | { readonly kind: 'refused'; readonly text: string }
 
-export function readStored(text: string | null): Stored {
+export function decodeStepState(text: string | null): StoredStepState {
   if (text === UNDONE_MARK) return { kind: 'undone' }
   if (text?.startsWith(REFUSED)) return { kind: 'refused', text: text.slice(REFUSED.length) }
   return { kind: 'result', text }
 }
 
-/** @throws PAYLOAD_INVALID for a result that JSON cannot hold, or of more than 1 000 000 bytes */
-export function encodeBarrierResult(what: string, result: unknown): string {
-  return encodeJson(`result of ${what}`, result, RESULT_LIMIT_BYTES)
+/** @throws PAYLOAD_INVALID if the result cannot be encoded as JSON or is too large */
+export function encodeBarrierResult(subject: string, result: unknown): string {
+  return encodeJson(`result of ${subject}`, result, RESULT_LIMIT_BYTES)
 }
 
 export function decodeResult(text: string | null): unknown {

@@ -1,10 +1,10 @@
 import { HoldfastError } from '../core/errors.ts'
 import type { OutOfOrderCode } from './errors.ts'
+import { decodeRefusal, decodeResult, decodeStepState, UNDONE_MARK } from './result-encoding.ts'
 import { describeStepCall, forwardOf, type StepCall, type StepPhase } from './step.ts'
-import { decodeRefusal, decodeResult, readStored, UNDONE_MARK } from './stored.ts'
 
-/** The rows that a call inserts where they are missing, its own last: undoing takes the place of what it undoes. */
-export function rowsOf(
+/** Returns the rows that a call tries to insert. A compensation also marks its forward phase as undone. */
+export function stepRowsToInsert(
   phase: StepPhase,
 ): readonly { readonly phase: StepPhase; readonly result: string | null }[] {
   const own = { phase, result: null }
@@ -14,43 +14,42 @@ export function rowsOf(
 }
 
 export type BarrierVerdict =
-  /** The work is to run, and is told what the forward phase gave. */
+  /** The work must run. `forward` is the result of `do` or `try`. */
   | { readonly kind: 'run'; readonly forward: unknown }
-  /** Done before. */
+  /** The call is a duplicate. */
   | { readonly kind: 'repeated'; readonly result: unknown }
   /** There is nothing to undo. */
   | { readonly kind: 'nothing' }
   | { readonly kind: 'refuse'; readonly error: Error }
-  /** The row that stood in the way is gone again: it was removed as too old. Try anew. */
+  /** The conflicting row was pruned between the insert and the read. The transaction must be retried. */
   | { readonly kind: 'again' }
 
-/** True when the inserts alone tell what to do, so that nothing needs to be looked up. */
-export function isClear(phase: StepPhase, inserted: ReadonlySet<StepPhase>): BarrierVerdict | undefined {
+/** Returns the verdict if the inserts alone determine it, or undefined if existing rows must be read. */
+export function verdictFromInserts(
+  phase: StepPhase,
+  inserted: ReadonlySet<StepPhase>,
+): BarrierVerdict | undefined {
   if (!inserted.has(phase)) return undefined
   if (phase === 'do' || phase === 'try') return { kind: 'run', forward: undefined }
   if (phase !== 'confirm' && inserted.has(forwardOf(phase))) return { kind: 'nothing' }
   return undefined
 }
 
-/**
- * What to do with a call, from the rows that it inserted and from those that its step had before. Pure.
- *
- * `found` holds the rows of the step, without those just inserted.
- */
-export function judge(
+/** Decides how to handle a call. `found` contains the rows of the step that existed before the call. */
+export function decideStepCall(
   call: StepCall,
   inserted: ReadonlySet<StepPhase>,
   found: ReadonlyMap<StepPhase, string | null>,
 ): BarrierVerdict {
   const { phase } = call
-  const clear = isClear(phase, inserted)
-  if (clear !== undefined) return clear
+  const early = verdictFromInserts(phase, inserted)
+  if (early !== undefined) return early
   const own = found.get(phase)
   switch (phase) {
     case 'do':
     case 'try': {
       if (own === undefined) return { kind: 'again' }
-      const stored = readStored(own)
+      const stored = decodeStepState(own)
       if (stored.kind === 'undone' || found.has(phase === 'do' ? 'undo' : 'cancel')) {
         return outOfOrder('STEP_UNDONE', call)
       }
@@ -63,7 +62,7 @@ export function judge(
       if (found.has('confirm')) return outOfOrder('STEP_CONFIRMED', call)
       const forward = found.get(forwardOf(phase))
       if (forward === undefined) return { kind: 'again' }
-      const stored = readStored(forward)
+      const stored = decodeStepState(forward)
       return stored.kind === 'result'
         ? { kind: 'run', forward: decodeResult(stored.text) }
         : { kind: 'nothing' }
@@ -71,7 +70,7 @@ export function judge(
     case 'confirm': {
       if (!inserted.has(phase)) return repeated(own)
       const tried = found.get('try')
-      const stored = tried === undefined ? undefined : readStored(tried)
+      const stored = tried === undefined ? undefined : decodeStepState(tried)
       if (found.has('cancel') || stored?.kind === 'undone') {
         return outOfOrder('STEP_UNDONE', call)
       }
