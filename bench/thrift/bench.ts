@@ -19,8 +19,8 @@ import { openPool, withDatabase } from '../lib/server.ts'
 import type { Bench, BenchOptions } from '../main.ts'
 
 /**
- * The cost of the transport. Both ends run in this process and talk over loopback, with the same code and the same PostgreSQL
- * behind them. Python's own time is not included.
+ * Measures the overhead of the Thrift transport. Client and server run in this process and connect over
+ * loopback. All variants use the same PostgreSQL server. No Python code is measured.
  */
 export const bench: Bench = {
   async run(options) {

@@ -1,12 +1,13 @@
 /**
- * One client's connection. It repeats three states, each with a deadline that the client cannot extend:
+ * One client connection. It cycles through three states, each with a deadline that the client cannot extend:
  *
- * - reading: `idleMs` until the first byte of a request, then `transferMs` until its last byte.
- * - working: one call at a time, limited by the session. The socket is still read, so that a client that leaves ends its wait.
- *   If further requests arrive instead, reading pauses.
- * - writing: `transferMs` until the kernel has accepted the reply. A client that does not read cannot make replies pile up.
+ * - reading: the client has `idleMs` to start a request, and then `transferMs` to complete it.
+ * - working: one call runs, with a time limit that the session sets. The server keeps reading the socket to
+ *   notice a disconnect. If another request arrives, reading pauses.
+ * - writing: the kernel must accept the reply within `transferMs`. So replies cannot accumulate if the client
+ *   does not read them.
  *
- * So a connection holds at most one request, one reply and the buffer of its socket.
+ * The memory of a connection is therefore limited to one request, one reply and the socket's buffer.
  */
 import type { Socket } from 'node:net'
 import { orAbort } from '../core/abort.ts'
@@ -18,14 +19,17 @@ import { Frames } from '../thrift/frames.ts'
 import { applicationException, PROTOCOL_ERROR } from '../thrift/idl.ts'
 import { type Service, ThriftSession } from './session.ts'
 
-/** Closing a socket with unread bytes resets it, and the client could lose the last reply. So it gets this time to close first. */
+/**
+ * How long the server waits for the client to close first. Closing a socket with unread bytes resets the
+ * connection, and the client could lose the last reply.
+ */
 const LINGER_MS = 500
 
 export class ServerConnection {
   /** Resolves when the socket is closed and the last call has ended. Never rejects. */
   readonly done: Promise<void>
-  /** True until the client has sent a whole request with the right to do so. */
-  isUnproven = true
+  /** True until the client has sent a complete request and is authenticated. */
+  isEvictable = true
   readonly #socket: Socket
   readonly #service: Service
   readonly #session: ThriftSession
@@ -43,7 +47,7 @@ export class ServerConnection {
     this.done = this.#serve()
   }
 
-  /** Ends a wait, sends the reply to the call in flight, and closes. */
+  /** Closes gracefully: interrupts a call that is waiting, and sends the last reply first. */
   finish(): void {
     if (this.#ending.signal.aborted) return
     const reason = 'it is closing the connection'
@@ -67,9 +71,9 @@ export class ServerConnection {
         const frame = await this.#read()
         if (frame === undefined) break
         const answering = session.answer(frame, this.#ending.signal)
-        this.isUnproven = session.state !== 'authenticated'
+        this.isEvictable = session.state !== 'authenticated'
         await this.#write(await answering)
-        // Other connections get a turn between two requests.
+        // Yield to the event loop, so that one busy client cannot starve other connections.
         await new Promise((resolve) => setImmediate(resolve))
       }
     } catch (error) {
@@ -90,7 +94,7 @@ export class ServerConnection {
     this.#wake = undefined
   }
 
-  /** Returns undefined if the connection ends first. */
+  /** Returns the next request, or undefined if the connection ends first. */
   async #read(): Promise<Buffer | undefined> {
     const { idleMs, transferMs } = this.#service.settings
     let deadline = this.#destroyAfter(idleMs)

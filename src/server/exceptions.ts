@@ -1,7 +1,7 @@
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import type { Exceptions } from '../thrift/idl.ts'
 
-/** Errors about the request. Clients see only these messages, because others can name hosts, tables or statements. */
+/** The errors whose messages clients may see. Other messages can reveal hosts, tables or statements. */
 const SHOWN = new Map<string, keyof Exceptions>([
   ['UNAUTHORIZED', 'unauthorized'],
   ['CONFIG_INVALID', 'invalid'],

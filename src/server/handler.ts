@@ -2,7 +2,7 @@ import type { Method } from '../thrift/idl.ts'
 
 export interface MethodHandler {
   readonly method: Method<unknown, unknown>
-  /** `signal` ends a wait. It fires if the client has left or the server stops. */
+  /** `signal` fires if the client disconnects or the server stops. */
   run(args: unknown, signal: AbortSignal): Promise<unknown>
 }
 

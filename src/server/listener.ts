@@ -32,12 +32,12 @@ export async function listenOnSocket(
 
   const server = createServer({ noDelay: true, keepAlive: true, keepAliveInitialDelay: 10_000 }, (socket) => {
     socket.on('error', () => socket.destroy())
-    if (connections.size >= connectionsMax && !evictUnproven(connections)) {
+    if (connections.size >= connectionsMax && !evictUnauthenticated(connections)) {
       warn('refused a Thrift connection; raise connectionsMax', { connectionsMax })
       socket.destroy()
       return
     }
-    // Unlike a TLS server, this counts and limits a connection during its handshake too.
+    // Wrap the socket instead of using a TLS server, so that the limits also apply during the handshake.
     const stream = secureContext ? new TLSSocket(socket, { isServer: true, secureContext }) : socket
     const connection = new ServerConnection(stream, service)
     connections.add(connection)
@@ -65,10 +65,10 @@ export async function listenOnSocket(
   }
 }
 
-/** Closes the oldest connection of a stranger, so that strangers cannot occupy all places. */
-function evictUnproven(connections: Set<ServerConnection>): boolean {
+/** Closes the oldest unauthenticated connection, so that attackers cannot use up `connectionsMax`. */
+function evictUnauthenticated(connections: Set<ServerConnection>): boolean {
   for (const connection of connections) {
-    if (!connection.isUnproven) continue
+    if (!connection.isEvictable) continue
     connection.destroy()
     return connections.delete(connection)
   }

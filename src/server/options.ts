@@ -23,7 +23,7 @@ const Options = v.object({
   host: v.optional(storedName(253), '127.0.0.1'),
   token: v.optional(token(16)),
   tls: v.optional(v.object({ cert: pem, key: pem }, 'must be { cert, key }')),
-  /** For a network that encrypts by itself, such as a service mesh. */
+  /** Allows a non-loopback host without TLS. Use it on an encrypted network, such as a service mesh. */
   allowPlaintext: v.optional(flag, false),
   /** The only sagas that clients can start, read and signal. The server does not run them. */
   sagas: v.optional(
@@ -37,15 +37,15 @@ const Options = v.object({
   lockEngine: v.optional(objectWith<LockEngine>('a lock engine', 'ask', 'renew', 'release')),
   /** Default: a counter in the store, instance 0 and the public permutation. */
   ids: v.optional(objectWith<PermutedIds>('an id generator', 'fill', 'next')),
-  /** The largest request. */
+  /** The maximum size of a request. */
   limitBytes: v.optional(count(4_096, 100_000_000), 2_000_000),
   connectionsMax: v.optional(count(1, 100_000), 500),
-  /** Locks that were acquired at this server and are held or awaited. */
+  /** The maximum number of locks that clients hold or wait for through this server. */
   locksMax: v.optional(count(1, 1_000_000), 10_000),
   idleMs: v.optional(durationMs(), 60_000),
   /** The time that a client has to authenticate, to send one request, and to read one reply. */
   transferMs: v.optional(durationMs(), 10_000),
-  /** The time for one call, in addition to its `waitMs`. */
+  /** The time limit for one call, in addition to its `waitMs`. */
   callMs: v.optional(durationMs({ max: 3_600_000 }), 30_000),
   drainMs: v.optional(durationMs({ min: 0 }), 10_000),
   log,

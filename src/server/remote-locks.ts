@@ -1,15 +1,18 @@
 /**
- * Locks whose holders are in other processes.
+ * Locks that the server acquires on behalf of Thrift clients.
  *
- * The server never renews a lock by itself, so a lock expires if its client dies. The client carries everything that names its
- * entry at the engine, so it can renew on another connection, at another server, or after a restart. The holder's name is a digest
- * of a random secret: operators can read the name, but only the client can derive it, and no client can name a holder that
- * did not come through Thrift.
+ * The server never renews a lock by itself, so a lock expires if its client dies. The client keeps all values
+ * that identify the lock. It can therefore renew on another connection, at another server, or after a server
+ * restart. The holder's name contains the hash of a random secret that only the client knows. Knowing the
+ * name is not enough to renew or release a lock, and clients cannot affect holders outside Thrift.
  *
- * `sweep` visits entries that this server created and has not heard of for their `ttlMs`. It releases an entry unless the engine
- * reports time left, which means that the client renews at another server. This ends entries that live as long as the server's
- * session (ZooKeeper), and frees the memory that engines keep for a holder. A renewal postpones the sweep before it asks the
- * engine. Otherwise the sweep could release a lock whose renewal was just confirmed.
+ * `sweep` checks the locks that were not renewed through this server within their `ttlMs`. If the engine
+ * reports remaining time, the client is renewing at another server. Otherwise `sweep` releases the lock. This
+ * is necessary for ZooKeeper, whose locks last as long as the server's session. It also frees the memory that
+ * engines keep for each holder.
+ *
+ * `renew` postpones the sweep before it calls the engine. In the opposite order, the sweep could release a
+ * lock whose renewal had just been confirmed.
  */
 import { createHash, randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'
@@ -35,7 +38,7 @@ interface Entry {
 export class RemoteLocks {
   readonly #engine: LockEngine
   readonly #locksMax: number
-  /** By holder. */
+  /** The key is the holder's name. */
   readonly #entries = new Map<string, Entry>()
 
   constructor(engine: LockEngine, locksMax: number) {
@@ -64,7 +67,7 @@ export class RemoteLocks {
       return { ...lock, holder: request.holder, token, validMs: Math.floor(validUntilMs - receivedAtMs) }
     } catch (error) {
       entry.state = 'abandoned'
-      // If this fails too, its error is the true one: the entry may remain until a sweep succeeds.
+      // If the release fails too, throw its error, because the lock may stay held until a sweep succeeds.
       await this.#remove(request)
       throw error
     }
@@ -91,7 +94,8 @@ export class RemoteLocks {
   }
 
   async sweep(signal: AbortSignal): Promise<void> {
-    // Locks that were released at another server must not fill the places until their `ttlMs` has passed.
+    // Locks that were released at another server still count toward `locksMax`. If more than half of the
+    // limit is used, check all locks instead of waiting for their `ttlMs`.
     const isCrowded = this.#entries.size > this.#locksMax / 2
     for (const entry of [...this.#entries.values()]) {
       if (signal.aborted) return
@@ -111,8 +115,8 @@ export class RemoteLocks {
   async #wait(request: LockRequest, waitMs: number, signal: AbortSignal): Promise<Grant> {
     const endMs = this.#nowMs() + waitMs
     const wait = waitMs > 0
-    const bell = new Wakeup()
-    const unwatch = wait ? this.#engine.watch(request, () => bell.ring()) : undefined
+    const wakeup = new Wakeup()
+    const unwatch = wait ? this.#engine.watch(request, () => wakeup.ring()) : undefined
     try {
       for (;;) {
         const answer = await this.#engine
@@ -125,8 +129,8 @@ export class RemoteLocks {
         const leftMs = endMs - this.#nowMs()
         if (answer.kind === 'refused' || leftMs <= 0)
           throw new HoldfastError('LOCK_NOT_ACQUIRED', { name: request.name, waitMs })
-        // Asking again also keeps the place in the queue.
-        await bell.wait(Math.min(answer.lookInMs, request.ttlMs / 3, leftMs), signal)
+        // Polling also keeps this waiter's queue entry from expiring.
+        await wakeup.wait(Math.min(answer.lookInMs, request.ttlMs / 3, leftMs), signal)
         throwIfAborted(signal)
       }
     } finally {
@@ -160,7 +164,7 @@ export class RemoteLocks {
   }
 }
 
-/** Only the label is taken from the client. The rest of the holder follows from the secret. */
+/** Returns the label in a holder's name. The hash after it is not trusted; the server recomputes it. */
 function ownerOf({ holder }: WireLock): string {
   return holder.split('/', 1).join('')
 }

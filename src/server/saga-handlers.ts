@@ -10,7 +10,7 @@ import { DURATION_MAX_MS } from './options.ts'
 
 const POLL_MS = { first: 5, longest: 250 }
 
-/** Other sagas in the same store do not exist for clients. */
+/** Returns the Thrift methods for `sagas`. Clients cannot see other sagas in the same store. */
 export function sagaHandlers(store: Store, sagas: readonly AnySaga[]): MethodHandler[] {
   const { clock } = store
   const byName = new Map(sagas.map((saga) => [saga.name, saga]))

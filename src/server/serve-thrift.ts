@@ -16,7 +16,7 @@ import { resolveSettings, type ThriftServerOptions } from './options.ts'
 import { RemoteLocks } from './remote-locks.ts'
 import { sagaHandlers } from './saga-handlers.ts'
 
-/** `stop` does not release locks, because their holders are still at work. */
+/** A running server. `stop` does not release locks, because clients may still be using them. */
 export interface ThriftServer extends Background {
   readonly host: string
   readonly port: number
@@ -26,8 +26,8 @@ const IDS_MAX = 10_000
 const PROBE_LIMIT_MS = 5_000
 
 /**
- * Offers sagas, locks and ids as the service `Holdfast` of holdfast.thrift. Resolves when it listens. `ready` resolves when the
- * store and the lock engine work too.
+ * Serves sagas, locks and ids as the service `Holdfast` of holdfast.thrift. Resolves when the server is
+ * listening. The server's `ready` promise resolves when the store and the lock engine are usable too.
  * @throws CONFIG_INVALID, also if the port is in use
  */
 export async function serveThrift(store: Store, options: ThriftServerOptions): Promise<ThriftServer> {
@@ -37,7 +37,7 @@ export async function serveThrift(store: Store, options: ThriftServerOptions): P
   const locks = new RemoteLocks(lockEngine, settings.locksMax)
   let ownIds: PermutedIds | undefined
 
-  /** Creates the default at the first request, because it warns about its public keys. */
+  /** The default generator is created on first use, because it logs a warning about its public keys. */
   function generator(): PermutedIds {
     if (settings.ids !== undefined) return settings.ids
     ownIds ??= permutedIds({ instance: 0, source: storeCounter(store), log })
@@ -50,7 +50,7 @@ export async function serveThrift(store: Store, options: ThriftServerOptions): P
   }
 
   const listener = await listenOnSocket(settings, [
-    // It needs no token, so it must not cause work in the store.
+    // Anyone can call `health` without a token, so it must not query the store.
     handler(health, async () => part.health().state === 'working'),
     ...sagaHandlers(store, sagas),
     handler(acquireLock, (args, signal) => locks.acquire(args, signal)),

@@ -26,27 +26,27 @@ import { DURATION_MAX_MS, type Settings } from './options.ts'
 export interface Service {
   readonly settings: Settings
   readonly handlers: ReadonlyMap<string, MethodHandler>
-  /** Limits the number of equal lines, because strangers can cause them. */
+  /** Logs a warning with a rate limit, because unauthenticated clients can trigger warnings. */
   warn(message: string, fields: LogFields): void
 }
 
-/** Enough for `authenticate` with the longest token. */
-const STRANGER_LIMIT_BYTES = 4_096
+/** The request size limit before authentication. It is large enough for the longest token. */
+const UNAUTHENTICATED_LIMIT_BYTES = 4_096
 
 /** Answers the requests of one connection, and knows whether its client has authenticated. */
 export class ThriftSession {
-  state: 'stranger' | 'authenticated' | 'rejected'
+  state: 'unauthenticated' | 'authenticated' | 'rejected'
   readonly #service: Service
   readonly #client: string | undefined
 
   constructor(service: Service, client: string | undefined) {
     this.#service = service
     this.#client = client
-    this.state = service.settings.token === undefined ? 'authenticated' : 'stranger'
+    this.state = service.settings.token === undefined ? 'authenticated' : 'unauthenticated'
   }
 
   get limitBytes(): number {
-    return this.state === 'authenticated' ? this.#service.settings.limitBytes : STRANGER_LIMIT_BYTES
+    return this.state === 'authenticated' ? this.#service.settings.limitBytes : UNAUTHENTICATED_LIMIT_BYTES
   }
 
   /** @throws THRIFT_MALFORMED before anything has run */

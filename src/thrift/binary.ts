@@ -1,8 +1,8 @@
 /**
  * Thrift's binary protocol, for the types that holdfast.thrift uses.
  *
- * The input is hostile. Every value consumes at least one byte and no length is trusted, so time and memory are linear in the
- * size of the frame. Unknown fields are skipped, so that the IDL can grow.
+ * The input is untrusted. Every value consumes at least one byte and every length is checked, so time and
+ * memory are linear in the frame size. Unknown fields are skipped, so that the IDL can gain new fields.
  * @see https://github.com/apache/thrift/blob/master/doc/specs/thrift-binary-protocol.md
  */
 import { isUtf8 } from 'node:buffer'
@@ -51,7 +51,7 @@ export function decodeThriftMessage(frame: Buffer): ThriftMessage {
     sequence: i32.read(reader),
     body(type) {
       const value = type.read(reader)
-      if (reader.leftBytes > 0) throw malformedFrame('bytes follow its end')
+      if (reader.leftBytes > 0) throw malformedFrame('it has extra bytes at the end')
       return value
     },
   }
@@ -136,7 +136,7 @@ export const string: Type<string> = {
     const length = reader.length()
     const start = reader.take(length)
     const bytes = reader.bytes.subarray(start, start + length)
-    // Replacement characters would turn two names into one.
+    // Decoding invalid bytes as replacement characters could make two different names equal.
     if (!isUtf8(bytes)) throw malformedFrame('a string is not UTF-8')
     return bytes.toString()
   },
@@ -195,7 +195,7 @@ export function struct<R, O = unknown>(required: Fields<R>, optional?: Fields<O>
   }
 }
 
-/** The caller overwrites all bytes. */
+/** Appends an uninitialized buffer. The caller must overwrite all of its bytes. */
 function append(out: Buffer[], length: number): Buffer {
   const bytes = Buffer.allocUnsafe(length)
   out.push(bytes)

@@ -7,7 +7,7 @@ import { applicationException, type Method, type Reply, UNKNOWN_METHOD } from '.
 
 /** Certificates and keys are PEM. */
 export interface ThriftClientTls {
-  /** Default: the authorities that Node trusts. */
+  /** Default: the certificate authorities that Node trusts. */
   readonly ca?: string | Buffer | undefined
   readonly cert?: string | Buffer | undefined
   readonly key?: string | Buffer | undefined
@@ -22,8 +22,8 @@ export interface ThriftAddress {
 }
 
 /**
- * A connection with at most one call in flight, because a ThriftPy server handles the calls of a connection one by one.
- * Every irregularity closes it, so that a late reply never reaches another call.
+ * A connection with at most one call in flight, because ThriftPy handles a connection's calls sequentially.
+ * Any transport or protocol error closes the connection, so that a late reply never reaches another call.
  */
 export class ClientConnection {
   /** Resolves when a request can be sent. */
@@ -52,7 +52,7 @@ export class ClientConnection {
       .on('close', () => fail(new Error('the connection was closed')))
   }
 
-  /** Has no deadline: `close` ends the call. If it throws, the outcome is unknown. */
+  /** Sends a call without a time limit; use `close` to abort it. If it throws, the outcome is unknown. */
   async call<Args, Result>(
     method: Method<Args, Result>,
     args: NoInfer<Args>,

@@ -2,7 +2,7 @@ import { malformedFrame } from './binary.ts'
 
 const EMPTY = Buffer.alloc(0)
 
-/** Splits a stream into Thrift frames. Memory grows with the bytes that have arrived, not with the length that a peer announces. */
+/** Splits a stream into Thrift frames. Allocates memory for received bytes, not for announced lengths. */
 export class Frames {
   #buffer: Buffer = EMPTY
   #bytes = 0
@@ -22,7 +22,10 @@ export class Frames {
     this.#bytes = bytes
   }
 
-  /** Returns the next frame without its length, or undefined if it is incomplete. @throws THRIFT_MALFORMED */
+  /**
+   * Returns the next frame without its length prefix, or undefined if the frame is incomplete.
+   * @throws THRIFT_MALFORMED
+   */
   next(limitBytes: number): Buffer | undefined {
     if (this.#bytes < 4) return undefined
     const end = 4 + this.#buffer.readUInt32BE()

@@ -1,4 +1,4 @@
-/** The types of holdfast.thrift. The tests with thriftpy2 show that both agree. */
+/** The types of holdfast.thrift, written by hand. The thriftpy2 tests check that they match the IDL. */
 import { bool, i32, i64, list, string, struct, type ThriftValueOf, type Type } from './binary.ts'
 
 const problem = struct({ code: [1, string], message: [2, string] })

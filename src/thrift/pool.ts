@@ -1,11 +1,11 @@
-/** The idle connections of this process. They do not keep it alive. */
+/** A process-wide pool of idle Thrift connections. They do not prevent the process from exiting. */
 import { systemClock } from '../core/clock.ts'
 import { type Alarm, after } from '../core/timer.ts'
 import { ClientConnection, type ThriftAddress } from './client-connection.ts'
 
-/** Below the 3 seconds after which a default thriftpy2 server closes an idle connection. */
+/** Must be less than 3 seconds, after which a thriftpy2 server closes an idle connection by default. */
 const IDLE_MS = 2_000
-/** For each address. */
+/** The maximum number of idle connections per address. */
 const IDLE_MAX = 100
 
 const idle = new Map<string, { readonly connection: ClientConnection; readonly alarm: Alarm }[]>()
@@ -23,7 +23,7 @@ export function takeConnection(address: ThriftAddress): ClientConnection {
   return new ClientConnection(address)
 }
 
-/** Only for a connection whose call has received its reply. */
+/** Returns a connection to the pool. The connection must not have a call in flight. */
 export function returnConnection(address: ThriftAddress, connection: ClientConnection): void {
   const key = keyOf(address)
   const entries = idle.get(key) ?? []

@@ -27,7 +27,7 @@ function behavesOn(kind: StoreKind, open: (store: Store) => LockEngine, { isDura
     return serve(store, { lockEngine })
   }
 
-  it('passes the lock of a silent client to the next one, but not while it is valid', async () => {
+  it('grants a lock that is not renewed to the next client, but only after it expires', async () => {
     await using db = await freshStore(kind)
     await using server = await serveOn(db.store)
     const client = await clientOf(server)
@@ -85,7 +85,7 @@ it('does not sweep a lock that its client renews at another server', async () =>
     expect(await client.call(renewLock, { held })).toHaveProperty('success')
 })
 
-it('does not let a client release a lock of which it knows only the holder', async () => {
+it('does not let a client release a lock without its secret', async () => {
   await using db = await freshStore('sqlite')
   await using server = await serve(db.store)
   await using locks = createLocks(db.store, { owner: 'local' })
@@ -115,7 +115,7 @@ it('removes a waiter if its client leaves or the server stops, and limits the nu
   expect(await waiters()).toBe(0)
 })
 
-it('frees the places of failed requests and of locks that were released at another server', async () => {
+it('stops counting failed requests and locks released at another server toward locksMax', async () => {
   await using db = await freshStore('sqlite', { tables: [] })
   await using first = await serve(db.store, { locksMax: 1 })
   await using second = await serve(db.store)

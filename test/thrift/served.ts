@@ -13,7 +13,7 @@ export function serve(store: Store, options: Partial<ThriftServerOptions> = {}) 
   return serveThrift(store, { token: TOKEN, log: silentLog, ...options, port: options.port ?? 0 })
 }
 
-/** An authenticated connection. It ends with its server. */
+/** Opens an authenticated connection, which closes when the server stops. */
 export async function clientOf({ port }: { port: number }): Promise<ClientConnection> {
   const client = new ClientConnection({ host: '127.0.0.1', port })
   await client.call(authenticate, { token: TOKEN })
@@ -24,7 +24,7 @@ export function frameOf<Args>({ name, args }: Method<Args, unknown>, value: NoIn
   return encodeThriftMessage({ name, kind: KIND.call, sequence: 1 }, args, value)
 }
 
-/** A socket for any bytes. `closed` resolves with everything that the server sent. */
+/** Opens a socket and sends raw bytes. `closed` resolves with everything that the server sent. */
 export async function rawSocket({ port }: { port: number }, ...sent: Buffer[]) {
   const socket = connect(port, '127.0.0.1').on('error', () => {})
   const chunks: Buffer[] = []

@@ -138,7 +138,7 @@ it.each([
   })
 })
 
-it('rejects a large frame by its length, with a lower limit for strangers', async () => {
+it('rejects an oversized frame, with a lower limit before authentication', async () => {
   await using db = await freshStore('sqlite')
   await using server = await serve(db.store)
   expect(await (await rawSocket(server, Buffer.from([0, 0, 16, 1]))).closed).toContain('more than 4096 bytes')
@@ -147,7 +147,7 @@ it('rejects a large frame by its length, with a lower limit for strangers', asyn
   )
 })
 
-it('passes the places of strangers to new clients, but not those of authenticated clients', async () => {
+it('evicts only unauthenticated connections at connectionsMax', async () => {
   await using db = await freshStore('sqlite')
   await using server = await serve(db.store, { connectionsMax: 2, transferMs: NEVER_MS })
   const first = await clientOf(server)
