@@ -1,6 +1,6 @@
-"""The service that the conformance suite examines: a Python participant behind Thrift. Prints its HTTP port.
+"""A Python participant with a Thrift server, for the conformance suite. Prints its HTTP port.
 
-The suite speaks HTTP. A bridge passes on every request that Thrift can carry, without checking it.
+The suite uses HTTP, so a bridge converts each request to Thrift without validating it.
 """
 
 import json

@@ -152,7 +152,7 @@ describe.each(storeKinds)('on %s', (kind) => {
     }
   })
 
-  it('answers every sequence of three phases alike, whichever language takes a call', async () => {
+  it('handles every sequence of three phases the same way in both languages', async () => {
     const participant = createParticipant(store)
     const sequences = STEP_PHASES.flatMap((a) =>
       STEP_PHASES.flatMap((b) => STEP_PHASES.map((c) => [a, b, c])),

@@ -36,7 +36,7 @@ async function startParticipant(...tls: string[]) {
   }
 }
 
-it('compensates the steps of a saga, also one whose reply came too late', async () => {
+it('compensates all steps of a saga, including a step that timed out', async () => {
   await using service = await startParticipant()
   await using db = await freshStore('sqlite')
   const step = { url: service.url, token, undo: true }
@@ -76,7 +76,7 @@ it('reports each failure with its outcome', async () => {
   expect(await service.seen()).toEqual(['do b'])
 })
 
-it('keeps epochs whole, and does not take a late reply for the next one', async () => {
+it('preserves 63-bit epochs and never passes a late reply to the next call', async () => {
   await using service = await startParticipant()
   const { url } = service
   const epoch = 2n ** 63n - 1n
@@ -93,7 +93,7 @@ it('keeps epochs whole, and does not take a late reply for the next one', async 
   })
 })
 
-it('verifies the certificate, also if a verified connection is idle', async () => {
+it('verifies the certificate even if the pool has a verified connection', async () => {
   using folder = tempFolder('tls')
   const request = 'req -x509 -newkey rsa:2048 -nodes -subj /CN=test -addext subjectAltName=IP:127.0.0.1'
   execFileSync('openssl', `${request} -out cert -keyout key`.split(' '), { cwd: folder.path, stdio: 'pipe' })

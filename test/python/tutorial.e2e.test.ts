@@ -1,4 +1,4 @@
-/** Follows docs/tutorial/python.md: saves each file, runs each command, and waits for the output on the page. */
+/** Follows docs/tutorial/python.md: saves its files, runs its commands, and checks their output. */
 import { spawn } from 'node:child_process'
 import { once } from 'node:events'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'

@@ -1,4 +1,4 @@
-/** The module of `holdfast serve` in test_client.py. */
+/** test_client.py passes this module to `holdfast serve`. */
 import { saga } from 'holdfast/saga'
 
 export const echo = saga('echo', async (s, input) => ({ input, signal: await s.receive('go') }))

@@ -121,7 +121,7 @@ def test_reports_a_failed_saga_without_its_stack(client):
     assert (saga.state, saga.reason) == ("failed", "Error: sold out")
 
 
-def test_keeps_ids_whole(client):
+def test_preserves_all_64_bits_of_ids(client):
     assert client.next_ids(5) == [0, 2**53 + 1, 2**63 - 1, 2**63, 2**64 - 1]
 
 
@@ -151,7 +151,7 @@ def test_rejects_a_wrong_token(server, token):
                 client.acquire("a")
 
 
-def test_never_takes_a_late_reply_for_the_next_one(server):
+def test_never_passes_a_late_reply_to_the_next_call(server):
     with server.client(timeout_ms=1_000) as client:
         client.acquire("opens the connection")
         with server.paused():
@@ -214,7 +214,7 @@ def test_a_block_releases_after_an_error_and_allows_an_early_release(client):
 
 
 def test_a_block_renews_across_a_crash_of_the_server(file):
-    # The next server starts first, because a start on a busy machine can outlast the lease.
+    # Start the replacement server in advance, because on a busy machine a start can outlast the lease.
     with closing(Served(file)) as server, closing(Served(file)) as successor, server.client() as client:
         ids = client.next_ids(10_000)
         with client.lock("restart", ttl_ms=10_000) as lock:

@@ -65,14 +65,14 @@ def test_timestamps_grow_on_sqlite(stack, value):
         ("integer", 5, "5"),
     ],
 )
-def test_refuses_a_column_that_cannot_carry_versions(stack, column_type, value, expected):
+def test_refuses_a_column_that_cannot_store_versions(stack, column_type, value, expected):
     with_version(stack, column_type, value)
-    assert_refused(stack, "CONFIG_INVALID", expected, "cannot carry versions")
+    assert_refused(stack, "CONFIG_INVALID", expected, "cannot store versions")
 
 
 @on("plain")
 @pytest.mark.parametrize("other_version", [1, 7])
-def test_a_key_of_several_rows_changes_none(stack, other_version):
+def test_changes_nothing_if_the_key_matches_several_rows(stack, other_version):
     with_version(stack, "integer", 1)
     stack.sql(f"insert into item values (1, 0, {other_version})")
     assert_refused(stack, "CONFIG_INVALID", match="several rows")
@@ -103,7 +103,7 @@ def test_reports_a_trigger_that_skips_the_update_or_keeps_the_version(stack, cod
 
 
 @on("plain-psycopg")
-def test_a_now_trigger_that_a_younger_transaction_overtook_is_retriable(stack):
+def test_raises_a_retriable_error_if_a_now_trigger_moves_the_version_backwards(stack):
     with_version(stack, "timestamptz", "now()")
     stack.sql(
         "create or replace function f() returns trigger language plpgsql as"
@@ -189,6 +189,6 @@ def test_skips_locked_rows(stack):
 
 @on("plain-sqlite3")
 @pytest.mark.parametrize("options", [{"wait": "skip-locked"}, {"strength": "share"}])
-def test_sqlite_refuses_what_needs_row_locks(stack, options):
+def test_sqlite_refuses_options_that_need_row_locks(stack, options):
     with stack.transaction() as cursor, raises("UNSUPPORTED"):
         lock_rows(cursor, "item", KEY, **options)

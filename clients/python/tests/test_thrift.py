@@ -1,4 +1,4 @@
-"""Steps beside the methods of a ThriftPy service."""
+"""Serves saga steps together with the methods of a ThriftPy service."""
 
 import socket
 import threading
@@ -78,7 +78,7 @@ def test_closes_the_connection_after_a_malformed_field(idl, field):
         assert sock.recv(1) == b""
 
 
-def test_a_silent_connection_yields_its_place(idl):
+def test_evicts_an_idle_connection_at_the_limit(idl):
     with served(idl, Shop(), connections_max=1) as server, raw_socket(server) as silent:
         with client_of(idl, server) as client:
             assert client.echo(idl.Item(1)).size == 1

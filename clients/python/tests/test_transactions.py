@@ -131,7 +131,7 @@ def test_reports_work_that_ends_the_transaction(stack, once, end):
 
 
 @each_barrier
-def test_concurrent_copies_run_once(stack, once):
+def test_concurrent_duplicates_run_once(stack, once):
     kinds = concurrently(stack, lambda cursor: once(cursor, lambda _: publish(cursor, "t", 1)).kind)
     assert kinds.count("duplicate") + kinds.count("repeated") == 3
     assert stack.counts("holdfast_outbox") == [1]
@@ -264,7 +264,7 @@ def test_errors_survive_pickle(error):
 
 
 @on("plain-sqlite3")
-def test_reports_that_more_than_the_work_was_rolled_back(stack):
+def test_reports_that_the_whole_transaction_was_rolled_back(stack):
     def work(_):
         cursor.execute("insert into item (id) values (1), (2) returning id")  # unread rows prevent RELEASE
         raise KeyError

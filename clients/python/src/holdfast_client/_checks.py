@@ -1,4 +1,4 @@
-"""Checks of arguments. Each one returns True, or the problem as text."""
+"""Argument validation. Each `is_` function returns True or a description of the problem."""
 
 from __future__ import annotations
 

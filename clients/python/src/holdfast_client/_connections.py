@@ -1,4 +1,4 @@
-"""The connections of a `Client`. A call has a connection to itself, and returns it only after its reply."""
+"""The connection pool of a `Client`. Each call uses one connection exclusively until its reply arrives."""
 
 from __future__ import annotations
 
@@ -24,7 +24,7 @@ from ._wire import (
 from .errors import HoldfastError, Outcome
 
 _IDLE_MAX = 16
-_IDLE_SECONDS = 30  # half of the server's default
+_IDLE_SECONDS = 30  # half of the server's default idle timeout
 
 
 class Connections:
@@ -55,7 +55,7 @@ class Connections:
                     _unwrap(self._exchange(sock, "authenticate", {"token": self._token}, deadline))
             outcome = "unknown"
             result = self._exchange(sock, name, arguments, deadline)
-        except BaseException as error:  # after KeyboardInterrupt too, the reply can still arrive
+        except BaseException as error:  # close after KeyboardInterrupt too, because the reply may still come
             if sock is not None:
                 sock.close()
             if not isinstance(error, (OSError, ValueError, THRIFT.TException)):
@@ -69,7 +69,7 @@ class Connections:
         return _unwrap(result)
 
     def close(self) -> None:
-        self._forget_inherited()
+        self._reset_after_fork()
         with self._mutex:
             self._is_closed = True
             while self._idle:
@@ -99,13 +99,13 @@ class Connections:
         raise result
 
     def _take(self) -> socket.socket | None:
-        self._forget_inherited()
+        self._reset_after_fork()
         with self._mutex:
             if self._is_closed:
                 raise HoldfastError("CONFIG_INVALID", "the client is closed")
             while self._idle:
                 sock, since = self._idle.pop()
-                if time.monotonic() - since < _IDLE_SECONDS and _is_silent(sock):
+                if time.monotonic() - since < _IDLE_SECONDS and _is_reusable(sock):
                     return sock
                 sock.close()
         return None
@@ -117,13 +117,13 @@ class Connections:
             else:
                 self._idle.append((sock, time.monotonic()))
 
-    def _forget_inherited(self) -> None:
-        """After a fork, parent and child would read each other's replies."""
+    def _reset_after_fork(self) -> None:
+        """Drops inherited sockets after a fork, so parent and child do not read each other's replies."""
         if self._pid != os.getpid():
             self._mutex, self._idle, self._pid = threading.Lock(), [], os.getpid()
 
 
-def _is_silent(sock: socket.socket) -> bool:
+def _is_reusable(sock: socket.socket) -> bool:
     """Returns False if the server has closed the connection or has sent something."""
     try:
         sock.setblocking(False)

@@ -1,4 +1,4 @@
-"""Translates the errors of drivers. The server's text stays in the cause, because it may quote rows."""
+"""Translates driver errors. The database's message appears only in the cause, because it may quote rows."""
 
 from __future__ import annotations
 
@@ -18,7 +18,7 @@ _MESSAGES = {
     "STATEMENT_FAILED": "the database rejected the statement",
 }
 
-# By SQLSTATE, or by its class of two characters.
+# The key is a SQLSTATE or a two-character SQLSTATE class.
 _POSTGRES = {
     "40001": "SERIALIZATION_FAILURE",
     "40P01": "DEADLOCK",
@@ -31,7 +31,7 @@ _POSTGRES = {
     **dict.fromkeys(["08", "28", "53", "57", "58", "25P03", "25P04", "40003"], "STORE_UNAVAILABLE"),
 }
 
-# By the start of the message, because sqlite3 has no result codes before Python 3.11.
+# Matches the start of the message, because sqlite3 does not expose result codes before Python 3.11.
 _SQLITE = {
     "STORE_BUSY": ("database is locked", "database table is locked"),
     "SCHEMA_REVISION": ("no such table",),

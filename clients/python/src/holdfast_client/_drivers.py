@@ -110,7 +110,7 @@ class Sqlite(Driver):
         return self.connection.in_transaction and getattr(self.connection, "autocommit", None) is not False
 
     def _enter(self) -> bool:
-        # sqlite3 begins only before a write. Releasing a savepoint from before that would commit.
+        # sqlite3 sends BEGIN only before a write. Without BEGIN, releasing our savepoint would commit.
         if not self.connection.in_transaction and not self.is_autocommit():
             self.run("begin immediate")
         return bool(self.connection.in_transaction)

@@ -1,6 +1,6 @@
 """Transactions and savepoints of the caller's data layer.
 
-An ORM has state beside the database: unsaved objects, and hooks that run after the commit. A savepoint in
+An ORM keeps state outside the database: unsaved objects, and hooks that run after the commit. A savepoint in
 plain SQL would keep that state after a rollback, so each layer uses its own savepoints.
 """
 
@@ -35,7 +35,7 @@ def layer_of(given: Any, tables: Tables | None = None) -> Layer:
 
 
 def finished(result: T) -> T:
-    """Refuses the result of work that has not run, because its effect row would commit without it."""
+    """Rejects coroutines and generators. Their code has not run yet, so it must not be recorded as done."""
     if inspect.iscoroutine(result):
         result.close()
     if inspect.isawaitable(result) or inspect.isgenerator(result) or inspect.isasyncgen(result):
@@ -103,11 +103,11 @@ class Layer:
                 db.run(f"rollback to savepoint {name}")
                 db.run(f"release savepoint {name}")
             except HoldfastError as failure:
-                _roll_back(db)  # a part of the block must not commit
+                _roll_back(db)  # the caller must not be able to commit the block's partial writes
                 if failure.code == "TRANSACTION_STATE":
                     raise _ended_by_work() from error
                 if failure.code != "STORE_UNAVAILABLE":
-                    message = "the work could not be rolled back alone, so the transaction was rolled back"
+                    message = "could not roll back to the savepoint, so the whole transaction was rolled back"
                     raise HoldfastError("TRANSACTION_ABORTED", message) from error
             raise
 
@@ -153,7 +153,7 @@ class _SqlAlchemy(Layer):
     def join(self, subject: str) -> Driver:
         db = super().join(subject)
         if self._is_session():
-            self._given.flush()  # pending changes lock their rows before a message gets its number
+            self._given.flush()  # pending changes must lock their rows before a message is numbered
         return db
 
     def has_begun(self) -> bool:
@@ -185,7 +185,7 @@ class _SqlAlchemy(Layer):
 
 
 def _roll_back(db: Driver) -> None:
-    with suppress(Exception):  # the connection is lost or the transaction has ended; the first error says why
+    with suppress(Exception):  # a failed rollback must not hide the original error
         if db.is_autocommit():
             db.run("rollback")
         else:
@@ -195,6 +195,6 @@ def _roll_back(db: Driver) -> None:
 def _ended_by_work() -> HoldfastError:
     return HoldfastError(
         "TRANSACTION_STATE",
-        "the transaction ended inside the work, so a part may be committed; do not commit or roll back there",
+        "the work must not commit or roll back; the transaction has ended and may be partly committed",
         outcome="unknown",
     )

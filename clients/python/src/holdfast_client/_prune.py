@@ -12,7 +12,7 @@ def prune_effects(cursor: object, tables: Tables, scope: str, window_ms: int, li
     db = layer_of(cursor, tables).driver()
     table = db.table("effect")
     old = f"scope = ? and recorded_at_ms < (select {db.now_ms} - {window_ms})"
-    # The outer condition spares a row that a concurrent call has refreshed.
+    # The outer condition skips a row whose timestamp a concurrent call has just refreshed.
     return db.run(
         f"delete from {table} where {old} and id in (select id from {table} where {old} limit {limit})",
         scope,

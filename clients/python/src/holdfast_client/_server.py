@@ -16,7 +16,8 @@ from ._wire import THRIFT, Memory, check_struct, protocol_of, receive_frame, sen
 
 _log = logging.getLogger("holdfast")
 _POLL_SECONDS = 0.1
-# A step is decoded before its token is checked, and needs under 100 reads. A frame can hold millions.
+# A step is decoded before its token is checked. It needs fewer than 100 reads, but a malicious frame could
+# cause millions.
 _STEP_READS_MAX = 1_000
 
 
@@ -43,7 +44,7 @@ class Server:
         self._idle_seconds = idle_ms / 1_000
         self._is_stopping = False
         self._changed = threading.Condition()
-        # "reading", "working" or "writing". The connection with the oldest activity comes first.
+        # The state of each connection ("reading", "working" or "writing"), least recently active first.
         self._connections: dict[socket.socket, str] = {}
 
     def serve(self, *, drain_ms: int = 10_000) -> None:
@@ -99,7 +100,7 @@ class Server:
         return True
 
     def _mark(self, sock: socket.socket, state: str) -> bool:
-        """Returns False if the connection must end."""
+        """Records the connection's new state. Returns False if the connection must close."""
         with self._changed:
             if self._connections.pop(sock, None) is None or (self._is_stopping and state != "writing"):
                 return False
@@ -116,7 +117,8 @@ class Server:
                 if reply and self._mark(sock, "writing"):  # a oneway method does not reply
                     send_frame(sock, reply, time.monotonic() + self._idle_seconds)
         except Exception:
-            _log.debug("closed a Thrift connection", exc_info=True)  # strangers can cause any number of these
+            # Use the debug level, because unauthenticated clients could otherwise flood the log.
+            _log.debug("closed a Thrift connection", exc_info=True)
         finally:
             self._close(sock)
 

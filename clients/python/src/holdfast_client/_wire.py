@@ -1,4 +1,4 @@
-"""Frames with limits around thriftpy2. Its types are `Any`, because it builds them at run time."""
+"""Thrift framing with size and time limits. Types are `Any`, because thriftpy2 builds them at run time."""
 
 from __future__ import annotations
 
@@ -56,7 +56,7 @@ def _receive(sock: socket.socket, size: int, deadline: float) -> bytes:
 
 
 class Memory:
-    """A transport that reads one frame and collects another."""
+    """An in-memory Thrift transport. It reads from `frame` and writes to `written`."""
 
     def __init__(self, frame: bytes = b"") -> None:
         self._frame = frame
@@ -86,7 +86,7 @@ def protocol_of(memory: Memory) -> Any:
 
 
 def check_struct(memory: Memory, struct: Any) -> None:
-    """Raises ValueError unless the next bytes fit `struct`, so that decoding takes linear time."""
+    """Raises ValueError unless the next bytes match `struct`. Checked input decodes in linear time."""
     start = memory.offset
     _check(memory, TType.STRUCT, (TType.STRUCT, struct), 0)
     memory.offset = start

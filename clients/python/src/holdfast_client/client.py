@@ -25,7 +25,7 @@ __all__ = ["Client", "Lock", "Saga"]
 _log = logging.getLogger("holdfast")
 _DURATION_MAX_MS = 3_600_000
 _VALUE_LIMIT_BYTES = 1_048_576
-_RESERVE = 0.1  # the part of a lease that is left for the holder to notice its end
+_RESERVE = 0.1  # safety margin: the client treats a lock as lost this fraction of its TTL before it expires
 
 
 @dataclass(frozen=True)
@@ -122,7 +122,7 @@ class Client:
         try:
             if not lock.is_held():
                 raise lock._lost()
-            threading.Thread(target=lock._keep, name="holdfast-lock", daemon=True).start()
+            threading.Thread(target=lock._keep_alive, name="holdfast-lock", daemon=True).start()
             yield lock
         finally:
             was_held = lock._leave()
@@ -165,7 +165,7 @@ class Lock:
         self._pid = os.getpid()
 
     def is_held(self) -> bool:
-        """Uses the local clock, not the network. After it has returned False, it never returns True."""
+        """Checks the lease against the local clock. Once the result is False, it stays False."""
         if time.monotonic() >= self._valid_until - self._ttl_seconds * _RESERVE:
             self._ended.set()
         return not self._ended.is_set()
@@ -199,14 +199,14 @@ class Lock:
             raise self._lost()
         self._valid_until = max(self._valid_until, sent_at + valid_ms / 1_000)
 
-    def _keep(self) -> None:
+    def _keep_alive(self) -> None:
         """Renews after a third of the lease, and retries until the lock has ended."""
         ttl = self._ttl_seconds
         pause = min(ttl / 20, 1)
         is_failing = False
         while not self._ended.wait(max(pause, self._valid_until - ttl * 2 / 3 - time.monotonic())):
             try:
-                # A silent connection must leave time for an attempt on a new one.
+                # Use a short timeout, so that a hanging connection leaves time to retry on a new connection.
                 self._renew(min(self._timeout_ms, ttl * 1_000 / 3))
                 is_failing = False
             except HoldfastError as error:

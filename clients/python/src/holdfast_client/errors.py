@@ -33,9 +33,9 @@ class HoldfastError(Exception):
 
 
 class StepRefusedError(HoldfastError):
-    """Raise it in a step if the business says no. The saga compensates and does not retry.
+    """Raise it to refuse a step for a business reason. The saga compensates and does not retry.
 
-    `reason` is a word for programs, such as `no_money`. `repeated` is true for a stored refusal.
+    `reason` is a machine-readable word, such as `no_money`. `repeated` is true for a stored refusal.
     """
 
     def __init__(

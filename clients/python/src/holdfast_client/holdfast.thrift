@@ -5,7 +5,7 @@
  */
 namespace * holdfast
 
-// `code` is a code of docs/reference/errors.md. Only `Unavailable` and `Failed` can have had an effect.
+// docs/reference/errors.md lists the values of `code`. A failed call may have taken effect only after `Unavailable` or `Failed`.
 
 /** The token is missing or wrong. */
 exception Unauthorized { 1: required string code, 2: required string message }
@@ -19,7 +19,7 @@ exception Failed { 1: required string code, 2: required string message }
 exception NotFound { 1: required string code, 2: required string message }
 /** SAGA_ID_TAKEN, LOCK_NOT_ACQUIRED, LOCK_QUEUE_FULL, LOCK_LOST, STEP_UNDONE, STEP_CONFIRMED or STEP_NOT_TRIED */
 exception Conflict { 1: required string code, 2: required string message }
-/** The business refuses the step, so the saga compensates. `reason` is a word for programs. */
+/** The step is refused for a business reason, so the saga compensates. `reason` is a machine-readable word. */
 exception Refused { 1: required string reason, 2: optional string message, 3: optional string detailsJson }
 /** A newer attempt of the saga has reached the participant. */
 exception Stale { 1: optional i64 currentEpoch }
@@ -37,7 +37,7 @@ struct StepCall {
 
 struct StepAnswer {
   1: required string resultJson
-  /** True if nothing ran. */
+  /** True if the step's code did not run, for example because the call was a duplicate. */
   2: required bool repeated
 }
 
@@ -52,7 +52,7 @@ struct Saga {
   2: required string name
   /** "running", "undoing", "stuck", "completed", "failed" or "cancelled" */
   3: required string state
-  /** If the saga has completed. */
+  /** Set if the saga has completed. */
   4: optional string outputJson
   /** If the saga has failed, was cancelled or is stuck: the first line of the reason. */
   5: optional string reason
@@ -65,10 +65,10 @@ struct Lock {
   2: required i64 token
   /** Proves that the lock is yours. Do not log it. */
   3: required string secret
-  /** Unique for each acquisition. A fence takes it together with the token. */
+  /** Unique for each acquisition. Pass it to a fence check together with the token. */
   4: required string holder
   5: required i32 ttlMs
-  /** The lock does not expire for this long, counted from the moment at which you sent the request. */
+  /** How long the lock is valid, counted from the moment at which you sent the request. */
   6: required i32 validMs
 }
 
@@ -99,7 +99,7 @@ service Holdfast {
   bool releaseLock(1: Lock held) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed)
 
-  /** Ids have 64 bits without a sign: add 2^64 to a negative one. */
+  /** Ids are unsigned 64-bit integers. Thrift's i64 is signed, so add 2^64 to a negative value. */
   list<i64> nextIds(1: i32 count) throws (1: Unauthorized unauthorized, 2: Invalid invalid,
     3: Unavailable unavailable, 4: Failed failed)
 }

@@ -52,7 +52,7 @@ def handle(
     layer = layer_of(cursor, tables)
     db = layer.join("handle")
     with layer.savepoint(db):
-        # A concurrent copy waits at the primary key until this transaction has ended.
+        # A concurrent duplicate blocks on the primary key until this transaction ends.
         inserted = db.run(
             f"insert into {db.table('effect')} (scope, id, phase, epoch, recorded_at_ms)"
             f" values (?, ?, ?, 0, {db.now_ms}) on conflict do nothing",
@@ -73,7 +73,7 @@ def prune_handled(
     limit: int = 1_000,
     tables: Tables = DEFAULT_TABLES,
 ) -> int:
-    """Deletes the effect rows older than the window, of up to `limit` ids. Commit and repeat until 0."""
+    """Deletes the expired effect rows of up to `limit` messages. Commit and repeat until it returns 0."""
     return prune_effects(cursor, tables, _scope_of(group), window_ms, limit)
 
 

@@ -60,7 +60,7 @@ def publish(
         db.run(f"insert into {into} values ({_MARKS}, {db.now_ms} + ?)", *row, deliver_after_ms)
         return message_id
     if order == "commit" and key is not None and isinstance(db, Postgres):
-        # Before the insert, so that the next writer of the key gets its number after this COMMIT.
+        # Lock before the insert, so that the key's next message gets its sequence number after this COMMIT.
         db.run("select pg_advisory_xact_lock(?)", _lock_id_of(outbox, key))
     db.run(f"insert into {db.table('outbox')} ({_COLUMNS}) values ({_MARKS})", *row)
     return message_id
@@ -76,7 +76,7 @@ def _headers(topic: str, headers: Mapping[str, str] | None) -> str | None:
 
 
 def _partition_of(key: str) -> int:
-    """`partitionOf` of TypeScript: FNV-1a over UTF-16 code units, then a multiplicative mix."""
+    """Must match `partitionOf` in TypeScript: FNV-1a over UTF-16 code units, then a multiplicative mix."""
     value = 0x811C9DC5
     for (unit,) in struct.iter_unpack("<H", key.encode("utf-16-le")):
         value = ((value ^ unit) * 0x01000193) & 0xFFFFFFFF

@@ -2,8 +2,8 @@
 
 A saga has one gate row, with the empty phase and the highest epoch seen. Every call locks the gate first, so
 the calls of a saga run one after the other. Then the call inserts the row `<step>/<phase>`; the primary key
-refuses a copy. A compensation also inserts the row of its forward phase, marked `!undone`. Without that mark,
-a delayed `do` could take effect after its `undo` had found nothing.
+detects duplicates. A compensation also inserts the row of its forward phase, marked `!undone`. Without that
+marker, a delayed `do` could take effect after its `undo` had found nothing to compensate.
 """
 
 from __future__ import annotations
@@ -36,7 +36,7 @@ _GATE_REFRESH_MS = 3_600_000
 
 @dataclass(frozen=True)
 class StepCall:
-    """Names one call of a step, with the values that the saga sent. Raises CONFIG_INVALID."""
+    """Identifies one call of a step, with the values that the saga sent. Raises CONFIG_INVALID."""
 
     saga: str
     step: str
@@ -105,7 +105,7 @@ class Participant:
         except StepRefusedError as refusal:
             if verdict is None or call.phase not in ("do", "try"):
                 raise
-            # The rollback released the gate. If a copy of the call was accepted meanwhile, that copy wins.
+            # The rollback unlocked the gate. If a duplicate has succeeded meanwhile, return its result.
             with layer.savepoint(db):
                 verdict = self._enter(db, call, _encode_refusal(refusal))
             if isinstance(verdict, StepOutcome):
@@ -140,7 +140,7 @@ class Participant:
         return self._attempt(layer, call, work)
 
     def prune(self, cursor: object, *, limit: int = 1_000) -> int:
-        """Deletes the rows older than the window, of up to `limit` sagas. Commit and repeat until 0."""
+        """Deletes the expired rows of up to `limit` sagas. Commit and repeat until it returns 0."""
         return prune_effects(cursor, self._tables, self._scope, self.window_ms, limit)
 
     def _attempt(
@@ -173,7 +173,7 @@ class Participant:
             raise self._stale(db, call)
         is_first = _key_of(call, call.phase) in written
         found = {} if is_first and call.phase in ("do", "try") else self._find(db, call)
-        return _judge(call, is_first, found)
+        return _decide(call, is_first, found)
 
     def _pass_gate(self, db: Driver, call: StepCall, rows: Mapping[str, str | None]) -> set[str]:
         """Locks the gate until COMMIT and inserts the missing rows. Returns the keys that it wrote."""
@@ -208,7 +208,7 @@ class Participant:
         )
 
     def _store_result(self, db: Driver, call: StepCall, result: object) -> Any:
-        """Returns the result as a repetition will read it."""
+        """Stores the result and returns it decoded from JSON, so that duplicates receive the same value."""
         if result is None:
             return None
         stored = encode_json(f"result of {_name_of(call)}", result, _RESULT_LIMIT_BYTES)
@@ -217,11 +217,11 @@ class Participant:
         return json.loads(stored)
 
 
-def _judge(call: StepCall, is_first: bool, found: Mapping[str, str | None]) -> StepContext | StepOutcome:
-    """Decides from the rows of the step, by phase. Uses no I/O."""
+def _decide(call: StepCall, is_first: bool, found: Mapping[str, str | None]) -> StepContext | StepOutcome:
+    """Decides how to handle a call. `found` maps each phase of the step to its stored result."""
     phase = call.phase
     forward = found.get(_FORWARD[phase]) or "null"
-    if not is_first and phase not in found:  # pruned between the two statements
+    if not is_first and phase not in found:  # the row was pruned between the insert and the read
         raise store_error("SERIALIZATION_FAILURE")
     if phase in ("do", "try", "confirm"):
         if forward == _UNDONE or ("undo" if phase == "do" else "cancel") in found:

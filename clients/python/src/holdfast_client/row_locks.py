@@ -29,13 +29,13 @@ def lock_rows(
 
     `where` maps columns to values, or is an SQL condition with a `?` for each of `values`.
     With `nowait` it raises ROW_LOCKED, and the transaction stays usable. SQLite locks the whole file, and
-    raises UNSUPPORTED for `skip-locked` and for other strengths than `update`.
+    raises UNSUPPORTED for `skip-locked` and for strengths other than `update`.
     """
     check(
         "lock_rows",
         is_name("table", table),
         (isinstance(where, (Mapping, str)) and len(where) > 0) or "where must name columns or a condition",
-        isinstance(where, str) or not values or "values need an SQL condition as where",
+        isinstance(where, str) or not values or "`values` is allowed only if `where` is an SQL string",
         is_one_of("wait", wait, _WAITS),
         is_one_of("strength", strength, ("update", "no-key-update", "share", "key-share")),
         not isinstance(order_by, str) or "order_by must be a list of columns",
@@ -72,7 +72,7 @@ def lock_rows(
 
 def _lock_file(layer: Layer, db: Driver, table: str, wait: str, strength: str) -> None:
     if wait == "skip-locked" or strength != "update":
-        message = "SQLite locks the whole file; skip-locked and other strengths than update need PostgreSQL"
+        message = "SQLite locks the whole file; skip-locked and strengths other than update need PostgreSQL"
         raise HoldfastError("UNSUPPORTED", message)
     with _without_waiting(db) if wait == "nowait" else nullcontext():
         layer.join("lock_rows")

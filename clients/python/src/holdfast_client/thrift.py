@@ -1,4 +1,4 @@
-"""Serves the steps of sagas over Thrift, alone or beside the methods of your own service."""
+"""Serves saga steps over Thrift, optionally on the same port as the methods of your own service."""
 
 from __future__ import annotations
 
@@ -40,7 +40,7 @@ class Step:
     """Each phase is a function `(cursor, input, context)`, which runs in a transaction behind the barrier.
 
     `parse` checks the input of `do` and `try`. It returns the input, or raises ValueError, TypeError or
-    KeyError. The other phases receive plain JSON, because they must not fail on its form.
+    KeyError. The other phases receive unvalidated JSON, because they must eventually succeed.
     """
 
     do: Work | None = None
@@ -120,7 +120,7 @@ class ParticipantHandler:
             return named, work, step.parse(value) if step.parse and named.phase in ("do", "try") else value
         except (ValueError, TypeError, KeyError, RecursionError) as error:
             _log.warning("rejected the input of a step", exc_info=error)
-            raise HoldfastError("STEP_INVALID", "the input is not JSON or does not fit") from error
+            raise HoldfastError("STEP_INVALID", "the input is not valid JSON or failed validation") from error
 
     def _declared(self, error: Exception) -> Any:
         idl = self._idl
@@ -135,7 +135,7 @@ class ParticipantHandler:
             if error.code == "STEP_INVALID":
                 return idl.Invalid(error.code, error.message)
         _log.error("a step failed", exc_info=error)
-        # A saga retries Unavailable without a limit, but a deferred constraint rejects every COMMIT.
+        # A saga retries Unavailable forever. So check why COMMIT failed: a deferred constraint always fails.
         cause = error.__cause__ if code_of(error) == "COMMIT_UNKNOWN" else None
         if code_of(cause or error) in _TEMPORARY:
             return idl.Unavailable("STEP_BUSY", "the database is busy or unavailable", "unknown", 1_000)
@@ -167,7 +167,7 @@ def make_server(
         is_count("limit_bytes", limit_bytes, 1),
         is_count("connections_max", connections_max, 1),
         is_count("idle_ms", idle_ms, 1, 2**31 - 1),
-        (service is None) == (handler is None) or "service and handler belong together",
+        (service is None) == (handler is None) or "pass both service and handler, or neither",
         is_local or steps._token is not None or "a host other than loopback needs a token",
         is_local or bool(ssl_context or allow_plaintext) or "a host other than loopback needs ssl_context",
     )

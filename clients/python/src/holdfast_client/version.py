@@ -1,6 +1,6 @@
 """Optimistic locking.
 
-Two updates with one version cannot both succeed if every update stores a greater version. The database
+If every update stores a greater version, two updates of the same version cannot both succeed. The database
 therefore computes the next version in the column's own type and precision. A trigger may still replace that
 value, so the version is read back, and the update is rolled back unless the version has grown.
 """
@@ -53,9 +53,10 @@ def update_versioned(
 ) -> V:
     """Updates the row in your open transaction if it has the expected version. Returns the new version.
 
-    Of several updates with one expected version, at most one is applied. After an error, no row has changed.
-    Raises VERSION_CONFLICT; CONFIG_INVALID if the key fits several rows or the column cannot carry versions;
-    STATEMENT_FAILED if a trigger or row security skipped the update.
+    If several updates expect the same version, at most one is applied. After an error, no row has changed.
+    Raises VERSION_CONFLICT if the row has another version or was deleted.
+    Raises CONFIG_INVALID if the key matches several rows or the column cannot store versions.
+    Raises STATEMENT_FAILED if a trigger or row security skipped the update.
     """
     _check_row("update_versioned", table, key, column, kind)
     check(
@@ -95,7 +96,7 @@ class _Column:
         self._name = db.name(column)
 
     def read(self, key: Mapping[str, object], expected: int | str | None) -> _Found | None:
-        """The database compares the versions, because the text of an instant depends on the time zone."""
+        """Reads the row. Compares versions in SQL, because a timestamp's text depends on the time zone."""
         name = self._name
         text, greater = f"cast({name} as text)", f"{name} > ?"
         if isinstance(self._db, Sqlite) and self._kind == "timestamp":
@@ -117,7 +118,7 @@ class _Column:
         )
 
     def update(self, key: Mapping[str, object], expected: int | str, changes: Mapping[str, object]) -> bool:
-        """A concurrent update waits for the row, and then no longer finds the expected version."""
+        """Returns whether the row was updated. Of concurrent updates, only the first finds `expected`."""
         db = self._db
         following = self._next_in_sqlite(expected) if isinstance(db, Sqlite) else self._next_in_postgres()
         assignments = ", ".join(f"{db.name(name)} = ?" for name in changes)
@@ -126,7 +127,10 @@ class _Column:
         return self._is_one(db.run(text, *changes.values(), *values).changed)
 
     def is_overtaken(self, stored: int | str, expected: int | str) -> bool:
-        """True if a trigger stored now(), this transaction's start, over the version of a younger one."""
+        """Returns whether a trigger moved the version backwards by storing now().
+
+        now() is the start of this transaction. A transaction that started later can have stored a later time.
+        """
         if isinstance(self._db, Sqlite) or self._kind == "counter":
             return False
         type_name, modifier = self._postgres_type()
@@ -137,10 +141,10 @@ class _Column:
         return modifier != 0 and bool(self._db.run(select, stored, expected, expected).rows)
 
     def unfit(self, reason: str) -> HoldfastError:
-        return invalid("version", f'"{self._column}" of "{self._table}" cannot carry versions: {reason}')
+        return invalid("version", f'"{self._column}" of "{self._table}" cannot store versions: {reason}')
 
     def _is_one(self, rows: int) -> bool:
-        check("version", rows <= 1 or f'the key fits several rows of "{self._table}"; it must name one')
+        check("version", rows <= 1 or f'the key matches several rows of "{self._table}"; use a unique key')
         return rows == 1
 
     def _next_in_sqlite(self, expected: int | str) -> str:
@@ -149,7 +153,7 @@ class _Column:
             return f"{name} + 1"
         form = "'%Y-%m-%dT%H:%M:%fZ'" if "T" in expected else "'%Y-%m-%d %H:%M:%f'"
         later = f"max(strftime({form}, 'now'), strftime({form}, {name}, '+0.001 seconds'))"
-        # SQLite has no column types. A value that is not an instant stays, and `read` refuses it.
+        # SQLite does not enforce types. Keep a value that is not a timestamp, so that `read` rejects it.
         return f"case when {name} glob '????-??-??[ T]*' then coalesce({later}, {name}) else {name} end"
 
     def _next_in_postgres(self) -> str:
@@ -163,7 +167,7 @@ class _Column:
         raise self.unfit(f"the type {type_name} is not a {self._kind}")
 
     def _postgres_type(self) -> tuple[str, int]:
-        """Returns the type below all domains, and its precision."""
+        """Returns the column's base type (with domains resolved) and its precision."""
         rows = self._db.run(
             "with recursive chain (id, modifier) as ("
             " select atttypid, atttypmod from pg_attribute where attrelid = ?::regclass and attname = ?"
@@ -181,7 +185,7 @@ class _Column:
             raise self.unfit("the column does not exist")
         [(type_name, modifier, is_replaced)] = rows
         if is_replaced:
-            raise self.unfit("an INSTEAD OF trigger replaces the update; name the table below the view")
+            raise self.unfit("an INSTEAD OF trigger replaces the update; use the view's underlying table")
         return type_name, modifier
 
 
