@@ -8,9 +8,9 @@ import { openPool, withDatabase } from '../lib/server.ts'
 import type { Bench } from '../main.ts'
 
 /**
- * Two-phase commit over two databases of one server, one row in each: by hand, with the decision logged durably in a
- * commit of its own and removed a hundred at a time, and with Holdfast, the log in a database of its own and in the
- * first participant.
+ * Measures a two-phase commit that inserts one row into each of two databases on one server. Holdfast runs
+ * with its log in a third database, and with its log in the first participant. The handwritten baseline
+ * commits each decision separately and deletes decisions in batches of 100.
  */
 export const bench: Bench = {
   async run({ serverUrl, rounds, scale, only, progress }) {
@@ -48,9 +48,11 @@ export const bench: Bench = {
         'holdfast, log apart': holdfast(apart),
         'holdfast, log in a participant': holdfast(inside),
       }
-      const tell = (text: string) => progress(`round ${round}: ${text}`)
+      const report = (text: string) => progress(`round ${round}: ${text}`)
       const measured = { name: 'two-phase', unit: 'transactions/s', only }
-      samples.push(...(await sampleOneAndMany(ways, measured, { turns: 6, durationMs: 4_000 * scale }, tell)))
+      samples.push(
+        ...(await sampleOneAndMany(ways, measured, { turns: 6, durationMs: 4_000 * scale }, report)),
+      )
       await apart.close()
       await inside.close()
       await Promise.all(pools.map((pool) => pool.end()))
@@ -71,7 +73,7 @@ export const bench: Bench = {
   },
 }
 
-/** What one would write: both prepare at the same time, the decision is committed, both commit at the same time. */
+/** The baseline: prepares both branches concurrently, stores the decision, and commits both concurrently. */
 function byHand(
   [orders, payments, log]: [pg.Pool, pg.Pool, pg.Pool],
   newId: () => string,

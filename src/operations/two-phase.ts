@@ -1,7 +1,7 @@
 import { type Store, sql } from '../store/index.ts'
+import { type Decision, type DecisionFilter, listDecisions } from '../two-phase/decision-log.ts'
 import { parseGid } from '../two-phase/gid.ts'
 import { createTwoPhase, type TwoPhase } from '../two-phase/index.ts'
-import { type Decision, type DecisionFilter, listDecisions } from '../two-phase/log.ts'
 import { IN_DOUBT_MS } from '../two-phase/options.ts'
 import { mayStillDecide, type PreparedBranch } from '../two-phase/recover.ts'
 import type { ItemResult, TwoPhaseView, UnfinishedTwoPhase } from './model.ts'
@@ -118,7 +118,7 @@ export async function previewRecovery(
   logId: string | undefined,
   inDoubtMs: number,
 ) {
-  const { shares, unreachable } = await twoPhase.prepared()
+  const { branches: shares, unreachable } = await twoPhase.prepared()
   const { prepared } = await readLog(twoPhase.decisionStore, logId, shares)
   const would = prepared.map((branch) => {
     const own = shares.filter(({ id }) => id === branch.id)

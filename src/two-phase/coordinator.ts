@@ -1,3 +1,26 @@
+/**
+ * The coordinator of a two-phase commit. A "branch" is the part of the transaction in one participant.
+ *
+ * 1. Work: open a transaction on each store and run the application's callback.
+ * 2. Prepare: run PREPARE TRANSACTION on all branches. If one fails, roll all of them back.
+ * 3. Decide: insert a `commit` row into the decision log. This insert is the commit point.
+ * 4. Commit: run COMMIT PREPARED on all branches. Recovery finishes any branch that fails here.
+ *
+ * Nothing is logged before step 3, so recovery aborts prepared branches that have no decision. A branch
+ * commits only after the `commit` row is durable.
+ *
+ * Recovery cannot distinguish a crashed coordinator from a paused one. If recovery simply rolled a branch
+ * back, the coordinator could resume and commit the other branches. So recovery first inserts an `abort` row
+ * with the same primary key, and only one of the two inserts can succeed. Old `abort` rows are pruned, so the
+ * `commit` insert also has a deadline. If the reply to step 3 is lost, the coordinator itself tries to insert
+ * an `abort` row, which reveals the decision.
+ *
+ * If the log's store is a participant, it does not prepare. The decision is the last statement of its own
+ * transaction, which commits after all other branches have prepared (the last resource optimization).
+ *
+ * @see Mohan, Lindsay, Obermarck: "Transaction Management in the R* Distributed Database Management System"
+ * (1986), for presumed abort
+ */
 import { backoffMs } from '../core/backoff.ts'
 import { deferred } from '../core/deferred.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
@@ -10,20 +33,26 @@ import {
   type Store,
   type Transaction,
 } from '../store/index.ts'
+import {
+  type CommitDecision,
+  commitDecision,
+  type Decision,
+  decideAbort,
+  missedDecisionDeadline,
+  readDecision,
+} from './decision-log.ts'
 import { formatGid, newTransactionId } from './gid.ts'
-import { type Commit, commitDecision, type Decision, decideAbort, readDecision, saysTooLate } from './log.ts'
 import type { ResolvedTwoPhase } from './options.ts'
-import { waitForAll } from './promises.ts'
 import type { LogIdentity } from './setup.ts'
 
-/** A commit is decided no later than this after the transaction's own time has passed, by the log's clock. */
-export const DECIDE_LATE_MS = 60_000
+/** How long after the transaction's timeout the log still accepts a commit decision, by the log's clock. */
+const DECISION_GRACE_MS = 60_000
 
-/** How often, and how long each time, the log is asked for a decision that got no answer. */
-const ASK_TRIES = 4
-const ASK_MS = 5_000
+/** The limits for looking up a decision after its insert has failed or its reply was lost. */
+const LOOKUP_ATTEMPTS = 4
+const LOOKUP_TIMEOUT_MS = 5_000
 
-export interface Part {
+export interface NamedStore {
   readonly name: string
   readonly store: Store
 }
@@ -36,65 +65,66 @@ export interface RunContext {
   readonly timeoutMs: number
   readonly attemptOf: string | undefined
   readonly signal: AbortSignal | undefined
-  /** Told when every participant has committed, so that the decision may be forgotten. */
+  /** Called when all participants have committed, so that the decision can be deleted. */
   finished(id: string): void
 }
 
 /**
- * One two-phase transaction, once.
- *
- * The participant that is the log itself prepares nothing: the decision is the last statement of its own transaction, so
- * that its COMMIT decides. It commits only when all others have prepared, and they commit only when it has.
- * @throws what `work` throws, and what a database answers, after everything was rolled back
+ * Runs one attempt of a two-phase transaction.
+ * @throws the error of `work` or of a database, after the rollback
  */
 export async function runTwoPhase<Result>(
-  parts: readonly Part[],
+  members: readonly NamedStore[],
   work: (txs: readonly OwnTransaction[]) => Promise<Result>,
   context: RunContext,
 ): Promise<Result> {
   const { logStore, identity, options, isolation, timeoutMs, attemptOf, signal } = context
   const id = newTransactionId(attemptOf)
-  const notAfterMs = logStore.clock.now() + identity.clockDifferenceMs + timeoutMs + DECIDE_LATE_MS
+  const notAfterMs = logStore.clock.now() + identity.clockDifferenceMs + timeoutMs + DECISION_GRACE_MS
   const limits = { timeoutMs, ...(isolation && { isolation }), ...(signal && { signal }) }
 
   const worked = deferred<void>()
   const allPrepared = deferred<void>()
   const failed = deferred<never>()
-  const preparing: { part: Part; running: Promise<PreparedWork<void>> }[] = []
+  const preparing: { member: NamedStore; running: Promise<PreparedWork<void>> }[] = []
   let deciding: Promise<void> | undefined
-  /** The participants that touched something, and so have a share in the decision. */
-  const keepers: string[] = []
+  /** The participants that have a prepared branch. A participant that ran no statement has none. */
+  const preparedNames: string[] = []
 
   const txs: OwnTransaction[] = []
   try {
-    // One after the other and in the order of their names: two transactions that each hold the last connection of one
-    // pool and wait for one of the other would wait until their time is over.
-    for (const part of [...parts].sort((a, b) => (a.name < b.name ? -1 : 1))) {
+    // Acquire connections one at a time, sorted by name. Otherwise two transactions could each hold the last
+    // connection of one pool and wait for the other pool until they time out.
+    for (const member of [...members].sort((a, b) => (a.name < b.name ? -1 : 1))) {
       const arrived = deferred<OwnTransaction>()
-      const running = part.store === logStore ? runLast(arrived.resolve) : runPreparing(part, arrived.resolve)
+      const running =
+        member.store === logStore ? runOnLog(arrived.resolve) : runPreparing(member, arrived.resolve)
       running.catch((error: unknown) => failed.reject(error))
-      if (part.store === logStore) deciding = running as Promise<void>
-      else preparing.push({ part, running: running as Promise<PreparedWork<void>> })
-      txs[parts.indexOf(part)] = await Promise.race([arrived.promise, failed.promise])
+      if (member.store === logStore) deciding = running as Promise<void>
+      else preparing.push({ member, running: running as Promise<PreparedWork<void>> })
+      txs[members.indexOf(member)] = await Promise.race([arrived.promise, failed.promise])
     }
     await failpoint('two-phase.begun')
     const result = await Promise.race([work(txs), failed.promise])
     await failpoint('two-phase.worked')
     worked.resolve()
-    const shares = await prepareAll()
-    await decide(shares)
+    const branches = await prepareAll()
+    await decide(branches)
     return result
   } catch (error) {
     worked.reject(error)
     allPrepared.reject(error)
-    await waitForAll([...preparing.map((p) => p.running), deciding])
+    await Promise.allSettled([...preparing.map((p) => p.running), deciding])
     throw error
   }
 
-  function runPreparing(part: Part, arrive: (tx: OwnTransaction) => void): Promise<PreparedWork<void>> {
-    const gid = formatGid({ log: identity.id, id, participant: part.name })
-    const { prepared } = part.store
-    if (prepared === undefined) throw new TypeError(`${part.name} cannot prepare`)
+  function runPreparing(
+    member: NamedStore,
+    arrive: (tx: OwnTransaction) => void,
+  ): Promise<PreparedWork<void>> {
+    const gid = formatGid({ log: identity.id, id, participant: member.name })
+    const { prepared } = member.store
+    if (prepared === undefined) throw new TypeError(`${member.name} cannot prepare`)
     return prepared.prepare(
       gid,
       async (tx) => {
@@ -106,7 +136,7 @@ export async function runTwoPhase<Result>(
     )
   }
 
-  function runLast(arrive: (tx: OwnTransaction) => void): Promise<void> {
+  function runOnLog(arrive: (tx: OwnTransaction) => void): Promise<void> {
     return logStore.transaction(
       async (tx) => {
         arrive(tx)
@@ -118,124 +148,132 @@ export async function runTwoPhase<Result>(
     )
   }
 
-  /** All prepare at the same time; when one cannot, those that could roll back. */
+  /** Waits until all branches have prepared. If one fails, rolls the others back. */
   async function prepareAll(): Promise<PreparedWork<void>[]> {
     const ends = await Promise.allSettled(preparing.map((p) => p.running))
-    const shares = ends.flatMap((end) => (end.status === 'fulfilled' ? [end.value] : []))
+    const branches = ends.flatMap((end) => (end.status === 'fulfilled' ? [end.value] : []))
     const refused = ends.find((end) => end.status === 'rejected')
     try {
       if (refused !== undefined) throw refused.reason
       await failpoint('two-phase.prepared')
-      return shares
+      return branches
     } catch (error) {
       allPrepared.reject(error)
-      await waitForAll([deciding])
-      await giveUp(shares)
+      await Promise.allSettled([deciding])
+      await rollBackBranches(branches)
       throw error
     }
   }
 
-  async function decide(shares: readonly PreparedWork<void>[]): Promise<void> {
+  async function decide(branches: readonly PreparedWork<void>[]): Promise<void> {
     let hookError: unknown
     try {
-      keepers.push(...shares.flatMap((share, i) => (share.kept ? [preparing[i]?.part.name ?? ''] : [])))
+      preparedNames.push(
+        ...branches.flatMap((branch, i) => (branch.kept ? [preparing[i]?.member.name ?? ''] : [])),
+      )
       allPrepared.resolve()
-      await (deciding ?? decideApart())
+      await (deciding ?? decideSeparately())
     } catch (error) {
       if (codeOf(error) === 'AFTER_COMMIT_FAILED') hookError = error
-      else await settleFailedDecision(error, shares)
+      else await handleFailedDecision(error, branches)
     }
-    await orLeave(shares, 'two-phase.decided')
-    await carryOut(shares)
+    await branchFailpoint(branches, 'two-phase.decided')
+    await commitBranches(branches)
     if (hookError !== undefined) throw hookError
   }
 
-  /** The decision is all there is to the transaction, so it needs no BEGIN and no COMMIT. */
-  async function decideApart(): Promise<void> {
-    if (keepers.length === 0) return
+  /** Writes the decision if the log is not a participant. A single statement needs no BEGIN or COMMIT. */
+  async function decideSeparately(): Promise<void> {
+    if (preparedNames.length === 0) return
     await failpoint('two-phase.deciding')
     const bound = { timeoutMs, ...(signal && { signal }) }
     await logStore.autocommit(commitDecision(logStore, { ...row(), notAfterMs }), { urgent: true, ...bound })
   }
 
   async function decideCommit(tx: OwnTransaction): Promise<void> {
-    if (keepers.length === 0) return
+    if (preparedNames.length === 0) return
     await failpoint('two-phase.deciding')
     tx.beforeCommit(decideLast, { ...row(), notAfterMs })
   }
 
   function row() {
-    return { id, log: identity.id, participants: keepers, decidedBy: options.owner }
+    return { id, log: identity.id, participants: preparedNames, decidedBy: options.owner }
   }
 
-  /** What kept the decision to commit from being made, in words of this page where the decision itself was refused. */
-  async function whyNot(error: unknown): Promise<unknown> {
-    if (saysTooLate(error)) return new HoldfastError('TWO_PHASE_ABORTED', { id, reason: 'late' })
+  /** Translates the database error to TWO_PHASE_ABORTED if the log has rejected the commit decision. */
+  async function translateDecisionError(error: unknown): Promise<unknown> {
+    if (missedDecisionDeadline(error)) return new HoldfastError('TWO_PHASE_ABORTED', { id, reason: 'late' })
     if (codeOf(error) !== 'CONSTRAINT_VIOLATED') return error
-    const limits = { readOnly: true, timeoutMs: ASK_MS, urgent: true } as const
-    const stands = await logStore.transaction((tx) => readDecision(tx, id), limits).catch(() => undefined)
-    return stands === 'abort' ? new HoldfastError('TWO_PHASE_ABORTED', { id, reason: 'recovery' }) : error
+    const limits = { readOnly: true, timeoutMs: LOOKUP_TIMEOUT_MS, urgent: true } as const
+    const stored = await logStore.transaction((tx) => readDecision(tx, id), limits).catch(() => undefined)
+    return stored === 'abort' ? new HoldfastError('TWO_PHASE_ABORTED', { id, reason: 'recovery' }) : error
   }
 
-  /** Returns when the decision turns out to be commit; else rolls back, or leaves all as it is, and throws. */
-  async function settleFailedDecision(error: unknown, shares: readonly PreparedWork<void>[]): Promise<void> {
+  /**
+   * Returns normally if the commit decision was stored despite the error. Otherwise rolls back and throws.
+   * If the decision stays unknown, leaves the branches prepared for recovery and throws.
+   */
+  async function handleFailedDecision(
+    error: unknown,
+    branches: readonly PreparedWork<void>[],
+  ): Promise<void> {
     if (!isUnknown(error)) {
-      await giveUp(shares)
-      throw await whyNot(error)
+      await rollBackBranches(branches)
+      throw await translateDecisionError(error)
     }
-    // Nobody else has prepared anything, so there was no decision to write, and there is none to ask for.
-    if (keepers.length === 0) throw error
+    // Without prepared branches, no decision was written, so the log cannot reveal the outcome.
+    if (preparedNames.length === 0) throw error
     let decision: Decision
     try {
-      decision = await ask()
+      decision = await resolveDecision()
     } catch (cause) {
-      for (const share of shares) share.leave()
+      for (const branch of branches) branch.leave()
       throw new HoldfastError('TWO_PHASE_IN_DOUBT', { id }, { cause })
     }
     if (decision === 'commit') return
-    await giveUp(shares)
+    await rollBackBranches(branches)
     throw new HoldfastError('TWO_PHASE_ABORTED', { id, reason: 'lost' })
   }
 
-  /** The opposite decision competes with the one whose answer is missing: whichever stands is the answer. */
-  async function ask(): Promise<Decision> {
+  /** Tries to insert an abort. A plain read could miss a commit decision that is still in flight. */
+  async function resolveDecision(): Promise<Decision> {
     const { clock } = logStore
-    for (let tries = 1; ; tries++) {
+    for (let attempt = 1; ; attempt++) {
       try {
-        return (await decideAbort(logStore, row(), { timeoutMs: ASK_MS })).decision
+        return (await decideAbort(logStore, row(), { timeoutMs: LOOKUP_TIMEOUT_MS })).decision
       } catch (error) {
-        if (tries >= ASK_TRIES) throw error
-        await clock.sleep(backoffMs(tries, { baseMs: 100, capMs: 2_000 }, clock))
+        if (attempt >= LOOKUP_ATTEMPTS) throw error
+        await clock.sleep(backoffMs(attempt, { baseMs: 100, capMs: 2_000 }, clock))
       }
     }
   }
 
-  /** What cannot be committed now stays prepared, with its decision, for recovery. */
-  async function carryOut(shares: readonly PreparedWork<void>[]): Promise<void> {
+  /** If a branch cannot commit now, it stays prepared and the decision is kept for recovery. */
+  async function commitBranches(branches: readonly PreparedWork<void>[]): Promise<void> {
     const ends = await Promise.allSettled(
-      shares.map(async (share) => {
-        await orLeave([share], 'two-phase.committing')
-        await share.commit({ decided: true })
+      branches.map(async (branch) => {
+        await branchFailpoint([branch], 'two-phase.committing')
+        await branch.commit({ decided: true })
         await failpoint('two-phase.committed')
       }),
     )
-    const behind = ends.flatMap((end, i) =>
+    const incomplete = ends.flatMap((end, i) =>
       end.status === 'rejected' && codeOf(end.reason) !== 'AFTER_COMMIT_FAILED'
-        ? [{ participant: preparing[i]?.part.name, error: end.reason as unknown }]
+        ? [{ participant: preparing[i]?.member.name, error: end.reason as unknown }]
         : [],
     )
-    for (const { participant, error } of behind) {
+    for (const { participant, error } of incomplete) {
       options.log.warn('a participant has not committed yet; recovery will do it', { id, participant, error })
     }
-    if (behind.length === 0 && keepers.length > 0) context.finished(id)
+    if (incomplete.length === 0 && preparedNames.length > 0) context.finished(id)
     const hook = ends.find((end) => end.status === 'rejected' && codeOf(end.reason) === 'AFTER_COMMIT_FAILED')
     if (hook?.status === 'rejected') throw hook.reason
   }
 
-  /** No decision was made, and none will be by us: what cannot be rolled back now, recovery aborts by its age. */
-  async function giveUp(shares: readonly PreparedWork<void>[]): Promise<void> {
-    await orLeave(shares, 'two-phase.giving-up')
-    const ends = await Promise.allSettled(shares.map((share) => share.rollback()))
+  /** If a branch cannot roll back now, recovery aborts it after `inDoubtMs`. */
+  async function rollBackBranches(branches: readonly PreparedWork<void>[]): Promise<void> {
+    await branchFailpoint(branches, 'two-phase.giving-up')
+    const ends = await Promise.allSettled(branches.map((branch) => branch.rollback()))
     for (const end of ends) {
       if (end.status === 'rejected')
         options.log.warn('a participant has not rolled back yet; recovery will do it', {
@@ -246,36 +284,36 @@ export async function runTwoPhase<Result>(
   }
 }
 
-async function decideLast({ store }: Transaction, [commit]: readonly Commit[]): Promise<Sql> {
-  return commitDecision(store, commit as Commit)
+async function decideLast({ store }: Transaction, [commit]: readonly CommitDecision[]): Promise<Sql> {
+  return commitDecision(store, commit as CommitDecision)
 }
 
-/** A place between two effects. A test that throws here must not cost the pool its connections. */
-async function orLeave(shares: readonly PreparedWork<void>[], place: string): Promise<void> {
+/** Runs a failpoint. If it throws, releases the connections and leaves the branches prepared. */
+async function branchFailpoint(branches: readonly PreparedWork<void>[], name: string): Promise<void> {
   try {
-    await failpoint(place)
+    await failpoint(name)
   } catch (error) {
-    for (const share of shares) share.leave()
+    for (const branch of branches) branch.leave()
     throw error
   }
 }
 
-/** Also an abort after COMMIT was sent, which the store reports as COMMIT_UNKNOWN. */
+/** Also true if the signal fired after COMMIT was sent, because the store then throws COMMIT_UNKNOWN. */
 function isUnknown(error: unknown): boolean {
   return isHoldfastError(error) && error.outcome === 'unknown'
 }
 
 function codeOf(error: unknown): string | undefined {
-  return error instanceof HoldfastError || isHoldfastError(error) ? error.code : undefined
+  return isHoldfastError(error) ? error.code : undefined
 }
 
-/** True when the log's clock says that it is too late, which while there is time left means that ours has jumped. */
-export function isLate(error: unknown): boolean {
+/** Returns whether the decision missed its deadline. Before the timeout, this means that a clock jumped. */
+export function isLateDecision(error: unknown): boolean {
   return isHoldfastError(error, 'TWO_PHASE_ABORTED') && error.details.reason === 'late'
 }
 
-/** Whether the whole may run again: a database said so, and nothing was decided. */
-export function mayRunAgain(error: unknown): boolean {
-  if (isLate(error)) return true
+/** Returns whether the attempt certainly did not commit and a retry may succeed. */
+export function canRetryTwoPhase(error: unknown): boolean {
+  if (isLateDecision(error)) return true
   return isRetriable(error) && !isUnknown(error) && codeOf(error) !== 'AFTER_COMMIT_FAILED'
 }

@@ -2,14 +2,14 @@ import { asOwnWork } from '../core/channels.ts'
 import type { Log } from '../core/log.ts'
 import { type Alarm, after } from '../core/timer.ts'
 import type { Store } from '../store/index.ts'
-import { deleteDecisions } from './log.ts'
+import { deleteDecisions } from './decision-log.ts'
 
 const BATCH = 500
 const AFTER_MS = 1_000
 
 /**
- * Deletes decisions that this process has carried out, many with one statement. If the process ends before, recovery marks
- * the decisions as finished and deletes them after the window.
+ * Deletes the decisions of fully committed transactions in batches. If the process exits first, recovery
+ * marks the decisions as finished and prunes them after `windowMs`.
  */
 export class DecisionDeleter {
   readonly #store: Store
@@ -29,7 +29,7 @@ export class DecisionDeleter {
     else this.#alarm ??= after(this.#store.clock, AFTER_MS, () => void this.flush(), { idle: true })
   }
 
-  /** Never rejects, because a decision that is not deleted only costs a row. */
+  /** Deletes the queued decisions. Never rejects, because a leftover decision is harmless. */
   flush(): Promise<void> {
     this.#alarm?.cancel()
     this.#alarm = undefined

@@ -1,6 +1,6 @@
 import { createHash, randomBytes, randomUUID } from 'node:crypto'
 
-/** Names of prepared transactions: `holdfast:<log>:<transaction>:<participant>`. Pure, but for the random ids. */
+/** The global id (gid) of a prepared transaction: `holdfast:<log>:<transaction>:<participant>`. */
 export interface Gid {
   readonly log: string
   readonly id: string
@@ -15,14 +15,14 @@ export function formatGid({ log, id, participant }: Gid): string {
   return `holdfast:${log}:${id}:${participant}`
 }
 
-/** Undefined for every name that is not exactly ours. */
+/** Returns undefined if `text` does not have the format of Holdfast's gids. */
 export function parseGid(text: string): Gid | undefined {
   const [, log, id, participant] = GID.exec(text) ?? []
   if (log === undefined || id === undefined || participant === undefined) return undefined
   return { log, id, participant }
 }
 
-/** What the names of one log begin with. */
+/** Returns the prefix that all gids of one log share. */
 export function gidPrefix(log: string): string {
   return `holdfast:${log}:`
 }
@@ -31,18 +31,18 @@ export function newLogId(): string {
   return randomBytes(8).toString('hex')
 }
 
-/** Random; the attempts of one thing have their first half in common, by which `attemptsPrefix` finds them. */
+/** Returns a random id. With `attemptOf`, the first half is its hash, so `takeOver` can find the id. */
 export function newTransactionId(attemptOf?: string): string {
-  // Node makes UUIDs from a store of random bytes, where randomBytes asks the system each time.
+  // randomUUID is faster than randomBytes, because Node caches random bytes for it.
   const digits = randomUUID().replaceAll('-', '')
-  return attemptOf === undefined ? digits.slice(8) : family(attemptOf) + digits.slice(20)
+  return attemptOf === undefined ? digits.slice(8) : attemptHash(attemptOf) + digits.slice(20)
 }
 
-/** What the names of one log and one thing's attempts begin with. Others may share it: 1 in 2^48. */
+/** Returns the gid prefix of all attempts with this `attemptOf`. The chance of a collision is 1 in 2^48. */
 export function attemptsPrefix(log: string, attemptOf: string): string {
-  return gidPrefix(log) + family(attemptOf)
+  return gidPrefix(log) + attemptHash(attemptOf)
 }
 
-function family(attemptOf: string): string {
+function attemptHash(attemptOf: string): string {
   return createHash('sha256').update(attemptOf).digest('hex').slice(0, 12)
 }

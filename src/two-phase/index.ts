@@ -1,4 +1,5 @@
-export type { Decision, DecisionFilter, DecisionRow } from './log.ts'
+export type { Recovery } from './background-recovery.ts'
+export type { Decision, DecisionFilter, DecisionRow } from './decision-log.ts'
 export type {
   RecoverOptions,
   RecoveryOptions,
@@ -6,7 +7,6 @@ export type {
   TakeOverOptions,
   TwoPhaseOptions,
 } from './options.ts'
-export type { PendingShare, PreparedBranch, RecoveryReport } from './recover.ts'
-export type { Recovery } from './recovery.ts'
+export type { PendingBranch, PreparedBranch, RecoveryReport } from './recover.ts'
 export { twoPhaseTables } from './tables.ts'
 export { createTwoPhase, type TransactionsOf, type TwoPhase } from './two-phase.ts'

@@ -1,24 +1,39 @@
+import { randomUUID } from 'node:crypto'
 import * as v from 'valibot'
-import { checkOptions, isAge, isDuration, isName, optionsOf, show } from '../core/arguments.ts'
-import { type Log, type Logger, toLog } from '../core/log.ts'
+import { checkArguments } from '../core/arguments.ts'
+import type { Log, Logger } from '../core/log.ts'
+import {
+  abortSignal,
+  ageMs,
+  count,
+  durationMs,
+  type EntriesOf,
+  flag,
+  log,
+  resolveOptions,
+  storedName,
+  valueThat,
+} from '../core/option-schemas.ts'
 import type { Store } from '../store/index.ts'
+import { isolation } from '../store/transaction-options.ts'
+import type { DecisionFilter } from './decision-log.ts'
 import { PARTICIPANT_NAME } from './gid.ts'
 
 export interface TwoPhaseOptions<
   Participants extends Readonly<Record<string, Store>> = Readonly<Record<string, Store>>,
 > {
   /**
-   * The stores that may take part, by the names that recovery knows them by in every process: keep them. At most one may
-   * be unable to prepare (SQLite), and that one is the log.
+   * The stores that can take part, by name. Recovery depends on the names, so use the same names in every
+   * process and do not change them. A store that cannot prepare transactions (SQLite) must be the log.
    */
   readonly participants: Participants
-  /** Tells the logs of one database apart. Default `default`. */
+  /** Distinguishes decision logs that share a database. Default `default`. */
   readonly name?: string
-  /** Who decides, in the log: a host and a process, say. Default: a random word. */
+  /** A label that is stored with each decision, such as host and process id. Default: a random UUID. */
   readonly owner?: string
   /**
-   * How long decisions are kept once they are carried out (those that the coordinator itself carried out go at once). It
-   * has to outlast any pause of a coordinator. Default 7 days, at least an hour.
+   * How long recovery keeps finished decisions. It must exceed the longest `timeoutMs` by more than a minute.
+   * A coordinator deletes its own finished decisions without this delay. Default 7 days, at least one hour.
    */
   readonly windowMs?: number
   readonly log?: Logger
@@ -26,11 +41,11 @@ export interface TwoPhaseOptions<
 
 export interface RunOptions {
   readonly isolation?: 'read-committed' | 'repeatable-read' | 'serializable'
-  /** Bound of all attempts together, up to the decision. Default 30 000. */
+  /** The time limit for reaching a decision, across all attempts. Default 30,000. */
   readonly timeoutMs?: number
-  /** Attempts after the first, made only for what a database calls retriable. Default 10. */
+  /** The maximum number of retries after retriable database errors, such as deadlocks. Default 10. */
   readonly retries?: number
-  /** What this is an attempt of, 1 to 1000 characters, for `takeOver`. */
+  /** A key (1 to 1,000 characters) that all attempts of one operation share, so `takeOver` can find them. */
   readonly attemptOf?: string
   readonly signal?: AbortSignal
 }
@@ -38,29 +53,26 @@ export interface RunOptions {
 export interface TakeOverOptions {
   readonly stores: readonly Store[]
   readonly attemptOf: string
-  /** Bound of each request to a store. Default 5 000. */
+  /** The time limit for each request to a store. Default 5,000. */
   readonly timeoutMs?: number
   readonly signal?: AbortSignal
 }
 
-/** The longest `attemptOf`. */
-export const ATTEMPT_OF_MAX = 1_000
-
 export interface RecoverOptions {
-  /** Settles only these transactions. Default: all. */
+  /** Recovers only these transactions. Default: all. */
   readonly ids?: readonly string[]
   /**
-   * A prepared transaction without a decision that is older than this is aborted. Shorter is safe too: a coordinator that
-   * is merely slow then finds that it was aborted. Default 15 000.
+   * Recovery aborts a prepared transaction that still has no decision after this time. A small value is safe,
+   * but slow coordinators then fail with TWO_PHASE_ABORTED. Default 15,000.
    */
   readonly inDoubtMs?: number
-  /** Bound of each request to a store. Default 5 000. */
+  /** The time limit for each request to a store. Default 5,000. */
   readonly timeoutMs?: number
   readonly signal?: AbortSignal
 }
 
 export interface RecoveryOptions extends Omit<RecoverOptions, 'signal' | 'ids'> {
-  /** Interval between two recoveries, with some variation. Default 5,000. */
+  /** The interval between recovery passes, with jitter. Default 5,000. */
   readonly everyMs?: number | undefined
   readonly autostart?: boolean | undefined
   readonly signal?: AbortSignal | undefined
@@ -73,65 +85,66 @@ export interface ResolvedTwoPhase {
   readonly log: Log
 }
 
+export const IN_DOUBT_MS = 15_000
 const HOUR_MS = 3_600_000
 
-export function resolveTwoPhase(
-  options: TwoPhaseOptions,
-  logStore: Store,
-  randomOwner: () => string,
-): ResolvedTwoPhase {
-  const { participants, name = 'default', owner = randomOwner(), windowMs = 7 * 24 * HOUR_MS } = options
-  const names = Object.keys(participants ?? {})
-  const bad = names.filter((n) => !PARTICIPANT_NAME.test(n))
+const attemptOf = storedName(1_000)
+const ids = valueThat<readonly string[]>('an array of strings', (value) => v.is(v.array(v.string()), value))
+
+export const twoPhaseRunSchema = v.object({
+  isolation: v.optional(isolation),
+  timeoutMs: v.optional(durationMs(), 30_000),
+  retries: v.optional(count(0, 1_000), 10),
+  attemptOf: v.optional(attemptOf),
+  signal: v.optional(abortSignal),
+} satisfies EntriesOf<RunOptions>)
+
+export const takeOverSchema = v.object({
+  stores: valueThat('an array', Array.isArray),
+  attemptOf,
+  timeoutMs: v.optional(durationMs()),
+  signal: v.optional(abortSignal),
+} satisfies EntriesOf<TakeOverOptions>)
+
+export const recoverSchema = v.object({
+  inDoubtMs: v.optional(ageMs, IN_DOUBT_MS),
+  timeoutMs: v.optional(durationMs(), 5_000),
+  signal: v.optional(abortSignal),
+  ids: v.optional(ids),
+} satisfies EntriesOf<RecoverOptions>)
+
+export const decisionFilterSchema = v.object({
+  ids: v.optional(ids),
+  finished: v.optional(flag),
+  limit: v.optional(count(1, 1_000_000)),
+} satisfies EntriesOf<DecisionFilter>)
+
+const Options = v.object({
+  participants: v.unknown(),
+  name: v.optional(storedName(100), 'default'),
+  owner: v.optional(storedName(), () => randomUUID()),
+  windowMs: v.optional(
+    valueThat<number>(`at least an hour (${HOUR_MS})`, (ms) => Number.isFinite(ms) && Number(ms) >= HOUR_MS),
+    7 * 24 * HOUR_MS,
+  ),
+  log,
+} satisfies EntriesOf<TwoPhaseOptions>)
+
+export function resolveTwoPhase(options: TwoPhaseOptions, logStore: Store): ResolvedTwoPhase {
+  const { name, owner, windowMs, log } = resolveOptions('createTwoPhase', Options, options)
+  const { participants } = options
+  const names = Object.keys(participants)
+  const malformed = names.filter((n) => !PARTICIPANT_NAME.test(n))
   const unable = names.filter((n) => participants[n]?.prepared === undefined && participants[n] !== logStore)
-  checkOptions(
+  checkArguments(
     'createTwoPhase',
-    options,
-    ['participants', 'name', 'owner', 'windowMs', 'log'],
-    [
-      names.length > 0 || 'participants must name at least one store',
-      bad.length === 0 ||
-        `names of participants are made of letters, digits, _, . and -, got ${bad.join(', ')}`,
-      new Set(Object.values(participants ?? {})).size === names.length || 'a store has two names',
-      unable.length === 0 ||
-        `${unable.join(', ')} cannot prepare a transaction: a store of that kind can only be the log itself, the first argument`,
-      isName('name', name, 100),
-      isName('owner', owner),
-      (Number.isFinite(windowMs) && windowMs >= HOUR_MS) ||
-        `windowMs must be at least an hour (${HOUR_MS}), got ${show(windowMs)}`,
-    ],
+    names.length > 0 || 'participants must name at least one store',
+    malformed.length === 0 ||
+      `participant names must consist of 1 to 100 letters, digits, "_", "." or "-", got ${malformed.join(', ')}`,
+    new Set(Object.values(participants)).size === names.length ||
+      'participants lists the same store under two names',
+    unable.length === 0 ||
+      `${unable.join(', ')} cannot prepare a transaction; such a store can take part only as the decision log (the first argument)`,
   )
-  return Object.freeze({ name, owner, windowMs, log: toLog(options.log) })
-}
-
-export function checkTakeOver(options: TakeOverOptions): void {
-  const { attemptOf, timeoutMs } = optionsOf('takeOver', options)
-  checkOptions(
-    'takeOver',
-    options,
-    ['stores', 'attemptOf', 'timeoutMs', 'signal'],
-    [
-      isName('attemptOf', attemptOf, ATTEMPT_OF_MAX),
-      timeoutMs === undefined || isDuration('timeoutMs', timeoutMs),
-    ],
-  )
-}
-
-export const IN_DOUBT_MS = 15_000
-
-export function resolveRecover(options: RecoverOptions): { inDoubtMs: number; timeoutMs: number } {
-  const { inDoubtMs = IN_DOUBT_MS, timeoutMs = 5_000 } = optionsOf('recover', options)
-  checkOptions(
-    'recover',
-    options,
-    ['inDoubtMs', 'timeoutMs', 'signal', 'ids'],
-    [
-      options.ids === undefined ||
-        v.is(v.array(v.string()), options.ids) ||
-        'ids must be an array of strings',
-      isAge('inDoubtMs', inDoubtMs),
-      isDuration('timeoutMs', timeoutMs),
-    ],
-  )
-  return { inDoubtMs, timeoutMs }
+  return Object.freeze({ name, owner, windowMs, log })
 }

@@ -3,9 +3,9 @@ import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
 /**
- * The coordinator's log. `two_phase_log` has the identity of each log of this database, which is part of the name of
- * every prepared transaction. `two_phase` has the decisions, for whose primary key commit and abort compete. A decision
- * is unfinished until every participant is known to have carried it out.
+ * The decision log. `two_phase_log` stores the id of each log, which is part of every gid. `two_phase` stores
+ * the decisions; its primary key allows only one decision per transaction. `finished_at_ms` stays null until
+ * all participants are known to have applied the decision.
  */
 export const twoPhaseTables: TableSet = {
   capability: 'two-phase',

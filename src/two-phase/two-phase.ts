@@ -1,68 +1,59 @@
-import { randomUUID } from 'node:crypto'
 import { throwIfAborted } from '../core/abort.ts'
-import {
-  checkArguments,
-  checkOptions,
-  isCount,
-  isDuration,
-  isFunction,
-  isList,
-  isName,
-  isObject,
-} from '../core/arguments.ts'
+import { checkArguments, isFunction, isList, isObject } from '../core/arguments.ts'
 import { type Backoff, backoffMs } from '../core/backoff.ts'
 import { channels } from '../core/channels.ts'
-import { HoldfastError } from '../core/errors.ts'
+import { resolveOptions } from '../core/option-schemas.ts'
 import { isStore } from '../store/arguments.ts'
 import type { OwnTransaction, Store } from '../store/index.ts'
-import { isIsolation } from '../store/transaction-options.ts'
-import { isLate, mayRunAgain, type Part, runTwoPhase } from './coordinator.ts'
+import { type Recovery, startRecovery } from './background-recovery.ts'
+import { canRetryTwoPhase, isLateDecision, type NamedStore, runTwoPhase } from './coordinator.ts'
 import { DecisionDeleter } from './decision-deleter.ts'
-import { newLogId } from './gid.ts'
 import {
-  checkDecisionFilter,
   type DecisionFilter,
   type DecisionRow,
   findLogId,
   listDecisions,
   pruneDecisions,
-} from './log.ts'
+} from './decision-log.ts'
+import { newLogId } from './gid.ts'
 import {
-  ATTEMPT_OF_MAX,
-  checkTakeOver,
+  decisionFilterSchema,
   type RecoverOptions,
   type RecoveryOptions,
   type RunOptions,
-  resolveRecover,
+  recoverSchema,
   resolveTwoPhase,
   type TakeOverOptions,
   type TwoPhaseOptions,
+  takeOverSchema,
+  twoPhaseRunSchema,
 } from './options.ts'
 import {
+  listPreparedBranches,
   type PreparedBranch,
   type RecoverContext,
   type RecoveryReport,
-  readShares,
   recover,
 } from './recover.ts'
-import { type Recovery, startRecovery } from './recovery.ts'
 import { checkCanPrepare, type LogIdentity, openLog } from './setup.ts'
 
-/** One transaction for each store, in their order. */
+/** One transaction for each store, in the same order as the stores. */
 export type TransactionsOf<Stores extends readonly unknown[]> = { [I in keyof Stores]: OwnTransaction }
 
-/** One log of decisions, with the stores whose transactions it decides. */
+/** A two-phase commit coordinator with its decision log and its participants. */
 export interface TwoPhase extends AsyncDisposable {
-  /** Where the decisions stand. It may be among the stores of a transaction, though it has no name of a participant. */
+  /** The store of the decision log. It can take part in transactions even if it is not in `participants`. */
   readonly decisionStore: Store
 
   /**
    * Runs `work` in a transaction on each of `stores`, and commits all of them or none.
    *
-   * Guarantee: when this fulfils, the decision to commit is durable and every participant has committed, or will when it
-   * is back (a warning says so). When it rejects, `error.outcome` says what is known; what `work` throws passes through
-   * after the rollback. It does not make the commits one instant: a reader may see one store's before the other's.
-   * Shape: `work` gets the transactions in the order of `stores`. Bounds: at most `1 + retries` runs within `timeoutMs`.
+   * If the promise resolves, the commit decision is durable. A participant that could not commit is logged as
+   * a warning, and recovery commits it later. If the promise rejects, check `error.outcome`. An error from
+   * `work` is rethrown after the rollback.
+   *
+   * The commits are not simultaneous: a reader can see the changes in one store before those in another.
+   * `work` receives the transactions in the order of `stores`, and runs at most `1 + retries` times.
    * @throws TWO_PHASE_SETUP before any transaction starts
    * @throws TWO_PHASE_ABORTED if the commit decision was not stored, for example because recovery was first
    * @throws TWO_PHASE_IN_DOUBT (outcome `unknown`) if the log became unreachable during the decision
@@ -74,46 +65,47 @@ export interface TwoPhase extends AsyncDisposable {
   ): Promise<Result>
 
   /**
-   * Looks whether the log and each participant can do it. Called by the first transaction too; call it at the start of
-   * the process, so that a wrong setting is found there. A participant that is down is looked at when it is first used.
+   * Checks the configuration of the log and all participants. The first transaction does this too, but a call
+   * at start-up finds mistakes earlier. An unreachable participant is checked when it is first used.
    * @throws TWO_PHASE_SETUP with each problem and its remedy
    */
   check(): Promise<void>
 
   /**
-   * Settles at once, whatever its age, what earlier transactions with this `attemptOf` left prepared in `stores`, so that
-   * the next attempt does not wait for their row locks until recovery comes. Commit and abort compete for the decision
-   * as ever: an attempt that is only slow, or paused, is told that it was aborted; one that was decided is carried out.
-   * Call it before an attempt that may not be the first. It does not tell whether an earlier one was committed.
+   * Immediately recovers earlier transactions with the same `attemptOf`, regardless of their age. Call it
+   * before a retry, so that the retry does not wait for their row locks. A decided transaction is finished.
+   * An undecided transaction is aborted, even if its coordinator is still running.
+   *
+   * The report does not show whether an earlier attempt committed.
    */
   takeOver(options: TakeOverOptions): Promise<RecoveryReport>
 
-  /** Settles once what coordinators of this log left behind. */
+  /** Runs one recovery pass, which commits or rolls back the branches that coordinators left prepared. */
   recover(options?: RecoverOptions): Promise<RecoveryReport>
-  /** Settles it again and again: run it in at least one process. */
+  /** Starts periodic recovery in the background. At least one process must run it. */
   recovery(options?: RecoveryOptions): Recovery
 
-  /** Decisions, oldest first. */
+  /** Lists decisions, oldest first. */
   decisions(filter?: DecisionFilter): Promise<DecisionRow[]>
-  /** What participants hold prepared for this log. */
+  /** Lists this log's prepared branches in all participants. */
   prepared(options?: { readonly timeoutMs?: number; readonly signal?: AbortSignal }): Promise<{
-    readonly shares: readonly PreparedBranch[]
+    readonly branches: readonly PreparedBranch[]
     readonly unreachable: readonly string[]
   }>
 
-  /** Removes the decisions that are carried out and not removed yet. */
+  /** Deletes the finished decisions that this coordinator has queued for deletion. */
   close(): Promise<void>
 }
 
-/** Old decisions are looked for no more often than this. */
+/** The minimum interval between two prunings of old decisions. */
 const PRUNE_EVERY_MS = 600_000
 
 const RETRY_BACKOFF: Backoff = { baseMs: 4, capMs: 250 }
 
 /**
- * Two-phase commit over several stores, with `log` as the place of the decisions. When `log` is a participant as well,
- * its own commit is the decision, which is how one SQLite store takes part and what saves a PostgreSQL store its prepare.
- * @throws CONFIG_INVALID for options that cannot work
+ * Creates a two-phase commit coordinator that stores its decisions in `log`. If `log` takes part in a
+ * transaction, it commits together with the decision and does not prepare. So `log` can be an SQLite store.
+ * @throws CONFIG_INVALID
  */
 export function createTwoPhase<const Participants extends Readonly<Record<string, Store>>>(
   log: Store,
@@ -126,15 +118,15 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
     isObject('participants', given?.participants),
   )
   checkArguments('createTwoPhase', ...Object.values(given.participants).map(isStore))
-  const options = resolveTwoPhase(given, log, randomUUID)
+  const options = resolveTwoPhase(given, log)
   const { participants } = given
   const names = new Map(Object.entries(participants).map(([name, store]) => [store, name]))
-  const forgetter = new DecisionDeleter(log, options.log)
+  const deleter = new DecisionDeleter(log, options.log)
   const checked = new Set<string>()
   let opening: Promise<LogIdentity> | undefined
   let prunedAtMs = Number.NEGATIVE_INFINITY
 
-  /** Once for all; again after a failure. */
+  /** Opens the log and caches the result. A failure is not cached. */
   function identity(): Promise<LogIdentity> {
     opening ??= openLog(log, options.name).catch((error: unknown) => {
       opening = undefined
@@ -143,13 +135,13 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
     return opening
   }
 
-  /** For who only looks. A log that is not there is not made: nothing bears an identity that was just drawn. */
+  /** Returns the log's id without creating the log. For a missing log, returns an id that matches nothing. */
   async function knownId(): Promise<string> {
     return opening === undefined ? ((await findLogId(log, options.name)) ?? newLogId()) : (await opening).id
   }
 
-  async function checkParts(parts: readonly Part[]): Promise<void> {
-    const unchecked = parts.filter(({ name }) => !checked.has(name))
+  async function checkStores(members: readonly NamedStore[]): Promise<void> {
+    const unchecked = members.filter(({ name }) => !checked.has(name))
     await Promise.all(
       unchecked.map(async ({ name, store }) => {
         if (store === log || (await checkCanPrepare(name, store))) checked.add(name)
@@ -162,35 +154,23 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
     work: (transactions: TransactionsOf<Stores>) => Promise<Result>,
     given: RunOptions = {},
   ): Promise<Result> {
-    checkArguments(
+    checkArguments('twoPhase', isList('stores', stores), isFunction('the work', work))
+    const { isolation, timeoutMs, retries, attemptOf, signal } = resolveOptions(
       'twoPhase',
-      isList('stores', stores),
-      isFunction('the work', work),
-      isObject('options', given),
-    )
-    const { isolation, timeoutMs = 30_000, retries = 10, attemptOf, signal } = given
-    checkOptions(
-      'twoPhase',
+      twoPhaseRunSchema,
       given,
-      ['isolation', 'timeoutMs', 'retries', 'attemptOf', 'signal'],
-      [
-        isolation === undefined || isIsolation(isolation),
-        isDuration('timeoutMs', timeoutMs),
-        isCount('retries', retries, 0, 1_000),
-        attemptOf === undefined || isName('attemptOf', attemptOf, ATTEMPT_OF_MAX),
-      ],
     )
-    const parts = partsOf(stores)
+    const members = nameStores(stores)
     throwIfAborted(signal)
     const { clock } = log
     const untilMs = clock.monotonic() + timeoutMs
-    await checkParts(parts)
+    await checkStores(members)
     for (let attempt = 1; ; attempt++) {
       const leftMs = Math.max(1, untilMs - clock.monotonic())
       try {
-        const call = { name: options.name, participants: parts.map(({ name }) => name), attempt }
+        const call = { name: options.name, participants: members.map(({ name }) => name), attempt }
         return await channels.twoPhase.trace(call, async () =>
-          runTwoPhase(parts, (txs) => work(txs as unknown as TransactionsOf<Stores>), {
+          runTwoPhase(members, (txs) => work(txs as unknown as TransactionsOf<Stores>), {
             logStore: log,
             identity: await identity(),
             options,
@@ -198,36 +178,36 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
             timeoutMs: leftMs,
             attemptOf,
             signal,
-            finished: (id) => forgetter.add(id),
+            finished: (id) => deleter.add(id),
           }),
         )
       } catch (error) {
-        if (isLate(error)) opening = undefined // our clock has jumped, so it is compared anew
-        if (attempt > retries || !mayRunAgain(error) || clock.monotonic() >= untilMs) throw error
+        // A clock may have jumped, so measure the clock difference again.
+        if (isLateDecision(error)) opening = undefined
+        if (attempt > retries || !canRetryTwoPhase(error) || clock.monotonic() >= untilMs) throw error
         await clock.sleep(backoffMs(attempt, RETRY_BACKOFF, clock), signal)
       }
     }
   }
 
-  function partsOf(stores: readonly Store[]): Part[] {
-    // The log prepares nothing, so there is nothing of it that recovery would have to know by a name.
-    const parts = stores.map((store) => ({
+  function nameStores(stores: readonly Store[]): NamedStore[] {
+    // The log needs no participant name, because it never has a prepared branch for recovery to find.
+    const members = stores.map((store) => ({
       store,
       name: names.get(store) ?? (store === log ? '' : undefined),
     }))
-    const problems = [
-      stores.length > 0 || 'name at least one store',
-      new Set(stores).size === stores.length || 'a store is named twice',
-      parts.every((part) => part.name !== undefined) ||
-        'a store is not among the participants given to createTwoPhase, so recovery would not know it',
-    ].filter((p) => p !== true)
-    if (problems.length > 0)
-      throw new HoldfastError('CONFIG_INVALID', { subject: 'twoPhase', problems: problems as string[] })
-    return parts as Part[]
+    checkArguments(
+      'twoPhase',
+      stores.length > 0 || 'pass at least one store',
+      new Set(stores).size === stores.length || 'the same store is listed twice',
+      members.every((member) => member.name !== undefined) ||
+        'a store is missing from the participants of createTwoPhase, so recovery could not reach it',
+    )
+    return members as NamedStore[]
   }
 
   async function context(given: RecoverOptions, logId?: string): Promise<RecoverContext> {
-    const { inDoubtMs, timeoutMs } = resolveRecover(given)
+    const { inDoubtMs, timeoutMs } = resolveOptions('recover', recoverSchema, given)
     return {
       logStore: log,
       logId: logId ?? (await identity()).id,
@@ -242,12 +222,11 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
   }
 
   async function takeOver(given: TakeOverOptions): Promise<RecoveryReport> {
-    checkTakeOver(given)
+    resolveOptions('takeOver', takeOverSchema, given)
     const { stores, attemptOf, ...limits } = given
-    checkArguments('takeOver', isList('stores', stores))
-    // The log prepares nothing.
-    const parts = partsOf(stores).filter(({ store }) => store !== log)
-    const own = Object.fromEntries(parts.map(({ name, store }) => [name, store]))
+    // Skip the log, which never has prepared branches.
+    const members = nameStores(stores).filter(({ store }) => store !== log)
+    const own = Object.fromEntries(members.map(({ name, store }) => [name, store]))
     return recover({ ...(await context({ ...limits, inDoubtMs: 0 })), participants: own, attemptOf })
   }
 
@@ -266,21 +245,21 @@ export function createTwoPhase<const Participants extends Readonly<Record<string
     decisionStore: log,
     async check() {
       await identity()
-      await checkParts(Object.entries(participants).map(([name, store]) => ({ name, store })))
+      await checkStores(Object.entries(participants).map(([name, store]) => ({ name, store })))
     },
     takeOver,
     recover: recoverOnce,
     recovery: (given: RecoveryOptions = {}) => startRecovery(log, options, given, recoverOnce),
     async decisions(filter: DecisionFilter = {}) {
-      checkDecisionFilter(filter)
+      resolveOptions('twoPhase.decisions', decisionFilterSchema, filter)
       return listDecisions(log, await knownId(), filter)
     },
     async prepared(given: { timeoutMs?: number; signal?: AbortSignal } = {}) {
-      resolveRecover(given)
-      const { shares, unreachable } = await readShares(await context(given, await knownId()))
-      return { shares, unreachable: unreachable.map((u) => u.participant) }
+      resolveOptions('recover', recoverSchema, given)
+      const { branches, unreachable } = await listPreparedBranches(await context(given, await knownId()))
+      return { branches, unreachable: unreachable.map((u) => u.participant) }
     },
-    close: () => forgetter.flush(),
-    [Symbol.asyncDispose]: () => forgetter.flush(),
+    close: () => deleter.flush(),
+    [Symbol.asyncDispose]: () => deleter.flush(),
   })
 }

@@ -145,9 +145,12 @@ it('the command line, the studio and recovery agree on a transaction in doubt', 
     ])
 
     // Recovery rolls back all branches of a transaction as soon as one branch is old enough.
-    const shares = (await twoPhase.prepared()).shares.map((share, i) => ({ ...share, ageMs: i * 2_000 }))
-    const aged = { ...twoPhase, prepared: async () => ({ shares, unreachable: [] }) }
-    const { would } = await previewRecovery(aged, shares[0]?.log, 1_000)
+    const branches = (await twoPhase.prepared()).branches.map((branch, i) => ({
+      ...branch,
+      ageMs: i * 2_000,
+    }))
+    const aged = { ...twoPhase, prepared: async () => ({ branches, unreachable: [] }) }
+    const { would } = await previewRecovery(aged, branches[0]?.log, 1_000)
     expect(would.map(({ action }) => action)).toEqual(['roll back', 'roll back'])
   } finally {
     armed.resume()

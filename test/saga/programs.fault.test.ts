@@ -205,7 +205,7 @@ async function hasEnded({ own }: ProgramStores): Promise<boolean> {
 
 async function untilSettled({ twoPhase }: ProgramStores): Promise<void> {
   if (twoPhase === undefined) return
-  await until(async () => (await twoPhase.prepared()).shares.length === 0, {
+  await until(async () => (await twoPhase.prepared()).branches.length === 0, {
     everyMs: 50,
     what: 'recovery to end what is prepared',
   })

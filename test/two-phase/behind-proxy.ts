@@ -1,7 +1,7 @@
 import { type TcpProxy, tcpProxy } from 'holdfast/testing'
 import type { Addresses, Victim } from './stores.ts'
 
-/** The same databases, one of them behind a proxy that may refuse. */
+/** Puts the `victim` database behind a proxy, so that a test can make it unreachable. */
 export async function behindProxy(
   at: Addresses,
   victim: Victim,

@@ -1,6 +1,7 @@
 /**
- * A coordinator that dies. One after the other, its transactions meet a participant (or the log) that goes down at one
- * place, and stay for good at a later place, if they come so far; then the process kills itself. Says how each ended.
+ * A coordinator process that runs one transaction for each pair of failpoints. At the first failpoint, a
+ * database becomes unreachable. At the second, the transaction hangs forever. The process then prints the
+ * outcomes and kills itself.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { setTimeout as sleep } from 'node:timers/promises'
@@ -11,11 +12,11 @@ import { type Addresses, coordinatorOf, move, openStores, type Victim } from './
 const { at, victim, pairs } = JSON.parse(process.argv[2] as string) as {
   at: Addresses
   victim: Victim
-  /** Where the victim goes down, and where the transaction stays. */
+  /** The failpoint at which the database goes down, and the failpoint at which the transaction hangs. */
   pairs: readonly (readonly [down: string, stay: string])[]
 }
 
-/** Past this the victim is back: a coordinator that asks it for a decision would ask for seconds. */
+/** The length of the outage. It is short, because a coordinator retries an unreachable log for seconds. */
 const DOWN_MS = 200
 
 const { proxy, at: through } = await behindProxy(at, victim)

@@ -1,4 +1,4 @@
-/** `holdfast two-phase`, `status` and `doctor`, on what a coordinator has left behind. */
+/** Tests `holdfast two-phase`, `status` and `doctor` on unfinished two-phase transactions. */
 import { migrate } from 'holdfast'
 import { allTables } from 'holdfast/tables'
 import { failpoints } from 'holdfast/testing'
@@ -8,7 +8,7 @@ import { move, moved, openWorld } from './world.ts'
 
 afterEach(() => failpoints.reset())
 
-it('looking makes no log, and a name that no log has is told', async () => {
+it('does not create a log for read-only commands, and reports an unknown log name', async () => {
   await using world = await openWorld('apart')
   const { at } = world
   await migrate(world.log, allTables)
@@ -23,12 +23,12 @@ it('looking makes no log, and a name that no log has is told', async () => {
   expect((await holdfast(['status', '--json'], env)).json().twoPhase).toEqual([])
 })
 
-it('list, show and recover settle what was left behind', async () => {
+it('lists, shows and recovers unfinished transactions', async () => {
   await using world = await openWorld('apart')
   const { at } = world
   await migrate(world.log, allTables)
   const twoPhase = world.coordinator({ owner: 'shop-1' })
-  // One is decided and half carried out; the other one is in doubt.
+  // The first transaction is decided but committed in only one participant. The second is in doubt.
   failpoints.arm('two-phase.committing', 'throw', { times: 1 })
   await move(twoPhase, world, 'decided')
   const armed = failpoints.arm('two-phase.prepared', 'pause')
@@ -67,7 +67,7 @@ it('list, show and recover settle what was left behind', async () => {
   ).toEqual(['commit', 'roll back', 'roll back'])
   expect((await world.audit()).prepared).toHaveLength(3)
 
-  // One participant alone: what belongs to the other is left over, and says so.
+  // If only one participant is passed, the command reports the other participant's branch as unfinished.
   const half = await holdfast(['two-phase', 'recover', participants[0] as string], env)
   expect([half.code, half.out]).toEqual([
     1,

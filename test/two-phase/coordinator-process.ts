@@ -1,6 +1,8 @@
 /**
- * A coordinator as a process of its own. In `crash` it brings one transaction to each of the places given, leaves it
- * there, and kills itself; in `stop` it stops itself at one place, and says how it ended when it goes on.
+ * A coordinator process with three modes:
+ * - `record`: runs one transaction and prints the failpoints that it passes.
+ * - `crash`: leaves one transaction hanging at each given failpoint, then kills itself.
+ * - `stop`: suspends itself at one failpoint, and prints the outcome after it is resumed.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { failpoints } from 'holdfast/testing'
@@ -11,7 +13,7 @@ const { at, mode, points } = JSON.parse(process.argv[2] as string) as {
   mode: 'record' | 'crash' | 'stop'
   points: readonly string[]
 }
-const say = (line: object): void => void process.stdout.write(`${JSON.stringify(line)}\n`)
+const print = (line: object): void => void process.stdout.write(`${JSON.stringify(line)}\n`)
 const stores = openStores(at)
 const twoPhase = coordinatorOf(stores)
 
@@ -19,14 +21,14 @@ if (mode === 'record') {
   await twoPhase.check()
   failpoints.record()
   await move(twoPhase, stores, 'clean')
-  say({ hits: [...failpoints.hits().keys()] })
+  print({ hits: [...failpoints.hits().keys()] })
   await twoPhase.close()
   await stores.close()
 } else if (mode === 'crash') {
   await twoPhase.check()
   const at = new AsyncLocalStorage<string>()
   for (const point of points) {
-    // Another transaction that is under way may pass the place; only the one that is meant for it is to stay there.
+    // Block only the transaction that belongs to this failpoint. Other transactions must pass it.
     await new Promise<void>((stuck) => {
       failpoints.arm(point, () => {
         if (at.getStore() !== point) return
@@ -41,9 +43,9 @@ if (mode === 'record') {
   failpoints.arm(points[0] as string, 'stop', { times: 1 })
   try {
     await move(twoPhase, stores, 'stopped')
-    say({ ended: 'committed' })
+    print({ ended: 'committed' })
   } catch (error) {
-    say({ ended: (error as { code?: string }).code })
+    print({ ended: (error as { code?: string }).code })
   }
   await twoPhase.close()
   await stores.close()

@@ -1,11 +1,11 @@
-/** The coordinator is killed, paused or stopped at every place between two effects. */
+/** Kills, pauses or suspends the coordinator at each of its failpoints. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { failpoints, isStopped } from 'holdfast/testing'
 import { afterEach, describe, expect, it } from 'vitest'
 import { startFixture } from '../support/process.ts'
 import { until } from '../support/wait.ts'
 import { DECIDED, POINTS } from './points.ts'
-import { move, moved, openWorld, places, settles, type World } from './world.ts'
+import { move, moved, openWorld, places, recoverAll, type World } from './world.ts'
 
 afterEach(() => failpoints.reset())
 
@@ -20,21 +20,21 @@ const PROCESS = new URL('./coordinator-process.ts', import.meta.url)
 const start = (world: World, mode: string, points: readonly string[]) =>
   startFixture<Line>(PROCESS, { args: [JSON.stringify({ at: world.at, mode, points })] })
 
-/** The places of the coordinator, of its recovery apart; giving up is for what went wrong. */
+/** The failpoints in the source code, except those of recovery and rollback. */
 const inSource = readdirSync(new URL('../../src/two-phase/', import.meta.url))
   .flatMap((file) => [
     ...readFileSync(new URL(`../../src/two-phase/${file}`, import.meta.url), 'utf8').matchAll(
-      /(?:failpoint\(|orLeave\(\S+, )'([^']+)'/g,
+      /(?:failpoint\(|branchFailpoint\(\S+, )'([^']+)'/g,
     ),
   ])
   .map(([, name]) => name as string)
   .filter((name) => !/recover|giving-up/.test(name))
 
-/** What the survivors agree on: what was decided is there, all else is not. */
+/** The expected state after recovery: only transactions with a commit decision are applied. */
 const decided = (points: readonly string[]) => moved(...points.filter((p) => DECIDED.has(p)).sort())
 
 describe('the coordinator is killed', () => {
-  it('a clean run passes every place', async () => {
+  it('a successful transaction passes every failpoint', async () => {
     await using world = await openWorld('apart')
     const child = start(world, 'record', [])
     const { hits = [] } = await child.line((line) => line.hits !== undefined)
@@ -42,27 +42,27 @@ describe('the coordinator is killed', () => {
     expect(POINTS).toEqual(expect.arrayContaining(inSource))
   })
 
-  // One transaction is at each place when the process dies.
-  it.each(['apart', 'orders'] as const)('at every place, with the log %s', async (place) => {
+  // One transaction hangs at each failpoint when the process dies.
+  it.each(['apart', 'orders'] as const)('at every failpoint (log: %s)', async (place) => {
     await using world = await openWorld(place)
     const { signal } = await start(world, 'crash', POINTS).exited
     expect(signal).toBe('SIGKILL')
-    await settles(world)
+    await recoverAll(world)
     expect(await world.audit()).toEqual(decided(POINTS))
   })
 
-  // One writer at a time: a transaction at each place needs a process for each.
-  it('at every place, with SQLite as the last resource', async () => {
+  // SQLite allows only one writer at a time, so each failpoint needs a separate process.
+  it('at every failpoint, with SQLite as the last resource', async () => {
     await using world = await openWorld('sqlite')
     for (const point of POINTS) {
       const { signal } = await start(world, 'crash', [point]).exited
       expect(signal, point).toBe('SIGKILL')
     }
-    await settles(world)
+    await recoverAll(world)
     expect(await world.audit()).toEqual(decided(POINTS))
   })
 
-  it('stuck PENDING after a crash: recovery leaves nothing unfinished, however often it is itself interrupted', async () => {
+  it('recovery finishes all transactions even if it is interrupted repeatedly', async () => {
     await using world = await openWorld('apart')
     await start(world, 'crash', POINTS).exited
     const twoPhase = world.coordinator()
@@ -71,12 +71,12 @@ describe('the coordinator is killed', () => {
       await twoPhase.recover({ inDoubtMs: 0 }).catch(() => {})
     }
     failpoints.reset()
-    await settles(world)
+    await recoverAll(world)
     expect(await world.audit()).toEqual(decided(POINTS))
     expect(await twoPhase.decisions()).toEqual([])
   })
 
-  it('double run by two recoverers: both settle the same, and the second is told that it is done', async () => {
+  it('concurrent recovery passes finish the same transactions without errors', async () => {
     await using world = await openWorld('apart')
     await start(world, 'crash', POINTS).exited
     await untilRolledBack(world)
@@ -86,7 +86,7 @@ describe('the coordinator is killed', () => {
     expect(await world.audit()).toEqual(decided(POINTS))
   })
 
-  it('what is younger than inDoubtMs is left to its coordinator', async () => {
+  it('recovery does not abort a transaction younger than inDoubtMs', async () => {
     await using world = await openWorld('apart')
     await start(world, 'crash', ['two-phase.prepared', 'two-phase.decided']).exited
     const twoPhase = world.coordinator()
@@ -106,7 +106,7 @@ describe('the coordinator is killed', () => {
 
 describe('the coordinator is paused while recovery runs', () => {
   it.each(places)(
-    'recovery that aborts what a paused coordinator then commits, with the log %s',
+    'the coordinator cannot commit a transaction that recovery has aborted (log: %s)',
     async (place) => {
       await using world = await openWorld(place)
       const twoPhase = world.coordinator()
@@ -120,7 +120,7 @@ describe('the coordinator is paused while recovery runs', () => {
           (error) => error as { code: string; outcome: string },
         )
         await armed.reached
-        // On SQLite, and where a decision is about to be committed, the log is held by the paused one: a short wait tells.
+        // The paused coordinator may hold a lock in the log, so use a short timeout.
         await recoverer.recover({ inDoubtMs: 0, timeoutMs: 300 }).catch(() => {})
         armed.disarm()
         const ended = await moving
@@ -134,7 +134,8 @@ describe('the coordinator is paused while recovery runs', () => {
         await recoverer.recover({ inDoubtMs: 0 })
         expect(await world.audit(), point).toEqual(moved(...[...there].sort()))
       }
-      // Whatever was decided before the pause stands, and what recovery could decide, it has.
+      // Transactions that were decided before the pause are committed. Recovery has aborted the prepared,
+      // undecided transaction, except on SQLite, where the coordinator held the log's lock.
       expect(there).toEqual(expect.arrayContaining([...DECIDED]))
       expect(there).not.toContain(place === 'sqlite' ? '' : 'two-phase.prepared')
     },

@@ -1,4 +1,4 @@
-/** A participant, or the log, goes away at each phase and comes back later. */
+/** Makes a participant or the log temporarily unreachable in each phase. */
 import { migrate, type Store } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import { failpoints, type TcpProxy, tcpProxy } from 'holdfast/testing'
@@ -25,7 +25,7 @@ interface Node {
   readonly proxy: TcpProxy
 }
 
-/** A database behind a proxy that may refuse, and a way past it for the audit. */
+/** Creates a database behind a proxy. `ids` and `prepared` bypass the proxy. */
 async function node(): Promise<
   Node & AsyncDisposable & { ids(): Promise<string[]>; prepared(): Promise<number> }
 > {
@@ -54,9 +54,9 @@ async function node(): Promise<
   }
 }
 
-describe.each(['apart', 'orders'] as const)('with the log %s', (place) => {
+describe.each(['apart', 'orders'] as const)('log: %s', (place) => {
   it.each(place === 'apart' ? (['orders', 'payments', 'log'] as const) : (['orders', 'payments'] as const))(
-    '%s goes down at each phase: nothing else waits for it, and all agree when it is back',
+    'an outage of %s in any phase does not block other databases or break atomicity',
     async (victim) => {
       await using orders = await node()
       await using payments = await node()
@@ -83,12 +83,12 @@ describe.each(['apart', 'orders'] as const)('with the log %s', (place) => {
           () => 'applied',
           (error) => (error as { outcome?: string }).outcome,
         )
-        // The log can be read by others only where it is not the one that is down.
+        // Recovery can run during the outage only if the log is reachable.
         const recoverer = open()
         if (victim !== 'log' && !(place === 'orders' && victim === 'orders')) {
           const report = await recoverer.recover({ inDoubtMs: 0, timeoutMs: 1_000 })
           expect(report.unreachable, phase).toEqual([victim])
-          // The share of the one that is there is settled, whatever became of the other.
+          // Recovery has ended the branch of the reachable participant despite the outage.
           expect(await (victim === 'orders' ? payments : orders).prepared(), phase).toBe(0)
           if (ended === 'applied')
             expect(report.pending, phase).toMatchObject([{ participant: victim, decision: 'commit' }])
@@ -115,7 +115,7 @@ describe.each(['apart', 'orders'] as const)('with the log %s', (place) => {
   )
 })
 
-it('a decision whose participant is down is kept, and shown, until it is back', async () => {
+it('keeps and lists a decision until its unreachable participant has committed', async () => {
   await using orders = await node()
   await using payments = await node()
   await migrate(orders.store, [twoPhaseTables])

@@ -1,18 +1,18 @@
-/** The coordinator is killed, or paused while recovery runs, and a participant or the log is down as well. */
+/** Combines two faults: the coordinator is killed or paused, and a participant or the log is unreachable. */
 import { failpoints } from 'holdfast/testing'
 import { afterEach, describe, expect, it } from 'vitest'
 import { startFixture } from '../support/process.ts'
 import { behindProxy } from './behind-proxy.ts'
 import { DECIDED, POINTS } from './points.ts'
 import { coordinatorOf, move, openStores, type Place, type Victim } from './stores.ts'
-import { openWorld, settles, type World } from './world.ts'
+import { openWorld, recoverAll, type World } from './world.ts'
 
 afterEach(() => failpoints.reset())
 
 const PROCESS = new URL('./campaign-process.ts', import.meta.url)
 const DOWN_AT = ['two-phase.worked', 'two-phase.prepared', 'two-phase.deciding', 'two-phase.decided']
 
-/** Each place where something goes down, with each later one where the coordinator dies. */
+/** Pairs each failpoint for the outage with each later failpoint for the coordinator's crash. */
 const PAIRS = DOWN_AT.flatMap((down) =>
   POINTS.slice(POINTS.indexOf(down) + 1).map((stay) => [down, stay] as const),
 )
@@ -25,13 +25,13 @@ const COMBINATIONS: readonly (readonly [Place, Victim])[] = [
   ['orders', 'payments'],
 ]
 
-describe('the coordinator is killed at every place after each at which something went down', () => {
-  it.each(COMBINATIONS)('with the log %s, and %s down', async (place, victim) => {
+describe('the coordinator is killed after a database has become unreachable', () => {
+  it.each(COMBINATIONS)('log: %s, unreachable: %s', async (place, victim) => {
     await using world = await openWorld(place)
-    await dies(world, victim, PAIRS)
+    await crashAndVerify(world, victim, PAIRS)
   })
 
-  // One writer at a time: each needs a process.
+  // SQLite allows only one writer at a time, so each pair needs a separate process.
   it('with SQLite as the last resource, and payments down', async () => {
     await using world = await openWorld('sqlite')
     for (const pair of [
@@ -40,11 +40,11 @@ describe('the coordinator is killed at every place after each at which something
       ['two-phase.prepared', 'two-phase.decided'],
       ['two-phase.decided', 'two-phase.committing'],
     ] as const)
-      await dies(world, 'payments', [pair])
+      await crashAndVerify(world, 'payments', [pair])
   })
 })
 
-async function dies(
+async function crashAndVerify(
   world: World,
   victim: Victim,
   pairs: readonly (readonly [string, string])[],
@@ -54,10 +54,11 @@ async function dies(
   })
   const { ends } = await child.line((line) => line.ends !== undefined)
   expect(await child.exited).toMatchObject({ signal: 'SIGKILL' })
-  await settles(world)
+  await recoverAll(world)
   const { orders, payments } = await world.audit()
   expect(payments).toEqual(orders)
-  // A coordinator that lost its log has asked it since, and may have stayed while it had an abort decided.
+  // A coordinator that loses its log tries to insert an abort, and that insert passes the same failpoints.
+  // So a late failpoint proves a commit only if the log stayed reachable.
   const hasLog = victim !== 'log' && !(world.at.place === 'orders' && victim === 'orders')
   expect(Object.keys(ends)).toHaveLength(pairs.length)
   expect(Object.values(ends)).toContain('stayed')
@@ -70,8 +71,8 @@ async function dies(
   }
 }
 
-describe('the coordinator is paused at every place while recovery runs', () => {
-  it.each(COMBINATIONS)('with the log %s, and %s down meanwhile', async (place, victim) => {
+describe('the coordinator is paused at every failpoint while recovery runs', () => {
+  it.each(COMBINATIONS)('log: %s, unreachable: %s', async (place, victim) => {
     await using world = await openWorld(place)
     const { at, proxy } = await behindProxy(world.at, victim)
     const [mine, theirs] = [openStores(at), openStores(at)]
@@ -88,12 +89,12 @@ describe('the coordinator is paused at every place while recovery runs', () => {
         await armed.reached
         proxy.refuse()
         proxy.cut()
-        // What is there is decided; without the log nothing is.
+        // Recovery ends the reachable branches, or fails if the log is unreachable.
         await recoverer.recover({ inDoubtMs: 0, timeoutMs: 300 }).catch(() => {})
         proxy.heal()
         armed.disarm()
         const end = await moving
-        await settles(world)
+        await recoverAll(world)
         const { orders, payments } = await world.audit()
         expect(payments, point).toEqual(orders)
         if (end === 'applied') expect(orders, point).toContain(point)

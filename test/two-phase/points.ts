@@ -1,4 +1,4 @@
-/** The places of a coordinator, in the order in which a transaction passes them. */
+/** The coordinator's failpoints, in the order in which a transaction passes them. */
 export const POINTS = [
   'two-phase.begun',
   'two-phase.worked',
@@ -14,5 +14,5 @@ export const POINTS = [
   'two-phase.committed',
 ]
 
-/** Those that are passed once the decision to commit is durable. */
+/** The failpoints at which the commit decision is already durable. */
 export const DECIDED: ReadonlySet<string> = new Set(POINTS.slice(POINTS.indexOf('store.commit.after')))

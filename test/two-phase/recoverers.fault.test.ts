@@ -1,4 +1,4 @@
-/** Several recoverers and a paused coordinator act on one decision, however late one of them is. */
+/** Concurrent recovery passes and a paused coordinator must all follow the same decision. */
 import { type Store, sql } from 'holdfast'
 import { failpoints } from 'holdfast/testing'
 import { afterEach, expect, it } from 'vitest'
@@ -8,7 +8,7 @@ import { move, NOTHING, openWorld } from './world.ts'
 afterEach(() => failpoints.reset())
 
 it.each(['apart', 'orders'] as const)(
-  'a coordinator that pauses before its decision finds the abort of two recoverers, with the log %s',
+  'a paused coordinator still finds the abort after two recovery passes (log: %s)',
   async (place) => {
     await using world = await openWorld(place)
     const [first, second] = [world.coordinator(), world.coordinator()]
@@ -35,7 +35,7 @@ it.each(['apart', 'orders'] as const)(
   },
 )
 
-it('a recoverer inserts again if the decision that it met has disappeared', async () => {
+it('recovery inserts its abort again if the conflicting decision has been deleted', async () => {
   await using world = await openWorld('apart')
   failpoints.arm('two-phase.prepared', 'throw')
   failpoints.arm('two-phase.giving-up', 'throw')

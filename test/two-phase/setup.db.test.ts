@@ -1,4 +1,4 @@
-/** What cannot work is refused at start, with the remedy. */
+/** An unusable configuration is rejected at start-up, and the error names the remedy. */
 import { migrate } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import { sqlite } from 'holdfast/sqlite'
@@ -57,12 +57,12 @@ async function otherPool(connectionString: string): Promise<pg.Pool> {
   return pool
 }
 
-/** As PgBouncer does in transaction mode: a statement outside of a transaction goes to whatever connection is free. */
+/** Imitates PgBouncer's transaction mode: a statement outside a transaction uses any free connection. */
 function transactionPooling(pool: pg.Pool) {
   const connect = async () => {
     let held: pg.PoolClient | undefined
     return {
-      processID: 424_242, // the proxy's own number, as it announces to its clients
+      processID: 424_242, // a proxy reports its own id instead of the server's process id
       on: () => {},
       async query(text: string, values?: unknown[]) {
         const client = held ?? (await pool.connect())
@@ -80,7 +80,7 @@ function transactionPooling(pool: pg.Pool) {
   return { connect } as unknown as pg.Pool
 }
 
-it('an SQLite log that may forget is refused', async () => {
+it('rejects an SQLite log whose commits are not durable', async () => {
   await using database = await freshPool()
   using folder = tempFolder('two-phase')
   await using store = sqlite({ open: () => openSqlite(folder.file('log.db')), synchronous: 'normal' })
@@ -92,7 +92,7 @@ it('an SQLite log that may forget is refused', async () => {
   })
 })
 
-it('missing tables say what to run', async () => {
+it('suggests "holdfast migrate" if the tables are missing', async () => {
   await using database = await freshPool()
   const log = postgres(database.pool)
   await expect(createTwoPhase(log, { participants: { log } }).check()).rejects.toMatchObject({

@@ -1,4 +1,4 @@
-/** The stores of the tests, for processes of their own as well. */
+/** The stores of the two-phase tests. Child processes import this file too. */
 import { type Store, sql } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import { sqlite } from 'holdfast/sqlite'
@@ -7,16 +7,16 @@ import pg from 'pg'
 import { openSqlite } from '../support/sqlite.ts'
 
 /**
- * Where the decisions are: in a database of their own, in PostgreSQL `orders` (whose commit then decides), or `orders` is
- * SQLite and holds them.
+ * The location of the decision log: a separate database (`apart`), the orders database on PostgreSQL
+ * (`orders`), or the orders database on SQLite (`sqlite`).
  */
 export const places = ['apart', 'orders', 'sqlite'] as const
 export type Place = (typeof places)[number]
 
-/** What may go down. */
+/** The database that a test makes unreachable. */
 export type Victim = 'orders' | 'payments' | 'log'
 
-/** How another process reaches the same databases. */
+/** The URLs or file paths with which a child process opens the same databases. */
 export interface Addresses {
   readonly place: Place
   readonly orders: string
@@ -31,7 +31,6 @@ export interface Stores {
   close(): Promise<void>
 }
 
-/** Opens the stores at these addresses, also in a process of its own. */
 export function openStores({ place, orders, payments, log }: Addresses): Stores {
   const pools: pg.Pool[] = []
   const open = (url: string): Store => {
@@ -60,7 +59,7 @@ export function coordinatorOf(
   return createTwoPhase(log, { participants: { orders, payments }, ...options })
 }
 
-/** One transaction over both: `id` is moved. */
+/** Inserts `id` into both databases in one two-phase transaction. */
 export function move(
   twoPhase: TwoPhase,
   { orders, payments }: Pick<Stores, 'orders' | 'payments'>,

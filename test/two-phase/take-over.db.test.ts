@@ -1,11 +1,11 @@
-/** The next attempt settles what an earlier one has prepared, at once, and no other's. */
+/** `takeOver` immediately recovers earlier attempts with the same `attemptOf`, and no other transactions. */
 import { failpoints } from 'holdfast/testing'
 import { afterEach, describe, expect, it } from 'vitest'
 import { moved, NOTHING, openWorld, places, useWorld, type World } from './world.ts'
 
 afterEach(() => failpoints.reset())
 
-describe.each(places)('with the log %s', (place) => {
+describe.each(places)('log: %s', (place) => {
   let world: World
   useWorld(place, (opened) => {
     world = opened
@@ -23,7 +23,7 @@ describe.each(places)('with the log %s', (place) => {
   const takeOver = (attemptOf: string) =>
     world.coordinator().takeOver({ stores: [world.orders, world.payments], attemptOf, timeoutMs: 1_000 })
 
-  it('one that is decided is carried out, however young', async () => {
+  it('commits a decided attempt regardless of its age', async () => {
     failpoints.arm('two-phase.committing', 'throw', { times: 2 })
     await insert('a')
     expect((await world.audit()).prepared).not.toEqual([])
@@ -34,9 +34,9 @@ describe.each(places)('with the log %s', (place) => {
     expect(await takeOver('a')).toMatchObject({ committed: 0, rolledBack: 0, pending: [] })
   })
 
-  // An SQLite log is locked by the paused one, so there it could only be waited for.
+  // A paused coordinator holds the lock of an SQLite log, so `takeOver` could not insert an abort.
   if (place === 'sqlite') return
-  it('one that is paused and not decided is aborted, and cannot win later', async () => {
+  it('aborts a paused, undecided attempt, which then cannot commit', async () => {
     const armed = failpoints.arm('two-phase.prepared', 'pause', { times: 1 })
     const paused = insert('a').then(
       () => 'committed',
@@ -53,7 +53,7 @@ describe.each(places)('with the log %s', (place) => {
   })
 })
 
-it('what cannot be is refused', async () => {
+it('rejects an empty attemptOf', async () => {
   await using world = await openWorld('sqlite')
   const twoPhase = world.coordinator()
   await expect(twoPhase.takeOver({ stores: [world.orders], attemptOf: '' })).rejects.toThrow('attemptOf')

@@ -9,7 +9,7 @@ import { failpoints } from 'holdfast/testing'
 import { createTwoPhase, twoPhaseTables } from 'holdfast/two-phase'
 import pg from 'pg'
 import { afterEach, describe, expect, it } from 'vitest'
-import { commitDecision } from '../../src/two-phase/log.ts'
+import { commitDecision } from '../../src/two-phase/decision-log.ts'
 import { tempFolder } from '../support/files.ts'
 import { freshDatabase, freshPool } from '../support/postgres.ts'
 import { openSqlite } from '../support/sqlite.ts'
@@ -27,13 +27,13 @@ const BEFORE_THE_DECISION = [
   'two-phase.deciding',
 ]
 
-describe.each(places)('with the log %s', (place) => {
+describe.each(places)('log: %s', (place) => {
   let world: World
   useWorld(place, (opened) => {
     world = opened
   })
 
-  it('commits in both or in none', async () => {
+  it('commits in both databases or in neither', async () => {
     await using twoPhase = world.coordinator()
     expect(await move(twoPhase, world, 'a')).toBe('a')
     expect(await world.audit()).toEqual(moved('a'))
@@ -50,7 +50,7 @@ describe.each(places)('with the log %s', (place) => {
     expect(await twoPhase.decisions({ finished: true })).toEqual([])
   })
 
-  it('a participant that cannot prepare takes the others back', async () => {
+  it('rolls back all participants if one cannot prepare', async () => {
     await using twoPhase = world.coordinator()
     await world.payments.execute('create table parent (id int primary key)')
     await world.payments.execute(
@@ -67,7 +67,7 @@ describe.each(places)('with the log %s', (place) => {
     expect(await world.audit()).toEqual(NOTHING)
   })
 
-  it('a swallowed error does not commit half', async () => {
+  it('commits nothing if the work catches the error of a statement', async () => {
     await using twoPhase = world.coordinator()
     await world.payments.execute(sql`insert into moved (id) values ('taken')`)
     const failing = twoPhase([world.orders, world.payments], async ([o, p]) => {
@@ -78,7 +78,7 @@ describe.each(places)('with the log %s', (place) => {
     expect(await world.audit()).toEqual({ orders: [], payments: ['taken'], prepared: [] })
   })
 
-  it('a store that nothing was done in prepares nothing, and no decision is written for nothing', async () => {
+  it('leaves no prepared transaction in an unused store', async () => {
     await using twoPhase = world.coordinator()
     await twoPhase([world.orders, world.payments], async ([o]) => {
       await o.execute(sql`insert into moved (id) values ('a')`)
@@ -87,7 +87,7 @@ describe.each(places)('with the log %s', (place) => {
     expect(await world.audit()).toEqual({ orders: ['a'], payments: [], prepared: [] })
   })
 
-  it('runs again what a database calls retriable', async () => {
+  it('retries after a serialization failure', async () => {
     await using twoPhase = world.coordinator()
     await world.payments.execute('create table counter (n int)')
     await world.payments.execute('insert into counter values (0)')
@@ -108,14 +108,14 @@ describe.each(places)('with the log %s', (place) => {
     expect(await world.payments.query('select n from counter')).toEqual([{ n: 11 }])
   })
 
-  it('many at once, over pools of twenty', async () => {
+  it('runs 60 concurrent transactions on pools of 20 connections', async () => {
     await using twoPhase = world.coordinator()
     const ids = Array.from({ length: 60 }, (_, i) => `m${String(i).padStart(2, '0')}`)
     await Promise.all(ids.map((id) => move(twoPhase, world, id)))
     expect(await world.audit()).toEqual(moved(...ids))
   })
 
-  it('messages that were published leave when both have committed', async () => {
+  it('saves outbox messages and runs afterCommit hooks only if the transaction commits', async () => {
     await migrate(world.orders, allTables)
     await using twoPhase = world.coordinator()
     const outbox = createOutbox(world.orders)
@@ -150,7 +150,7 @@ describe.each(places)('with the log %s', (place) => {
     expect(await world.audit()).toEqual(NOTHING)
   })
 
-  it('a time-out rolls back, and gives every connection back', async () => {
+  it('rolls back and releases all connections after a timeout', async () => {
     await using twoPhase = world.coordinator()
     for (let i = 0; i < 12; i++) {
       const running = twoPhase(
@@ -169,7 +169,7 @@ describe.each(places)('with the log %s', (place) => {
     expect(await world.audit()).toEqual(moved('b'))
   })
 
-  it('a fault at any place before the decision rolls back in both', async () => {
+  it('rolls back both databases after an error at any failpoint before the decision', async () => {
     await using twoPhase = world.coordinator()
     for (const point of BEFORE_THE_DECISION) {
       failpoints.arm(point, 'throw', { times: 1 })
@@ -180,7 +180,7 @@ describe.each(places)('with the log %s', (place) => {
     expect(await world.audit()).toEqual(moved('b'))
   })
 
-  it('recovery finds nothing to do where all went well', async () => {
+  it('leaves nothing to recover after a successful transaction', async () => {
     await using twoPhase = world.coordinator()
     await move(twoPhase, world, 'a')
     const nothing = { committed: 0, rolledBack: 0, waiting: 0, pending: [], unreachable: [] }
@@ -188,7 +188,7 @@ describe.each(places)('with the log %s', (place) => {
     expect(await world.audit()).toEqual(moved('a'))
   })
 
-  it('a background recovery settles by itself what is left', async () => {
+  it('commits a remaining branch through background recovery', async () => {
     await using twoPhase = world.coordinator()
     failpoints.arm('two-phase.committing', 'throw', { times: 1 })
     await move(twoPhase, world, 'a')
@@ -203,7 +203,7 @@ describe.each(places)('with the log %s', (place) => {
   })
 })
 
-describe('what is not ours', () => {
+describe('foreign prepared transactions', () => {
   it('prepared transactions of another log, another database or another role are never touched', async () => {
     await using world = await openWorld('apart')
     await using twoPhase = world.coordinator()
@@ -220,7 +220,7 @@ describe('what is not ours', () => {
         `begin; insert into moved values ('${name.slice(-20)}'); prepare transaction '${name}'`,
       )
     }
-    // Of our log by its name, and prepared by another role.
+    // This gid names our log, but another role prepares the transaction.
     const role = `other_${world.at.payments.slice(-8)}`
     await client.query(`create role ${role} login; grant all on moved to ${role}`)
     const url = new URL(world.at.payments)
@@ -247,7 +247,7 @@ describe('what is not ours', () => {
     }
   })
 
-  it('two logs in one database do not settle each other', async () => {
+  it('recovery ignores the transactions of another log in the same database', async () => {
     await using world = await openWorld('orders')
     const one = world.coordinator({ name: 'one' })
     const two = world.coordinator({ name: 'two' })
@@ -260,7 +260,7 @@ describe('what is not ours', () => {
   })
 })
 
-it('a decision that is carried out is forgotten once its window has passed, and not before', async () => {
+it('prunes a finished decision only after windowMs', async () => {
   await using world = await openWorld('orders')
   const armed = failpoints.arm('two-phase.prepared', 'pause', { times: 1 })
   const moving = move(world.coordinator(), world, 'a').catch((error: { code: string }) => error.code)
@@ -278,36 +278,33 @@ it('a decision that is carried out is forgotten once its window has passed, and 
   expect(await left(601_000)).toEqual([])
 })
 
-describe('as a step that is tried again', () => {
-  it.each(places)(
-    'a barrier in one of its databases makes the repetition a repetition, with the log %s',
-    async (place) => {
-      await using world = await openWorld(place)
-      await migrate(world.orders, [effectTables])
-      await using twoPhase = world.coordinator()
-      const barrier = createParticipant(world.orders)
-      const attempt = (epoch: bigint) =>
-        twoPhase([world.orders, world.payments], ([o, p]) =>
-          barrier.run(o, { saga: 's', step: 'move', phase: 'do', epoch }, async () => {
-            await o.execute(sql`insert into moved (id) values ('a')`)
-            await p.execute(sql`insert into moved (id) values ('a')`)
-            return 'moved'
-          }),
-        )
-      // The answer of the first attempt is lost after the decision, with a share still prepared.
-      failpoints.arm('two-phase.decided', 'throw', { times: 1 })
-      await expect(attempt(1n)).rejects.toMatchObject({ code: 'FAILPOINT' })
-      const again = attempt(2n)
-      await twoPhase.recover({ inDoubtMs: 0 })
-      expect(await again).toEqual({ kind: 'repeated', result: 'moved' })
-      await expect(attempt(1n)).rejects.toMatchObject({ code: 'STALE_EPOCH' })
-      expect(await world.audit()).toEqual(moved('a'))
-    },
-  )
+describe('as a retried step', () => {
+  it.each(places)('a barrier in one of the databases detects the duplicate (log: %s)', async (place) => {
+    await using world = await openWorld(place)
+    await migrate(world.orders, [effectTables])
+    await using twoPhase = world.coordinator()
+    const barrier = createParticipant(world.orders)
+    const attempt = (epoch: bigint) =>
+      twoPhase([world.orders, world.payments], ([o, p]) =>
+        barrier.run(o, { saga: 's', step: 'move', phase: 'do', epoch }, async () => {
+          await o.execute(sql`insert into moved (id) values ('a')`)
+          await p.execute(sql`insert into moved (id) values ('a')`)
+          return 'moved'
+        }),
+      )
+    // The first attempt fails after its commit decision, while a branch is still prepared.
+    failpoints.arm('two-phase.decided', 'throw', { times: 1 })
+    await expect(attempt(1n)).rejects.toMatchObject({ code: 'FAILPOINT' })
+    const again = attempt(2n)
+    await twoPhase.recover({ inDoubtMs: 0 })
+    expect(await again).toEqual({ kind: 'repeated', result: 'moved' })
+    await expect(attempt(1n)).rejects.toMatchObject({ code: 'STALE_EPOCH' })
+    expect(await world.audit()).toEqual(moved('a'))
+  })
 })
 
 describe('the decision', () => {
-  it('is durable by itself, whatever the connection is set to', async () => {
+  it('is durable regardless of the synchronous_commit setting of the connection', async () => {
     await using world = await openWorld('orders')
     const seen: unknown[] = []
     for (const set of ['off', 'local', 'remote_apply']) {
@@ -322,7 +319,7 @@ describe('the decision', () => {
     expect(seen).toEqual(['on', 'on', 'remote_apply'])
   })
 
-  it('is on the disk when it is a transaction by itself, too', async () => {
+  it('is flushed to disk in autocommit mode too', async () => {
     await using lazy = await freshPool({ options: '-c synchronous_commit=off', max: 1 })
     const log = postgres(lazy.pool)
     await migrate(log, [twoPhaseTables])
@@ -337,7 +334,7 @@ describe('the decision', () => {
     }
   })
 
-  it('is not in doubt where the log cannot be reached any more: all are rolled back at once', async () => {
+  it('is not in doubt if it was never sent, so all branches roll back immediately', async () => {
     await using world = await openWorld('apart')
     await using database = await freshDatabase()
     const { orders, payments } = world
@@ -356,7 +353,7 @@ describe('the decision', () => {
     await twoPhase.close()
   })
 
-  it('is made in a log of its own on SQLite as well', async () => {
+  it('can be stored in a separate SQLite log', async () => {
     await using world = await openWorld('apart')
     using folder = tempFolder('log')
     const log = sqlite({ open: () => openSqlite(folder.file('log.db')) })
@@ -378,30 +375,27 @@ describe('the decision', () => {
     await log.close()
   })
 
-  it.each(places)(
-    'to commit is refused once its time has passed by the clock of the log, %s',
-    async (place) => {
-      await using world = await openWorld(place)
-      await using twoPhase = world.coordinator()
-      await twoPhase.check()
-      const { clock } = world.log
-      let late = 0
-      const now = clock.now
-      // The coordinator's clock is two hours behind from here on, as if it had been compared before it jumped.
-      const spy = { ...clock, now: () => now() - 2 * 3_600_000 }
-      Object.assign(world.log, { clock: spy })
-      failpoints.arm('two-phase.deciding', () => void late++)
-      // It notices, compares the clocks again, and succeeds.
-      await move(twoPhase, world, 'a')
-      expect(late).toBe(2)
-      expect(await world.audit()).toEqual(moved('a'))
-      Object.assign(world.log, { clock })
-    },
-  )
+  it.each(places)('is rejected after its deadline, by the clock of the log (log: %s)', async (place) => {
+    await using world = await openWorld(place)
+    await using twoPhase = world.coordinator()
+    await twoPhase.check()
+    const { clock } = world.log
+    let late = 0
+    const now = clock.now
+    // The coordinator's clock jumps back two hours after it was compared with the log's clock.
+    const spy = { ...clock, now: () => now() - 2 * 3_600_000 }
+    Object.assign(world.log, { clock: spy })
+    failpoints.arm('two-phase.deciding', () => void late++)
+    // The first attempt misses its deadline. The coordinator compares the clocks again and retries.
+    await move(twoPhase, world, 'a')
+    expect(late).toBe(2)
+    expect(await world.audit()).toEqual(moved('a'))
+    Object.assign(world.log, { clock })
+  })
 })
 
-describe('names', () => {
-  it('options and stores that cannot work are refused at once', async () => {
+describe('validation', () => {
+  it('rejects invalid options and stores immediately', async () => {
     await using world = await openWorld('orders')
     const { orders, payments } = world
     await using sqliteWorld = await openWorld('sqlite')
@@ -409,14 +403,14 @@ describe('names', () => {
     expect(() => createTwoPhase(orders, { participants: { 'a b': payments } })).toThrow(/letters, digits/)
     expect(() => createTwoPhase(orders, { participants: { a: payments, b: payments } })).toThrow(/two names/)
     expect(() => createTwoPhase(orders, { participants: { a: sqliteWorld.orders } })).toThrow(
-      /a cannot prepare a transaction: a store of that kind can only be the log itself/,
+      /a cannot prepare a transaction; such a store can take part only as the decision log/,
     )
     const twoPhase = createTwoPhase(orders, { participants: { payments } })
     await expect(twoPhase([sqliteWorld.payments], async () => {})).rejects.toThrow(
-      /recovery would not know it/,
+      /recovery could not reach it/,
     )
     expect(await twoPhase([orders], async () => 'the log needs no name')).toBe('the log needs no name')
-    await expect(twoPhase([payments, payments], async () => {})).rejects.toThrow(/named twice/)
+    await expect(twoPhase([payments, payments], async () => {})).rejects.toThrow(/listed twice/)
     await expect(twoPhase([], async () => {})).rejects.toThrow(/at least one store/)
   })
 })

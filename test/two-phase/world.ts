@@ -1,4 +1,4 @@
-/** Two databases that must agree, and a log of decisions in one of three places. */
+/** The test fixture: two participant databases and a decision log. */
 import { migrate, type Store } from 'holdfast'
 import { type TwoPhase, type TwoPhaseOptions, twoPhaseTables } from 'holdfast/two-phase'
 import { afterAll, beforeAll, beforeEach } from 'vitest'
@@ -15,9 +15,9 @@ export interface World extends AsyncDisposable {
   readonly payments: Store
   readonly log: Store
   coordinator(options?: Partial<TwoPhaseOptions>): TwoPhase
-  /** Forgets what was moved and decided. */
+  /** Deletes all inserted ids and all decisions. */
   empty(): Promise<void>
-  /** What each database says was moved, and whether any prepared transaction is left. Read by plain SQL. */
+  /** Reads the ids in each database and the remaining prepared transactions, using plain SQL. */
   audit(): Promise<{ orders: string[]; payments: string[]; prepared: string[] }>
 }
 
@@ -65,7 +65,7 @@ export async function openWorld(place: Place): Promise<World> {
   }
 }
 
-/** One world for the tests of a block, emptied before each. */
+/** Shares one fixture among the tests of a block, and empties it before each test. */
 export function useWorld(place: Place, use: (world: World) => void): void {
   let world: World
   beforeAll(async () => {
@@ -79,8 +79,8 @@ export function useWorld(place: Place, use: (world: World) => void): void {
 export const NOTHING = { orders: [], payments: [], prepared: [] }
 export const moved = (...ids: string[]) => ({ orders: ids, payments: ids, prepared: [] })
 
-/** A connection of the dead is still at work at the server for a moment; recovery comes again, as it does in life. */
-export async function settles(world: World): Promise<void> {
+/** Repeats recovery until nothing remains. The server may still be running a killed process's statement. */
+export async function recoverAll(world: World): Promise<void> {
   const twoPhase = world.coordinator()
   await until(
     async () => {

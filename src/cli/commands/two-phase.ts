@@ -9,13 +9,13 @@ import {
   readLog,
 } from '../../operations/two-phase.ts'
 import type { Store } from '../../store/index.ts'
+import type { DecisionFilter } from '../../two-phase/decision-log.ts'
 import {
   createTwoPhase,
   type DecisionRow,
   type RecoveryReport,
   type TwoPhase,
 } from '../../two-phase/index.ts'
-import type { DecisionFilter } from '../../two-phase/log.ts'
 import { IN_DOUBT_MS } from '../../two-phase/options.ts'
 import { actorOf } from '../actor.ts'
 import { parseAge } from '../age.ts'

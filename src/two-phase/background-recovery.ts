@@ -15,7 +15,7 @@ import { IN_DOUBT_MS } from './options.ts'
 import type { RecoveryReport } from './recover.ts'
 
 export interface Recovery extends Background {
-  /** The report of the last recovery. */
+  /** The report of the most recent recovery pass. */
   readonly last: RecoveryReport | undefined
 }
 
@@ -45,7 +45,7 @@ export function startRecovery(
     autostart,
     signal,
   }
-  const part = background(options, (life) => {
+  const worker = background(options, (life) => {
     const finishing = life.activity('finish all two-phase transactions')
     return every(life, { name: 'recover two-phase transactions', everyMs }, async () => {
       last = await recoverOnce({ ...limits, signal: life.aborting })
@@ -60,5 +60,5 @@ export function startRecovery(
       if (last.committed + last.rolledBack > 0) life.log.info('two-phase transactions recovered', { ...last })
     })
   })
-  return Object.defineProperty(part, 'last', { get: () => last, enumerable: true }) as Recovery
+  return Object.defineProperty(worker, 'last', { get: () => last, enumerable: true }) as Recovery
 }

@@ -1,4 +1,4 @@
-import { checkOptions, isBoolean, isCount, optionsOf } from '../core/arguments.ts'
+/** The SQL statements of the decision log. coordinator.ts explains the protocol. */
 import { isHoldfastError } from '../core/errors.ts'
 import { type Sql, type Store, sql, type Transaction } from '../store/index.ts'
 import { newLogId } from './gid.ts'
@@ -8,11 +8,11 @@ export type Decision = 'commit' | 'abort'
 export interface DecisionRow {
   readonly id: string
   readonly decision: Decision
-  /** The participants that have a share in it, as far as the one who decided knew. */
+  /** The participants with a prepared branch. The list can be incomplete if recovery made the decision. */
   readonly participants: readonly string[]
   readonly decidedBy: string
   readonly decidedAtMs: number
-  /** When every participant was known to have carried it out; undefined before. */
+  /** When recovery found that all participants had applied the decision. Undefined until then. */
   readonly finishedAtMs: number | undefined
   readonly ageMs: number
 }
@@ -24,7 +24,7 @@ export interface NewDecision {
   readonly decidedBy: string
 }
 
-/** The identity of the log of that name, without making one. */
+/** Returns the id of the named log, or undefined if the log does not exist. */
 export async function findLogId(store: Store, name: string): Promise<string | undefined> {
   const [row] = await store.query<{ id: string }>(
     sql`select id from ${store.table('two_phase_log')} where name = ${name}`,
@@ -32,8 +32,8 @@ export async function findLogId(store: Store, name: string): Promise<string | un
   return row?.id
 }
 
-/** The identity of the log of that name in this database, made when it is first asked for; the same for all processes. */
-export async function readLogId(store: Store, name: string): Promise<{ id: string; nowMs: number }> {
+/** Returns the id of the named log and the database's time. Creates the log if it does not exist. */
+export async function ensureLogId(store: Store, name: string): Promise<{ id: string; nowMs: number }> {
   return store.transaction(
     async (tx) => {
       const find = () =>
@@ -55,35 +55,36 @@ export async function readLogId(store: Store, name: string): Promise<{ id: strin
 
 const COLUMNS = ['id', 'log', 'decision', 'participants', 'decided_by', 'decided_at_ms']
 
-/** The transaction is made durable by itself, whatever its connection is set to, since others act on the decision at once. */
+/** The SELECT also forces a durable commit, because participants act on the decision immediately. */
 function decisionRow(store: Store, decision: Decision, row: NewDecision, atMs: Sql): Sql {
   const { id, log, participants, decidedBy } = row
   return sql`select ${id}, ${log}, ${decision}, ${JSON.stringify(participants)}, ${decidedBy}, ${atMs}
     from (select ${store.dialect.insistOnDurability} as durable) as setting where coalesce(setting.durable, 'on') <> ''`
 }
 
-/** A decision to commit, and the time by the log's clock after which it must not be made. */
-export interface Commit extends NewDecision {
+/** A commit decision. `notAfterMs` is its deadline, by the log's clock. */
+export interface CommitDecision extends NewDecision {
   readonly notAfterMs: number
 }
 
 /**
- * The decision to commit, as the last statement of its transaction or a transaction by itself. COMMIT does not wait for its
- * answer, so it does not ask but fails where it must not stand. An abort under the same key is a violation of the primary
- * key. Too late is a division by zero, which PostgreSQL refuses, and SQLite answers with a null that the column refuses.
+ * Returns the statement that inserts a commit decision. COMMIT is sent without waiting for the statement's
+ * result, so the statement itself must fail if the decision is not allowed:
  *
- * Commit and abort compete for the key: an insert waits for one that is not committed yet, so there is no moment in which
- * both succeed.
+ * - If an abort decision exists, the insert violates the primary key. An insert waits for an uncommitted row
+ *   with the same key, so commit and abort can never both succeed.
+ * - After the deadline, the statement divides by zero. PostgreSQL raises an error. SQLite produces a null,
+ *   which violates NOT NULL.
  */
-export function commitDecision(store: Store, commit: Commit): Sql {
+export function commitDecision(store: Store, commit: CommitDecision): Sql {
   const { dialect, table } = store
   const inTime = sql`case when ${dialect.nowMs} <= ${Math.floor(commit.notAfterMs)} then 1 else 0 end`
   const atMs = sql`${dialect.nowMs} / (${inTime})`
   return dialect.insertSelect(table('two_phase'), COLUMNS, decisionRow(store, 'commit', commit, atMs))
 }
 
-/** Returns whether `commitDecision` failed because it came too late: a division by zero, or on SQLite a null. */
-export function saysTooLate(error: unknown): boolean {
+/** Returns whether the statement of `commitDecision` failed because its deadline had passed. */
+export function missedDecisionDeadline(error: unknown): boolean {
   return (
     (isHoldfastError(error, 'STATEMENT_FAILED') && error.details.sqlState === '22012') ||
     (isHoldfastError(error, 'CONSTRAINT_VIOLATED') && error.details.kind === 'not-null')
@@ -98,8 +99,8 @@ export async function readDecision(tx: Transaction, id: string): Promise<Decisio
 }
 
 /**
- * Decides to abort unless a decision stands, and gives what stands. Waits for a decision that is being committed.
- * `first` is true when this call made the decision.
+ * Inserts an abort decision unless a decision exists, and returns the stored decision. Waits if another
+ * transaction is inserting a decision. `first` is true if this call made the decision.
  */
 export async function decideAbort(
   store: Store,
@@ -111,7 +112,7 @@ export async function decideAbort(
     async (tx) => {
       const { dialect, table } = store
       const select = decisionRow(store, 'abort', row, dialect.nowMs)
-      // If the conflicting row has disappeared, the decision is unknown. Insert again instead of assuming one.
+      // If the conflicting row is deleted before the read, insert again instead of guessing the decision.
       for (;;) {
         const inserted = await tx.execute(
           dialect.insertSelect(table('two_phase'), COLUMNS, select, { onConflict: 'ignore' }),
@@ -121,12 +122,12 @@ export async function decideAbort(
         if (decision !== undefined) return { decision, first: false }
       }
     },
-    // At stricter levels a snapshot taken before the wait would not show the row that was waited for.
+    // At stricter levels, the read would not see a row that was committed while the insert waited.
     { isolation: 'read-committed', timeoutMs, urgent: true, ...(signal && { signal }) },
   )
 }
 
-/** Bounds of one request to the log. */
+/** The limits for one request to the log. */
 export interface LogRequestLimits {
   readonly timeoutMs?: number | undefined
   readonly signal?: AbortSignal | undefined
@@ -134,26 +135,9 @@ export interface LogRequestLimits {
 
 export interface DecisionFilter {
   readonly ids?: readonly string[]
-  /** Also those that every participant has carried out. Default false. */
+  /** Includes decisions that all participants have applied. Default false. */
   readonly finished?: boolean
   readonly limit?: number
-}
-
-/** @throws CONFIG_INVALID */
-export function checkDecisionFilter(filter: DecisionFilter): void {
-  const { ids, finished, limit } = optionsOf('twoPhase.decisions', filter)
-  checkOptions(
-    'twoPhase.decisions',
-    filter,
-    ['ids', 'finished', 'limit'],
-    [
-      ids === undefined ||
-        (Array.isArray(ids) && ids.every((id) => typeof id === 'string')) ||
-        'ids must be an array of strings',
-      finished === undefined || isBoolean('finished', finished),
-      limit === undefined || isCount('limit', limit, 1, 1_000_000),
-    ],
-  )
 }
 
 export async function listDecisions(
@@ -178,7 +162,7 @@ export async function listDecisions(
     (tx) =>
       tx.query<Found>(sql`select id, decision, participants, decided_by, decided_at_ms, finished_at_ms, ${dialect.nowMs} - decided_at_ms as age_ms
       from ${store.table('two_phase')} where log = ${log}${chosen}${open} order by decided_at_ms, id limit ${limit}`),
-    { readOnly: true, urgent: true, ...given(limits) },
+    { readOnly: true, urgent: true, ...definedLimits(limits) },
   )
   return rows.map((row) => ({
     id: row.id,
@@ -204,7 +188,7 @@ export async function markFinished(
         sql`update ${store.table('two_phase')} set finished_at_ms = ${dialect.nowMs}
       where finished_at_ms is null and ${dialect.isOneOf(sql.ident('id'), 'text', ids)}`,
       ),
-    given(limits),
+    definedLimits(limits),
   )
 }
 
@@ -220,11 +204,11 @@ export async function deleteDecisions(
       tx.execute(
         sql`delete from ${store.table('two_phase')} where ${dialect.isOneOf(sql.ident('id'), 'text', ids)}`,
       ),
-    given(limits),
+    definedLimits(limits),
   )
 }
 
-/** Finished decisions that are older than `windowMs`: nobody who could still ask is left. */
+/** Deletes finished decisions older than `windowMs`. By then, the coordinator's deadline has passed. */
 export async function pruneDecisions(
   store: Store,
   log: string,
@@ -237,11 +221,14 @@ export async function pruneDecisions(
         sql`delete from ${store.table('two_phase')} where log = ${log} and finished_at_ms is not null
       and decided_at_ms < ${store.dialect.nowMs} - ${Math.floor(windowMs)}`,
       ),
-    given(limits),
+    definedLimits(limits),
   )
 }
 
-/** Without members that are undefined, which an option must not be. */
-function given({ timeoutMs, signal }: LogRequestLimits): { timeoutMs?: number; signal?: AbortSignal } {
+/** Returns only the limits that are set, as options for `store.transaction`. */
+function definedLimits({ timeoutMs, signal }: LogRequestLimits): {
+  timeoutMs?: number
+  signal?: AbortSignal
+} {
   return { ...(timeoutMs !== undefined && { timeoutMs }), ...(signal && { signal }) }
 }
