@@ -350,7 +350,7 @@ const SUBJECTS: readonly Subject[] = [
     rows: {
       call: new Not('the checks of the conformance suite call it'),
       send: new Not('as call'),
-      look: new Not('as call'),
+      readAccount: new Not('as call'),
     },
   },
   {
