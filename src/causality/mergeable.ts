@@ -1,14 +1,7 @@
+import * as v from 'valibot'
 import { HoldfastError } from '../core/errors.ts'
-import {
-  type Check,
-  canonicalJson,
-  checkArguments,
-  checkOptions,
-  hasMethods,
-  isFunction,
-  optionsOf,
-  show,
-} from '../core/index.ts'
+import { type Check, canonicalJson, checkArguments, hasMethods, show } from '../core/index.ts'
+import { type EntriesOf, functionOf, resolveOptions, valueThat } from '../core/option-schemas.ts'
 import type { CausalOrder } from './order.ts'
 
 /**
@@ -84,26 +77,28 @@ export interface MergeableOptions<S> {
   readonly decode?: (json: unknown) => S
 }
 
+const MergeableSchema = v.object(
+  {
+    kind: valueThat<string>(
+      'at most 50 lower-case letters, digits and dashes, starting with a letter',
+      (kind) => typeof kind === 'string' && /^[a-z][a-z0-9-]{0,49}$/.test(kind),
+    ),
+    empty: v.unknown(),
+    merge: functionOf(),
+    compare: v.optional(functionOf()),
+    encode: v.optional(functionOf()),
+    decode: v.optional(functionOf()),
+  } satisfies EntriesOf<MergeableOptions<unknown>>,
+  'is missing',
+)
+
 /**
  * A kind of your own, such as the larger of two numbers or the union of two lists. Run its laws before you store it.
  * @throws CONFIG_INVALID when a part is missing
  */
 export function mergeable<S>(options: MergeableOptions<S>): Mergeable<S> {
-  const { kind, merge, compare, encode, decode } = optionsOf('mergeable', options)
-  checkOptions(
-    'mergeable',
-    options,
-    ['kind', 'empty', 'merge', 'compare', 'encode', 'decode'],
-    [
-      (typeof kind === 'string' && /^[a-z][a-z0-9-]{0,49}$/.test(kind)) ||
-        'kind must be lower-case letters, digits and dashes, at most 50',
-      'empty' in options || 'empty is missing',
-      isFunction('merge', merge),
-      compare === undefined || isFunction('compare', compare),
-      encode === undefined || isFunction('encode', encode),
-      decode === undefined || isFunction('decode', decode),
-    ],
-  )
+  resolveOptions('mergeable', MergeableSchema, options)
+  const { kind, merge, compare, encode, decode } = options
   return Object.freeze({
     kind,
     empty: options.empty,
