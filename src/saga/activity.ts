@@ -3,7 +3,7 @@ export const never = <T>(): Promise<T> => new Promise<T>(() => {})
 
 interface Wait {
   readonly untilMs: number | undefined
-  /** For operators. */
+  /** Describes the wait for operators, for example `sleep "cool-down"`. */
   readonly what: string
   timer: NodeJS.Timeout | undefined
   go(): void
@@ -17,7 +17,10 @@ export interface ActivityEvents {
   onBusy(): void
 }
 
-/** Counts the active calls of one saga, and knows what the others wait for. */
+/**
+ * Tracks which calls of one saga are active and which are waiting. A saga can be parked only if none of its
+ * calls is active.
+ */
 export class ActiveCalls {
   readonly #events: ActivityEvents
   readonly #waits = new Set<Wait>()
@@ -35,7 +38,7 @@ export class ActiveCalls {
     return this.#idle
   }
 
-  /** Whether calls are active or waiting, except the caller's. */
+  /** True if any call other than the caller's own is active or waiting. */
   get hasOthers(): boolean {
     return this.#busy > 1 || this.#waits.size > 0
   }
@@ -44,12 +47,12 @@ export class ActiveCalls {
     return this.#waits.size > 0
   }
 
-  /** What the saga waits for, for operators. Null if it does not wait. */
+  /** Describes all current waits for operators. Null if no call is waiting. */
   get reason(): string | null {
     return [...this.#waits].map((wait) => wait.what).join(', ') || null
   }
 
-  /** When the first wait ends by itself. */
+  /** The earliest time at which a wait expires. Undefined if no wait has a time limit. */
   get dueMs(): number | undefined {
     const dues = [...this.#waits].flatMap((wait) => wait.untilMs ?? [])
     return dues.length > 0 ? Math.min(...dues) : undefined
@@ -84,7 +87,10 @@ export class ActiveCalls {
     this.#idle = true
   }
 
-  /** Waits until the time, or until `poke`. Rejects with the signal's reason. The call is not active meanwhile. */
+  /**
+   * Waits until `untilMs` or until `wake` is called. The call does not count as active meanwhile.
+   * @throws the signal's reason if the signal aborts
+   */
   async wait(untilMs: number | undefined, what: string, signal: AbortSignal): Promise<void> {
     signal.throwIfAborted()
     const wait: Wait = { untilMs, what, timer: undefined, go: () => {} }
@@ -110,12 +116,12 @@ export class ActiveCalls {
     }
   }
 
-  /** Lets everything that waits check again. */
+  /** Ends all waits, so that each waiting call checks its condition again. */
   poke(): void {
     for (const { go } of [...this.#waits]) go()
   }
 
-  /** Ends all counting and all events. */
+  /** Clears the timers and stops emitting events. */
   stop(): void {
     this.#stopped = true
     for (const wait of this.#waits) clearTimeout(wait.timer)

@@ -7,12 +7,15 @@ import { isNotApplied } from './policy.ts'
 export interface AttemptContext {
   /** The saga's id. */
   readonly saga: string
-  /** The saga's name for participants, such as `order-7~k3f9`. An id that is used again gets another one. */
+  /**
+   * Identifies the saga to participants, for example `order-7~k3f9`. A later saga that reuses the id has a
+   * different suffix.
+   */
   readonly caller: string
   readonly step: string
-  /** The same for every attempt at this call. Its compensation has another one. */
+  /** The idempotency key. All attempts of a call share it. The call's compensation has a different key. */
   readonly key: string
-  /** From the lease: attempts of a later holder have a higher epoch. */
+  /** The epoch of the runner's lease. Attempts made after a takeover have a higher epoch. */
   readonly epoch: bigint
   /** 1 for the first attempt. */
   readonly attempt: number
@@ -21,16 +24,16 @@ export interface AttemptContext {
 
 export type AttemptPhase = 'do' | 'undo' | 'try' | 'confirm' | 'cancel'
 
-/** The name of a step's phase in keys. */
+/** Returns the part of the idempotency key that names the step and its phase. */
 export function phaseKeyName(step: string, phase: AttemptPhase): string {
   return phase === 'do' || phase === 'try' ? step : `${step}:${phase}`
 }
 
-/** The work of a step, while it runs. Calls of the saga's code are rejected there. */
+/** The async context of a running step. Used to reject saga calls that are nested inside a step. */
 export interface Inside {
   readonly saga: string
   readonly key: string
-  /** How many ids and random numbers the work has drawn. */
+  /** The number of ids and random numbers that the step has generated. */
   drawn: number
 }
 
@@ -44,9 +47,9 @@ export interface Bounds {
 }
 
 /**
- * One attempt. After the time-out, or if `signal` fires, the attempt is aborted and awaited for at most `abandonMs`. A result that
- * arrives until then is returned.
- * @throws what `work` throws, or AbortedError
+ * Runs one attempt. If it times out or `signal` aborts, the attempt is aborted and has another `abandonMs`
+ * to finish. A result that arrives within that time is still returned.
+ * @throws the error of `work`, or AbortedError
  */
 export async function attemptOnce<T>(
   context: Omit<AttemptContext, 'signal'> & { readonly phase: AttemptPhase; readonly sagaName: string },
@@ -88,7 +91,7 @@ export async function attemptOnce<T>(
   } catch (error) {
     const { aborted, reason } = controller.signal
     if (!aborted || error instanceof AbortedError) throw error
-    // An answer of the participant is more specific than the reason for which the attempt was aborted.
+    // Prefer an error with the outcome `not-applied`: it proves that the aborted attempt had no effect.
     throw error !== reason && isNotApplied(error) ? error : new AbortedError(reason, undefined)
   } finally {
     clearTimeout(timer)

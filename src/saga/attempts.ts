@@ -12,7 +12,7 @@ export type Tried<T> =
   | {
       readonly kind: 'failed'
       readonly error: unknown
-      /** An attempt may have had its effect. */
+      /** True if any of the attempts may have taken effect. */
       readonly unknown: boolean
     }
 
@@ -23,10 +23,10 @@ export interface AttemptBounds {
 }
 
 /**
- * Attempts one phase of a call until it succeeds or fails permanently. A failure that is followed by a retry is recorded in the
- * call's row, so that the number of attempts and the time of the next one survive the process.
+ * Retries one phase of a call until it succeeds or fails permanently. Before each retry, the failure is
+ * recorded in the call's row, so that the attempt count and the retry time survive a crash.
  */
-export async function attempts<T>(
+export async function attemptWithRetries<T>(
   run: SagaRun,
   given: CallRow,
   phase: AttemptPhase,
@@ -81,7 +81,7 @@ export async function attempts<T>(
       attempts: attempt,
       failures,
       dueAtMs: Math.ceil(env.nowMs() + waitMs(attempt, error, policy, env.store.clock)),
-      // The code gets the error of a failed call on every replay, so its compensation must not replace it.
+      // Every replay must throw the call's original error, so an error of the compensation must not replace it.
       error: !isForward && row.outcome === 'failed' ? row.error : JSON.stringify(describeThrown(error)),
       outcome: isForward ? (unknown ? 'failed' : null) : row.outcome,
     })
@@ -89,12 +89,13 @@ export async function attempts<T>(
 }
 
 /**
- * A participant has seen a newer epoch. Either another runner holds the partition now, or the store has lost its latest commits and
- * with them the newest epochs. In the second case the partition gets a higher epoch, and the saga is loaded again.
+ * Ends the run and returns true if a participant has seen a newer epoch. Either another runner now holds the
+ * partition, or the store has lost its latest commits, including the newest epochs. In the second case, the
+ * partition's epoch is raised and the saga is loaded again.
  */
 async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
   if (!isHoldfastError(error, 'STALE_EPOCH') || error.details.current === undefined) return false
-  // The work of a step may use other leases.
+  // The error may concern an unrelated lease that the step itself uses.
   if (error.details.presented !== run.env.guard.epoch) return false
   await run.persist('raise the epoch of a partition', () =>
     run.env.raiseEpoch(error.details.current as bigint),
@@ -103,7 +104,7 @@ async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
   return true
 }
 
-/** A wait that is longer than the policy allows comes from a clock that was ahead. */
+/** True if the retry is not due yet. Ignores delays above `capMs`: they were set while the clock was ahead. */
 function isPending(leftMs: number, { capMs }: { readonly capMs: number }): boolean {
   return leftMs > 0 && leftMs <= capMs + CLOCK_TOLERANCE_MS
 }

@@ -4,7 +4,7 @@ import type { Store } from '../store/store.ts'
 
 const NAME = 'saga'
 
-/** The participants that the sagas of a runner use for transactions in other stores. */
+/** Keeps one participant barrier per store, for transaction steps outside the journal's store. */
 export class Barriers {
   readonly #participants = new Map<Store, Participant>()
 

@@ -29,15 +29,15 @@ export interface UpgradeReport {
 const BATCH = 200
 
 /**
- * Replays every unfinished saga with the given code and reports where the code does not fit the journal, also for calls in flight.
- * Runs nothing and writes nothing: a replay ends at the first call without a row.
+ * Replays every unfinished saga with the given code, and reports calls that do not match the journal,
+ * including calls in flight. Runs no steps and writes nothing: each replay stops at the first new call.
  */
 export async function checkUpgrade(store: Store, sagas: readonly AnySaga[]): Promise<UpgradeReport> {
   checkArguments(
     'checkUpgrade',
     isStore(store),
     (Array.isArray(sagas) && sagas.every((saga) => typeof saga?.code === 'function')) ||
-      'sagas must be an array of what saga() gave',
+      'sagas must be an array of definitions created by saga()',
   )
   const known = new Map(sagas.map((saga) => [saga.name, saga]))
   const problems: UpgradeProblem[] = []
@@ -93,12 +93,12 @@ async function replay(
   )
   const root = new BranchPosition(run, {
     path: '',
-    signal: run.abort,
+    signal: run.cancellation.signal,
     forward: false,
     lastMs: row.startedAtMs,
   })
   void executeSaga(run, root, async () => definition.code(contextOf(root), decodeSagaValue(row.input)))
-  // Recorded results are returned within microtasks, and what follows a turn of the event loop within a few turns.
+  // A replay does no I/O, so it finishes within a few turns of the event loop.
   for (let turn = 0; turn < 5; turn++) await new Promise((resolve) => setImmediate(resolve))
   run.checkAsked('')
   return run.changed?.message

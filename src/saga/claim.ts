@@ -1,4 +1,4 @@
-/** How a runner finds and loads sagas. One statement per function. */
+/** The SQL statements with which a runner finds, loads and releases sagas. */
 import type { HeldLease } from '../lease/index.ts'
 import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
@@ -18,7 +18,7 @@ export interface Claimed {
 
 export interface Claim {
   readonly claimed: readonly Claimed[]
-  /** The limit was reached, also if a saga's own limit refused some of the rows. */
+  /** True if the batch was full. Sagas that a concurrency or rate limit held back count towards the batch. */
   readonly hasMore: boolean
 }
 
@@ -54,7 +54,7 @@ export async function look(store: Store, partitions: readonly string[]): Promise
 
 const EVENTS_MAX = 1_000
 
-/** The condition repeats that of the index. */
+/** Includes `ended_at_ms is null`, so that the planner can use the partial index `saga_unfinished`. */
 const IN_MEMORY = sql.raw('held_epoch is not null and ended_at_ms is null')
 
 /** Reads the events of sagas in memory. They stay unread until `markRead`. */
@@ -75,7 +75,7 @@ export async function readEvents(store: Store, partitions: readonly string[]): P
   }))
 }
 
-/** Events that were sent since `readEvents` stay unread. */
+/** Marks events as read. If a saga has received more events since `readEvents`, its events stay unread. */
 export async function markRead(
   store: Store,
   held: readonly HeldLease[],
@@ -206,7 +206,7 @@ async function markHeld(tx: OwnTransaction, ids: readonly string[], epoch: bigin
   )
 }
 
-/** The ids of all sagas that a runner should have in memory. */
+/** Returns the ids of the sagas that the store records as being in a runner's memory. */
 export async function readHeld(store: Store, partitions: readonly string[]): Promise<string[]> {
   const rows = await store.read<{ id: string }>(
     sql`select id from ${store.table('saga')} where ${inPartitions(store, partitions)} and ${IN_MEMORY}`,
@@ -215,8 +215,9 @@ export async function readHeld(store: Store, partitions: readonly string[]): Pro
 }
 
 /**
- * Releases sagas that no process has in memory, so that they are loaded. Calls that had begun may have had their effect. Without
- * `ids`: all sagas of a partition that has a new holder.
+ * Releases sagas that are marked as held but are not in any runner's memory, so that they can be loaded
+ * again. Marks the outcome of their open calls as unknown. Without `ids`, releases all held sagas of the
+ * partitions, as needed after a takeover.
  */
 export async function release(
   store: Store,
@@ -248,7 +249,10 @@ export async function release(
   )
 }
 
-/** A runner that has not noticed the loss of a partition must not change the sagas of its next holder. A takeover waits for the lock. */
+/**
+ * Restricts a statement to partitions that the runner still owns, in case it has lost a lease without
+ * noticing. The lock makes a takeover wait for the statement.
+ */
 function inOwned(store: Store, held: readonly HeldLease[]): Sql {
   return sql`partition_name in (select name from ${ownedLeases(store, held)}${store.dialect.forKeyShare})`
 }

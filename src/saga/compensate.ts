@@ -1,54 +1,100 @@
-/** Compensates or confirms calls. Neither can be stopped. */
+/**
+ * Compensation: runs the `undo` of a saga's calls, in the reverse of the order in which the calls began.
+ *
+ * A saga compensates in three situations:
+ * - Its code throws, or it is cancelled before its pivot. execute.ts calls `compensateSaga`.
+ * - A branch loses a race. calls/branches.ts calls `compensate` for the calls of that branch.
+ * - A call fails with an unknown outcome. calls/perform.ts calls `compensate` for that call, even if the
+ *   saga's code catches the error.
+ *
+ * Undo functions are not stored. Each call registers its undo in `run.reversals` when the code reaches the
+ * call, so a saga that resumes after a crash first replays its code and then continues to compensate.
+ *
+ * Invariants:
+ * - A call's row is durable in stage `settled` before its undo starts. Otherwise a crash after the undo would
+ *   leave the row in stage `begun`, and the replay would run the call again.
+ * - A refused call had no effect and is never compensated.
+ * - Compensation cannot be cancelled. If an undo fails permanently, the saga becomes stuck.
+ *
+ * `confirmAll` runs the confirm phase of try-confirm-cancel calls, with the same retry rules.
+ * Source: Garcia-Molina and Salem, "Sagas", 1987.
+ */
 import { setMaxListeners } from 'node:events'
 import { failpoint } from '../core/failpoint.ts'
 import { never } from './activity.ts'
 import { type AttemptContext, attemptOnce, phaseKeyName } from './attempt.ts'
-import { attempts } from './attempts.ts'
+import { attemptWithRetries } from './attempts.ts'
 import { abandonedAttempts } from './late-attempts.ts'
 import type { ResolvedPolicy } from './policy.ts'
 import { type CallRow, STAGE } from './rows.ts'
-import type { SagaRun } from './run.ts'
+import type { Cause, SagaRun } from './run.ts'
 import { decodeSagaValue } from './value.ts'
 
 /** How to compensate or confirm a call. */
 export interface Reversal {
   readonly policy: ResolvedPolicy
   readonly timeoutMs: number
-  /** The code continues while a failure with an unknown outcome is compensated. */
+  /** If true, the saga's code does not wait for the compensation of a call whose outcome is unknown. */
   readonly undoLater: boolean
-  /** No participant refuses an attempt that arrives after its compensation. */
+  /** True if no barrier protects the call, so that a late attempt can take effect after its compensation. */
   readonly isPlain: boolean
   readonly phase: 'undo' | 'cancel'
   /**
-   * Undefined if there is nothing to compensate. `result` is undefined if the outcome is unknown. Returns the new row if a
-   * transaction has written it.
+   * Undefined if the call has no compensation. `result` is undefined if the call's outcome is unknown.
+   * Returns the updated row if the undo wrote it in its own transaction.
    */
   readonly undo:
     | ((context: AttemptContext, result: unknown, row: CallRow) => Promise<CallRow | undefined>)
     | undefined
-  /** Finds out what there is to compensate, for however long that takes. False: nothing. */
+  /** Runs before `undo`, without a time limit. Returns the result to compensate, or false to skip `undo`. */
   readonly prepare?: (row: CallRow) => Promise<false | { readonly result: unknown }>
   readonly confirm?: (context: AttemptContext, result: unknown) => unknown
 }
 
-/** The signal of work that cannot be stopped. */
+/** The signal for work that must not be cancelled. */
 export const CALM: AbortSignal = new AbortController().signal
 setMaxListeners(0, CALM) // all compensations of the process listen to it
 
-/** Whether the call has to be compensated. `isReversed`: also if it has succeeded. */
+/** Records the decision to compensate, then compensates all calls. Returns false if the run ended first. */
+export async function compensateSaga(run: SagaRun, cause: Cause): Promise<boolean> {
+  run.decideToCompensate(cause)
+  abandonOpenCalls(run)
+  await failpoint('saga.turn')
+  return (await compensate(run, [...run.calls], { isReversed: true })) && (await awaitCompensations(run))
+}
+
+/** Compensates calls with an unknown outcome before a saga completes. Returns false if the run ended first. */
+export async function compensateUnknownCalls(run: SagaRun): Promise<boolean> {
+  if (!run.cancellation.pivotPassed) abandonOpenCalls(run)
+  return (await compensate(run, [...run.calls], { isReversed: false })) && (await awaitCompensations(run))
+}
+
+/** Records an unknown outcome for calls that were still open when the saga's code ended. */
+function abandonOpenCalls(run: SagaRun): void {
+  for (const row of [...run.calls])
+    if (row.stage === STAGE.begun && run.reversals.has(row.position))
+      run.put({ ...row, stage: STAGE.settled, outcome: 'failed', attempts: 0, failures: 0, dueAtMs: null })
+}
+
+/** Returns a copy of the row in its final stage, without retry state. */
+export function finishedAs(run: SagaRun, position: string, stage: 'compensated' | 'confirmed'): CallRow {
+  const row = run.calls.get(position) as CallRow
+  return { ...row, stage: STAGE[stage], attempts: 0, failures: 0, dueAtMs: null, finishedAtMs: run.env.nowMs() }
+}
+
 function isOwed(run: SagaRun, row: CallRow, isReversed: boolean): boolean {
   if (run.reversals.get(row.position)?.undo === undefined || row.stage !== STAGE.settled) return false
   return row.outcome === 'failed' || (isReversed && row.outcome === 'done')
 }
 
-/** Returns all calls of these branches, which are named by the beginning of their positions. */
+/** Returns all calls in the branches with these paths, including nested branches. */
 export function callsUnder(run: SagaRun, paths: readonly string[]): CallRow[] {
   return [...run.calls].filter(({ position }) => paths.some((path) => position.startsWith(path)))
 }
 
 /**
- * Compensates what is owed for these calls, one after the other and in the reverse order of their beginning. With `isReversed`,
- * calls that succeeded are compensated too. False if the saga is stuck or parked.
+ * Compensates the given calls whose outcome is unknown, one at a time and newest first. With
+ * `includeSucceeded`, also compensates successful calls. Returns false if the saga became stuck or was parked.
  */
 export async function compensate(
   run: SagaRun,
@@ -66,7 +112,7 @@ export async function compensate(
 }
 
 /** Waits for every compensation that the code did not wait for. */
-export async function compensated(run: SagaRun): Promise<boolean> {
+async function awaitCompensations(run: SagaRun): Promise<boolean> {
   for (const reversing of run.reversing.values()) if (!(await run.pause(reversing))) return false
   return !run.over
 }
@@ -88,13 +134,13 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
   const { phase, undo, prepare } = reversal
   if (run.mustPark()) return never()
   await run.durable()
-  let row = run.call(position) as CallRow
+  let row = run.calls.get(position) as CallRow
   const abandoned = reversal.isPlain ? abandonedAttempts(run.row.incarnation, position) : []
   const found = (await prepare?.(row)) ?? {
     result: row.outcome === 'done' ? decodeSagaValue(row.result) : undefined,
   }
   if (found !== false) {
-    const tried = await attempts(run, row, phase, { ...reversal, signal: CALM }, (context) =>
+    const tried = await attemptWithRetries(run, row, phase, { ...reversal, signal: CALM }, (context) =>
       undo?.(context, found.result, row),
     )
     if (tried.kind === 'failed') {
@@ -107,28 +153,24 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
       return true
     }
   }
-  row = run.call(position) as CallRow
-  run.put({
-    ...row,
-    stage: STAGE.compensated,
-    attempts: 0,
-    failures: 0,
-    dueAtMs: null,
-    finishedAtMs: run.env.nowMs(),
-  })
+  row = run.calls.get(position) as CallRow
+  run.put(finishedAs(run, position, 'compensated'))
   for (const running of abandoned) void compensateAgain(run, row, reversal, running)
   await failpoint('saga.undone')
   return true
 }
 
-/** An attempt that ignored its signal may take effect after its compensation. If it ends in this process, compensate again. */
+/**
+ * Waits for an attempt that ignored its abort signal, then runs the undo again. The attempt may have taken
+ * effect after the first undo.
+ */
 async function compensateAgain(
   { env, id, identity, row: { name: sagaName } }: SagaRun,
   row: CallRow,
   { phase, undo, timeoutMs }: Reversal,
   running: Promise<unknown>,
 ): Promise<void> {
-  // An attempt that fails may have had its effect too.
+  // Compensate even if the attempt fails, because it may still have taken effect.
   const result = await running.then(
     (text) => decodeSagaValue(text as string | null),
     () => undefined,
@@ -150,33 +192,28 @@ async function compensateAgain(
   )
 }
 
-/** Confirms what was tried. From here on, nothing is compensated. False if the saga is stuck or parked. */
+/**
+ * Confirms all successful try-confirm-cancel calls. Once confirmation starts, the saga can no longer be
+ * cancelled. Returns false if the saga became stuck.
+ */
 export async function confirmAll(run: SagaRun): Promise<boolean> {
-  if (run.env.dry || run.compensation !== undefined) return true
+  if (run.env.dry || run.cancellation.cause !== undefined) return true
   const open = [...run.calls].filter(({ kind, stage }) => kind === 'tcc' && stage === STAGE.settled)
   const tried = open.filter(({ outcome }) => outcome === 'done').sort((a, b) => a.beginOrder - b.beginOrder)
   if (tried.length === 0) return true
-  run.confirm()
+  run.decideToConfirm()
   for (const row of tried) {
     const { position } = row
     const reversal = run.reversals.get(position) as Reversal
     if (run.mustPark()) return never()
-    const confirmed = await attempts(run, row, 'confirm', { ...reversal, signal: CALM }, async (context) => {
+    const confirmed = await attemptWithRetries(run, row, 'confirm', { ...reversal, signal: CALM }, async (context) => {
       await reversal.confirm?.(context, decodeSagaValue(row.result))
     })
     if (confirmed.kind === 'failed') {
       run.stuck(confirmed.error, { position, phase: 'confirm' })
       return false
     }
-    const now = run.call(position) as CallRow
-    run.put({
-      ...now,
-      stage: STAGE.confirmed,
-      attempts: 0,
-      failures: 0,
-      dueAtMs: null,
-      finishedAtMs: run.env.nowMs(),
-    })
+    run.put(finishedAs(run, position, 'confirmed'))
   }
   return true
 }

@@ -1,4 +1,4 @@
-/** What the code of a saga is given: the types, and the promises that go with each call. */
+/** The types and guarantees of `s`, the first argument of a saga's code. The implementations are in calls/. */
 import type { StandardSchemaV1 } from '../core/standard-schema.ts'
 import type { Outbox } from '../outbox/index.ts'
 import type { ThriftClientTls } from '../participant/index.ts'
@@ -10,43 +10,43 @@ import type { RetryPolicy } from './policy.ts'
 import type { Saga } from './saga.ts'
 
 export interface UndoContext<Input, Result> extends AttemptContext {
-  /** The step's declared input; undefined where none was declared. */
+  /** The step's declared input, or undefined if it has none. */
   readonly input: Input
-  /** What the step gave, as JSON has it; undefined when its outcome is not known. */
+  /** The step's result after a JSON round trip. Undefined if the step's outcome is unknown. */
   readonly result: Result | undefined
 }
 
 export interface StepOptions<Input, Result> {
   /**
-   * Gives back what the step did. Called when the step is done, or when it may have had an effect and its outcome is not
-   * known; never for a step that did not run. It may be called more than once, always with the same key.
+   * Compensates the step. Runs only if the step succeeded or its outcome is unknown, never if the step did
+   * not run. May be called more than once, always with the same key.
    */
   readonly undo?: (context: UndoContext<Input, Result>) => unknown
   /**
-   * The code continues immediately after a failure with an unknown outcome, while the step is compensated. Default: the code waits,
-   * because it could use the same seat, account or row next.
+   * If the step fails with an unknown outcome, throw immediately and compensate in the background. By default
+   * the step is compensated first, because the code might use the same seat, account or row next.
    */
   readonly undoLater?: boolean
   readonly retry?: RetryPolicy
   readonly undoRetry?: RetryPolicy
-  /** The limit for one attempt. Default 60,000. After that the outcome is unknown, and the step is retried. */
+  /** The time limit per attempt (default 60,000). After a timeout, the outcome is unknown and the step retries. */
   readonly timeoutMs?: number
 }
 
-/** Options of a step behind the pivot, where nothing is undone. */
+/** Options of a step after the pivot. Such steps are never compensated. */
 export type ForwardOptions = Omit<StepOptions<unknown, unknown>, 'undo' | 'undoLater' | 'undoRetry'>
 
 export interface TransactionStepOptions<Result> extends Omit<StepOptions<undefined, Result>, 'undo'> {
   readonly undo?: (tx: OwnTransaction, context: UndoContext<undefined, Result>) => Promise<unknown>
 }
 
-/** Options of a two-phase step behind the pivot. */
+/** Options of a two-phase step after the pivot. */
 export type TwoPhaseForwardOptions = ForwardOptions & Pick<RunOptions, 'isolation'>
 
 export interface TwoPhaseStepOptions<Stores extends readonly Store[], Result>
   extends Omit<StepOptions<undefined, Result>, 'undo'>,
     Pick<RunOptions, 'isolation'> {
-  /** Runs in a transaction over the same stores, with exactly one effect. */
+  /** Runs in a transaction over the same stores and takes effect exactly once. */
   readonly undo?: (
     transactions: TransactionsOf<Stores>,
     context: UndoContext<undefined, Result>,
@@ -54,11 +54,11 @@ export interface TwoPhaseStepOptions<Stores extends readonly Store[], Result>
 }
 
 export interface Tcc<Tried> {
-  /** Reserves. */
+  /** Makes a reservation. */
   readonly try: (context: AttemptContext) => Tried | Promise<Tried>
-  /** Makes the reservation final: at the pivot, or when the code has returned. Tried again until it works. */
+  /** Makes the reservation final. Runs after the pivot or when the code returns. Retries follow `undoRetry`. */
   readonly confirm: (context: UndoContext<undefined, Tried>) => unknown
-  /** Gives the reservation back. */
+  /** Releases the reservation. */
   readonly cancel: (context: UndoContext<undefined, Tried>) => unknown
   readonly undoLater?: boolean
   readonly retry?: RetryPolicy
@@ -68,12 +68,12 @@ export interface Tcc<Tried> {
 
 export interface HttpCall<Result> {
   readonly url: string | URL
-  /** Sent as JSON; part of what is compared on replay. */
+  /** Sent as JSON. A replay checks that the input has not changed. */
   readonly input?: unknown
   readonly headers?: Readonly<Record<string, string>>
-  /** What the answer must look like; one that does not fit fails the step. */
+  /** Validates the result. An invalid result fails the step. */
   readonly schema?: StandardSchemaV1<unknown, Result>
-  /** True calls the same URL with the phase `undo`, as the participant's middleware expects it. */
+  /** If true, the step is compensated by calling the same URL with the phase `undo`. */
   readonly undo?: boolean
   readonly undoLater?: boolean
   readonly retry?: RetryPolicy
@@ -90,67 +90,68 @@ export interface ThriftCall<Result> extends Omit<HttpCall<Result>, 'headers' | '
 }
 
 export interface MessageCall<Reply> {
-  /** On the journal's own store, so that the message leaves with the journal's entry. */
+  /** Must use the journal's store, so that the message commits together with the journal entry. */
   readonly outbox: Outbox
   readonly topic: string
   readonly key?: string
   readonly payload: unknown
-  /** What the reply must look like; without it nothing is awaited. */
+  /** If set, the call waits for a reply. */
   readonly reply?: { readonly schema?: StandardSchemaV1<unknown, Reply>; readonly timeoutMs?: number }
-  /** Sent when the step has to be undone; it is not answered. */
+  /** The message that compensates the step. The saga does not wait for a reply to it. */
   readonly undo?: { readonly topic?: string; readonly payload: unknown }
 }
 
 export interface ReceiveOptions<Payload> {
-  /** After this long the wait fails with WAIT_TIMEOUT. Default: it waits for ever. */
+  /** The wait fails with WAIT_TIMEOUT after this time. Default: no limit. */
   readonly timeoutMs?: number
   readonly schema?: StandardSchemaV1<unknown, Payload>
 }
 
 type Results<B> = { [K in keyof B]: B[K] extends (s: never) => Promise<infer R> ? R : never }
 
-/** What may be called before and after the pivot. */
+/** The methods that are available both before and after the pivot. */
 interface Common<Self> {
   readonly sagaId: string
-  /** The time of the last entry, so the same on replay. Milliseconds since 1970. */
+  /** Returns the time at which the latest call ended, in milliseconds since 1970. Replays see the same time. */
   now(): number
-  /** In [0, 1), the same on replay. */
+  /** Returns a random number in [0, 1). Replays see the same number. */
   random(): number
-  /** A UUID, the same on replay. */
+  /** Returns a UUID. Replays see the same UUID. */
   id(): string
-  /** Waits, for as long as you like; the saga is laid down meanwhile. */
+  /** Sleeps for up to 100 years. A long sleep parks the saga. */
   sleep(name: string, ms: number): Promise<void>
   /** Waits for `handle.signal(name, payload)`; each signal is received once, in order. */
   receive<Payload = unknown>(name: string, options?: ReceiveOptions<Payload>): Promise<Payload>
   /**
-   * True for sagas that had not come this far when the new code was deployed; false for those whose journal was written
-   * by the old code. Keep the old way in the `else` until `check-upgrade` finds no saga that takes it.
+   * Chooses between old and new code. Returns false if the saga passed this point with the old code, and true
+   * otherwise. Keep the old code in the `else` branch until `check-upgrade` shows that no saga needs it.
    */
   patched(id: string): boolean
-  /** Runs the branches at the same time. When one fails, the others are aborted and waited for, and its error is thrown. */
+  /** Runs the branches concurrently. If a branch fails, aborts and awaits the others, then throws its error. */
   all<const B extends Readonly<Record<string, (s: Self) => Promise<unknown>>>>(
     name: string,
     branches: B,
   ): Promise<Results<B>>
-  /** The first branch to settle decides; the others are aborted, waited for, and undone at once. */
+  /** Settles like the first branch to finish, after the other branches have been aborted and compensated. */
   race<const B extends Readonly<Record<string, (s: Self) => Promise<unknown>>>>(
     name: string,
     branches: B,
   ): Promise<Results<B>[keyof B]>
 }
 
-/** Before the pivot: everything can still be undone. */
+/** The context before the pivot, while the saga can still compensate. */
 export interface SagaContext extends Common<SagaContext> {
   /**
-   * One call with an effect somewhere. Runs at least once; `key` is the same each time, so the other side can tell.
-   * Shape: the result as JSON has it. @throws SAGA_STEP_FAILED when it failed for good
+   * Runs a function that has a side effect, at least once. Every attempt receives the same `key`, so that the
+   * called service can detect duplicates. Returns the result after a JSON round trip.
+   * @throws SAGA_STEP_FAILED if the step fails permanently
    */
   step<Result>(
     name: string,
     work: (context: AttemptContext) => Result | Promise<Result>,
     options?: StepOptions<undefined, Result>,
   ): Promise<Result>
-  /** The same with a declared input, whose hash is compared on replay. */
+  /** Runs a step with a declared input. A replay checks that the input has not changed. */
   step<const Input, Result>(
     name: string,
     input: Input,
@@ -158,8 +159,8 @@ export interface SagaContext extends Common<SagaContext> {
     options?: StepOptions<Input, Result>,
   ): Promise<Result>
   /**
-   * One transaction on a store, with exactly one effect: on the journal's own store it commits with the journal's
-   * entry, on another one behind the participant's barrier.
+   * Runs a transaction that takes effect exactly once. On the journal's store, it commits together with the
+   * journal entry. On any other store, a participant barrier detects duplicates.
    */
   transaction<Result>(
     name: string,
@@ -168,11 +169,12 @@ export interface SagaContext extends Common<SagaContext> {
     options?: TransactionStepOptions<Result>,
   ): Promise<Result>
   /**
-   * One transaction over several stores by two-phase commit, with exactly one effect: what all attempts of the step
-   * compete for commits with the decision, in the log of `twoPhase`. The log needs the tables of the effects as well.
-   * After a crash the next attempt settles what the last one left prepared. `twoPhase.recovery()` has to run somewhere all
-   * the same: no attempt may come back, or a participant be down.
-   * Bounds: up to the decision, an attempt has the smaller of `timeoutMs` and 30 000.
+   * Runs a transaction over several stores with two-phase commit. It takes effect exactly once, because a
+   * barrier row commits together with the decision. The decision store therefore needs the effects tables.
+   *
+   * After a crash, the next attempt resolves the transactions that were left prepared. You must still run
+   * `twoPhase.recovery()`, because there may be no further attempt, or a participant may be down.
+   * An attempt must reach its decision within `timeoutMs` or 30 s, whichever is shorter.
    */
   twoPhase<const Stores extends readonly Store[], Result>(
     name: string,
@@ -181,7 +183,7 @@ export interface SagaContext extends Common<SagaContext> {
     work: (transactions: TransactionsOf<Stores>, context: AttemptContext) => Promise<Result>,
     options?: TwoPhaseStepOptions<Stores, Result>,
   ): Promise<Result>
-  /** Try, confirm, cancel. */
+  /** Try-confirm-cancel: makes a reservation now, and later either confirms or cancels it. */
   tcc<Tried>(name: string, phases: Tcc<Tried>): Promise<Tried>
   /** Calls a participant over HTTP. */
   http<Result = unknown>(name: string, call: HttpCall<Result>): Promise<Result>
@@ -190,8 +192,8 @@ export interface SagaContext extends Common<SagaContext> {
   /** Sends a message through the outbox, and awaits its reply. */
   message<Reply = unknown>(name: string, call: MessageCall<Reply>): Promise<Reply>
   /**
-   * Runs another saga and awaits its end. When this one goes back, a child that still runs is cancelled; one that has
-   * completed is undone by `undo`.
+   * Runs a child saga and waits for its result. If the parent compensates, a running child is cancelled, and
+   * a completed child is compensated with `undo`.
    */
   child<Input, Output>(
     name: string,
@@ -200,8 +202,8 @@ export interface SagaContext extends Common<SagaContext> {
     options?: Pick<StepOptions<Input, Output>, 'undo' | 'undoRetry' | 'undoLater'>,
   ): Promise<Output>
   /**
-   * The step after which there is no way back. Gives the handle to go on with; this one cannot be used any more. While
-   * its outcome is unknown it is tried again, and then stuck: it is neither undone nor passed.
+   * Runs the step after which the saga no longer compensates. Returns a new context, which all later calls
+   * must use. If the pivot's outcome is still unknown after the last retry, the saga becomes stuck.
    */
   pivot<Result>(
     name: string,
@@ -210,7 +212,7 @@ export interface SagaContext extends Common<SagaContext> {
   ): Promise<ForwardContext & { readonly result: Result }>
 }
 
-/** Behind the pivot: only forwards. What fails for good here makes the saga stuck. */
+/** The context after the pivot. If a step fails permanently, the saga becomes stuck instead of compensating. */
 export interface ForwardContext extends Common<ForwardContext> {
   step<Result>(
     name: string,

@@ -2,7 +2,7 @@ import type { ErrorRecord, Outcome } from '../core/error-table.ts'
 
 export type { ErrorRecord }
 
-/** Describes whatever was thrown, an Error or not. NUL has no place in a PostgreSQL text. */
+/** Converts any thrown value to a storable record. Replaces NUL, which PostgreSQL cannot store in text. */
 export function describeThrown(thrown: unknown): ErrorRecord {
   const clean = (text: string): string => text.replaceAll('\0', '␀').slice(0, 4_000).toWellFormed()
   if (!(thrown instanceof Error)) {
@@ -12,7 +12,7 @@ export function describeThrown(thrown: unknown): ErrorRecord {
     } catch {
       text = 'a value that cannot be shown'
     }
-    return { name: 'NoError', message: clean(`something that is no Error was thrown: ${text}`) }
+    return { name: 'NoError', message: clean(`the thrown value is not an Error: ${text}`) }
   }
   const fields = thrown as {
     code?: unknown

@@ -2,13 +2,12 @@ import { setImmediate as nextTurn } from 'node:timers/promises'
 import { HoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
 import type { BranchPosition } from './calls/place.ts'
-import { compensate, compensated, confirmAll } from './compensate.ts'
+import { compensateSaga, compensateUnknownCalls, confirmAll } from './compensate.ts'
 import { describeThrown } from './errors.ts'
-import { STAGE } from './rows.ts'
 import type { Cause, SagaRun } from './run.ts'
 import { encodeSagaValue } from './value.ts'
 
-/** After so many crashes in a row without progress, an operator has to decide about the saga. */
+/** A saga becomes stuck after this many consecutive crashes without progress. */
 const CRASHES_MAX = 6
 
 type Settled =
@@ -33,7 +32,7 @@ export async function executeSaga(
   }
 }
 
-/** Returns false if the code must not run. */
+/** Applies the crash limit, a pending cancellation and the deadline. Returns false if the code must not run. */
 function prepare(run: SagaRun): boolean {
   const { crashes, cancel, deadlineAtMs } = run.row
   if (crashes >= CRASHES_MAX) {
@@ -41,16 +40,16 @@ function prepare(run: SagaRun): boolean {
     run.stuck(new Error(died), undefined)
     return false
   }
-  const { compensation } = run
+  const compensation = run.cancellation.cause
   if (compensation !== undefined)
-    run.stopSteps(new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: compensation.error.message }))
+    run.cancellation.abortCalls(new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: compensation.error.message }))
   else {
-    if (cancel) run.cancel('it was cancelled')
-    if (deadlineAtMs !== null) run.armDeadline(deadlineAtMs)
+    if (cancel) run.cancellation.request('it was cancelled')
+    if (deadlineAtMs !== null) run.cancellation.requestAfter(deadlineAtMs - run.env.nowMs())
   }
-  const isUntouched = [...run.calls].length === 0
-  if (run.compensation === undefined || !isUntouched) return true
-  void endCompensated(run, run.compensation)
+  const isUntouched = run.calls.size === 0
+  if (run.cancellation.cause === undefined || !isUntouched) return true
+  void endCompensated(run, run.cancellation.cause)
   return false
 }
 
@@ -62,7 +61,7 @@ async function runCode(run: SagaRun, code: () => Promise<unknown>): Promise<Sett
       return { kind: 'threw', error }
     }
   })()
-  const { abort } = run
+  const abort = run.cancellation.signal
   let timer: NodeJS.Timeout | undefined
   let giveUp!: () => void
   const abandoned = new Promise<Settled>((resolve) => {
@@ -82,26 +81,24 @@ async function runCode(run: SagaRun, code: () => Promise<unknown>): Promise<Sett
 
 async function finish(run: SagaRun, ended: Settled): Promise<void> {
   if (run.over) return
-  // Calls that the code does not await end first. Those that only wait are aborted then.
+  // Let active calls finish even if the code did not await them. Then abort the calls that are only waiting.
   if (ended.kind === 'returned') await run.quiet()
-  if (run.hasCalls && !run.pivotPassed) {
-    run.stopSteps(new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: 'its code has ended' }))
+  if (run.hasCalls && !run.cancellation.pivotPassed) {
+    run.cancellation.abortCalls(new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: 'its code has ended' }))
     await nextTurn() // the aborted calls become active again
   }
   await run.quiet()
   if (run.over) return
-  run.settle()
+  run.disarm()
   if (!run.checkAsked('') || run.env.dry) return
-  const cause = run.compensation
+  const cause = run.cancellation.cause
   if (cause !== undefined) return compensateAll(run, cause)
   const output = ended.kind === 'returned' ? encodeOutput(run.id, ended.output) : ended
   if ('error' in output) {
-    if (run.pivotPassed) return run.stuck(output.error, undefined)
+    if (run.cancellation.pivotPassed) return run.stuck(output.error, undefined)
     return compensateAll(run, { kind: 'failed', error: describeThrown(output.error) })
   }
-  // A saga ends only when nothing is owed.
-  if (!run.pivotPassed) abandonOpenCalls(run)
-  if (!(await compensate(run, [...run.calls], { isReversed: false })) || !(await compensated(run))) return
+  if (!(await compensateUnknownCalls(run))) return
   if (!(await confirmAll(run))) return
   await run.end({ state: 'completed', output: output.text, reason: null })
 }
@@ -118,26 +115,8 @@ function encodeOutput(
 }
 
 async function compensateAll(run: SagaRun, cause: Cause): Promise<void> {
-  run.compensate(cause)
-  abandonOpenCalls(run)
-  await failpoint('saga.turn')
-  if (!(await compensate(run, [...run.calls], { isReversed: true })) || !(await compensated(run))) return
-  await endCompensated(run, cause)
+  if (await compensateSaga(run, cause)) await endCompensated(run, cause)
 }
-
-/** The code has ended without waiting for these calls. */
-function abandonOpenCalls(run: SagaRun): void {
-  for (const row of [...run.calls])
-    if (row.stage === STAGE.begun && run.reversals.has(row.position)) run.put({ ...row, ...ABANDONED })
-}
-
-const ABANDONED = {
-  stage: STAGE.settled,
-  outcome: 'failed',
-  attempts: 0,
-  failures: 0,
-  dueAtMs: null,
-} as const
 
 function endCompensated(run: SagaRun, { kind, error }: Cause): Promise<void> {
   return run.end({

@@ -1,4 +1,13 @@
-/** Limits over all processes: how many sagas of one name run concurrently, in total and for each key, and how many begin in a time. */
+/**
+ * Concurrency and rate limits, enforced across all processes.
+ *
+ * A saga occupies a slot only while a runner has it in memory, so parked and stuck sagas occupy none. A due
+ * saga that finds no free slot is marked as `queued`. When a saga leaves memory, the same transaction takes
+ * the oldest sagas out of the queue, and they ask for a slot again.
+ *
+ * Slots are counted while the definition's row in `saga_flow` is locked. Without that lock, two processes
+ * could both take the last slot.
+ */
 
 import { CLOCK_TOLERANCE_MS } from '../core/clock-tolerance.ts'
 import { sql } from '../store/sql.ts'
@@ -10,12 +19,7 @@ import type { Saga } from './saga.ts'
 
 type Limits = Saga<never, unknown>['options']
 
-/**
- * Returns the sagas that may run now. The others wait in the queue until a saga of their name leaves memory, or until the next
- * window of their rate. Only sagas in memory occupy places, so a sleeping or stuck saga occupies none.
- *
- * One row for each limited saga is locked first, so that two processes cannot both take the last place.
- */
+/** Returns the sagas that may run now. The others are queued, or postponed until the next rate window. */
 export async function admit(
   tx: OwnTransaction,
   rows: readonly SagaRow[],
@@ -23,13 +27,13 @@ export async function admit(
 ): Promise<SagaRow[]> {
   const asking = new Map<string, SagaRow[]>()
   for (const row of rows) {
-    // A saga that was cancelled before it began only ends.
+    // Cancelled sagas bypass the limits, so that they can end without delay.
     if (known.get(row.name)?.isLimited === true && !row.cancel)
       asking.set(row.name, [...(asking.get(row.name) ?? []), row])
   }
   const refused = new Set<SagaRow>()
   const queued: string[] = []
-  // In one order, so that two processes cannot deadlock.
+  // Lock in sorted order, so that two processes cannot deadlock.
   for (const name of [...asking.keys()].sort()) {
     const { concurrency = Infinity, concurrencyPerKey, rate } = (known.get(name) as AnySaga).options as Limits
     await lockFlow(tx, name)
@@ -86,7 +90,10 @@ async function countHeld(tx: Transaction, name: string, key?: string): Promise<n
   return Number(row?.n)
 }
 
-/** Takes a place in the present window. If none is left, returns the time of the next window. Only the first run counts. */
+/**
+ * Counts the saga against the current rate window, unless it has run before. If the window is full, returns
+ * the time at which the next window starts.
+ */
 async function takeFromRate(
   tx: OwnTransaction,
   key: string,
@@ -114,7 +121,7 @@ async function takeFromRate(
   return undefined
 }
 
-/** Assigns free places to the sagas that have waited longest. With `key`, only to sagas with this key. */
+/** Dequeues the oldest sagas, one per free slot. If `key` is given, considers only sagas with that key. */
 export async function fillPlaces(
   tx: Transaction,
   name: string,
@@ -148,7 +155,7 @@ export async function fillPlaces(
 
 const FILLED_MAX = 100
 
-/** Lets the queued sagas of a partition ask for a place again, because its new holder may have other limits or none. */
+/** Dequeues all sagas of a partition after a takeover, because the new holder may have different limits. */
 export async function emptyQueue(store: Store, partition: string): Promise<void> {
   const isQueued = sql`partition_name = ${partition} and ended_at_ms is null and queued = 1`
   const found = await store.read(sql`select 1 from ${store.table('saga')} where ${isQueued} limit 1`)

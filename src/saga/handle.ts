@@ -18,20 +18,21 @@ import { decodeSagaValue, encodeSagaValue } from './value.ts'
 export interface SagaHandle<Output = unknown> {
   readonly id: string
   /**
-   * Waits for the end, here or in another process.
-   *
-   * @throws SAGA_FAILED or SAGA_CANCELLED once everything is compensated; SAGA_STUCK when a person has to
-   * decide; SAGA_NOT_FOUND when there is no such saga (or its start has not committed)
+   * Waits for the saga to end, in whichever process it runs, and returns its output.
+   * @throws SAGA_FAILED or SAGA_CANCELLED after the saga has compensated
+   * @throws SAGA_STUCK if the saga needs an operator
+   * @throws SAGA_NOT_FOUND if the saga does not exist or its start has not committed yet
    */
   result(options?: { readonly signal?: AbortSignal }): Promise<Output>
   state(): Promise<SagaState>
   /**
-   * Asks the saga to go back. One that is past its pivot, or has ended, goes on as it is. False when it has ended.
+   * Asks the saga to stop and compensate. A saga that has passed its pivot ignores the request. Returns false
+   * if the saga has already ended.
    */
   cancel(options?: { readonly tx?: AnyTransaction }): Promise<boolean>
   /**
-   * Sends a signal, which `s.receive(name)` gives to the saga's code; kept until it asks. With an `id`, a repetition
-   * counts once. False when the saga has ended.
+   * Sends a signal, which is stored until the saga calls `s.receive(name)`. Signals with the same name and
+   * `id` are delivered only once. Returns false if the saga has already ended.
    */
   signal(
     name: string,
@@ -45,7 +46,7 @@ const ResultOptions = v.object({ signal: v.optional(abortSignal) })
 const CancelOptions = v.object({ tx: transaction })
 const SignalOptions = v.object({ id: v.optional(storedName(400)), tx: transaction })
 
-/** The first and the longest pause between two looks at a saga that runs in another process. */
+/** The initial and maximum polling interval for the result of a saga that runs in another process. */
 const LOOK_MS = { first: 10, longest: 250 }
 
 export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output> {
@@ -63,7 +64,7 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
     for (const runner of runnersOf(store)) runner.poke(id)
   }
 
-  /** In the caller's transaction, or in one of its own; the saga's runner is told when that is known to be committed. */
+  /** Applies a change in the caller's transaction or in a new one. Wakes the local runners after the commit. */
   function change(
     subject: string,
     given: AnyTransaction | undefined,

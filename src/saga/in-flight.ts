@@ -13,11 +13,11 @@ export interface SagasInFlight {
   readonly oldestAgeMs: number
   /** Sagas in flight whose partition no runner holds. */
   readonly unheld: number
-  /** Sagas that have been due for more than a minute and that the runner of their partition has not loaded. */
+  /** Sagas that have been due for more than a minute although a runner holds their partition. */
   readonly overdue: number
   /** How long the oldest due saga has waited for a runner to load it. 0 if none waits. */
   readonly oldestDueMs: number
-  /** The duration of steps in the sagas that ended last. Undefined if none has. */
+  /** Step durations of recently ended sagas. Undefined if there are no such steps. */
   readonly stepMs: StepMs | undefined
   /** At most ten stuck sagas, oldest first. */
   readonly stuckSagas: readonly {
@@ -31,7 +31,7 @@ export interface SagasInFlight {
 const OVERDUE_MS = 60_000
 const STUCK_SHOWN = 10
 
-/** Reads through the index of unfinished sagas, so the number of finished ones does not matter. */
+/** Summarizes the unfinished sagas. Uses partial indexes, so the cost does not grow with finished sagas. */
 export async function readInFlight(store: Store): Promise<SagasInFlight> {
   return store.transaction(
     async (tx) => {
@@ -68,7 +68,7 @@ export async function readUnsettled(store: Store): Promise<string[]> {
 async function countInFlight(tx: Pick<TransactionBase, 'store' | 'query'>) {
   const { table, dialect } = tx.store
   const [row] = await tx.query<Record<'in_flight' | 'oldest' | 'oldest_due' | 'unheld' | 'overdue', unknown>>(
-    // A higher priority counts as an earlier time, so that alone does not make a saga overdue.
+    // A high priority moves `poll_at_ms` into the past, so the overdue check also needs `started_at_ms`.
     sql`select count(*) as in_flight, max(f.now_ms - f.started_at_ms) as oldest,
         max(case when f.poll_at_ms <= f.now_ms then f.now_ms - f.due_at_ms end) as oldest_due,
         sum(case when f.is_held then 0 else 1 end) as unheld,

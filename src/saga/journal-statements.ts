@@ -1,4 +1,4 @@
-/** The statements of the journal. Each writes the rows of many sagas under the epochs of their partitions. */
+/** The journal's SQL statements. A runner's writes take effect only while it holds the partition's lease. */
 import type { Dialect, InsertColumn } from '../store/dialect.ts'
 import { Sql, type SqlPart, type SqlValue, sql } from '../store/sql.ts'
 import { query, type Steps } from '../store/steps.ts'
@@ -7,7 +7,10 @@ import type { SyncTransaction, Transaction, TransactionBase } from '../store/tra
 import { ownedLeases } from './owned-leases.ts'
 import { type CallRow, type NewSaga, type SagaChange, STAGE } from './rows.ts'
 
-/** The lease under which a run writes. If the store goes back in time, the epoch can recur for another owner. */
+/**
+ * The lease under which a run writes. Includes the owner, because a store that was restored from a backup can
+ * assign the same epoch to another runner.
+ */
 export interface Guard {
   readonly partition: string
   readonly owner: string
@@ -15,12 +18,12 @@ export interface Guard {
 }
 
 /**
- * An earlier write of a run, on which its next write depends: a version of a call, or `held` for the start or the claim. If the
- * store does not have it, the store has gone back in time, and the run's memory is ahead of the journal.
+ * An earlier write on which a run's next write depends: a version of a call's row, or `held` for the saga's
+ * start or claim. A missing premise means that the store has lost commits, for example in a failover.
  */
 export type Premise = Pick<CallRow, 'position' | 'stage' | 'attempts'> | 'held'
 
-/** What one run writes. */
+/** The writes of one run within a batch. */
 export interface Written {
   readonly guard: Guard
   readonly id: string
@@ -35,9 +38,9 @@ export interface Written {
 export interface BatchResult {
   /** True if the partition still has this owner and epoch. Otherwise nothing was written under it. */
   holds(guard: Guard): boolean
-  /** The incarnations of the batch's starts that exist now. */
+  /** The incarnations of the sagas that this batch has started. */
   readonly started: ReadonlySet<number>
-  /** The incarnations that miss a premise. Nothing was written for them. */
+  /** The incarnations of the sagas with a missing premise. Nothing was written for them. */
   readonly ahead: ReadonlySet<number>
 }
 
@@ -117,13 +120,13 @@ function callValues(incarnation: number, row: CallRow): SqlValue[] {
   ]
 }
 
-// --- starts ----------------------------------------------------------------------------------------------------------
+// --- starts ------------------------------------------------------------------------------------------------
 
 const START_NAMES = sql.raw(
   'id, incarnation, name, partition_name, state, held_epoch, begun, priority, started_at_ms, due_at_ms, deadline_at_ms, parent_id, parent_incarnation, flow_key, input_hash, input, continues',
 )
 
-/** The store's clock decides when a saga starts, unless its runner has already begun. */
+/** Selects the rows of new sagas. The start time comes from the store's clock unless the runner has set it. */
 function selectStarts({ dialect: { nowMs } }: Store, from: Sql): Sql {
   const startedAtMs = sql`coalesce(g.started_at_ms, ${nowMs})`
   return sql`select g.id, g.incarnation, g.name, g.partition_name, 'running', g.held_epoch,
@@ -132,7 +135,7 @@ function selectStarts({ dialect: { nowMs } }: Store, from: Sql): Sql {
     from ${from} where 1 = 1`
 }
 
-/** Returns the row also if the batch is sent a second time, but not if another saga has the id. */
+/** The no-op update makes a resent batch return the row again. No row is returned if another saga has the id. */
 const UNLESS_TAKEN = sql.raw(`on conflict (id) do update set incarnation = current.incarnation
   where current.incarnation = excluded.incarnation returning id, incarnation, started_at_ms`)
 
@@ -141,7 +144,7 @@ export function startStatement(store: Store, sagas: readonly NewSaga[]): Sql {
   return sql`insert into ${store.table('saga')} as current (${START_NAMES}) ${selectStarts(store, rows)} ${UNLESS_TAKEN}`
 }
 
-/** Inserts sagas in any transaction. Returns those that exist now, with the time of their start. */
+/** Inserts sagas and returns their start times by id. Omits ids that belong to other sagas. */
 export async function insertSagas(
   tx: Transaction,
   sagas: readonly NewSaga[],
@@ -160,17 +163,18 @@ export function insertSagaSync(tx: SyncTransaction, saga: NewSaga): boolean {
   return tx.querySync(startStatement(tx.store, [saga])).length > 0
 }
 
-// --- the batch -------------------------------------------------------------------------------------------------------
+// --- the batch ---------------------------------------------------------------------------------------------
 
 /**
  * Writes everything in one statement, which is also one commit and one round trip.
  *
- * The leases are read FOR KEY SHARE, so a takeover waits for the batch. If the takeover came first, the batch waits for it and
- * then finds another epoch. Since all rows are joined with the leases, nothing is written. The next holder of a partition thus
- * reads everything that was ever written under the former epoch.
+ * The leases are read FOR KEY SHARE, so a takeover waits for the batch. If the takeover came first, the batch
+ * finds a different epoch and writes nothing, because all rows are joined with the leases. The next holder of
+ * a partition therefore sees every write of the previous epoch.
  *
- * Calls only move forward and changes need a held saga, so a batch without a reply can be sent again unchanged. The statements
- * use INSERT … ON CONFLICT, because that always uses the primary key, whatever the planner believes about the table.
+ * The statement is idempotent, so a batch that got no reply can be resent: call rows only advance, and a saga's
+ * row changes only while the saga is held. Updates use INSERT … ON CONFLICT, which always uses the primary
+ * key, even if the planner's statistics are out of date.
  */
 function batchStatement(store: Store, batch: readonly Written[]): Sql {
   const parts: Sql[] = [sql`held as (${selectHeld(store, batch)}${store.dialect.forKeyShare})`]
@@ -194,7 +198,10 @@ function batchStatement(store: Store, batch: readonly Written[]): Sql {
   return sql`with ${sql.join(parts)} select name, epoch, cast(null as bigint) as incarnation from held${started}${refused}`
 }
 
-/** Selects the incarnations that miss a premise, with one lookup by primary key for each premise. Undefined without premises. */
+/**
+ * Selects the incarnations with a missing premise, at the cost of one primary key lookup per premise. Returns
+ * undefined if the batch has no premises.
+ */
 function selectAhead(
   { dialect, table }: Store,
   batch: readonly Pick<Written, 'id' | 'incarnation' | 'premises'>[],
@@ -239,14 +246,14 @@ function upsertCalls(store: Store, batch: readonly Written[], joinAndWhere: Sql)
     select ${columnsOf(CALL)} from ${rows}${joinAndWhere} ${FORWARD}`
 }
 
-/** A late or repeated write changes nothing. */
+/** Updates a call's row only if it advances, so that a late or repeated write changes nothing. */
 const FORWARD =
   sql.raw(`on conflict (incarnation, position) do update set stage = excluded.stage, outcome = excluded.outcome,
   result = excluded.result, error = excluded.error, attempts = excluded.attempts, failures = excluded.failures, due_at_ms = excluded.due_at_ms,
   input_hash = excluded.input_hash, settled_at_ms = excluded.settled_at_ms, finished_at_ms = excluded.finished_at_ms
   where (current.stage, current.attempts) < (excluded.stage, excluded.attempts)`)
 
-/** Only the holder changes a saga that is in memory. After the change that releases it, the same change has no effect. */
+/** Updates the rows of held sagas. A change that releases a saga therefore has no effect if it is repeated. */
 function upsertChanges(store: Store, changes: readonly Written[], join: Sql): Sql {
   const rows = guarded(store, CHANGE, changes, (written) => [changeValues(written)])
   return sql`insert into ${store.table('saga')} as current (${sql.names(CHANGE)})
@@ -268,13 +275,13 @@ function guarded(
   return rowsOf(store.dialect, 'g', [...GUARD, ...list], rows)
 }
 
-/** The names are constants of this file. */
+/** Raw SQL is safe here, because the column names are constants in this file. */
 const columnsOf = (list: readonly InsertColumn[]): Sql =>
   sql.raw(list.map(({ name }) => `g."${name}"`).join(', '))
 
 /**
- * Passes a single row as plain values. PostgreSQL expects ten rows in an array, so it would find its cached plan too
- * expensive and plan each commit of a lone saga again.
+ * Passes a single row as plain values instead of arrays. PostgreSQL assumes ten rows per array, so it would
+ * reject its cached plan as too expensive and plan every single-row commit again.
  */
 function rowsOf(
   dialect: Dialect,
@@ -295,7 +302,7 @@ function rowsOf(
   return new Sql(parts)
 }
 
-/** A lease, or without an epoch: an incarnation that is `started` or `ahead`. */
+/** A result row of a batch. If `epoch` is set, the row is a lease. Otherwise `name` is `started` or `ahead`. */
 interface HeldRow {
   readonly incarnation?: unknown
   readonly name: string
@@ -339,11 +346,11 @@ export async function writeBatch(tx: Transaction, batch: readonly Written[]): Pr
   return { holds, started, ahead }
 }
 
-// --- one call --------------------------------------------------------------------------------------------------------
+// --- one call ----------------------------------------------------------------------------------------------
 
 /**
- * Writes the row of one call, for which several transactions may compete. `conflict`: another transaction has already moved the
- * row to this stage. `stale`: the partition has another owner or epoch, or a premise is missing.
+ * Writes the row of one call. Returns `conflict` if another transaction has already advanced the row to this
+ * stage. Returns `stale` if the partition has a different owner or epoch, or if a premise is missing.
  */
 export async function writeCall(
   tx: Transaction,

@@ -1,7 +1,8 @@
 /**
- * Attempts that a run left behind when it lost its lease. If the saga continues in the same process, the next run waits for them
- * instead of starting a second attempt at the same time.
+ * Tracks attempts that outlive their run, for example after a lost lease. If the saga resumes in the same
+ * process, the next run waits for such an attempt instead of starting a second one concurrently.
  */
+
 const KEEP_MS = 600_000
 
 const attempts = new Map<string, Promise<unknown>>()
@@ -16,7 +17,7 @@ export function keepAttempt(incarnation: number, position: string, attempt: Prom
   }, KEEP_MS).unref()
 }
 
-/** Returns the attempt only once. */
+/** Removes and returns the attempt that was kept for this call, if any. */
 export function takeAttempt(incarnation: number, position: string): Promise<unknown> | undefined {
   const key = keyOf(incarnation, position)
   const attempt = attempts.get(key)
@@ -24,10 +25,10 @@ export function takeAttempt(incarnation: number, position: string): Promise<unkn
   return attempt
 }
 
-/** Attempts that ignore their signal and still run. They outlive their run, which may be parked until its next retry. */
+/** Attempts that keep running after an abort. Stored outside the run, because the saga may be parked. */
 const abandoned = new Map<string, Set<Promise<unknown>>>()
 
-/** An attempt that has not ended after this time is forgotten. */
+/** An abandoned attempt is tracked for at most one day. */
 const ABANDONED_MS = 86_400_000
 
 export function abandonAttempt(incarnation: number, position: string, attempt: Promise<unknown>): void {

@@ -8,22 +8,24 @@ export interface SagaEnd {
   readonly reason: string | null
 }
 
-/** What a runner offers to its process, so that a saga that starts here runs without a delay. */
+/** Direct access to a runner in this process, so that sagas started here do not wait for a poll. */
 export interface LocalRunner {
-  /** A partition of this saga that the runner holds. */
+  /** Returns the lease of a partition that the runner holds for this saga name, if any. */
   holds(name: string): Guard | undefined
-  /** The same if the runner has room for one more saga. */
+  /** Like `holds`, but returns undefined if the runner has no capacity for another saga. */
   room(name: string): Guard | undefined
   /**
-   * Starts the saga with the next commit of the journal, and runs it if there is room. `exists`: a saga has the id. `rejected`: nothing was written, so the
-   * caller uses a transaction. `unknown`: no reply arrived before the lease expired.
+   * Starts the saga with the journal's next commit, and runs it if the runner has capacity. Other results:
+   * - `exists`: a saga with this id already exists.
+   * - `rejected`: nothing was written, so the caller falls back to a transaction.
+   * - `unknown`: the lease expired before the store replied.
    */
   startSaga(saga: NewSaga, guard: Guard): Promise<'started' | 'exists' | 'rejected' | 'unknown'>
   /** Runs a saga that another transaction has committed. */
   offer(saga: NewSaga, guard: Guard | undefined): void
   /** Polls without a delay, because something has changed for this saga. */
   poke(id: string): void
-  /** The end of a saga that is in memory here. */
+  /** Resolves when the saga leaves memory. Returns undefined if this runner does not have it in memory. */
   ended(id: string): Promise<SagaEnd> | undefined
 }
 

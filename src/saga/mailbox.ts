@@ -1,10 +1,10 @@
 import type { CallRow } from './rows.ts'
 import type { Signal } from './signals.ts'
 
-/** The signals of a saga that its code has not received yet, by name and in their order. */
+/** Holds the signals of one saga and hands out each signal once, oldest first. */
 export class Mailbox {
   readonly #signals = new Map<string, Signal>()
-  /** The positions of the calls that have received each signal, without those that are known to have lost a race. */
+  /** Maps a signal's key to the positions of the calls that received it. Calls that lose a race are removed. */
   readonly #receivers = new Map<string, Set<string>>()
 
   constructor(signals: readonly Signal[], calls: readonly CallRow[]) {
@@ -13,7 +13,7 @@ export class Mailbox {
       if (kind === 'receive' && inputHash !== null) this.#receive(inputHash, position)
   }
 
-  /** A signal that is put twice counts once. */
+  /** Adds signals and ignores duplicates. */
   put(signals: readonly Signal[]): void {
     for (const signal of signals) this.#signals.set(signal.key, signal)
   }
@@ -31,7 +31,7 @@ export class Mailbox {
     return first
   }
 
-  /** Returns the signals that the losers of a race received. True if they received any. */
+  /** Makes signals available again that the losers of a race had received. Returns true if there were any. */
   giveBack(lost: readonly CallRow[]): boolean {
     const received = lost.filter(({ kind, inputHash }) => kind === 'receive' && inputHash !== null)
     for (const { inputHash, position } of received) this.#receivers.get(inputHash as string)?.delete(position)

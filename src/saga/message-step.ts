@@ -1,6 +1,8 @@
 import { createHash } from 'node:crypto'
 import type { Message } from '../broker/index.ts'
-import { checkArguments, checkOptions, hasMethods, isName, isObject } from '../core/arguments.ts'
+import * as v from 'valibot'
+import { checkArguments, hasMethods, isName, isObject } from '../core/arguments.ts'
+import { resolveOptions, storedName } from '../core/option-schemas.ts'
 import { HoldfastError } from '../core/errors.ts'
 import type { OutboundMessage, Outbox } from '../outbox/index.ts'
 import { callIn } from '../store/call-in.ts'
@@ -21,7 +23,7 @@ export const MESSAGE_HEADERS = {
   epoch: 'holdfast-epoch',
 } as const
 
-/** The message of a step, in one of its phases. */
+/** Builds the message for one phase of a message step. */
 export function stepMessage(
   run: SagaRun,
   { step, row }: PositionedCall,
@@ -45,16 +47,18 @@ export function stepMessage(
 
 const NAME_MAX = 200
 
-/** A name that brokers take. What would be too long keeps its beginning, and a hash tells it from others. */
+/** Truncates a name to a length that brokers accept. A hash suffix keeps truncated names distinct. */
 function shortened(name: string): string {
   if (name.length <= NAME_MAX) return name
   const hash = createHash('sha256').update(name).digest('base64url')
   return `${name.slice(0, NAME_MAX - hash.length - 1).toWellFormed()}~${hash}`
 }
 
+const Reply = v.object({ topic: storedName(), payload: v.optional(v.unknown()) })
+
 /**
- * Publishes the reply to a saga's message, in the transaction that did what it asked for. `message` is the one received;
- * one that does not come from a saga is a ConfigError.
+ * Publishes the reply to a message from a saga. Call it in the transaction that handles `message`.
+ * @throws CONFIG_INVALID if the message does not come from a saga
  */
 export function replyToSaga(
   tx: AnyTransaction,
@@ -75,23 +79,13 @@ async function publishReply(
 ): Promise<void> {
   checkArguments(
     'replyToSaga',
-    hasMethods('outbox', outbox, 'what createOutbox gives', 'publish'),
+    hasMethods('outbox', outbox, 'an outbox from createOutbox()', 'publish'),
     isObject('message', message),
     isObject('reply', reply),
   )
-  checkOptions(
-    'replyToSaga',
-    reply,
-    ['topic', 'payload'],
-    [isObject('message.headers', message.headers), isName('topic', reply.topic)],
-  )
-  const saga = message.headers[MESSAGE_HEADERS.saga]
-  const step = message.headers[MESSAGE_HEADERS.step]
-  if (saga === undefined || step === undefined)
-    throw new HoldfastError('CONFIG_INVALID', {
-      subject: 'replyToSaga',
-      problems: ['the message has no saga'],
-    })
+  resolveOptions('replyToSaga', Reply, reply)
+  checkArguments('replyToSaga', isObject('message.headers', message.headers))
+  const { saga, step } = readSagaHeaders('replyToSaga', message.headers)
   await outbox.publish(tx, {
     topic: reply.topic,
     key: shortened(saga),
@@ -101,8 +95,8 @@ async function publishReply(
 }
 
 /**
- * Delivers a reply to its saga in the consumer's transaction. Returns false if the saga has ended or does not exist here. A reply that
- * is delivered twice counts once.
+ * Delivers a reply to its saga in the consumer's transaction. Duplicate replies are ignored. Returns false if
+ * the saga has ended or does not exist in this store.
  */
 export function deliverReply(
   tx: AnyTransaction,
@@ -121,13 +115,7 @@ async function insertReply(
     isObject('message.headers', message.headers),
     isName('message.id', message.id, 1_000),
   )
-  const saga = message.headers[MESSAGE_HEADERS.saga]
-  const step = message.headers[MESSAGE_HEADERS.step]
-  if (saga === undefined || step === undefined)
-    throw new HoldfastError('CONFIG_INVALID', {
-      subject: 'deliverReply',
-      problems: ['the message has no saga'],
-    })
+  const { saga, step } = readSagaHeaders('deliverReply', message.headers)
   const identity = parseIdentity(saga)
   return insertSignal(tx, {
     sagaId: identity?.id ?? saga,
@@ -135,5 +123,15 @@ async function insertReply(
     name: `reply:${step}`,
     id: message.id,
     payload: encodeSagaValue('a reply', message.payload),
+  })
+}
+
+function readSagaHeaders(subject: string, headers: Message['headers']): { saga: string; step: string } {
+  const saga = headers[MESSAGE_HEADERS.saga]
+  const step = headers[MESSAGE_HEADERS.step]
+  if (saga !== undefined && step !== undefined) return { saga, step }
+  throw new HoldfastError('CONFIG_INVALID', {
+    subject,
+    problems: [`the message must have the headers "${MESSAGE_HEADERS.saga}" and "${MESSAGE_HEADERS.step}"`],
   })
 }

@@ -21,33 +21,36 @@ import { requestCancel } from './signals.ts'
 
 export type { SagaCounts, SagaDetails, SagaFilter, SagaInfo }
 
-/** For operators: reads sagas, and makes the decisions that a saga cannot make itself. */
+/** Lets operators inspect sagas and resolve stuck ones. */
 export interface SagaOperations {
   list(filter?: SagaFilter, options?: { limit?: number }): Promise<SagaInfo[]>
   count(filter?: SagaFilter): Promise<number>
   show(id: string): Promise<SagaDetails>
   figures(): Promise<SagaCounts>
-  /** A stuck saga retries the call on which it is stuck. Attempts are counted from 0. */
+  /** Resumes a stuck saga and retries the failed call, with its attempt count reset. */
   retry(id: string): Promise<void>
-  /** A stuck saga continues as if the call on which it is stuck had succeeded, with `result` if that is a step. */
+  /** Resumes a stuck saga as if the failed call had succeeded. A skipped step returns `result`. */
   skipStep(id: string, options?: { result?: unknown }): Promise<void>
-  /** A stuck saga compensates, even if it has passed its pivot. Steps after the pivot have no `undo` and keep their effect. */
+  /** Makes a stuck saga compensate, even after its pivot. Steps after the pivot keep their effect. */
   forceUndo(id: string): Promise<void>
   /**
-   * Continues a saga that has ended or is stuck as a new one, from the call `from`. The original ends permanently. Calls that were
-   * compensated run again.
+   * Copies an ended or stuck saga to a new saga, which continues at the call `from`. The original ends
+   * permanently. Calls that were compensated run again.
    */
   fork(id: string, options: { from: string; newId: string }): Promise<void>
   cancel(id: string): Promise<boolean>
-  /** Deletes sagas that have ended, with their calls and signals. Returns their number. */
+  /** Deletes ended sagas with their calls and signals. Returns the number of deleted sagas. */
   purge(filter: SagaFilter): Promise<number>
 }
 
-/** @throws SAGA_NOT_FOUND, SAGA_STATE of each that changes something: then nothing was changed */
+/** Returns the operator API. A method that throws SAGA_NOT_FOUND or SAGA_STATE has changed nothing. */
 export function sagaOperations(store: Store): SagaOperations {
   checkArguments('sagaOperations', isStore(store))
   /** Asynchronous, so that invalid arguments cause a rejection, like all other errors. */
-  const of = <T>(what: string, id: string, work: () => Promise<T>) => asked(`sagas.${what}`, id, work)
+  async function withValidId<T>(method: string, id: string, work: () => Promise<T>): Promise<T> {
+    checkArguments(`sagas.${method}`, isName('id', id, SAGA_ID_LENGTH_MAX))
+    return work()
+  }
   return {
     list: (filter, options) => listSagas(store, filter, options),
     count: (filter) => countSagas(store, filter),
@@ -80,9 +83,4 @@ export function sagaOperations(store: Store): SagaOperations {
       }
     },
   }
-}
-
-async function asked<T>(subject: string, id: string, work: () => Promise<T>): Promise<T> {
-  checkArguments(subject, isName('id', id, SAGA_ID_LENGTH_MAX))
-  return work()
 }

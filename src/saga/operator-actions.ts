@@ -1,4 +1,4 @@
-/** Decisions of operators. Each is one transaction. None of them makes an unknown outcome known. */
+/** Operator commands for stuck sagas: retry, skip a step, force compensation, fork. Each is one transaction. */
 import * as v from 'valibot'
 import { HoldfastError } from '../core/errors.ts'
 import { resolveOptions, storedName, text } from '../core/option-schemas.ts'
@@ -27,7 +27,7 @@ interface Found extends SagaRow {
   readonly hasEnded: boolean
 }
 
-/** The stuck saga continues, and the attempts at its open calls are counted from 0. */
+/** Resumes a stuck saga and resets the attempt counts of its calls. */
 export function retrySaga(store: Store, id: string): Promise<void> {
   return change(store, async (tx) => {
     const saga = await lockStuck(tx, id)
@@ -35,7 +35,7 @@ export function retrySaga(store: Store, id: string): Promise<void> {
   })
 }
 
-/** The stuck saga continues as if the call on which it is stuck had succeeded. */
+/** Resumes a stuck saga as if the failed call had succeeded. */
 export function skipStep(store: Store, id: string, options: { result?: unknown } = {}): Promise<void> {
   const { result } = resolveOptions('sagas.skipStep', SkipOptions, options)
   return change(store, async (tx) => {
@@ -61,14 +61,14 @@ export function skipStep(store: Store, id: string, options: { result?: unknown }
   })
 }
 
-/** The stuck saga compensates, even if it has passed its pivot. */
+/** Makes a stuck saga compensate, even if it has passed its pivot. */
 export function forceUndo(store: Store, id: string): Promise<void> {
   return change(store, async (tx) => {
     const saga = await lockStuck(tx, id)
     const calls = (await readCalls(tx, [saga.incarnation])).get(saga.incarnation) ?? []
     if (calls.some(({ kind }) => kind === 'compensate'))
-      throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" already compensates; retry it` })
-    const error = { name: 'Operator', message: 'an operator had the saga compensated' }
+      throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" is already compensating; retry it instead` })
+    const error = { name: 'Operator', message: 'an operator forced the saga to compensate' }
     const cause: Cause = { kind: 'cancelled', error }
     const { table, dialect } = tx.store
     const order = 1 + Math.max(0, ...calls.map(({ beginOrder }) => beginOrder))
@@ -83,8 +83,8 @@ export function forceUndo(store: Store, id: string): Promise<void> {
 }
 
 /**
- * Continues a saga that has ended or is stuck as a new one, from the call `from`. The new saga takes over the effects before that
- * call, so the original ends permanently. Calls that were compensated run again.
+ * Copies an ended or stuck saga to a new saga, which continues at the call `from`. The new saga takes over the
+ * effects of the earlier calls, so the original ends permanently. Calls that were compensated run again.
  */
 export function fork(store: Store, id: string, options: { from: string; newId: string }): Promise<void> {
   const { from, newId } = resolveOptions('sagas.fork', ForkOptions, options)
@@ -129,7 +129,8 @@ export function fork(store: Store, id: string, options: { from: string; newId: s
     ])
     if (inserted.size === 0)
       throw new HoldfastError('SAGA_STATE', { reason: `a saga "${newId}" already exists` })
-    // If the saga itself did not compensate, compensated calls are caught failures and losers of races. The code has passed them.
+    // If the saga as a whole did not compensate, its compensated calls are caught failures or losers of races.
+    // Keep their rows, so that the replay takes the same path.
     const kept = calls.filter(
       ({ beginOrder, stage, kind }) =>
         beginOrder < first.beginOrder &&

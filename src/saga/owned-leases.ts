@@ -2,7 +2,7 @@ import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import { scopeOfPartition } from './rows.ts'
 
-/** Returns the table and the WHERE clause for those leases of one runner that the store still assigns to it. */
+/** Returns `<lease table> where …`, matching the given leases if the runner still owns them. */
 export function ownedLeases(
   { dialect, table }: Store,
   leases: readonly { readonly name: string; readonly owner: string }[],

@@ -14,14 +14,14 @@ import type { ResolvedRunner } from './runner-options.ts'
 import { wakeMisdated } from './wake-misdated.ts'
 
 export interface PartitionEvents {
-  /** Sagas of a former holder were released, so this runner may load them. */
+  /** Called when a takeover is complete, so that the runner may load the partition's sagas. */
   onOpen(): void
-  /** Another runner will hold the partition, or this one stops. Resolves when none of its sagas is in memory any more. */
+  /** Called before the runner releases a partition. Resolves when the partition's sagas have left memory. */
   onDrain(partition: string): Promise<void>
   onLost(lease: HeldLease): void
 }
 
-/** How long a partition waits for its sagas before it goes to another runner. */
+/** How long a runner waits for running sagas before it hands their partition to another runner. */
 const DRAIN_MS = 5_000
 
 export function guardOf({ name, owner, epoch }: HeldLease): Guard {
@@ -29,8 +29,9 @@ export function guardOf({ name, owner, epoch }: HeldLease): Guard {
 }
 
 /**
- * The partitions that one runner holds. Each saga has partitions of its own, for which only runners that know the saga compete. So
- * several services, and several versions of one service, share a database without configuration.
+ * The partitions that one runner holds. Each saga definition has its own partitions, and only runners with
+ * that definition compete for them. Several services or versions can therefore share a database without
+ * configuration.
  */
 export class Partitions {
   readonly #life: Life
@@ -40,7 +41,7 @@ export class Partitions {
   readonly #events: PartitionEvents
   readonly #leases = new Map<string, HeldLease>()
   readonly #draining = new Set<string>()
-  /** Sagas whose partitions have not been shared yet, and partitions that are being taken over. */
+  /** Unfinished start-up work: scopes whose partitions are not assigned yet, and takeovers in progress. */
   readonly #pending = new Set<string>()
 
   constructor(life: Life, store: Store, options: ResolvedRunner, events: PartitionEvents) {
@@ -103,13 +104,13 @@ export class Partitions {
     return this.#life.stopping.aborted
   }
 
-  /** The partitions from which sagas may be loaded. None while the runner stops. */
+  /** Returns the partitions from which sagas may be loaded. Returns none while the runner is stopping. */
   open(): HeldLease[] {
     if (this.#life.stopping.aborted) return []
     return [...this.#leases.values()].filter((lease) => this.#isOpen(lease))
   }
 
-  /** The partition for a saga that starts here. Usually the same one, so that a commit has to check few leases. */
+  /** Picks a partition for a new saga. Always prefers the same partition, so that commits check few leases. */
   pick(saga: string): Guard | undefined {
     for (const name of partitionsOf(saga)) {
       const lease = this.#leases.get(name)
@@ -125,8 +126,8 @@ export class Partitions {
   }
 
   /**
-   * Raises the epoch of a partition above one that a participant has seen. That is needed after the store has lost its latest commits.
-   * If another runner holds the partition, nothing changes.
+   * Raises a partition's epoch above the epoch that a participant has seen. This is needed after the store has
+   * lost its latest commits. Does nothing if another runner holds the partition.
    */
   async raiseEpoch({ partition, epoch }: Guard, above: bigint): Promise<void> {
     const lease = this.#leases.get(partition)
@@ -137,7 +138,7 @@ export class Partitions {
     return lease.isHeld() && !this.#draining.has(lease.name)
   }
 
-  /** Releases the sagas that the former holder had in memory. Only then may this runner load sagas of the partition. */
+  /** Releases the sagas that the previous holder had in memory, then opens the partition for loading. */
   async #takeOver(lease: HeldLease): Promise<void> {
     const { clock, stopping } = this.#life
     this.#pending.add(lease.name)

@@ -4,15 +4,18 @@ import type { Clock } from '../core/clock.ts'
 import { isHoldfastError } from '../core/errors.ts'
 import { count, durationMs, type EntriesOf, functionOf } from '../core/option-schemas.ts'
 
-/** How a step, or its undo, is tried again. */
+/** Controls the retries of a step or of its compensation. */
 export interface RetryPolicy {
-  /** Attempts in total. Default 5 for a step, 1,000 for a compensation or a confirm. An unavailable participant costs none. */
+  /**
+   * The maximum number of attempts: by default 5 for a step, and 1,000 for a compensation or confirmation.
+   * Attempts that fail because the participant is unavailable do not count.
+   */
   readonly attemptsMax?: number
-  /** The wait before the second try; each further one doubles, with jitter. Default 200. */
+  /** The delay before the first retry (default 200). It doubles with each retry, with jitter. */
   readonly baseMs?: number
-  /** The longest wait, also where an error asks for a longer one (`retryAfterMs`). Default 30 000. */
+  /** The maximum delay (default 30,000). Also limits the `retryAfterMs` of an error. */
   readonly capMs?: number
-  /** True for an error after which trying again is of no use. Errors with `final: true` always are. */
+  /** Return true for errors that must not be retried. Errors with `final: true` are never retried. */
   readonly isFinal?: (error: unknown) => boolean
 }
 
@@ -40,7 +43,7 @@ export const retryPolicy = v.object(
   'must be an object',
 )
 
-/** What no repetition mends: the answer is no, the request is wrong, or it is out of order. */
+/** Errors that a retry cannot fix: the request was refused, is invalid, or arrived out of order. */
 const FINAL_CODES: ReadonlySet<string> = new Set([
   'STEP_REFUSED',
   'STEP_UNDONE',
@@ -65,8 +68,8 @@ export function isFinal(error: unknown, policy: ResolvedPolicy): boolean {
 }
 
 /**
- * The wait before the next try: the back-off, or what the error asks for where that is longer, as `retryAfterMs` of an HTTP
- * answer does; never more than the policy's maximum.
+ * Returns the delay before the next attempt: the back-off or the error's `retryAfterMs`, whichever is longer,
+ * but at most `capMs`.
  */
 export function waitMs(
   attempt: number,
@@ -79,12 +82,12 @@ export function waitMs(
   return Math.max(backoffMs(attempt, policy, clock), Math.min(asked, policy.capMs))
 }
 
-/** True when the error says that nothing was applied; anything else leaves it open. */
+/** True if the error guarantees that the attempt had no effect. */
 export function isNotApplied(error: unknown): boolean {
   return (error as { outcome?: unknown } | undefined)?.outcome === 'not-applied'
 }
 
-/** Whether the other side is away or overloaded. That says nothing about the call, so it costs no attempt. */
+/** True if the participant is down or overloaded. Such failures do not count towards `attemptsMax`. */
 export function isUnavailable(error: unknown): boolean {
   const { code } = (error ?? {}) as { code?: unknown }
   return retryHintsOf(error).isUnavailable === true || code === 'STORE_UNAVAILABLE'

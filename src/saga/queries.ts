@@ -19,15 +19,15 @@ export interface SagaInfo {
   readonly partition: string
   readonly startedAtMs: number
   readonly endedAtMs: number | null
-  /** When the saga continues by itself. Null if it waits for an event, runs, or has ended. */
+  /** The time at which the saga resumes. Null if it waits for an event, is in memory, or has ended. */
   readonly dueAtMs: number | null
   /** A runner has the saga in memory. */
   readonly inMemory: boolean
-  /** The saga waits for a place under its concurrency limit. */
+  /** The saga is waiting for a free slot under its concurrency limit. */
   readonly isQueued: boolean
   readonly cancelRequested: boolean
   readonly parentId: string | null
-  /** The error with which the saga ended or is stuck, or what it waits for. */
+  /** The error of a failed or stuck saga, or a description of the wait of a parked saga. */
   readonly reason: string | null
 }
 
@@ -63,7 +63,7 @@ export interface SagaDetails extends SagaInfo {
     readonly sentAtMs: number
     readonly received: boolean
   }[]
-  /** Why the saga is in its present state, as far as the journal proves it. */
+  /** One sentence that explains the saga's current state. */
   readonly why: string
   readonly nowMs: number
 }
@@ -74,7 +74,7 @@ export interface SagaCounts {
   readonly stuck: number
   /** The age of the oldest saga that has not ended. */
   readonly oldestAgeMs: number
-  /** The duration of steps in the sagas that ended last. */
+  /** Step durations of recently ended sagas. */
   readonly stepMs: StepMs | undefined
 }
 
@@ -87,7 +87,7 @@ export async function listSagas(
   return (await store.read<InfoRow>(selectSagas(store, filter, [], limit))).map(toInfo)
 }
 
-/** Selects an `InfoRow` and further columns of each saga `s`. With a limit, stuck and unfinished sagas come first. */
+/** Selects `InfoRow` and `columns` from sagas aliased as `s`. With a limit, stuck and unfinished come first. */
 export function selectSagas(store: Store, filter: SagaFilter, columns: readonly Sql[], limit?: number): Sql {
   const all = sql`select ${sql.join([INFO, ...columns], ', ')} from ${store.table('saga')} as s where ${filterSql(store, filter)}`
   if (limit === undefined) return all
@@ -194,7 +194,7 @@ export function toInfo(row: InfoRow): SagaInfo {
   }
 }
 
-/** The reason in a saga's row, in words. */
+/** Returns the message in the `reason` column, which holds either plain text or an error as JSON. */
 export function readReason(text: string | null): string | null {
   if (text === null) return null
   try {
@@ -241,13 +241,13 @@ export function whyColumns(store: Store): Sql {
     ${failureOf(store)} as failure`
 }
 
-/** The error of a call that the saga `s` retries, or null. */
+/** A subquery for the latest error of a call that saga `s` is retrying. Null if there is no such call. */
 export function failureOf(store: Store): Sql {
   return sql`(select c.error from ${store.table('saga_call')} as c where c.incarnation = s.incarnation and c.attempts > 0
     and c.stage < ${STAGE.compensated} and c.error is not null limit 1)`
 }
 
-/** Returns why the saga is in its state, as a headline. Pure. */
+/** Returns one sentence that explains the saga's state to an operator. */
 export function whyOf(saga: SagaInfo, row: WhyRow, nowMs: number): string {
   return explain(saga, row, nowMs).replace(/^./, (first) => first.toUpperCase())
 }
@@ -269,7 +269,7 @@ function explain(saga: SagaInfo, { runner, compensated, failure }: WhyRow, nowMs
     return `no runner holds its partition ${saga.partition}; start a runner that knows the saga "${saga.name}"`
   if (failure !== null) return `a call has failed and is retried: ${readReason(failure)}`
   if (saga.inMemory) return `the runner ${runner} has it in memory`
-  if (saga.isQueued) return 'it waits for a place under the concurrency limit of its name'
+  if (saga.isQueued) return 'it waits for a free slot under its concurrency limit'
   const what = saga.reason === null ? '' : `: ${saga.reason}`
   if (saga.dueAtMs === null && saga.reason !== null) return `it waits for ${saga.reason}`
   if (saga.dueAtMs !== null && saga.dueAtMs > nowMs)

@@ -29,7 +29,7 @@ export function recurringChecks(list: readonly Recurring[]): Check[] {
       const { name, cron, timezone, saga } = one
       return [
         isName('the name of a recurring saga', name, 100),
-        typeof saga?.start === 'function' || `recurring ${show(name)} names no saga`,
+        typeof saga?.start === 'function' || `recurring ${show(name)}: saga must be a definition created by saga()`,
         canParse(cron, timezone) ||
           `recurring ${show(name)}: cannot read the cron expression ${show(cron)} or the timezone`,
       ]
@@ -50,7 +50,7 @@ export function nextTick(cron: string, timezone: string | undefined, after: Date
   return new Cron(cron, { timezone: timezone ?? 'UTC', paused: true }).nextRun(after)
 }
 
-/** Returns the last tick after `afterMs` and until `nowMs`, or undefined if there is none. */
+/** Returns the latest tick in (`afterMs`, `nowMs`], or undefined if there is none. */
 export function latestTick(
   { cron, timezone }: Pick<Recurring, 'cron' | 'timezone'>,
   afterMs: number,
@@ -77,9 +77,9 @@ export function latestTick(
 const LOOK_MS = 600_000
 
 /**
- * Starts a saga at each tick by the store's clock. The store remembers the last tick. If ticks were missed because the
- * database was away or no process ran, the saga starts once, for the last of them. The id of the saga names the tick, so
- * any number of processes start it once.
+ * Starts a saga at each tick of the schedule, by the store's clock. If ticks were missed during an outage,
+ * only the latest of them starts a saga. The saga's id contains the tick, so the saga starts only once even if
+ * many processes run the schedule.
  */
 export async function startRecurring(life: Life, store: Store, recurring: Recurring): Promise<void> {
   const { name, cron, timezone, saga, input } = recurring
@@ -90,7 +90,7 @@ export async function startRecurring(life: Life, store: Store, recurring: Recurr
     try {
       const { lastMs, nowMs } = await readLastTick(store, name)
       if (lastMs > nowMs + CLOCK_TOLERANCE_MS) {
-        // Slightly before now, because this process may have woken up for a tick.
+        // Rewind to slightly before now, so that a tick that has just become due is not skipped.
         await rewindLastTick(store, name, { fromMs: lastMs, toMs: nowMs - CLOCK_TOLERANCE_MS })
         continue
       }
@@ -98,7 +98,7 @@ export async function startRecurring(life: Life, store: Store, recurring: Recurr
       if (tick !== undefined) {
         const id = `${name}@${tick.toISOString()}`
         await saga.start(store, input?.(tick), { id }).catch((error: unknown) => {
-          // Another process has started it with another input, for example because `input` uses the time.
+          // Another process started this tick with a different input, perhaps because `input` reads the clock.
           if ((error as { code?: string }).code !== 'SAGA_ID_TAKEN') throw error
         })
         await writeLastTick(store, name, tick)
@@ -116,7 +116,7 @@ export async function startRecurring(life: Life, store: Store, recurring: Recurr
   }
 }
 
-/** A schedule that is new to the store begins now. */
+/** Reads the last tick. For a new schedule, stores the current time as the last tick. */
 async function readLastTick(store: Store, name: string): Promise<{ lastMs: number; nowMs: number }> {
   const { dialect } = store
   const schedule = store.table('saga_schedule')
@@ -144,7 +144,10 @@ async function writeLastTick(store: Store, name: string, tick: Date): Promise<vo
   )
 }
 
-/** A tick from a clock that was ahead would suspend the schedule. Changes nothing if another process was first. */
+/**
+ * Resets a last tick that was stored while the clock was ahead, because it would suspend the schedule. Does
+ * nothing if another process has already reset it.
+ */
 async function rewindLastTick(
   store: Store,
   name: string,

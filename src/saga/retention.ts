@@ -9,7 +9,7 @@ import type { AnySaga } from './runner-options.ts'
 const EVERY_MS = 60_000
 const BATCH = 1_000
 
-/** A late attempt must find the rows of its participant, so they stay at least for this time. */
+/** The minimum retention of barrier rows, which are needed to reject late attempts. */
 const PARTICIPANT_MS = 30 * 86_400_000
 
 export interface SagaRetentionOptions {
@@ -19,8 +19,8 @@ export interface SagaRetentionOptions {
 }
 
 /**
- * Deletes the sagas of a runner that ended longer ago than `keepMs`, in batches. Also deletes what the participants in the
- * stores of their transactions have recorded for old sagas.
+ * Periodically deletes the runner's sagas that ended more than `keepMs` ago, in batches. Also prunes old
+ * barrier rows in the stores that their transaction steps use.
  */
 export function deleteOldSagas(life: Life, store: Store, options: SagaRetentionOptions): Promise<void> {
   const { sagas, barriers, keepMs } = options
@@ -31,7 +31,10 @@ export function deleteOldSagas(life: Life, store: Store, options: SagaRetentionO
   })
 }
 
-/** A compensation that does not find the row of its step does nothing. So the time counts from the oldest unfinished saga. */
+/**
+ * Prunes old barrier rows. Their age is measured from the start of the oldest unfinished saga, because the
+ * barrier would skip a compensation whose step's row has been deleted.
+ */
 export async function pruneBarriers(
   store: Store,
   barriers: Barriers,
@@ -70,7 +73,7 @@ export async function purgeEnded(
   }
 }
 
-/** True unless `ended` is the child of a saga that may not have read its end yet. */
+/** An SQL condition that excludes children of unfinished sagas, because the parent may need their result. */
 export function isUnasked(store: Store, ended = sql`ended`): Sql {
   return sql`not exists (select 1 from ${store.table('saga')} as parent
     where parent.id = ${ended}.parent_id and parent.ended_at_ms is null)`

@@ -1,13 +1,13 @@
-/** The rows of the journal, and the values on which all processes agree. */
+/** The row types of the journal, and the constants and naming rules that all processes must share. */
 import { createHash, randomInt } from 'node:crypto'
 
-/** The maximum length of a saga's id. With its incarnation it fits into the 400 characters that participants accept. */
+/** Leaves room for the incarnation suffix within the 400 characters that participants accept. */
 export const SAGA_ID_LENGTH_MAX = 380
 
-/** The sagas of one name are spread over this number of partitions. One runner at a time holds a partition. */
+/** The number of partitions per saga definition. Each partition is held by one runner at a time. */
 export const SAGA_PARTITIONS = 16
 
-/** The scope of the leases. Each saga has its own, so that only runners that know the saga compete for its partitions. */
+/** Returns the lease scope of a saga definition. Only runners with that definition compete in the scope. */
 export function scopeOf(name: string): string {
   return `saga/${name}`
 }
@@ -21,8 +21,12 @@ export function scopeOfPartition(partition: string): string {
 }
 
 /**
- * `running`: the code runs, or waits. `undoing`: the saga compensates. `stuck`: an operator must decide. `completed`, `failed`
- * (compensated after an error) and `cancelled` (compensated on request or after its time) are final.
+ * - `running`: the code is running or waiting.
+ * - `undoing`: the saga is compensating.
+ * - `stuck`: the saga needs an operator.
+ * - `completed` (final): the code has returned.
+ * - `failed` (final): the saga has compensated after an error.
+ * - `cancelled` (final): the saga has compensated after a cancellation or a timeout.
  */
 export type SagaState = 'running' | 'undoing' | 'stuck' | 'completed' | 'failed' | 'cancelled'
 
@@ -43,14 +47,14 @@ export type CallKind =
   | 'patch'
   /** The decision of the saga to compensate, with its cause. */
   | 'compensate'
-  /** The decision of the saga to confirm what it tried. */
+  /** The decision of the saga to confirm its try-confirm-cancel calls. */
   | 'confirm'
 
 /** A row only moves to a higher stage. */
 export const STAGE = {
-  /** The call may have its effect. */
+  /** Attempts may run, so the call may already have taken effect. */
   begun: 0,
-  /** The outcome is recorded, and no attempt at the call begins any more. */
+  /** The outcome is recorded. No further attempt begins. */
   settled: 1,
   compensated: 2,
   confirmed: 3,
@@ -68,24 +72,24 @@ export interface CallRow {
   readonly beginOrder: number
   readonly stage: Stage
   readonly kind: CallKind
-  /** The name with those of its branches: `book/flight/reserve`. */
+  /** The call's name, prefixed with the path of its branch: `book/flight/reserve`. */
   readonly step: string
-  /** The hash of the declared input. For a received signal: its key. */
+  /** The hash of the declared input. A `receive` call stores the key of its signal here. */
   readonly inputHash: string | null
-  /** How many ids and random numbers the branch had drawn before the call. */
+  /** The number of ids and random numbers that the branch generated before this call. */
   readonly idsDrawn: number
   /**
-   * `refused`: the call has no effect. `failed`: it may have its effect. While the call is in stage `begun`, `failed` means that
-   * an earlier attempt may have had its effect.
+   * `refused` means that the call had no effect. `failed` means that it may have taken effect. In stage
+   * `begun`, `failed` refers to an earlier attempt, and the call can still succeed.
    */
   readonly outcome: 'done' | 'refused' | 'failed' | null
-  /** JSON. For `all` and `race`: the branch that failed or won first. */
+  /** The result as JSON. `race` stores the winning branch, and `all` stores the branch that failed first. */
   readonly result: string | null
-  /** The last error of the present stage, or the error with which the call failed. */
+  /** The error that failed the call, or else the latest error in the current stage. */
   readonly error: string | null
-  /** Failed attempts of the present stage. */
+  /** The number of failed attempts in the current stage. */
   readonly attempts: number
-  /** Those of them that count towards `attemptsMax`. An unavailable participant does not. */
+  /** Like `attempts`, but excludes attempts that found the participant unavailable. Limited by `attemptsMax`. */
   readonly failures: number
   /** The time of the next attempt, or the end of a wait. */
   readonly dueAtMs: number | null
@@ -93,11 +97,11 @@ export interface CallRow {
   readonly settledAtMs: number | null
   /** When the call was compensated or confirmed. */
   readonly finishedAtMs: number | null
-  /** The name of the saga for participants, if another saga made the call and this one continues it. */
+  /** If a fork copied this row, the identity of the saga that originally made the call. */
   readonly caller: string | null
 }
 
-/** The saga's row as a runner needs it. */
+/** The columns of a saga's row that a runner needs. */
 export interface SagaRow {
   readonly id: string
   /** Distinguishes this saga from an earlier one with the same id. */
@@ -106,7 +110,7 @@ export interface SagaRow {
   readonly partition: string
   readonly state: SagaState
   readonly cancel: boolean
-  /** How often in a row a runner ended, or lost its lease, while it had the saga in memory. */
+  /** The number of consecutive times that a runner crashed or lost its lease with this saga in memory. */
   readonly crashes: number
   readonly priority: number
   readonly startedAtMs: number
@@ -114,7 +118,7 @@ export interface SagaRow {
   readonly parentId: string | null
   readonly flowKey: string | null
   readonly input: string | null
-  /** The saga that this one continues. Its name is the seed of ids and random numbers. */
+  /** For a fork, the identity of the original saga. It seeds `s.id()` and `s.random()`. */
   readonly continues: string | null
 }
 
@@ -126,7 +130,7 @@ export interface NewSaga {
   /** The epoch of the runner that has the saga in memory, or null. */
   readonly heldEpoch: bigint | null
   readonly priority: number
-  /** Null: the time at which the store inserts the row. */
+  /** If null, the store uses the time of the insert. */
   readonly startedAtMs: number | null
   readonly afterMs: number
   readonly timeoutMs: number | null
@@ -143,7 +147,7 @@ export interface SagaChange {
   readonly state: SagaState
   /** False if the saga leaves the memory of its runner. */
   readonly held: boolean
-  /** When the saga continues by itself; null if it waits for an event. */
+  /** The time at which the saga resumes. Null if it waits for an event. */
   readonly dueAtMs: number | null
   readonly endedAtMs: number | null
   readonly output: string | null
@@ -154,17 +158,17 @@ export function newIncarnation(): number {
   return randomInt(1, 2 ** 48 - 1)
 }
 
-/** Not random, so that a child keeps its keys if the store loses its start and the parent starts it again. */
+/** Deterministic, so that a child keeps its idempotency keys if the store loses it and it is started again. */
 export function incarnationOfChild(parentIncarnation: number, id: string): number {
   return createHash('sha256').update(sagaIdentity(id, parentIncarnation)).digest().readUIntBE(0, 6)
 }
 
-/** The saga's name for participants. An id that is used again gets another one. */
+/** Returns the name under which participants know the saga. It is unique even if the id is reused. */
 export function sagaIdentity(id: string, incarnation: number): string {
   return `${id}~${incarnation.toString(36)}`
 }
 
-/** Undefined for a text that has no incarnation. */
+/** The inverse of `sagaIdentity`. Returns undefined if the text has no incarnation suffix. */
 export function parseIdentity(
   text: string,
 ): { readonly id: string; readonly incarnation: number } | undefined {

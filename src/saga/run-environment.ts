@@ -7,7 +7,7 @@ import type { SagaEnd } from './local.ts'
 import type { SagaState } from './rows.ts'
 import type { SagaRun } from './run.ts'
 
-/** What a run needs from its runner. */
+/** The services, settings and callbacks that a runner provides to a `SagaRun`. */
 export interface RunEnvironment {
   readonly store: Store
   readonly journal: Journal
@@ -18,17 +18,17 @@ export interface RunEnvironment {
   readonly abandonMs: number
   /** Parks the saga after each call, so that the code is replayed each time. For tests. */
   readonly alwaysReplay: boolean
-  /** Only checks whether the code fits the journal. Nothing runs, and nothing is written. */
+  /** If true, the run only checks that the code matches the journal. It runs no steps and writes nothing. */
   readonly dry: boolean
-  /** The store's clock. */
+  /** Returns the current time on the store's clock. */
   nowMs(): number
-  /** Gives the partition an epoch above this one, if this runner still holds it. */
+  /** Raises the partition's epoch beyond `above`, if this runner still holds the partition. */
   raiseEpoch(above: bigint): Promise<void>
   /** Called when the run has left memory. The saga itself may continue. */
   onOver(run: SagaRun, ended: SagaEnd | undefined): void
-  /** Called when the run leaves memory although its row does not say so. */
+  /** Called when the run leaves memory while the saga's row may still be marked as held. */
   onDropped(): void
-  /** Called when the run only waits, and when it continues. */
+  /** Called when all calls of the run start waiting, and again when a call becomes active. */
   onIdle(run: SagaRun, idle: boolean): void
   /** Statements for the transaction in which the saga leaves memory. */
   besideLeaving(run: SagaRun, state: SagaState): NamedStatements

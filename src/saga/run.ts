@@ -1,12 +1,32 @@
 /**
- * One saga in the memory of a runner: its rows, its time limits, and how it leaves memory. A run is over when the saga has ended,
- * is parked or stuck, or when the lease is lost. The rest of the saga's code then waits forever and is garbage-collected.
+ * A `SagaRun` is one stay of a saga in a runner's memory. A saga can last for months and outlive many
+ * processes, so it usually has several runs. Each run executes the code from the start and replays the calls
+ * that the journal has recorded.
+ *
+ * States:
+ * - active: at least one call is working. The run counts towards the runner's `concurrency`.
+ * - idle: all calls are waiting. A timer or an event makes the run active again. Otherwise the saga is parked
+ *   after `parkAfterMs`.
+ * - yielding: the runner is releasing the partition. Active calls finish, no new call begins, and then the
+ *   saga is parked.
+ * - over: entered through `end`, `park`, `stuck` or `lose`, and never left.
+ *
+ * Invariants:
+ * - `put` only queues a write. Callers await `durable` before they start an effect.
+ * - `end`, `park` and `stuck` write the saga's row before the run leaves memory. `lose` cannot write, so the
+ *   runner's sweep or the partition's next holder releases the row.
+ * - Once the run is over, its calls never settle, and the suspended code is garbage-collected. Throwing would
+ *   be wrong: the saga's code could catch the error and take a path that no replay takes.
+ *
+ * See also recorded-calls.ts (the rows), active-calls.ts (waits) and cancellation.ts (deadline and pivot).
  */
 
 import { backoffMs } from '../core/backoff.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { ActiveCalls, never } from './activity.ts'
 import type { AttemptPhase } from './attempt.ts'
+import { Cancellation } from './cancellation.ts'
+import { RecordedCalls } from './recorded-calls.ts'
 import type { Reversal } from './compensate.ts'
 import { describeThrown, type ErrorRecord } from './errors.ts'
 import {
@@ -24,15 +44,15 @@ import { type CallRow, type SagaChange, type SagaRow, type SagaState, STAGE, sag
 import type { RunEnvironment } from './run-environment.ts'
 import type { Signal } from './signals.ts'
 
-/** Why a saga compensates. */
+/** The reason why a saga compensates. */
 export interface Cause {
   readonly kind: 'failed' | 'cancelled'
   readonly error: ErrorRecord
 }
 
-/** What an operator's commands need to know about a stuck saga. */
+/** The content of the `reason` column of a stuck saga. Operator commands read it. */
 export interface StuckReason extends ErrorRecord {
-  /** The call that failed; missing if the saga itself cannot continue. */
+  /** The position of the failed call. Undefined if the saga is not stuck on a particular call. */
   readonly position?: string
   readonly phase?: AttemptPhase
 }
@@ -40,34 +60,26 @@ export interface StuckReason extends ErrorRecord {
 export class SagaRun {
   readonly row: SagaRow
   readonly env: RunEnvironment
-  /** The name of the saga for participants. */
+  /** The name under which participants know the saga. */
   readonly identity: string
   readonly mail: Mailbox
   /** How to compensate or confirm each call that the code has made, by position. */
   readonly reversals = new Map<string, Reversal>()
-  /** Calls that are being compensated. */
+  /** The compensations that this run has started, by position. */
   readonly reversing = new Map<string, Promise<boolean>>()
-  readonly #calls = new Map<string, CallRow>()
-  /** Positions at which the code has not called anything yet. */
-  readonly #unasked: Set<string>
+  readonly calls: RecordedCalls
+  readonly cancellation: Cancellation
+  /** Attempts whose result is not durable yet, by position. */
   readonly #attempts = new Map<string, Promise<unknown>>()
   readonly writer: JournalWriter
   readonly #activity: ActiveCalls
-  readonly #root = new AbortController()
-  #lastOrder = 0
-  #cancelled: Cause | undefined
-  #pivot: 'ahead' | 'begun' | 'passed' = 'ahead'
-  /** Why the saga has to be cancelled if its pivot fails. */
-  #afterPivot: string | undefined
   #hasProgress: boolean
-  #settled = false
   #over = false
   #yielding = false
   #parkTimer: NodeJS.Timeout | undefined
-  #deadlineTimer: NodeJS.Timeout | undefined
-  /** Counts events, so that a call notices those that arrived while it read from the store. */
+  /** Counts wake-ups, so that a call can detect an event that arrived while it was reading from the store. */
   pokes = 0
-  /** Set by a dry run. */
+  /** The first mismatch between the code and the journal. `checkUpgrade` reports it. */
   changed: HoldfastError<'SAGA_CHANGED'> | undefined
 
   constructor(
@@ -84,14 +96,8 @@ export class SagaRun {
       name: row.name,
       incarnation: row.incarnation,
     })
-    for (const call of found.calls) {
-      this.#calls.set(call.position, call)
-      this.#lastOrder = Math.max(this.#lastOrder, call.beginOrder)
-      if (call.kind === 'pivot' && call.stage === STAGE.begun) this.#pivot = 'begun'
-      if (call.kind === 'confirm' || (call.kind === 'pivot' && call.outcome === 'done'))
-        this.#pivot = 'passed'
-    }
-    this.#unasked = new Set(found.calls.filter(isOfCode).map((call) => call.position))
+    this.calls = new RecordedCalls(found.calls)
+    this.cancellation = new Cancellation(row.id, this.calls)
     this.#hasProgress = row.crashes === 0
     this.mail = new Mailbox(found.signals, found.calls)
     this.#activity = new ActiveCalls({
@@ -113,70 +119,30 @@ export class SagaRun {
     return this.#activity.idle
   }
 
-  /** Fires when the saga has to compensate, or when the run is over. */
-  get abort(): AbortSignal {
-    return this.#root.signal
-  }
+  // --- journal writes and replay ---------------------------------------------------------------------------
 
-  /** Why the saga compensates, if that was decided. */
-  get compensation(): Cause | undefined {
-    const row = this.#calls.get(COMPENSATE)
-    return row === undefined ? this.#cancelled : (JSON.parse(row.result ?? '{}') as Cause)
-  }
-
-  get pivotPassed(): boolean {
-    return this.#pivot === 'passed' && !this.#calls.has(COMPENSATE)
-  }
-
-  // --- rows --------------------------------------------------------------------------------------------------------
-
-  get calls(): Iterable<CallRow> {
-    return this.#calls.values()
-  }
-
-  get callCount(): number {
-    return this.#calls.size
-  }
-
-  call(position: string): CallRow | undefined {
-    return this.#calls.get(position)
-  }
-
-  /** Returns the row of the call at this position, for the code that is being replayed. */
-  ask(position: string): CallRow | undefined {
-    this.#unasked.delete(position)
-    return this.#calls.get(position)
-  }
-
-  /** The code of this branch has ended. Returns false, and the saga is stuck, if the code did not make a recorded call. */
+  /**
+   * Checks, at the end of a branch, that its code has replayed all recorded calls. If not, the saga becomes
+   * stuck and the result is false.
+   */
   checkAsked(path: string): boolean {
-    for (const position of this.#unasked) {
-      if (!position.startsWith(path)) continue
-      const { kind, step, stage } = this.#calls.get(position) as CallRow
-      if (stage >= STAGE.compensated) continue
-      const place = path === '' ? 'the end of the code' : `the end of branch "${path.slice(0, -1)}"`
-      this.codeChanged(
-        new HoldfastError('SAGA_CHANGED', {
-          sagaId: this.id,
-          place,
-          recorded: `${kind} "${step}"`,
-          called: 'no such call',
-        }),
-      )
-      return false
-    }
-    return true
-  }
-
-  nextOrder(): number {
-    this.#lastOrder += 1
-    return this.#lastOrder
+    const skipped = this.calls.firstUnreplayed(path)
+    if (skipped === undefined) return true
+    this.codeChanged(
+      new HoldfastError('SAGA_CHANGED', {
+        sagaId: this.id,
+        'place': path === '' ? 'the end of the code' : `the end of branch "${path.slice(0, -1)}"`,
+        recorded: `${skipped.kind} "${skipped.step}"`,
+        called: 'no such call',
+      }),
+    )
+    return false
   }
 
   /** Writes the row with the next commit. */
   put(row: CallRow): CallRow {
-    this.#calls.set(row.position, row)
-    const share = this.writer.share()
+    this.calls.set(row)
+    const share = this.writer.pending()
     share.calls.set(row.position, row)
     if (row.stage === STAGE.begun) return row
     this.#noteProgress(share)
@@ -188,9 +154,9 @@ export class SagaRun {
     return row
   }
 
-  /** Takes over a row that a transaction of its own has written. */
+  /** Updates the in-memory state with a row that a step's own transaction has already committed. */
   adopt(row: CallRow): CallRow {
-    this.#calls.set(row.position, row)
+    this.calls.set(row)
     this.writer.wrote(row, [])
     this.#attempts.delete(row.position)
     this.#noteProgress()
@@ -201,22 +167,22 @@ export class SagaRun {
     if (this.env.alwaysReplay) this.#yielding = true
     if (this.#hasProgress) return
     this.#hasProgress = true
-    const { change } = share ?? this.writer.share()
-    if (change === undefined) (share ?? this.writer.share()).change = this.#change({}) // resets the number of crashes
+    const pending = share ?? this.writer.pending()
+    pending.change ??= this.#change({}) // any change of the saga's row resets its crash count
   }
 
-  /** Statements that commit together with the rows that were put last. */
-  beside(work: PendingWrites['beside'][number]): void {
-    this.writer.share().beside.push(work)
+  /** Adds a statement to the transaction that commits the pending rows. */
+  addStatement(work: PendingWrites["statements"][number]): void {
+    this.writer.pending().beside.push(work)
   }
 
   startWith(start: NonNullable<PendingWrites['start']>): Promise<void> {
-    const share = this.writer.share()
+    const share = this.writer.pending()
     share.start = start
     return share.durable
   }
 
-  /** Resolves when everything that was put is durable. Everything that led to an effect must be, before the effect begins. */
+  /** Resolves when all queued writes are durable. Never settles if the run is over. */
   async durable(): Promise<void> {
     try {
       await this.writer.durable()
@@ -226,7 +192,10 @@ export class SagaRun {
     if (this.#over) await never()
   }
 
-  /** Retries a statement of the runner until the run has ended. Its errors must not reach the saga's code, which would act on them. */
+  /**
+   * Retries an internal statement until it succeeds or the run is over. Its errors must not reach the saga's
+   * code, which would mistake them for the failure of a step.
+   */
   async persist<T>(what: string, work: () => Promise<T>): Promise<T> {
     const { log, store } = this.env
     for (let failures = 1; !this.#over; failures++) {
@@ -246,11 +215,11 @@ export class SagaRun {
   }
 
   #change(change: Partial<SagaChange>): SagaChange {
-    const state: SagaState = this.#calls.has(COMPENSATE) ? 'undoing' : 'running'
+    const state: SagaState = this.calls.compensationDecision === undefined ? 'running' : 'undoing'
     return { state, held: true, dueAtMs: null, endedAtMs: null, output: null, reason: null, ...change }
   }
 
-  // --- what runs and waits -----------------------------------------------------------------------------------------
+  // --- active and waiting calls ----------------------------------------------------------------------------
 
   enter(): void {
     this.#activity.enter()
@@ -260,7 +229,10 @@ export class SagaRun {
     this.#activity.leave()
   }
 
-  /** Waits until the time, or until something has happened. Rejects with the signal's reason. The saga may be parked meanwhile. */
+  /**
+   * Waits until `untilMs` or until an event arrives. The saga may be parked meanwhile.
+   * @throws the signal's reason if the signal aborts
+   */
   async wait(untilMs: number | undefined, what: string, signal: AbortSignal): Promise<void> {
     if (this.#over) return never()
     try {
@@ -282,7 +254,7 @@ export class SagaRun {
     }
   }
 
-  /** Whether calls are active or waiting, except the caller's. */
+  /** True if any call other than the caller's own is active or waiting. */
   get hasCalls(): boolean {
     return this.#activity.hasOthers
   }
@@ -300,11 +272,11 @@ export class SagaRun {
     })
   }
 
-  /** The attempt ignores its signal. If it ends in this process after its compensation, it is compensated again. */
+  /** Tracks an attempt that ignores its abort signal, so that the undo is repeated if the attempt ends late. */
   abandon(position: string, running: Promise<unknown>): void {
     this.env.log.warn('an attempt ignores its signal', {
       saga: this.id,
-      step: this.#calls.get(position)?.step,
+      step: this.calls.get(position)?.step,
     })
     abandonAttempt(this.row.incarnation, position, running)
   }
@@ -315,7 +287,7 @@ export class SagaRun {
       return
     }
     const activity = this.#activity
-    if (!activity.isWaiting) return // the code awaits something of its own
+    if (!activity.isWaiting) return // the code awaits a promise that is not a saga call
     activity.becomeIdle()
     this.#setIdle(true)
     const { parkAfterMs } = this.env
@@ -337,7 +309,7 @@ export class SagaRun {
     if (this.idle && !this.#over) void this.park(this.env.nowMs())
   }
 
-  /** Never returns if nothing new may begin here, because the saga is being parked. */
+  /** Resolves if a new call may begin. Never settles if the run is over, yielding or a dry run. */
   async mayBegin(): Promise<void> {
     if (this.#over || this.env.dry) await never()
     if (!this.#yielding) return
@@ -345,21 +317,21 @@ export class SagaRun {
     await never()
   }
 
-  /** True if the saga is being parked instead of continuing its compensation. */
+  /** Parks the saga and returns true if the run is yielding. Called between compensations. */
   mustPark(): boolean {
     if (!this.#yielding || this.env.alwaysReplay) return false
     void this.park(this.env.nowMs())
     return true
   }
 
-  // --- how a run ends ----------------------------------------------------------------------------------------------
+  // --- how a run ends --------------------------------------------------------------------------------------
 
   /** Writes the saga's own row. The run leaves memory only after that. */
   async #leaveWith(change: SagaChange, ended: SagaEnd | undefined): Promise<boolean> {
     this.#stop()
     try {
-      // The row that starts the saga and the one that ends it cannot be written by one statement.
-      for (let share = this.writer.share(); ; share = this.writer.share()) {
+      // One statement cannot both insert and update the saga's row, so a pending start must commit first.
+      for (let share = this.writer.pending(); ; share = this.writer.pending()) {
         if (share.start === undefined) {
           share.change = change
           share.shared = this.env.besideLeaving(this, change.state)
@@ -381,7 +353,7 @@ export class SagaRun {
   async park(dueAtMs: number | undefined): Promise<void> {
     if (this.#over) return
     const { deadlineAtMs } = this.row
-    const hasDeadline = deadlineAtMs !== null && this.#pivot === 'ahead' && this.compensation === undefined
+    const hasDeadline = deadlineAtMs !== null && this.cancellation.isPossible
     const earliest = Math.min(dueAtMs ?? Infinity, hasDeadline ? deadlineAtMs : Infinity)
     const reason = this.#activity.reason
     await this.#leaveWith(
@@ -395,20 +367,20 @@ export class SagaRun {
     await this.#leaveWith({ ...ended, held: false, dueAtMs: null, endedAtMs: this.env.nowMs() }, ended)
   }
 
-  /** An operator has to decide about the saga. `position` is the call that failed. */
+  /** Marks the saga as stuck until an operator acts. `at` identifies the failed call, if there is one. */
   stuck(error: unknown, at: { readonly position: string; readonly phase: AttemptPhase } | undefined): void {
     if (this.#over) return
     const record = describeThrown(error)
-    const step = at && this.#calls.get(at.position)?.step
+    const step = at && this.calls.get(at.position)?.step
     const call = at?.phase === 'do' ? `step "${step}"` : `${at?.phase} of step "${step}"`
     const message = at === undefined ? record.message : `${call} failed: ${record.message}`
     const reason: StuckReason = { ...record, message, ...at }
-    // Other calls may be in flight. They may have their effect, although their results are not recorded any more.
+    // The results of other calls in flight will not be recorded, so mark their outcome as unknown.
     for (const call of this.#inFlight())
       if (call.position !== at?.position)
         this.put({ ...call, attempts: call.attempts + 1, outcome: 'failed' })
     void this.#leaveStuck(reason)
-    this.#root.abort(error)
+    this.cancellation.abortCalls(error)
   }
 
   async #leaveStuck(reason: StuckReason): Promise<void> {
@@ -422,10 +394,10 @@ export class SagaRun {
     if (isWritten) this.env.log.error('saga is stuck', { saga: this.id, reason: reason.message })
   }
 
-  /** The database rejects data of the saga. A writer of its own records that, because the saga's writer accepts no more. */
+  /** Marks the saga as stuck after a rejected write. Needs a new writer: the old one rejects all writes. */
   async #writeStuck(record: ErrorRecord): Promise<void> {
     const reason = JSON.stringify(record)
-    const share = this.env.journal.writer(this.author).share()
+    const share = this.env.journal.writer(this.author).pending()
     share.change = this.#change({ state: 'stuck', held: false, reason })
     share.shared = this.env.besideLeaving(this, 'stuck')
     share.beside.push((tx) => markUnknown(tx, [this.row.incarnation]))
@@ -436,28 +408,27 @@ export class SagaRun {
     )
   }
 
-  /** A write was rejected. */
   #onRejected(error: unknown): void {
     if (this.#over) return
     if (isLost(error)) this.lose(error)
     else {
       this.#stop()
-      this.#root.abort(error)
+      this.cancellation.abortCalls(error)
       void this.#writeStuck(describeThrown(error))
     }
   }
 
-  /** The lease is lost, or the saga exists already. The next holder of the partition continues. */
+  /** Ends the run without writing, for example after a lost lease. The partition's holder reloads the saga. */
   lose(reason: unknown): void {
     if (this.#over) return
     this.#stop()
-    this.#root.abort(reason)
+    this.cancellation.abortCalls(reason)
     this.#forget(reason)
   }
 
   #forget(reason: unknown): void {
     this.#keepAttempts()
-    // If the store has lost the saga, this line is the only record of its calls.
+    // If the store has lost the saga, this log entry is the only record of its calls.
     const calls = [...this.calls].slice(-LOGGED_CALLS_MAX).map(({ step }) => step)
     const level = reason instanceof AlreadyStarted ? 'info' : 'warn'
     this.env.log[level]('the runner has dropped a saga from memory', {
@@ -471,7 +442,7 @@ export class SagaRun {
   }
 
   #inFlight(): CallRow[] {
-    return [...this.#calls.values()].filter(
+    return [...this.calls].filter(
       ({ stage, position }) => stage === STAGE.begun && this.#attempts.has(position),
     )
   }
@@ -482,92 +453,37 @@ export class SagaRun {
 
   #stop(): void {
     this.#over = true
-    this.settle()
+    this.disarm()
     this.#activity.stop()
   }
 
-  // --- cancellation and the pivot ----------------------------------------------------------------------------------
+  // --- events and decisions --------------------------------------------------------------------------------
 
-  /** Lets everything that waits check again. */
+  /** Wakes all waiting calls, so that they check their conditions again. */
   poke(): void {
     this.pokes += 1
     this.#activity.poke()
   }
 
-  /** Cancels the saga, unless it has passed its pivot or already compensates. */
-  cancel(why: string): void {
-    if (this.#pivot === 'begun') this.#afterPivot ??= why
-    if (this.#pivot !== 'ahead' || this.compensation !== undefined || this.#settled) return
-    const error = new HoldfastError('SAGA_CANCELLED', { sagaId: this.id, reason: why })
-    this.#cancelled = { kind: 'cancelled', error: describeThrown(error) }
-    this.#root.abort(error)
-  }
-
-  /** The outcome of a pivot must become known, so nothing cancels the saga until then. */
-  beginPivot(): void {
-    this.#pivot = 'begun'
-  }
-
-  endPivot(isPassed: boolean): void {
-    this.#pivot = isPassed ? 'passed' : 'ahead'
-    if (!isPassed && this.#afterPivot !== undefined) this.cancel(this.#afterPivot)
-  }
-
-  armDeadline(deadlineAtMs: number): void {
-    const leftMs = deadlineAtMs - this.env.nowMs()
-    if (leftMs <= 0) this.cancel('it ran out of its time')
-    else if (leftMs < 2_147_483_647)
-      this.#deadlineTimer = setTimeout(() => this.cancel('it ran out of its time'), leftMs)
-  }
-
-  /** Aborts all attempts and waits. */
-  stopSteps(reason: unknown): void {
-    this.#root.abort(reason)
-  }
-
-  /** The code has ended, so nothing cancels or parks the saga any more. */
-  settle(): void {
-    this.#settled = true
+  /** Disables cancellation and clears the park timer. Called when the code has ended or the run is over. */
+  disarm(): void {
+    this.cancellation.disable()
     clearTimeout(this.#parkTimer)
-    clearTimeout(this.#deadlineTimer)
   }
 
-  /** Decides that the saga compensates. From now on no new call begins, also on replay. */
-  compensate(cause: Cause): void {
-    if (this.#calls.has(COMPENSATE)) return
-    this.put(this.#decision(COMPENSATE, 'compensate', JSON.stringify(cause)))
-    const share = this.writer.share()
+  /** Records the decision to compensate. From now on no new call begins, even in a replay. */
+  decideToCompensate(cause: Cause): void {
+    if (this.calls.compensationDecision !== undefined) return
+    this.put(this.calls.newDecision('compensate', JSON.stringify(cause), this.env.nowMs()))
+    const share = this.writer.pending()
     if (share.start === undefined) share.change = this.#change({ reason: cause.error.message })
   }
 
-  /** Decides that the saga confirms what it tried, so that it cannot be cancelled any more. */
-  confirm(): void {
-    if (this.#pivot === 'passed') return
-    this.#pivot = 'passed'
-    this.put(this.#decision('#confirm', 'confirm', null))
-  }
-
-  #decision(position: string, kind: CallRow['kind'], result: string | null): CallRow {
-    const nowMs = this.env.nowMs()
-    return {
-      position,
-      beginOrder: this.nextOrder(),
-      stage: STAGE.settled,
-      kind,
-      step: '',
-      inputHash: null,
-      idsDrawn: 0,
-      outcome: 'done',
-      result,
-      error: null,
-      attempts: 0,
-      failures: 0,
-      dueAtMs: null,
-      beganAtMs: nowMs,
-      settledAtMs: nowMs,
-      finishedAtMs: null,
-      caller: null,
-    }
+  /** Records the decision to confirm. Like a pivot, this decision rules out cancellation. */
+  decideToConfirm(): void {
+    if (this.cancellation.pivotPassed) return
+    this.cancellation.endPivot(true)
+    this.put(this.calls.newDecision('confirm', null, this.env.nowMs()))
   }
 
   codeChanged(error: HoldfastError<'SAGA_CHANGED'>): void {
@@ -577,11 +493,6 @@ export class SagaRun {
 }
 
 const LOGGED_CALLS_MAX = 20
-const COMPENSATE = '#compensate'
-
-function isOfCode({ kind }: CallRow): boolean {
-  return kind !== 'compensate' && kind !== 'confirm'
-}
 
 function isLost(error: unknown): boolean {
   const { code } = (error ?? {}) as { code?: string }

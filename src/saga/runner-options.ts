@@ -20,21 +20,24 @@ import type { Saga } from './saga.ts'
 export type AnySaga = Saga<any, any>
 
 export interface SagaRunnerOptions {
-  /** The sagas that this runner knows. It leaves all others to runners that know them. */
+  /** The saga definitions that this runner executes. It ignores sagas with other names. */
   readonly sagas: readonly AnySaga[]
-  /** The number of sagas that run concurrently in this process. Sagas that only wait do not count. Default 100. */
+  /** The maximum number of sagas that run concurrently (default 100). Waiting sagas do not count. */
   readonly concurrency?: number | undefined
   /** The interval between two polls for sagas that other processes have started or woken. Default 200. */
   readonly pollMs?: number | undefined
-  /** Other runners continue the sagas of a killed runner within this time, a second and one poll. Default 10,000. */
+  /**
+   * The lease duration (default 10,000). If this runner crashes, other runners resume its sagas within
+   * `ttlMs` + 1 s + `pollMs`.
+   */
   readonly ttlMs?: number | undefined
   /** A label, shown in `holdfast status`. Default: host and process id. */
   readonly owner?: string | undefined
-  /** A saga that only waits is parked after this time. Default 500. */
+  /** A waiting saga is parked (removed from memory) after this time. Default 500. */
   readonly parkAfterMs?: number | undefined
   /** How long an aborted step may take to end before its outcome counts as unknown. Default 5,000. */
   readonly abandonMs?: number | undefined
-  /** Sagas that start by schedule, once per tick for all processes together. */
+  /** Sagas that start on a schedule. Each tick starts one saga, however many processes run. */
   readonly recurring?: readonly Recurring[] | undefined
   /** Ended sagas are deleted after this time. Default: 30 days; `false`: never. */
   readonly retentionMs?: number | false | undefined
@@ -42,12 +45,12 @@ export interface SagaRunnerOptions {
   readonly alwaysReplay?: boolean | undefined
   readonly autostart?: boolean | undefined
   readonly log?: Logger | undefined
-  /** Calls `stop()` if it fires. */
+  /** Aborting this signal stops the runner. */
   readonly signal?: AbortSignal | undefined
 }
 
 const sagas = valueThat<readonly AnySaga[]>(
-  'an array of sagas, each made by saga() and with a name of its own',
+  'an array of sagas created by saga(), with at least one entry and unique names',
   (value) =>
     Array.isArray(value) &&
     value.length > 0 &&

@@ -7,13 +7,13 @@ interface Held {
   readonly ended: Deferred<SagaEnd>
 }
 
-/** The sagas that one runner has in memory, and how many more it has room for: those that only wait take no place. */
+/** The sagas that one runner has in memory. Only active sagas count towards its concurrency limit. */
 export class Runs {
   readonly #held = new Map<string, Held>()
   readonly #concurrency: number
   #active = 0
   #onFewer: (() => void)[] = []
-  /** Something was due and not taken up, since there was no room. */
+  /** True if due sagas may be waiting in the store because the runner had no capacity. */
   isBehind = false
   readonly counts = { completed: 0, failed: 0, cancelled: 0, stuck: 0 }
 
@@ -62,30 +62,22 @@ export class Runs {
     this.#active += idle ? -1 : 1
   }
 
-  /** False when it was not here any more. `ended` is undefined for one that was laid down or lost. */
+  /** Removes a run, or returns false if it is already gone. `ended` is undefined for a parked or lost run. */
   remove(run: SagaRun, ended: SagaEnd | undefined): boolean {
     const held = this.#held.get(run.id)
     if (held?.run !== run) return false
     this.#held.delete(run.id)
     if (!run.idle) this.#active -= 1
     if (ended !== undefined && isFinal(ended.state)) this.counts[ended.state] += 1
-    // Laid down or lost: who waits for its end looks in the store again.
+    // The state `running` makes `handle.result()` fall back to polling the store.
     held.ended.resolve(ended ?? { state: 'running', output: null, reason: null })
-    this.#tellFewer()
+    for (const resolve of this.#onFewer.splice(0)) resolve()
     return true
   }
 
-  /** Fulfils when none of this partition is left. */
+  /** Resolves when no saga of this partition is in memory. */
   async goneFrom(partition: string): Promise<void> {
-    while (this.of(partition).length > 0) await this.#fewer()
-  }
-
-  #fewer(): Promise<void> {
-    return new Promise((resolve) => this.#onFewer.push(resolve))
-  }
-
-  #tellFewer(): void {
-    for (const resolve of this.#onFewer.splice(0)) resolve()
+    while (this.of(partition).length > 0) await new Promise<void>((resolve) => this.#onFewer.push(resolve))
   }
 }
 

@@ -21,16 +21,16 @@ import { prepareStart, type StartOptions, startAlone, startSteps, startSync } fr
 import { standardSchema } from './value.ts'
 
 export interface SagaOptions<Input> {
-  /** A saga that is not past its pivot after so long is undone. Default: none. */
+  /** Cancels a saga that has neither ended nor reached its pivot within this time. Default: no limit. */
   readonly timeoutMs?: number
-  /** Checked when the saga is started. */
+  /** Validates the input when the saga is started. */
   readonly schema?: StandardSchemaV1<unknown, Input>
-  /** How many of these run at a time, in all processes together. */
+  /** The maximum number of sagas of this definition that run concurrently, across all processes. */
   readonly concurrency?: number
-  /** What `concurrencyPerKey` and `rate` are counted by; without it, for all of these sagas together. */
+  /** Groups sagas for `concurrencyPerKey` and `rate`. By default, all sagas of a definition form one group. */
   readonly key?: (input: Input) => string
   readonly concurrencyPerKey?: number
-  /** So many are begun in each window of `perMs`, for each key. */
+  /** At most `limit` sagas per key begin in each window of `perMs`. */
   readonly rate?: { readonly limit: number; readonly perMs: number }
 }
 
@@ -58,40 +58,42 @@ interface ResolvedSagaOptions {
   readonly rate: { readonly limit: number; readonly perMs: number } | undefined
 }
 
-/** A durable function: a name, its code, and how it is started. */
+/** A saga definition: a named durable function with methods to start it. */
 export interface Saga<Input, Output> {
   readonly name: string
   readonly options: ResolvedSagaOptions
-  /** True when something bounds how many run, so that each has to be admitted. */
+  /** True if the definition has a concurrency or rate limit. */
   readonly isLimited: boolean
   readonly code: (s: SagaContext, input: Input) => Promise<Output>
 
   /**
-   * Starts the saga: in the caller's transaction, so that it exists if and only if that commits, or, given a store, in
-   * one of its own.
+   * Starts the saga. If `target` is a transaction, the saga exists if and only if that transaction commits.
+   * If `target` is a store, the start has committed when the promise resolves.
    *
-   * Guarantee: idempotent by `id`. A saga that exists is left as it is; another saga or another input under that id is
-   * refused. The input must be what JSON holds: plain objects, arrays, strings, finite numbers, booleans, null, and
-   * `undefined` as a whole; no bigint, no Date, no class instance, nothing that contains itself, at most 1 MiB.
+   * Guarantee: idempotent by `id`. Repeating a start changes nothing. Reusing an id with a different
+   * definition or input is an error.
+   *
+   * The input must be `undefined` or plain JSON of at most 1 MiB. Bigints, dates, class instances, non-finite
+   * numbers and circular references are rejected.
    * @throws PAYLOAD_INVALID, CONFIG_INVALID before anything was written; SAGA_ID_TAKEN
    */
   start(target: AnyTransaction | Store, input: Input, options?: StartOptions): Promise<SagaHandle<Output>>
   /**
-   * `start` in a synchronous SQLite transaction, at once: the saga exists when that commits.
-   * @throws CONFIG_INVALID for a schema that checks asynchronously
+   * The synchronous form of `start`, for SQLite transactions. The saga exists once the transaction commits.
+   * @throws CONFIG_INVALID if the input schema validates asynchronously
    */
   startSync(tx: SyncTransaction, input: Input, options?: StartOptions): SagaHandle<Output>
-  /** Starts the saga and awaits its end. */
+  /** Starts the saga and waits for its result. */
   run(store: Store, input: Input, options?: StartOptions): Promise<Output>
-  /** The handle of a saga that was started, here or elsewhere. */
+  /** Returns a handle for an existing saga, which any process may have started. */
   get(store: Store, id: string): SagaHandle<Output>
 }
 
 /**
- * Defines a saga. Its code is a plain async function, which must do everything that has an effect, or that differs from
- * one run to the next, through `s`: it is run again from its start after a crash or a long wait, and then finds what it
- * did before in the journal.
- * @throws CONFIG_INVALID with every problem of the options
+ * Defines a saga. Its code is a plain async function that must use `s` for all side effects and for anything
+ * non-deterministic. After a crash or a long wait, the function runs again from the start, and calls that
+ * have already finished return their results from the journal.
+ * @throws CONFIG_INVALID listing all invalid options
  */
 export function saga<Input = undefined, Output = void>(
   name: string,
@@ -117,7 +119,7 @@ export function saga<Input = undefined, Output = void>(
     startSync(tx, input, startOptions = {}) {
       checkArguments(
         `startSync of saga "${name}"`,
-        hasMethods('tx', tx, 'the transaction that store.joinSync gives', 'querySync'),
+        hasMethods('tx', tx, 'a transaction from store.joinSync()', 'querySync'),
         isObject('options', startOptions),
       )
       const row = prepareStart(definition as Saga<unknown, unknown>, input, startOptions)
@@ -125,7 +127,7 @@ export function saga<Input = undefined, Output = void>(
         row.catch(() => {})
         throw new HoldfastError('CONFIG_INVALID', {
           subject: `startSync of saga "${name}"`,
-          problems: ['the schema of the input checks asynchronously; use start'],
+          problems: ['the input schema validates asynchronously; use start() instead'],
         })
       }
       startSync(tx, row)

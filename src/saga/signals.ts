@@ -1,10 +1,10 @@
-/** Signals and requests to sagas. One statement per function. */
+/** The SQL statements that send signals and cancellation requests to sagas, and that read signals. */
 import { createHash, randomUUID } from 'node:crypto'
 import { sql } from '../store/sql.ts'
 import type { Transaction } from '../store/transaction.ts'
 
 export interface Signal {
-  /** Orders the signals. A store that goes back in time uses numbers again, so only `key` names a signal. */
+  /** Orders the signals. Use `key` to identify a signal, because a restored store reuses numbers. */
   readonly number: number
   readonly key: string
   readonly name: string
@@ -12,14 +12,15 @@ export interface Signal {
 }
 
 /**
- * Stores the signal, then counts it in the saga's row. A runner reads the number first and then the signals, so it finds this one, or
- * the number has grown. Returns false if no such saga exists, or if it has ended.
+ * Stores the signal, then increments the saga's event count. A runner reads the count before the signals, so
+ * it either sees this signal or later finds a higher count. Returns false if the saga does not exist or has
+ * ended.
  */
 export async function insertSignal(
   tx: Transaction,
   signal: {
     readonly sagaId: string
-    /** If given, another saga with this id does not get the signal. */
+    /** If set, only this incarnation receives the signal, not a later saga with the same id. */
     readonly incarnation?: number
     readonly name: string
     readonly id?: string
@@ -42,8 +43,8 @@ export async function insertSignal(
 }
 
 /**
- * Tells the saga's runner that something has happened. A saga that has not begun finds its signals when it begins, so they do not
- * shorten its delay. Returns false if no such saga exists, or if it has ended.
+ * Increments the saga's event count, so that its runner wakes it. A saga that has not begun is not woken,
+ * because a signal must not shorten its start delay. Returns false if the saga does not exist or has ended.
  */
 export async function announce(tx: Transaction, sagaId: string, condition = sql``): Promise<boolean> {
   const changed = await tx.execute(
@@ -52,7 +53,7 @@ export async function announce(tx: Transaction, sagaId: string, condition = sql`
   return changed === 1
 }
 
-/** A saga that has not begun ends without a delay, even if it waits for a place under a limit. */
+/** Requests cancellation. A queued saga that has not begun leaves the queue, so that it ends immediately. */
 export async function requestCancel(tx: Transaction, sagaId: string): Promise<boolean> {
   const changed = await tx.execute(
     sql`update ${tx.store.table('saga')} set cancel = 1, events = events + 1, queued = case when begun = 0 then 0 else queued end
@@ -88,7 +89,10 @@ export async function readSignals(
   return bySaga
 }
 
-/** Returns a test for the signals that the saga has received. The call of a message does not record its reply's key, so its step counts. */
+/**
+ * Returns a predicate that is true for signals that the saga has received. Replies are matched by step name,
+ * because a message call does not record the key of its reply.
+ */
 export async function readReceived(
   tx: Pick<Transaction, 'store' | 'query'>,
   incarnation: number,

@@ -30,9 +30,9 @@ export interface StartOptions {
   readonly id?: string
   /** Sagas with a higher priority begin first if several wait. From 0 (the default) to 1,000. */
   readonly priority?: number
-  /** Delays the start. Signals that arrive before do not shorten the delay. */
+  /** Delays the start. Signals that arrive in the meantime do not shorten the delay. */
   readonly afterMs?: number
-  /** Replaces the option of the definition: a saga that has not passed its pivot by then compensates. */
+  /** Overrides the `timeoutMs` of the saga's definition. */
   readonly timeoutMs?: number
 }
 
@@ -43,7 +43,7 @@ const Options = v.object({
   timeoutMs: v.optional(ageMs),
 } satisfies EntriesOf<StartOptions>)
 
-/** A saga that no runner holds. */
+/** Builds the row of a new saga that no runner holds yet. */
 export function newSaga(
   saga: Saga<never, unknown>,
   id: string,
@@ -79,7 +79,7 @@ export function newSaga(
 }
 
 /**
- * Checks the input and the options, and makes the row. Synchronous if the schema of the input is.
+ * Validates the input and the options, and builds the row. Returns a promise only if the schema is async.
  * @throws PAYLOAD_INVALID, CONFIG_INVALID
  */
 export function prepareStart<Input>(
@@ -107,13 +107,10 @@ export function prepareStart<Input>(
 }
 
 /**
- * Starts a saga in the caller's transaction. If a runner of this process has room, the row already names it, and the saga begins
- * right after the commit. If the commit does not happen here, the runner finds the row and releases it.
+ * Starts a saga in the caller's transaction. If a local runner has capacity, the row is inserted as held by
+ * that runner, and the saga begins right after the commit. If the after-commit hook never runs, the runner's
+ * sweep finds the row and releases it.
  */
-export async function startIn(tx: Transaction, row: NewSaga): Promise<void> {
-  await runSteps(startSteps(tx, row))
-}
-
 export function* startSteps(tx: Transaction, row: NewSaga): Steps<void> {
   const guard = tx.joined ? undefined : roomFor(tx.store, row)
   const saga = guard === undefined ? row : { ...row, partition: guard.partition, heldEpoch: guard.epoch }
@@ -144,8 +141,8 @@ export function startSync(tx: SyncTransaction, row: NewSaga): void {
 }
 
 /**
- * Starts a saga with the next commit of the journal if a runner of this process holds a partition of it, else in a transaction. So
- * thousands of starts need few commits.
+ * Starts a saga outside a caller's transaction. If a local runner holds one of its partitions, the start joins
+ * the journal's next commit, so that thousands of starts need few commits. Otherwise uses a new transaction.
  */
 export async function startAlone(store: Store, row: NewSaga): Promise<void> {
   for (const runner of runnersOf(store)) {
@@ -156,12 +153,17 @@ export async function startAlone(store: Store, row: NewSaga): Promise<void> {
     break
   }
   if (store.dialect.singleWriter) await ownTurn(store)
-  await store.transaction((tx) => startIn(tx, row))
+  await store.transaction(async (tx) => {
+    await runSteps(startSteps(tx, row))
+  })
 }
 
 const lastTurns = new WeakMap<Store, Promise<void>>()
 
-/** The drivers of SQLite are synchronous. Without a turn of the event loop for each, thousands of starts would block the process. */
+/**
+ * Waits for a separate turn of the event loop. SQLite drivers are synchronous, so thousands of starts in one
+ * turn would block the process.
+ */
 function ownTurn(store: Store): Promise<void> {
   const turn = (lastTurns.get(store) ?? Promise.resolve()).then(() => nextTurn())
   lastTurns.set(store, turn)
@@ -172,7 +174,8 @@ function ownTurn(store: Store): Promise<void> {
 const SEARCH_MS = 10_000
 
 /**
- * Finds out whether a start without a reply was committed. It can still be committed until another epoch of its partition exists.
+ * Determines whether a start that got no reply has committed. A missing row proves nothing until the
+ * partition's epoch has changed, because the commit could still arrive.
  * @throws COMMIT_UNKNOWN
  */
 async function findStarted(store: Store, saga: NewSaga, guard: Guard): Promise<boolean> {
@@ -211,9 +214,9 @@ function existing(store: Store, id: string) {
   return sql`select name, input_hash from ${store.table('saga')} where id = ${id}`
 }
 
-/** Starting the same saga again is allowed. Starting another one with its id is not. */
+/** Throws SAGA_ID_TAKEN unless the existing saga has the same name and input as the new one. */
 function judgeSame(row: NewSaga, found: Existing | undefined): void {
-  if (found === undefined) return // it has ended and was deleted
+  if (found === undefined) return // the existing saga has just been deleted
   if (found.name !== row.name)
     throw new HoldfastError('SAGA_ID_TAKEN', {
       sagaId: row.id,
@@ -223,7 +226,7 @@ function judgeSame(row: NewSaga, found: Existing | undefined): void {
     throw new HoldfastError('SAGA_ID_TAKEN', { sagaId: row.id, reason: 'it was started with another input' })
 }
 
-/** The incarnation that has the saga's id, and the epoch of its partition: 0 if that has another owner. */
+/** Reads the saga's incarnation and its partition's epoch. The epoch is 0 if the partition has a new owner. */
 async function readStart(
   store: Store,
   id: string,

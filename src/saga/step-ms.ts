@@ -1,13 +1,13 @@
 import { sql } from '../store/sql.ts'
 import type { TransactionBase } from '../store/transaction.ts'
 
-/** Milliseconds. */
+/** Percentiles of step durations, in milliseconds. */
 export interface StepMs {
   readonly p50: number
   readonly p95: number
 }
 
-/** The duration of steps, from their row to their result: at most 1,000 steps of the 300 sagas that ended last. */
+/** Measures step durations, including retries. Samples up to 1,000 steps of the 300 latest ended sagas. */
 export async function readStepMs(tx: Pick<TransactionBase, 'store' | 'query'>): Promise<StepMs | undefined> {
   const { table } = tx.store
   const rows = await tx.query<{ ms: unknown }>(
@@ -19,6 +19,6 @@ export async function readStepMs(tx: Pick<TransactionBase, 'store' | 'query'>): 
   // Runners estimate the store's clock, so a short step can seem to end before it began.
   const ms = rows.map((row) => Math.max(0, Number(row.ms))).sort((a, b) => a - b)
   if (ms.length === 0) return undefined
-  const at = (share: number): number => ms[Math.floor(ms.length * share)] as number
+  const at = (quantile: number): number => ms[Math.floor(ms.length * quantile)] as number
   return { p50: at(0.5), p95: at(0.95) }
 }

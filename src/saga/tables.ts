@@ -2,28 +2,30 @@ import { auditTables } from '../store/audit-tables.ts'
 import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
-/** A key that counts up. */
+/** The column type of an auto-incrementing primary key. */
 const COUNTED = {
   postgres: 'bigint generated always as identity primary key',
   sqlite: 'integer primary key autoincrement',
 }
 
-/** A higher priority counts as an earlier time, so that one index orders both. */
+/** Each priority level moves `poll_at_ms` back by this much, so that one index orders by priority and time. */
 const PRIORITY_MS = '1000000000000'
 
 /**
  * `saga`: one row per saga.
- * - `due_at_ms`: when the saga continues by itself; null if it waits for an event.
- * - `events`: the number of signals, cancellations and ends of children that have not been read yet. Signals do not count before
+ * - `due_at_ms`: the time at which the saga resumes. Null if it waits for an event.
+ * - `events`: the number of unread events (signals, cancellations, ended children). Signals do not count until
  *   the saga has `begun`, because they must not start it early.
  * - `held_epoch`: the epoch under which a runner has the saga in memory.
- * - `queued`: the saga is due and waits for a place under its concurrency limit.
- * - `poll_at_ms` follows from these columns: when a runner has to load the saga.
+ * - `queued`: the saga is due but waits for a free slot under its concurrency limit.
+ * - `poll_at_ms`: the time at which a runner must load the saga. Generated from the columns above.
  * - `standing`: the state and what the saga waits for, for operators. It relies on the texts that calls pass to `run.wait`.
  *   Its index has a condition only so that the planner cannot choose it for the statements of runners.
  *
- * `saga_call`: one row per call of a saga's code (`CallRow`). `saga_signal`: the signals of a saga. `saga_flow`: one row per
- * limit, locked while places under it are counted. `saga_schedule`: the last tick of each recurring saga.
+ * `saga_call`: one row per call of a saga's code (see `CallRow`).
+ * `saga_signal`: the signals sent to sagas.
+ * `saga_flow`: one row per concurrency or rate limit, locked while its slots are counted.
+ * `saga_schedule`: the last tick of each recurring saga.
  */
 export const sagaTables: TableSet = {
   capability: 'saga',

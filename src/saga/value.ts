@@ -6,7 +6,7 @@ import { encodeJson } from '../core/json.ts'
 import { valueThat } from '../core/option-schemas.ts'
 import type { StandardSchemaV1 } from '../core/standard-schema.ts'
 
-/** The option that checks an input or a signal. */
+/** Validates a `schema` option. */
 export const standardSchema = valueThat<StandardSchemaV1<unknown, unknown>>(
   'a Standard Schema',
   (value) => isSchema('schema', value) === true,
@@ -16,8 +16,8 @@ export const standardSchema = valueThat<StandardSchemaV1<unknown, unknown>>(
 const VALUE_LIMIT_BYTES = 1_048_576
 
 /**
- * Encodes an input or a result. What JSON would change silently is refused, a Date included: on replay it would be
- * text where the type says Date. `undefined` as the whole value is fine and is stored as nothing.
+ * Encodes an input or a result as JSON, or as null if it is `undefined`. Rejects values that JSON would change
+ * silently. For example, a Date would become a string on replay although its type is still Date.
  * @throws PAYLOAD_INVALID, outcome `not-applied`
  */
 export function encodeSagaValue(subject: string, value: unknown): string | null {
@@ -36,24 +36,19 @@ export function decodeSagaValue(text: string | null): unknown {
   return text === null ? undefined : JSON.parse(text)
 }
 
-/** The value as a replay will give it: never the caller's own object, which it might go on changing. */
-export function asReplayed(value: unknown, text: string | null): unknown {
-  return typeof value === 'object' && value !== null ? JSON.parse(text as string) : value
-}
-
-/** The same for the same value, in whatever order the members of its objects come: a database may give them in another. */
+/** Hashes a JSON text. Ignores the order of object keys, because a database may reorder them. */
 export function hashValue(text: string | null): string | null {
   if (text === null) return null
   const ordered = text.includes('{') ? canonical(JSON.parse(text)) : text
   return crypto.createHash('sha1').update(ordered).digest('base64url').slice(0, 16)
 }
 
-/** Deep enough for anything that encodeJson then refuses with its own words. */
+/** Throws if the value contains a Date. Stops at depth 200 and leaves circular values to `encodeJson`. */
 function refuseDates(subject: string, value: object, path: string, depth: number): void {
   if (value instanceof Date) {
     throw new HoldfastError('PAYLOAD_INVALID', {
-      subject: subject,
-      issues: [{ path, message: 'a Date has no JSON form; send its toISOString() or its number' }],
+      subject,
+      issues: [{ path, message: 'a Date has no JSON form; convert it with toISOString() or getTime()' }],
     })
   }
   if (depth > 200) return

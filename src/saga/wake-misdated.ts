@@ -5,8 +5,9 @@ import type { Store } from '../store/store.ts'
 const BATCH = 1_000
 
 /**
- * Makes sagas due that may wait only because the clock was ahead: sagas that were started without a delay, and parked sagas
- * with a distant retry or with a call from the future. If the wait was intended, the replay parks the saga again.
+ * Wakes sagas whose due time may have been set while the clock was ahead. These are sagas that are due in the
+ * future and that were started without a delay, wait for a retry, or have a call dated in the future. If the
+ * wait was intended, the replay parks the saga again.
  */
 export async function wakeMisdated(store: Store, partition: string): Promise<void> {
   const { dialect, table } = store

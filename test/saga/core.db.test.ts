@@ -211,7 +211,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     await expect(back.result()).rejects.toMatchObject({ code: 'SAGA_CANCELLED' })
     expect(log).toEqual(['undo a'])
     const late = await order.start(store, false, { id: 'late', timeoutMs: 100 })
-    await expect(late.result()).rejects.toThrow('ran out of its time')
+    await expect(late.result()).rejects.toThrow('it timed out')
     expect(await late.state()).toBe('cancelled')
     const past = await order.start(store, true, { id: 'past' })
     await until(async () => (await journalOf(store, 'past')).includes('long done'))

@@ -53,7 +53,7 @@ function journalOn({ inFlightMax = 1, batchMax = 100 } = {}) {
       const id = `${sagaId}@${guard.partition}`
       const writer = writers.get(id) ?? journal.writer({ guard, id: sagaId, name: 'saga', incarnation: 1 })
       writers.set(id, writer)
-      const share = writer.share()
+      const share = writer.pending()
       count += 1
       const row = { step: `${sagaId}#${count}`, position: `${count}` } as CallRow
       share.calls.set(row.position, row)

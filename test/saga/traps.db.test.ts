@@ -60,7 +60,7 @@ describe.each(stores)('traps on $name', ({ open }) => {
     for (let i = 0; i < thrown.length; i++) {
       await expect(bad.run(store, i)).rejects.toMatchObject({
         code: 'SAGA_FAILED',
-        message: expect.stringContaining('something that is no Error was thrown'),
+        message: expect.stringContaining('the thrown value is not an Error'),
       })
     }
   })

@@ -1,4 +1,7 @@
-/** Branches that run concurrently, each with names and positions of its own. */
+/**
+ * `s.all` and `s.race`. Branches run concurrently, and each branch numbers its calls separately, so a replay
+ * does not depend on timing. A *closed* branch has an aborted signal and cannot begin new calls.
+ */
 
 import { anySignal } from '../../core/abort.ts'
 import { HoldfastError } from '../../core/errors.ts'
@@ -16,7 +19,7 @@ type Outcome =
   | { readonly ok: true; readonly value: unknown }
   | { readonly ok: false; readonly error: unknown }
 
-/** Runs all branches. The first one that fails closes the others, and its error is thrown. */
+/** Runs all branches. If a branch fails, closes the other branches and throws its error. */
 export function callAll(place: BranchPosition, name: string, branches: Branches): Promise<unknown> {
   return place.begin('all', name, async (call) => {
     const { outcomes, decider } = await runBranches(place, call, branches, 'all')
@@ -27,7 +30,7 @@ export function callAll(place: BranchPosition, name: string, branches: Branches)
   })
 }
 
-/** Runs all branches. The first one that ends closes the others, and all their effects are compensated. */
+/** Runs all branches. The first branch to finish wins. The other branches are closed and compensated. */
 export function callRace(place: BranchPosition, name: string, branches: Branches): Promise<unknown> {
   return place.begin('race', name, async (call) => {
     if (Object.keys(branches).length === 0)
@@ -44,8 +47,9 @@ export function callRace(place: BranchPosition, name: string, branches: Branches
 }
 
 /**
- * The row of the call names the `decider`: the branch that failed first, or that won. It is durable before the first compensation.
- * On replay, it closes the other branches from the beginning.
+ * Runs the branches and records the `decider`: the branch that won the race, or that failed first in `all`.
+ * The decider is durable before any compensation starts. A replay closes the other branches before it runs
+ * them, so it reaches the same decision.
  */
 async function runBranches(
   place: BranchPosition,
@@ -54,7 +58,7 @@ async function runBranches(
   kind: 'all' | 'race',
 ): Promise<{ outcomes: Map<string, Outcome>; decider: string | undefined }> {
   const { run } = place
-  // The calls of a renamed branch would not find their rows, and would run again.
+  // Detect renamed branches: their calls would not find their rows and would run again.
   const inputHash = hashValue(JSON.stringify(Object.keys(branches).sort()))
   if (!place.isSameInput(call, inputHash)) return never()
   if (call.row === undefined) await mayBegin(place)
@@ -92,7 +96,7 @@ async function runBranches(
   const outcomes = new Map(await run.pause(Promise.all(running)))
   if (place.signal.aborted && decider === undefined) return { outcomes, decider }
   if (decider === undefined) settle(null)
-  place.reach(run.call(call.position) ?? row)
+  place.reach(run.calls.get(call.position) ?? row)
   for (const part of parts)
     if (kind === 'all' || part.key === decider) place.lastMs = Math.max(place.lastMs, part.place.lastMs)
   const closed = parts.filter(({ key }) => decider !== undefined && key !== decider)
@@ -105,7 +109,7 @@ async function runBranches(
   return { outcomes, decider }
 }
 
-/** The reason for which the other branches are aborted. */
+/** The abort reason of a closed branch. */
 class BranchClosedError extends Error {
   override readonly name = 'BranchClosedError'
   constructor(step: string, decider: string, kind: 'all' | 'race') {

@@ -17,7 +17,7 @@ import type { BranchPosition } from './place.ts'
 
 type ChildOptions = Pick<StepOptions<unknown, unknown>, 'undo' | 'undoRetry' | 'undoLater'>
 
-/** Starts another saga together with the row of the call, and waits for its end. */
+/** Starts a child saga in the same commit as the call's row, and waits for the child to end. */
 export function callChild(
   place: BranchPosition,
   name: string,
@@ -50,7 +50,7 @@ export function callChild(
         key: child.options.key?.(input as never),
       })
       row = run.put(place.newRow(call, { inputHash: hashValue(text) }))
-      run.beside((tx) => insertSagas(tx, [saga]))
+      run.addStatement((tx) => insertSagas(tx, [saga]))
       await run.durable()
       for (const runner of runnersOf(run.env.store)) runner.poke(childId)
     }
@@ -62,7 +62,7 @@ export function callChild(
   })
 }
 
-/** The saga that started the child: this one, or the one that it continues. */
+/** Returns the saga that started the child. After a fork, this may be the original saga. */
 function parentOf(
   run: SagaRun,
   row: CallRow | undefined,
@@ -117,7 +117,7 @@ async function readChild(
       sql`select state, output, reason, ended_at_ms, parent_incarnation from ${store.table('saga')} where id = ${childId}`,
     ),
   )
-  // The event may have been the end of the child, and it does not come again.
+  // The child may have ended during the read. That event is delivered only once, so read again.
   if (run.pokes !== pokes) return readChild(run, childId, row)
   if (found === undefined || Number(found.parent_incarnation) !== parentOf(run, row).incarnation)
     return 'taken'
@@ -126,8 +126,9 @@ async function readChild(
 }
 
 /**
- * Cancels a child whose end is not known, and waits for its end. If it completed nevertheless, its parent compensates it.
- * @throws a final error if the child is stuck, because an operator has to decide about the child first
+ * Prepares the compensation of a child: cancels the child if it is still running, and waits for it to end.
+ * Returns the child's result if it completed, so that the parent can run `undo`. Otherwise returns false.
+ * @throws if the child is stuck, because an operator must resolve the child first
  */
 async function cancelChild(
   run: SagaRun,
@@ -139,7 +140,7 @@ async function cancelChild(
   for (let isAsked = false; ; isAsked = true) {
     const end = await readChild(run, childId, row)
     if (end === 'taken') return false
-    if (end === 'stuck') throw new Error(`saga "${childId}" is stuck; settle it, then retry this saga`)
+    if (end === 'stuck') throw new Error(`saga "${childId}" is stuck; resolve that child saga, then retry its parent`)
     if (end !== 'running') return end.state === 'completed' && { result: decodeSagaValue(end.output) }
     if (!isAsked) {
       await run.persist('cancel a child saga', () => store.transaction((tx) => requestCancel(tx, childId)))

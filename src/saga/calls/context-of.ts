@@ -27,12 +27,11 @@ const CALLS = {
   race: callRace,
   patched: (place: BranchPosition, id: string) => place.patched(id),
   now: (place: BranchPosition) => place.lastMs,
-  /** In [0, 1). */
   random: (place: BranchPosition) => place.draw().readUIntBE(0, 6) / 2 ** 48,
   id: (place: BranchPosition) => toUuid(place.draw()),
 }
 
-/** The `s` of a saga's code. `SagaContext` and `ForwardContext` have the types and the guarantees of the calls. */
+/** Builds the `s` argument of a saga's code. See context.ts for the types and guarantees of its methods. */
 export function contextOf(place: BranchPosition): SagaContext & ForwardContext {
   const context: Record<string, unknown> = { sagaId: place.run.id }
   for (const [name, call] of Object.entries(CALLS))
@@ -41,7 +40,7 @@ export function contextOf(place: BranchPosition): SagaContext & ForwardContext {
   return context as unknown as SagaContext & ForwardContext
 }
 
-/** Version 8, variant 1 of RFC 9562. */
+/** Formats the bytes as a version 8 UUID (RFC 9562). */
 function toUuid(bytes: Buffer): string {
   bytes[6] = ((bytes[6] as number) & 0x0f) | 0x80
   bytes[8] = ((bytes[8] as number) & 0x3f) | 0x80

@@ -11,8 +11,9 @@ import type { BranchPosition } from './place.ts'
 import { nextSignal, received } from './wait.ts'
 
 /**
- * Sends a message together with the row of the call, and waits for its reply, which arrives as a signal. A message that the outbox
- * would reject fails the call before anything is sent, because it would delay other sagas in the journal's commit.
+ * Publishes a message in the same commit as the call's row, and waits for the reply, which arrives as a
+ * signal. The message is validated first, because an invalid message would fail a journal commit that other
+ * sagas share.
  */
 export function callMessage(
   place: BranchPosition,
@@ -35,7 +36,7 @@ export function callMessage(
       undo:
         back &&
         (async () => {
-          run.beside((tx) => outbox.publish(tx, back))
+          run.addStatement((tx) => outbox.publish(tx, back))
           return undefined
         }),
     })
@@ -49,7 +50,7 @@ export function callMessage(
         row = run.put(settledAs(place, created, 'refused', rejected.error))
       } else {
         row = run.put(reply === undefined ? settledAs(place, created, 'done') : created)
-        run.beside((tx) => outbox.publish(tx, forth))
+        run.addStatement((tx) => outbox.publish(tx, forth))
       }
     }
     if (row.stage === STAGE.begun) {
@@ -74,7 +75,7 @@ export function callMessage(
             : { ...settledAs(place, row, 'done'), result: signal.payload },
         )
       } catch (error) {
-        run.put(settledAs(place, row, 'failed', error)) // the message was sent, and its branch was closed
+        run.put(settledAs(place, row, 'failed', error)) // the branch was closed after the message was sent
         throw error
       }
     }

@@ -1,10 +1,20 @@
-/** What all calls with an effect have in common: return the recorded outcome, or record the call, attempt it, and settle it. */
+/**
+ * The path of one step, shared by `step`, `transaction`, `twoPhase`, `http`, `thrift`, `tcc` and `pivot`.
+ *
+ * 1. If the journal already has the outcome, skip to 4. This is a replay.
+ * 2. Write the call's row in stage `begun` and wait for the commit. If the effect came first, a crash could
+ *    leave an effect that the journal does not mention and that is never compensated.
+ * 3. Run attempts, then record the outcome in stage `settled`.
+ * 4. Return the result or throw the error. If the outcome is unknown, compensate the call before throwing.
+ *
+ * A transaction on the journal's store skips 2, because its row commits together with its effect.
+ */
 import * as v from 'valibot'
 import { failpoint } from '../../core/failpoint.ts'
 import { durationMs, flag, resolveOptions } from '../../core/option-schemas.ts'
 import { never } from '../activity.ts'
 import type { AttemptContext, AttemptPhase } from '../attempt.ts'
-import { attempts, type Tried } from '../attempts.ts'
+import { attemptWithRetries, type Tried } from '../attempts.ts'
 import { CALM, compensate, type Reversal } from '../compensate.ts'
 import type { UndoContext } from '../context.ts'
 import { describeThrown } from '../errors.ts'
@@ -14,15 +24,15 @@ import { type CallRow, STAGE } from '../rows.ts'
 import { decodeSagaValue, encodeSagaValue, hashValue } from '../value.ts'
 import type { BranchPosition, PositionedCall } from './place.ts'
 
-/** A call with an effect, whatever its kind. */
+/** Describes how to run and compensate a step of any kind. */
 export interface StepSpec extends Omit<Reversal, 'phase'> {
   readonly hash: string | null
   readonly doPolicy: ResolvedPolicy
-  /** One attempt. Returns the result, or the row if a transaction of its own has recorded the result. */
+  /** Runs one attempt. Returns the result, or `RecordedByAttempt` if the attempt wrote the row itself. */
   attempt(context: AttemptContext, row: CallRow): Promise<unknown>
   /**
-   * For a transaction on the journal's store, which needs no row before it: ensures that no attempt can commit any more. Returns the
-   * row, with the result of an attempt that did commit.
+   * Prevents all further attempts from committing, and returns the final row. If an attempt has already
+   * committed, the row contains its result. Set only for transactions on the journal's store.
    */
   readonly close?: (refused: CallRow) => Promise<CallRow>
 }
@@ -37,7 +47,7 @@ export class RecordedByAttempt {
 
 export const STEP_TIMEOUT_MS = 60_000
 const ATTEMPTS = 5
-/** At the longest pause, these take about eight hours. */
+/** At the default maximum delay of 30 s, this many attempts take up to about eight hours. */
 export const UNDO_ATTEMPTS = 1_000
 
 const STEP_POLICY = resolvePolicy(undefined, ATTEMPTS)
@@ -57,7 +67,7 @@ const Options = v.object({
   timeoutMs: durationMs(),
 })
 
-/** The part of a spec that follows from the options that all kinds of step have. */
+/** Validates the options that all kinds of step share, and converts them to fields of `StepSpec`. */
 export function commonSpec(
   name: string,
   { retry, undoRetry, undoLater = false, timeoutMs = STEP_TIMEOUT_MS }: CommonOptions,
@@ -84,7 +94,8 @@ export async function perform(place: BranchPosition, call: PositionedCall, spec:
   const settled = row.stage === STAGE.begun ? await settle(place, row, spec) : row
   place.reach(settled)
   if (settled.outcome === 'done') return decodeSagaValue(settled.result)
-  // A branch that was closed is compensated as a whole. Otherwise the code could now use the same seat, account or row.
+  // Compensate before throwing, because the code may catch the error and use the same seat or account again.
+  // A closed branch is compensated later, as a whole.
   if (!place.signal.aborted && !(await compensate(run, [settled], { isReversed: false }))) return never()
   throw place.failure(settled)
 }
@@ -105,7 +116,7 @@ async function open(
   return place.run.put(settledAs(place, row, 'refused', place.signal.reason))
 }
 
-/** @throws the reason if the branch is closed */
+/** Resolves if a new call may begin. Throws the abort reason if the branch is closed. */
 export async function mayBegin({ run, signal }: BranchPosition): Promise<void> {
   await run.mayBegin()
   signal.throwIfAborted()
@@ -117,13 +128,13 @@ async function settle(place: BranchPosition, row: CallRow, spec: StepSpec): Prom
   await run.mayBegin()
   // An operator may have decided to compensate although the pivot had begun.
   const isPivot = row.kind === 'pivot' && !place.signal.aborted
-  if (isPivot) run.beginPivot()
+  if (isPivot) run.cancellation.beginPivot()
   const phase: AttemptPhase = row.kind === 'tcc' ? 'try' : 'do'
   const bounds = { policy: spec.doPolicy, timeoutMs: spec.timeoutMs, signal: isPivot ? CALM : place.signal }
   const tried =
     (await late(place, row)) ??
-    (await attempts(run, row, phase, bounds, (context) => attemptAndEncode(spec, context, row)))
-  const present = run.call(position) ?? row
+    (await attemptWithRetries(run, row, phase, bounds, (context) => attemptAndEncode(spec, context, row)))
+  const present = run.calls.get(position) ?? row
   if (tried.kind === 'done') {
     const { value } = tried
     if (value instanceof RecordedByAttempt) run.adopt(value.row)
@@ -138,13 +149,16 @@ async function settle(place: BranchPosition, row: CallRow, spec: StepSpec): Prom
   } else if (tried.unknown && spec.close !== undefined) {
     run.adopt(await spec.close(settledAs(place, present, 'refused', tried.error)))
   } else run.put(settledAs(place, present, tried.unknown ? 'failed' : 'refused', tried.error))
-  const settled = run.call(position) as CallRow
-  if (isPivot) run.endPivot(settled.outcome === 'done')
+  const settled = run.calls.get(position) as CallRow
+  if (isPivot) run.cancellation.endPivot(settled.outcome === 'done')
   await failpoint('saga.step.recorded')
   return settled
 }
 
-/** An earlier run of this process lost its lease during the call. Its attempt is awaited, and its result is used. */
+/**
+ * Waits up to `abandonMs` for an attempt that an earlier run in this process left in flight, for example after
+ * losing its lease. Returns undefined unless such an attempt succeeds.
+ */
 async function late({ run }: BranchPosition, row: CallRow): Promise<Tried<unknown> | undefined> {
   const running = takeAttempt(run.row.incarnation, row.position)
   if (running === undefined) return undefined
@@ -167,7 +181,7 @@ async function attemptAndEncode(spec: StepSpec, context: AttemptContext, row: Ca
   return value instanceof RecordedByAttempt ? value : encodeStepResult(context.step, value)
 }
 
-/** The step has run, so a result that cannot be stored is an error after the effect. */
+/** Encodes a step's result. The step has already run, so an encoding error must lead to its compensation. */
 export function encodeStepResult(step: string, value: unknown): string | null {
   try {
     return encodeSagaValue(`result of step "${step}"`, value)

@@ -6,7 +6,7 @@ import { contextOf } from './context-of.ts'
 import { commonSpec, perform } from './perform.ts'
 import type { BranchPosition } from './place.ts'
 
-/** Returns the context after the pivot, with the result. The context before it rejects all later calls. */
+/** Runs the pivot and returns a new context with its result. The old context rejects all further calls. */
 export function callPivot(
   place: BranchPosition,
   name: string,

@@ -1,5 +1,5 @@
 import { createHash } from 'node:crypto'
-import { checkOptions, isName } from '../../core/arguments.ts'
+import { checkArguments, isName } from '../../core/arguments.ts'
 import { HoldfastError } from '../../core/errors.ts'
 import { never } from '../activity.ts'
 import { inside } from '../attempt.ts'
@@ -13,32 +13,35 @@ export interface PositionedCall {
   readonly step: string
   readonly position: string
   readonly idsDrawn: number
-  /** The row that the journal had when the code made the call. */
+  /** The recorded row if the call is being replayed. Undefined for a new call. */
   readonly row: CallRow | undefined
 }
 
 const NAME_MAX = 100
 
-/** A replay reads all calls of a saga and blocks the process until it ends. */
+/** The maximum number of calls per saga. A replay loads all calls and blocks the event loop while it runs. */
 const CALLS_MAX = 10_000
 
 export interface PlaceOptions {
   /** Empty for the saga itself, `book/flight/` for a branch. */
   readonly path: string
-  /** Fires when the branch is closed. Recorded calls still return their results then, but no call begins. */
+  /** Aborts when the branch is closed. Recorded calls still return their results, but no new call begins. */
   readonly signal: AbortSignal
   /** The pivot has been passed. */
   readonly forward: boolean
   readonly lastMs: number
 }
 
-/** The position of one branch of the code: the number and the name of its next call, and the time. */
+/**
+ * Tracks how far one branch of a saga's code has advanced. Assigns a position to each call, and checks during
+ * a replay that the call matches the row recorded at that position.
+ */
 export class BranchPosition {
   readonly run: SagaRun
   readonly path: string
   readonly signal: AbortSignal
   readonly forward: boolean
-  /** When the last call was settled. */
+  /** The time at which the latest call settled. This is the value of `s.now()`. */
   lastMs: number
   #drawn = 0
   #number = 0
@@ -53,7 +56,7 @@ export class BranchPosition {
     this.lastMs = lastMs
   }
 
-  /** The place after the pivot, which continues here. */
+  /** Returns a copy of this position for the calls after the pivot. */
   behindPivot(): BranchPosition {
     const { run, path, signal, lastMs } = this
     const next = new BranchPosition(run, { path, signal, forward: true, lastMs })
@@ -63,7 +66,7 @@ export class BranchPosition {
     return next
   }
 
-  /** The code has passed this call. */
+  /** Advances `s.now()` to the time at which this call settled. */
   reach({ settledAtMs }: CallRow): void {
     this.lastMs = Math.max(this.lastMs, settledAtMs ?? 0)
   }
@@ -73,7 +76,10 @@ export class BranchPosition {
     this.#closed ??= why
   }
 
-  /** Gives the call its position and name, then runs `work`. A promise that nobody awaits causes no unhandled rejection. */
+  /**
+   * Assigns the call its position and name, then runs `work`. The returned promise never causes an unhandled
+   * rejection, even if the saga's code does not await it.
+   */
   begin<T>(kind: CallKind, name: string, work: (call: PositionedCall) => Promise<T>): Promise<T> {
     const { run } = this
     if (run.over) return never()
@@ -88,8 +94,8 @@ export class BranchPosition {
       return rejected
     }
     if (call.row !== undefined && !this.#fits(call, call.row)) return never()
-    if (call.row === undefined && run.callCount >= CALLS_MAX && !this.signal.aborted && !run.env.dry) {
-      // Stuck instead of thrown: a loop that catches the error would never end.
+    if (call.row === undefined && run.calls.size >= CALLS_MAX && !this.signal.aborted && !run.env.dry) {
+      // Mark the saga as stuck instead of throwing, because a loop that catches the error would never end.
       run.stuck(new HoldfastError('SAGA_TOO_LONG', { callsMax: CALLS_MAX }), undefined)
       return never()
     }
@@ -128,7 +134,7 @@ export class BranchPosition {
     const position = `${this.path}${this.#number}`
     this.#number += 1
     const step = `${this.path}${count === 1 ? name : `${name}#${count}`}`
-    return { kind, step, position, idsDrawn: this.#drawn, row: this.run.ask(position) }
+    return { kind, step, position, idsDrawn: this.#drawn, row: this.run.calls.replay(position) }
   }
 
   #fits(call: PositionedCall, row: CallRow): boolean {
@@ -140,7 +146,7 @@ export class BranchPosition {
     return false
   }
 
-  /** The saga becomes stuck if the declared input differs from the recorded one. Returns whether it is the same. */
+  /** Returns true unless the input differs from the recorded input. If it differs, the saga becomes stuck. */
   isSameInput(call: PositionedCall, hash: string | null): boolean {
     const { row } = call
     if (row === undefined || row.inputHash === hash) return true
@@ -152,17 +158,17 @@ export class BranchPosition {
 
   #changed(call: PositionedCall, recorded: string, called: string): void {
     const where = this.path === '' ? 'the saga' : `branch "${this.path.slice(0, -1)}"`
-    const place = `call ${call.position.slice(this.path.length)} of ${where}`
-    this.run.codeChanged(new HoldfastError('SAGA_CHANGED', { sagaId: this.run.id, place, recorded, called }))
+    const location = `call ${call.position.slice(this.path.length)} of ${where}`
+    this.run.codeChanged(new HoldfastError('SAGA_CHANGED', { sagaId: this.run.id, 'place': location, recorded, called }))
   }
 
-  /** A new row for the call. Undefined columns are filled by `more`. */
+  /** Builds a row for a new call, without writing it. */
   newRow(call: PositionedCall, more: Partial<CallRow>): CallRow {
     const nowMs = this.run.env.nowMs()
     const { kind, step, position, idsDrawn } = call
     return {
       position,
-      beginOrder: this.run.nextOrder(),
+      beginOrder: this.run.calls.nextOrder(),
       stage: STAGE.begun,
       kind,
       step,
@@ -182,26 +188,26 @@ export class BranchPosition {
     }
   }
 
-  /** What a call that failed permanently throws, in the first run and on replay. */
+  /** Builds the error of a failed call from its row, so that the first run and replays throw the same error. */
   failure(row: CallRow): HoldfastError<'SAGA_STEP_FAILED'> {
     this.reach(row)
     const error = JSON.parse(row.error ?? '{}') as ErrorRecord
     const cause = Object.assign(new Error(error.message), error)
-    // The last error says nothing about earlier attempts, but the row does.
-    const outcome =
-      row.outcome === 'refused' ? 'not-applied' : error.outcome === 'applied' ? 'applied' : 'unknown'
+    // Use the row's outcome, because it covers all attempts. The error describes only the last attempt.
+    const ifNotRefused = error.outcome === 'applied' ? 'applied' : 'unknown'
+    const outcome = row.outcome === 'refused' ? 'not-applied' : ifNotRefused
     return new HoldfastError('SAGA_STEP_FAILED', { step: row.step, error }, { cause, outcome })
   }
 
-  /** Whether the saga takes a path that a patch has added. */
+  /** Implements `s.patched`: returns true if the saga takes the new code path. */
   patched(id: string): boolean {
     const { run, path } = this
     this.assertUsable(id)
     const position = `${path}${this.#number}`
     const step = `${path}${id}`
-    const found = run.call(position)
+    const found = run.calls.get(position)
     if (found?.kind === 'patch' && found.step === step) {
-      run.ask(position)
+      run.calls.replay(position)
       this.#number += 1
       return true
     }
@@ -212,7 +218,7 @@ export class BranchPosition {
     return true
   }
 
-  /** Whether the journal has a call at this position or after it, so that the old code has already come further. */
+  /** True if the journal has a call at or after this position, which means that older code has passed it. */
   #isReplayed(): boolean {
     for (const { position } of this.run.calls) {
       if (!position.startsWith(this.path)) continue
@@ -222,7 +228,7 @@ export class BranchPosition {
     return false
   }
 
-  /** Bytes that look random and are the same on replay. */
+  /** Returns pseudo-random bytes that are the same on every replay. */
   draw(): Buffer {
     const { identity, row } = this.run
     const work = inside.getStore()
@@ -239,18 +245,12 @@ export class BranchPosition {
 export function assertName(kind: string, name: unknown): void {
   if (typeof name === 'string' && name !== '' && name.length <= NAME_MAX && !/[/\n\0]|#\d+$|:\w+$/.test(name))
     return
-  checkOptions(
+  checkArguments(
     kind,
-    {},
-    [],
-    [
-      isName('the name', name, NAME_MAX),
-      typeof name !== 'string' ||
-        !/[/\n]/.test(name) ||
-        `the name "${name}" must not contain "/" or a line break`,
-      typeof name !== 'string' ||
-        !/#\d+$|:(undo|confirm|cancel)$/.test(name) ||
-        `the name "${name}" must not end like the names that Holdfast makes, such as "${name}#2" or "${name}:undo"`,
-    ],
+    isName('the name', name, NAME_MAX),
+    typeof name !== 'string' || !/[/\n]/.test(name) || `the name "${name}" must not contain "/" or a line break`,
+    typeof name !== 'string' ||
+      !/#\d+$|:(undo|confirm|cancel)$/.test(name) ||
+      `the name "${name}" must not end with a reserved suffix ("#" and a number, ":undo", ":confirm" or ":cancel")`,
   )
 }

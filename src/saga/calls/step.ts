@@ -8,7 +8,7 @@ import type { BranchPosition } from './place.ts'
 
 type Work = (context: AttemptContext & { input: unknown }) => unknown
 
-/** `(name, work, options)`, or `(name, input, work, options)` with a declared input. */
+/** Implements both forms of `s.step`: `(name, work, options)` and `(name, input, work, options)`. */
 export function callPlainStep(
   place: BranchPosition,
   name: string,

@@ -2,7 +2,7 @@ import type { Tcc } from '../context.ts'
 import { commonSpec, perform, wrapUndo } from './perform.ts'
 import type { BranchPosition } from './place.ts'
 
-/** Tries now. Confirms at the pivot or at the end, or cancels. */
+/** Runs the `try` phase, and registers `confirm` and `cancel` for compensate.ts to run later. */
 export function callTcc(place: BranchPosition, name: string, phases: Tcc<unknown>): Promise<unknown> {
   return place.begin('tcc', name, async (call) => {
     place.assertRoot('tcc', name)

@@ -2,6 +2,7 @@ import type { Participant } from '../../participant/index.ts'
 import type { Store } from '../../store/store.ts'
 import type { OwnTransaction } from '../../store/transaction.ts'
 import type { AttemptContext } from '../attempt.ts'
+import { finishedAs } from '../compensate.ts'
 import type { TransactionStepOptions } from '../context.ts'
 import { stale } from '../journal.ts'
 import { readCalls, writeCall } from '../journal-statements.ts'
@@ -13,8 +14,8 @@ import type { BranchPosition } from './place.ts'
 type Work = (tx: OwnTransaction, context: AttemptContext) => Promise<unknown>
 
 /**
- * On the journal's store, the effect commits together with the row of the call. On another store, the participant's barrier ensures
- * that it happens once.
+ * Runs a transaction that takes effect exactly once. On the journal's store, it commits together with the
+ * call's row. On any other store, a participant barrier detects duplicates.
  */
 export function callTransaction(
   place: BranchPosition,
@@ -49,28 +50,21 @@ export function callTransaction(
       ...common,
       attempt: (context, row) =>
         withRow(run, context, work, (value) => ({
-          ...settledAs(place, run.call(row.position) ?? row, 'done'),
+          ...settledAs(place, run.calls.get(row.position) ?? row, 'done'),
           result: encodeStepResult(row.step, value),
         })),
       close: (refused) => close(run, refused),
       undo:
         undo &&
         (async (context, result, { position }) => {
-          const recorded = await withRow(run, context, undo(result), () => ({
-            ...(run.call(position) as CallRow),
-            stage: STAGE.compensated,
-            attempts: 0,
-            failures: 0,
-            dueAtMs: null,
-            finishedAtMs: run.env.nowMs(),
-          }))
+          const recorded = await withRow(run, context, undo(result), () => finishedAs(run, position, 'compensated'))
           return recorded.row
         }),
     })
   })
 }
 
-/** Each phase has its effect at most once. */
+/** Runs `work` through the barrier, so that each phase takes effect at most once. */
 async function behindBarrier(
   barrier: Participant,
   phase: 'do' | 'undo',
@@ -93,8 +87,9 @@ async function behindBarrier(
 class Conflict extends Error {}
 
 /**
- * Runs `work` and writes the row that follows from its result, in one transaction. All attempts compete for this row: a second one
- * waits until the first has ended, and returns what that one has recorded.
+ * Runs `work` and writes the call's row in one transaction. All attempts write the same row, so a second
+ * attempt blocks until the first has ended. If the first committed, the second rolls back and returns the
+ * recorded row.
  */
 async function withRow(
   run: SagaRun,
@@ -109,7 +104,7 @@ async function withRow(
     const earlier = await readCall(run, position)
     if (earlier !== undefined && earlier.stage >= stage) return new RecordedByAttempt(earlier)
   }
-  // Read before the transaction begins, because its snapshot may not show later writes.
+  // Capture the premises before the transaction begins, because its snapshot may not include later writes.
   const { premises } = run.writer
   try {
     await store.transaction(
@@ -142,8 +137,8 @@ async function readCall({ env: { store }, row }: SagaRun, position: string): Pro
 }
 
 /**
- * Writes that the call has no effect. After that, no attempt can commit any more. If an attempt did commit, its row remains and is
- * returned.
+ * Records the call as refused, which prevents any attempt in flight from committing. If an attempt has
+ * already committed, returns that attempt's row instead.
  */
 function close(run: SagaRun, refused: CallRow): Promise<CallRow> {
   return run.persist('find out how a transaction ended', async () => {

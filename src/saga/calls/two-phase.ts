@@ -9,11 +9,12 @@ import type { BranchPosition } from './place.ts'
 type Work = (txs: readonly OwnTransaction[], context: AttemptContext) => Promise<unknown>
 
 /**
- * One transaction over several stores. Each attempt is a global transaction, but all attempts at one step compete for one row, which
- * commits with the decision in the log. So at most one of them can commit. A later attempt finds the row with the result and runs
- * nothing. A paused one finds it when it decides, and rolls back.
+ * Runs one transaction over several stores. Each attempt is a separate global transaction, but all attempts
+ * of a step insert the same barrier row, which commits with the decision. So at most one attempt can commit.
+ * A later attempt finds the recorded result and skips the work. An attempt that was paused finds the row when
+ * it tries to commit, and rolls back.
  *
- * Before an attempt begins, it settles what an earlier one left prepared, because that keeps rows locked.
+ * Each retry first resolves the prepared transactions of earlier attempts, because they still hold row locks.
  */
 export function callTwoPhase(
   place: BranchPosition,
@@ -46,12 +47,12 @@ export function callTwoPhase(
   })
 }
 
-/** The same for all phases of a step, so that a compensation also settles a late attempt at the step. */
+/** All phases of a step share this label, so that a compensation also resolves late attempts of the step. */
 const attemptOf = ({ caller, step }: AttemptContext): string => `${caller}/${step}`
 
 /**
- * Presents the epoch first, so that a stale process is refused before it aborts the attempt of its successor. If a participant is
- * unreachable, recovery settles its part later.
+ * Resolves the prepared transactions of earlier attempts. The epoch is checked first, so that a stale runner
+ * cannot abort an attempt of the next holder. Unreachable stores are left to two-phase recovery.
  */
 async function takeOver(
   barrier: Participant,
@@ -66,7 +67,7 @@ async function takeOver(
   await twoPhase.takeOver({ stores, attemptOf: attemptOf(context), signal })
 }
 
-/** The log takes part in every attempt, so its COMMIT is the decision and it prepares nothing. */
+/** Runs one attempt. The decision store always takes part. It skips PREPARE: its COMMIT is the decision. */
 async function decideOnce(
   barrier: Participant,
   twoPhase: TwoPhase,

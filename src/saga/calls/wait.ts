@@ -9,7 +9,7 @@ import { decodeSagaValue, standardSchema } from '../value.ts'
 import { mayBegin, settledAs } from './perform.ts'
 import type { BranchPosition } from './place.ts'
 
-/** Up to a hundred years. */
+/** A wait can last up to 100 years. */
 const waitMs = durationMs({ min: 0, max: 3_155_760_000_000 })
 const Sleep = v.object({ ms: waitMs })
 const Receive = v.object({ timeoutMs: v.optional(waitMs), schema: v.optional(standardSchema) })
@@ -68,7 +68,7 @@ export function callReceive(
   })
 }
 
-/** Waits for the next signal of this name. Undefined after the time. */
+/** Waits for the next signal with this name. Returns undefined if none has arrived by `untilMs`. */
 export async function nextSignal(
   { run, signal: closed }: BranchPosition,
   position: string,

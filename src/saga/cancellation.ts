@@ -1,0 +1,90 @@
+/**
+ * Decides whether a cancellation request or a timeout aborts a run. That depends on the saga's pivot:
+ * - `ahead`: the pivot has not begun, or it has failed. Cancelling aborts all calls, and the saga compensates.
+ * - `begun`: the pivot is running. The request is deferred and takes effect only if the pivot fails. Otherwise
+ *   the saga could compensate its earlier steps while the pivot, which has no undo, succeeds.
+ * - `passed`: the pivot has succeeded, or the saga has begun to confirm. Requests are ignored.
+ *
+ * The compensation itself is in compensate.ts.
+ */
+import { HoldfastError } from '../core/errors.ts'
+import { TIMER_MAX_MS } from '../core/option-schemas.ts'
+import { describeThrown } from './errors.ts'
+import type { RecordedCalls } from './recorded-calls.ts'
+import { STAGE } from './rows.ts'
+import type { Cause } from './run.ts'
+
+export class Cancellation {
+  readonly #sagaId: string
+  readonly #calls: RecordedCalls
+  readonly #controller = new AbortController()
+  #pivot: 'ahead' | 'begun' | 'passed' = 'ahead'
+  #cancelled: Cause | undefined
+  /** The reason of a request that arrived while the pivot was running. */
+  #deferredReason: string | undefined
+  #isDisabled = false
+  #deadlineTimer: NodeJS.Timeout | undefined
+
+  constructor(sagaId: string, calls: RecordedCalls) {
+    this.#sagaId = sagaId
+    this.#calls = calls
+    for (const { kind, stage, outcome } of calls) {
+      if (kind === 'pivot' && stage === STAGE.begun) this.#pivot = 'begun'
+      if (kind === 'confirm' || (kind === 'pivot' && outcome === 'done')) this.#pivot = 'passed'
+    }
+  }
+
+  /** Aborts when the saga must compensate, becomes stuck, or loses its lease. */
+  get signal(): AbortSignal {
+    return this.#controller.signal
+  }
+
+  /** The reason to compensate, from the journal or from a cancellation. Undefined if there is none. */
+  get cause(): Cause | undefined {
+    const row = this.#calls.compensationDecision
+    return row === undefined ? this.#cancelled : (JSON.parse(row.result ?? '{}') as Cause)
+  }
+
+  /** True after the pivot, unless an operator has forced the saga to compensate. */
+  get pivotPassed(): boolean {
+    return this.#pivot === 'passed' && this.#calls.compensationDecision === undefined
+  }
+
+  get isPossible(): boolean {
+    return this.#pivot === 'ahead' && this.cause === undefined
+  }
+
+  request(reason: string): void {
+    if (this.#pivot === 'begun') this.#deferredReason ??= reason
+    if (!this.isPossible || this.#isDisabled) return
+    const error = new HoldfastError('SAGA_CANCELLED', { sagaId: this.#sagaId, reason })
+    this.#cancelled = { kind: 'cancelled', error: describeThrown(error) }
+    this.abortCalls(error)
+  }
+
+  requestAfter(delayMs: number): void {
+    const timeOut = (): void => this.request('it timed out')
+    if (delayMs <= 0) timeOut()
+    else if (delayMs < TIMER_MAX_MS) this.#deadlineTimer = setTimeout(timeOut, delayMs)
+  }
+
+  beginPivot(): void {
+    this.#pivot = 'begun'
+  }
+
+  endPivot(isPassed: boolean): void {
+    this.#pivot = isPassed ? 'passed' : 'ahead'
+    if (!isPassed && this.#deferredReason !== undefined) this.request(this.#deferredReason)
+  }
+
+  /** Aborts the run's attempts and waits, without marking the saga as cancelled. */
+  abortCalls(reason: unknown): void {
+    this.#controller.abort(reason)
+  }
+
+  /** Ignores all further requests and clears the deadline timer. */
+  disable(): void {
+    this.#isDisabled = true
+    clearTimeout(this.#deadlineTimer)
+  }
+}

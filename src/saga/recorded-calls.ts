@@ -1,0 +1,81 @@
+import { type CallRow, STAGE } from './rows.ts'
+
+/** The in-memory copy of one saga's call rows, by position. Includes rows that are not durable yet. */
+export class RecordedCalls {
+  readonly #rows = new Map<string, CallRow>()
+  /** The positions of loaded calls that the replay has not reached yet. */
+  readonly #unreplayed = new Set<string>()
+  #lastOrder = 0
+
+  constructor(loaded: readonly CallRow[]) {
+    for (const row of loaded) {
+      this.set(row)
+      this.#lastOrder = Math.max(this.#lastOrder, row.beginOrder)
+      if (row.kind !== 'compensate' && row.kind !== 'confirm') this.#unreplayed.add(row.position)
+    }
+  }
+
+  [Symbol.iterator](): Iterator<CallRow> {
+    return this.#rows.values()
+  }
+
+  get size(): number {
+    return this.#rows.size
+  }
+
+  get compensationDecision(): CallRow | undefined {
+    return this.#rows.get('#compensate')
+  }
+
+  get(position: string): CallRow | undefined {
+    return this.#rows.get(position)
+  }
+
+  /** Changes only the in-memory copy. Use `SagaRun.put` to write a row to the journal. */
+  set(row: CallRow): void {
+    this.#rows.set(row.position, row)
+  }
+
+  /** Returns the row at this position and marks it as replayed. */
+  replay(position: string): CallRow | undefined {
+    this.#unreplayed.delete(position)
+    return this.#rows.get(position)
+  }
+
+  /** Returns a call in this branch that was not replayed. Ignores compensated and confirmed calls. */
+  firstUnreplayed(path: string): CallRow | undefined {
+    for (const position of this.#unreplayed) {
+      const row = this.#rows.get(position) as CallRow
+      if (position.startsWith(path) && row.stage < STAGE.compensated) return row
+    }
+    return undefined
+  }
+
+  nextOrder(): number {
+    this.#lastOrder += 1
+    return this.#lastOrder
+  }
+
+  /** Builds the row that records the saga's decision to compensate or to confirm. */
+  newDecision(kind: 'compensate' | 'confirm', result: string | null, nowMs: number): CallRow {
+    return {
+      position: `#${kind}`,
+      beginOrder: this.nextOrder(),
+      stage: STAGE.settled,
+      kind,
+      step: '',
+      inputHash: null,
+      idsDrawn: 0,
+      outcome: 'done',
+      result,
+      error: null,
+      attempts: 0,
+      failures: 0,
+      dueAtMs: null,
+      beganAtMs: nowMs,
+      settledAtMs: nowMs,
+      finishedAtMs: null,
+      caller: null,
+    }
+  }
+}
