@@ -4,9 +4,9 @@ export const never = <T>(): Promise<T> => new Promise<T>(() => {})
 interface Wait {
   readonly untilMs: number | undefined
   /** Describes the wait for operators, for example `sleep "cool-down"`. */
-  readonly what: string
+  readonly description: string
   timer: NodeJS.Timeout | undefined
-  go(): void
+  resume(): void
 }
 
 export interface ActivityEvents {
@@ -26,7 +26,7 @@ export class ActiveCalls {
   readonly #waits = new Set<Wait>()
   #busy = 0
   #idle = false
-  #looking = false
+  #isCheckScheduled = false
   #stopped = false
   #onQuiet: (() => void)[] = []
 
@@ -49,7 +49,7 @@ export class ActiveCalls {
 
   /** Describes all current waits for operators. Null if no call is waiting. */
   get reason(): string | null {
-    return [...this.#waits].map((wait) => wait.what).join(', ') || null
+    return [...this.#waits].map((wait) => wait.description).join(', ') || null
   }
 
   /** The earliest time at which a wait expires. Undefined if no wait has a time limit. */
@@ -70,10 +70,10 @@ export class ActiveCalls {
     if (this.#stopped) return
     this.#busy -= 1
     if (this.#busy <= 1) for (const resolve of this.#onQuiet.splice(0)) resolve()
-    if (this.#busy > 0 || this.#looking) return
-    this.#looking = true
+    if (this.#busy > 0 || this.#isCheckScheduled) return
+    this.#isCheckScheduled = true
     setImmediate(() => {
-      this.#looking = false
+      this.#isCheckScheduled = false
       if (this.#busy === 0 && !this.#idle && !this.#stopped) this.#events.onQuiet()
     })
   }
@@ -91,12 +91,12 @@ export class ActiveCalls {
    * Waits until `untilMs` or until `wake` is called. The call does not count as active meanwhile.
    * @throws the signal's reason if the signal aborts
    */
-  async wait(untilMs: number | undefined, what: string, signal: AbortSignal): Promise<void> {
+  async wait(untilMs: number | undefined, description: string, signal: AbortSignal): Promise<void> {
     signal.throwIfAborted()
-    const wait: Wait = { untilMs, what, timer: undefined, go: () => {} }
+    const wait: Wait = { untilMs, description, timer: undefined, resume: () => {} }
     let abort!: () => void
     const woken = new Promise<void>((resolve, reject) => {
-      wait.go = resolve
+      wait.resume = resolve
       abort = () => reject(signal.reason)
       signal.addEventListener('abort', abort, { once: true })
       if (untilMs !== undefined) {
@@ -117,8 +117,8 @@ export class ActiveCalls {
   }
 
   /** Ends all waits, so that each waiting call checks its condition again. */
-  poke(): void {
-    for (const { go } of [...this.#waits]) go()
+  wake(): void {
+    for (const { resume } of [...this.#waits]) resume()
   }
 
   /** Clears the timers and stops emitting events. */

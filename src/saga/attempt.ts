@@ -30,16 +30,16 @@ export function phaseKeyName(step: string, phase: AttemptPhase): string {
 }
 
 /** The async context of a running step. Used to reject saga calls that are nested inside a step. */
-export interface Inside {
+export interface RunningStep {
   readonly saga: string
   readonly key: string
   /** The number of ids and random numbers that the step has generated. */
   drawn: number
 }
 
-export const inside = new AsyncLocalStorage<Inside>()
+export const runningStep = new AsyncLocalStorage<RunningStep>()
 
-export interface Bounds {
+export interface AttemptLimits {
   readonly timeoutMs: number
   /** How long to wait for the work after its signal has fired. */
   readonly abandonMs: number
@@ -53,16 +53,16 @@ export interface Bounds {
  */
 export async function attemptOnce<T>(
   context: Omit<AttemptContext, 'signal'> & { readonly phase: AttemptPhase; readonly sagaName: string },
-  { timeoutMs, abandonMs, signal }: Bounds,
+  { timeoutMs, abandonMs, signal }: AttemptLimits,
   work: (context: AttemptContext) => T | Promise<T>,
 ): Promise<T> {
   signal.throwIfAborted()
-  const { phase, sagaName, ...about } = context
+  const { phase, sagaName, ...identity } = context
   const controller = new AbortController()
   let abandon: NodeJS.Timeout | undefined
   let reject!: (error: AbortedError) => void
-  const abandoned = new Promise<never>((_, no) => {
-    reject = no
+  const abandoned = new Promise<never>((_, rejectAbandoned) => {
+    reject = rejectAbandoned
   })
   abandoned.catch(() => {})
   const stop = (reason: unknown): void => {
@@ -73,16 +73,16 @@ export async function attemptOnce<T>(
   const onAbort = (): void => stop(signal.reason)
   signal.addEventListener('abort', onAbort, { once: true })
   const timer = setTimeout(
-    () => stop(new HoldfastError('STEP_TIMEOUT', { subject: `${phase} of step "${about.step}"`, timeoutMs })),
+    () => stop(new HoldfastError('STEP_TIMEOUT', { subject: `${phase} of step "${identity.step}"`, timeoutMs })),
     timeoutMs,
   )
   let running: Promise<T> | undefined
   try {
     await failpoint('saga.step.before')
-    const call = { saga: sagaName, id: about.saga, step: about.step, phase, attempt: about.attempt }
+    const call = { saga: sagaName, id: identity.saga, step: identity.step, phase, attempt: identity.attempt }
     const value = await channels.sagaStep.trace(call, () => {
-      running = inside.run({ saga: about.caller, key: about.key, drawn: 0 }, async () =>
-        work({ ...about, signal: controller.signal }),
+      running = runningStep.run({ saga: identity.caller, key: identity.key, drawn: 0 }, async () =>
+        work({ ...identity, signal: controller.signal }),
       )
       return Promise.race([running, abandoned])
     })

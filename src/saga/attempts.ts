@@ -7,7 +7,7 @@ import { isFinal, isNotApplied, isUnavailable, type ResolvedPolicy, waitMs } fro
 import { type CallRow, STAGE } from './rows.ts'
 import type { SagaRun } from './run.ts'
 
-export type Tried<T> =
+export type RetryResult<T> =
   | { readonly kind: 'done'; readonly value: T }
   | {
       readonly kind: 'failed'
@@ -16,7 +16,7 @@ export type Tried<T> =
       readonly unknown: boolean
     }
 
-export interface AttemptBounds {
+export interface RetryLimits {
   readonly policy: ResolvedPolicy
   readonly timeoutMs: number
   readonly signal: AbortSignal
@@ -30,9 +30,9 @@ export async function attemptWithRetries<T>(
   run: SagaRun,
   given: CallRow,
   phase: AttemptPhase,
-  { policy, timeoutMs, signal }: AttemptBounds,
+  { policy, timeoutMs, signal }: RetryLimits,
   work: (context: AttemptContext) => T | Promise<T>,
-): Promise<Tried<T>> {
+): Promise<RetryResult<T>> {
   const { env } = run
   const { position, step } = given
   const caller = given.caller ?? run.identity
@@ -51,14 +51,14 @@ export async function attemptWithRetries<T>(
     while (!signal.aborted && row.dueAtMs !== null && isPending(row.dueAtMs - env.nowMs(), policy))
       await run.wait(row.dueAtMs, `retry of ${phase} "${step}"`, signal).catch(() => {})
     await run.durable()
-    if (!isForward && run.mustPark()) return never()
+    if (!isForward && run.parkIfYielding()) return never()
     if (signal.aborted) return { kind: 'failed', error: signal.reason, unknown }
     let error: unknown
     try {
       const context = { ...about, epoch: env.guard.epoch, attempt: row.attempts + 1 }
       const value = await attemptOnce(context, { timeoutMs, abandonMs: env.abandonMs, signal }, (attempt) => {
         const running = (async () => work(attempt))()
-        if (isForward) run.keep(position, running)
+        if (isForward) run.trackAttempt(position, running)
         return running
       })
       if (run.over) return never()
@@ -97,7 +97,7 @@ async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
   if (!isHoldfastError(error, 'STALE_EPOCH') || error.details.current === undefined) return false
   // The error may concern an unrelated lease that the step itself uses.
   if (error.details.presented !== run.env.guard.epoch) return false
-  await run.persist('raise the epoch of a partition', () =>
+  await run.retryStatement('raise the epoch of a partition', () =>
     run.env.raiseEpoch(error.details.current as bigint),
   )
   run.lose(error)

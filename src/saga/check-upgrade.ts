@@ -87,7 +87,7 @@ async function replay(
       onOver: () => {},
       onDropped: () => {},
       onIdle: () => {},
-      besideLeaving: () => [],
+      statementsOnLeaving: () => [],
     },
     { calls, signals: [] },
   )
@@ -100,6 +100,6 @@ async function replay(
   void executeSaga(run, root, async () => definition.code(contextOf(root), decodeSagaValue(row.input)))
   // A replay does no I/O, so it finishes within a few turns of the event loop.
   for (let turn = 0; turn < 5; turn++) await new Promise((resolve) => setImmediate(resolve))
-  run.checkAsked('')
+  run.checkReplayed('')
   return run.changed?.message
 }

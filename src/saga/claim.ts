@@ -22,7 +22,7 @@ export interface Claim {
   readonly hasMore: boolean
 }
 
-export interface Event {
+export interface SagaEvents {
   readonly id: string
   readonly incarnation: number
   readonly cancel: boolean
@@ -30,14 +30,14 @@ export interface Event {
   readonly signals: readonly Signal[]
 }
 
-export interface Look {
+export interface PollResult {
   readonly isDue: boolean
   readonly hasEvents: boolean
   readonly nowMs: number
 }
 
 /** Reads whether these partitions have sagas to load, or events for sagas in memory. */
-export async function look(store: Store, partitions: readonly string[]): Promise<Look> {
+export async function pollPartitions(store: Store, partitions: readonly string[]): Promise<PollResult> {
   const { dialect, table } = store
   const here = inPartitions(store, partitions)
   const due = sql`select 1 from ${table('saga')} where ${here} and poll_at_ms <= ${dialect.nowMs} limit 1`
@@ -58,7 +58,7 @@ const EVENTS_MAX = 1_000
 const IN_MEMORY = sql.raw('held_epoch is not null and ended_at_ms is null')
 
 /** Reads the events of sagas in memory. They stay unread until `markRead`. */
-export async function readEvents(store: Store, partitions: readonly string[]): Promise<Event[]> {
+export async function readEvents(store: Store, partitions: readonly string[]): Promise<SagaEvents[]> {
   const rows = await store.read<{ id: string; incarnation: unknown; cancel: unknown; events: unknown }>(
     sql`select id, incarnation, cancel, events from ${store.table('saga')} where ${inPartitions(store, partitions)} and ${IN_MEMORY}
       and events > 0 limit ${EVENTS_MAX}`,
@@ -79,7 +79,7 @@ export async function readEvents(store: Store, partitions: readonly string[]): P
 export async function markRead(
   store: Store,
   held: readonly HeldLease[],
-  events: readonly Event[],
+  events: readonly SagaEvents[],
 ): Promise<void> {
   const { dialect, table } = store
   for (const count of new Set(events.map((event) => event.count))) {

@@ -37,7 +37,7 @@ export interface Reversal {
   /** If true, the saga's code does not wait for the compensation of a call whose outcome is unknown. */
   readonly undoLater: boolean
   /** True if no barrier protects the call, so that a late attempt can take effect after its compensation. */
-  readonly isPlain: boolean
+  readonly lacksBarrier: boolean
   readonly phase: 'undo' | 'cancel'
   /**
    * Undefined if the call has no compensation. `result` is undefined if the call's outcome is unknown.
@@ -52,21 +52,21 @@ export interface Reversal {
 }
 
 /** The signal for work that must not be cancelled. */
-export const CALM: AbortSignal = new AbortController().signal
-setMaxListeners(0, CALM) // all compensations of the process listen to it
+export const NEVER_ABORTED: AbortSignal = new AbortController().signal
+setMaxListeners(0, NEVER_ABORTED) // all compensations of the process listen to it
 
 /** Records the decision to compensate, then compensates all calls. Returns false if the run ended first. */
 export async function compensateSaga(run: SagaRun, cause: Cause): Promise<boolean> {
   run.decideToCompensate(cause)
   abandonOpenCalls(run)
   await failpoint('saga.turn')
-  return (await compensate(run, [...run.calls], { isReversed: true })) && (await awaitCompensations(run))
+  return (await compensate(run, [...run.calls], { includeSucceeded: true })) && (await awaitCompensations(run))
 }
 
 /** Compensates calls with an unknown outcome before a saga completes. Returns false if the run ended first. */
 export async function compensateUnknownCalls(run: SagaRun): Promise<boolean> {
   if (!run.cancellation.pivotPassed) abandonOpenCalls(run)
-  return (await compensate(run, [...run.calls], { isReversed: false })) && (await awaitCompensations(run))
+  return (await compensate(run, [...run.calls], { includeSucceeded: false })) && (await awaitCompensations(run))
 }
 
 /** Records an unknown outcome for calls that were still open when the saga's code ended. */
@@ -82,9 +82,9 @@ export function finishedAs(run: SagaRun, position: string, stage: 'compensated' 
   return { ...row, stage: STAGE[stage], attempts: 0, failures: 0, dueAtMs: null, finishedAtMs: run.env.nowMs() }
 }
 
-function isOwed(run: SagaRun, row: CallRow, isReversed: boolean): boolean {
+function needsCompensation(run: SagaRun, row: CallRow, includeSucceeded: boolean): boolean {
   if (run.reversals.get(row.position)?.undo === undefined || row.stage !== STAGE.settled) return false
-  return row.outcome === 'failed' || (isReversed && row.outcome === 'done')
+  return row.outcome === 'failed' || (includeSucceeded && row.outcome === 'done')
 }
 
 /** Returns all calls in the branches with these paths, including nested branches. */
@@ -99,48 +99,48 @@ export function callsUnder(run: SagaRun, paths: readonly string[]): CallRow[] {
 export async function compensate(
   run: SagaRun,
   rows: readonly CallRow[],
-  { isReversed }: { readonly isReversed: boolean },
+  { includeSucceeded }: { readonly includeSucceeded: boolean },
 ): Promise<boolean> {
   if (run.env.dry) return true
-  const owed = rows.filter((row) => isOwed(run, row, isReversed)).sort((a, b) => b.beginOrder - a.beginOrder)
+  const owed = rows.filter((row) => needsCompensation(run, row, includeSucceeded)).sort((a, b) => b.beginOrder - a.beginOrder)
   for (const { position, outcome } of owed) {
     const isLater = outcome === 'failed' && run.reversals.get(position)?.undoLater === true
-    const reversing = run.reversing.get(position) ?? begin(run, position)
-    if (!isLater && !(await run.pause(reversing))) return false
+    const compensation = run.compensations.get(position) ?? begin(run, position)
+    if (!isLater && !(await run.pause(compensation))) return false
   }
   return !run.over
 }
 
 /** Waits for every compensation that the code did not wait for. */
 async function awaitCompensations(run: SagaRun): Promise<boolean> {
-  for (const reversing of run.reversing.values()) if (!(await run.pause(reversing))) return false
+  for (const compensation of run.compensations.values()) if (!(await run.pause(compensation))) return false
   return !run.over
 }
 
 function begin(run: SagaRun, position: string): Promise<boolean> {
   run.enter()
-  const reversing = compensateOne(run, position)
+  const compensation = compensateOne(run, position)
     .catch((error: unknown) => {
       run.stuck(error, { position, phase: 'undo' })
       return false
     })
     .finally(() => run.leave())
-  run.reversing.set(position, reversing)
-  return reversing
+  run.compensations.set(position, compensation)
+  return compensation
 }
 
 async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
   const reversal = run.reversals.get(position) as Reversal
   const { phase, undo, prepare } = reversal
-  if (run.mustPark()) return never()
+  if (run.parkIfYielding()) return never()
   await run.durable()
   let row = run.calls.get(position) as CallRow
-  const abandoned = reversal.isPlain ? abandonedAttempts(run.row.incarnation, position) : []
+  const abandoned = reversal.lacksBarrier ? abandonedAttempts(run.row.incarnation, position) : []
   const found = (await prepare?.(row)) ?? {
     result: row.outcome === 'done' ? decodeSagaValue(row.result) : undefined,
   }
   if (found !== false) {
-    const tried = await attemptWithRetries(run, row, phase, { ...reversal, signal: CALM }, (context) =>
+    const tried = await attemptWithRetries(run, row, phase, { ...reversal, signal: NEVER_ABORTED }, (context) =>
       undo?.(context, found.result, row),
     )
     if (tried.kind === 'failed') {
@@ -181,7 +181,7 @@ async function compensateAgain(
   env.log.warn('a step ended after its compensation; compensating again', { saga: id, step })
   await attemptOnce(
     { saga: id, sagaName, step, caller, phase, key, epoch: env.guard.epoch, attempt: 1 },
-    { timeoutMs, abandonMs: env.abandonMs, signal: CALM },
+    { timeoutMs, abandonMs: env.abandonMs, signal: NEVER_ABORTED },
     (context) => undo?.(context, result, row),
   ).catch((error: unknown) =>
     env.log.error('the second compensation of a step failed; compensate it by hand', {
@@ -205,8 +205,8 @@ export async function confirmAll(run: SagaRun): Promise<boolean> {
   for (const row of tried) {
     const { position } = row
     const reversal = run.reversals.get(position) as Reversal
-    if (run.mustPark()) return never()
-    const confirmed = await attemptWithRetries(run, row, 'confirm', { ...reversal, signal: CALM }, async (context) => {
+    if (run.parkIfYielding()) return never()
+    const confirmed = await attemptWithRetries(run, row, 'confirm', { ...reversal, signal: NEVER_ABORTED }, async (context) => {
       await reversal.confirm?.(context, decodeSagaValue(row.result))
     })
     if (confirmed.kind === 'failed') {

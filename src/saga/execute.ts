@@ -63,18 +63,18 @@ async function runCode(run: SagaRun, code: () => Promise<unknown>): Promise<Sett
   })()
   const abort = run.cancellation.signal
   let timer: NodeJS.Timeout | undefined
-  let giveUp!: () => void
+  let startAbandonTimer!: () => void
   const abandoned = new Promise<Settled>((resolve) => {
-    giveUp = () => {
+    startAbandonTimer = () => {
       timer = setTimeout(() => resolve({ kind: 'threw', error: abort.reason }), run.env.abandonMs * 2)
     }
-    if (abort.aborted) giveUp()
-    else abort.addEventListener('abort', giveUp, { once: true })
+    if (abort.aborted) startAbandonTimer()
+    else abort.addEventListener('abort', startAbandonTimer, { once: true })
   })
   try {
     return await run.pause(Promise.race([running, abandoned]))
   } finally {
-    abort.removeEventListener('abort', giveUp)
+    abort.removeEventListener('abort', startAbandonTimer)
     clearTimeout(timer)
   }
 }
@@ -83,20 +83,20 @@ async function finish(run: SagaRun, ended: Settled): Promise<void> {
   if (run.over) return
   // Let active calls finish even if the code did not await them. Then abort the calls that are only waiting.
   if (ended.kind === 'returned') await run.quiet()
-  if (run.hasCalls && !run.cancellation.pivotPassed) {
+  if (run.hasOtherCalls && !run.cancellation.pivotPassed) {
     run.cancellation.abortCalls(new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: 'its code has ended' }))
     await nextTurn() // the aborted calls become active again
   }
   await run.quiet()
   if (run.over) return
   run.disarm()
-  if (!run.checkAsked('') || run.env.dry) return
+  if (!run.checkReplayed('') || run.env.dry) return
   const cause = run.cancellation.cause
-  if (cause !== undefined) return compensateAll(run, cause)
+  if (cause !== undefined) return compensateAndEnd(run, cause)
   const output = ended.kind === 'returned' ? encodeOutput(run.id, ended.output) : ended
   if ('error' in output) {
     if (run.cancellation.pivotPassed) return run.stuck(output.error, undefined)
-    return compensateAll(run, { kind: 'failed', error: describeThrown(output.error) })
+    return compensateAndEnd(run, { kind: 'failed', error: describeThrown(output.error) })
   }
   if (!(await compensateUnknownCalls(run))) return
   if (!(await confirmAll(run))) return
@@ -114,7 +114,7 @@ function encodeOutput(
   }
 }
 
-async function compensateAll(run: SagaRun, cause: Cause): Promise<void> {
+async function compensateAndEnd(run: SagaRun, cause: Cause): Promise<void> {
   if (await compensateSaga(run, cause)) await endCompensated(run, cause)
 }
 

@@ -25,21 +25,21 @@ export async function admit(
   rows: readonly SagaRow[],
   known: ReadonlyMap<string, AnySaga>,
 ): Promise<SagaRow[]> {
-  const asking = new Map<string, SagaRow[]>()
+  const candidates = new Map<string, SagaRow[]>()
   for (const row of rows) {
     // Cancelled sagas bypass the limits, so that they can end without delay.
     if (known.get(row.name)?.isLimited === true && !row.cancel)
-      asking.set(row.name, [...(asking.get(row.name) ?? []), row])
+      candidates.set(row.name, [...(candidates.get(row.name) ?? []), row])
   }
   const refused = new Set<SagaRow>()
   const queued: string[] = []
   // Lock in sorted order, so that two processes cannot deadlock.
-  for (const name of [...asking.keys()].sort()) {
+  for (const name of [...candidates.keys()].sort()) {
     const { concurrency = Infinity, concurrencyPerKey, rate } = (known.get(name) as AnySaga).options as Limits
     await lockFlow(tx, name)
     let left = concurrency === Infinity ? concurrency : concurrency - (await countHeld(tx, name))
     const leftOfKey = new Map<string, number>()
-    for (const row of asking.get(name) ?? []) {
+    for (const row of candidates.get(name) ?? []) {
       const key = row.flowKey ?? ''
       if (concurrencyPerKey !== undefined && !leftOfKey.has(key))
         leftOfKey.set(key, concurrencyPerKey - (await countHeld(tx, name, key)))
@@ -122,7 +122,7 @@ async function takeFromRate(
 }
 
 /** Dequeues the oldest sagas, one per free slot. If `key` is given, considers only sagas with that key. */
-export async function fillPlaces(
+export async function fillFreeSlots(
   tx: Transaction,
   name: string,
   { concurrency, concurrencyPerKey }: Limits,
@@ -134,13 +134,13 @@ export async function fillPlaces(
   const left = limit === undefined ? FILLED_MAX : limit - (await countHeld(tx, name, key))
   if (left <= 0) return
   const ofKey = key === undefined ? sql`` : sql` and coalesce(flow_key, '') = ${key}`
-  const hasPlace =
+  const hasFreeSlot =
     concurrencyPerKey === undefined || key !== undefined
       ? sql``
       : sql` and (select count(*) from ${table('saga')} as held where held.name = waiting.name
           and held.flow_key = waiting.flow_key and held.held_epoch is not null) < ${concurrencyPerKey}`
   const rows = await tx.query<{ id: string }>(
-    sql`select id from ${table('saga')} as waiting where name = ${name} and queued = 1${ofKey}${hasPlace}
+    sql`select id from ${table('saga')} as waiting where name = ${name} and queued = 1${ofKey}${hasFreeSlot}
       order by started_at_ms limit ${Math.min(left, FILLED_MAX)}`,
   )
   if (rows.length === 0) return

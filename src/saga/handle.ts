@@ -47,7 +47,7 @@ const CancelOptions = v.object({ tx: transaction })
 const SignalOptions = v.object({ id: v.optional(storedName(400)), tx: transaction })
 
 /** The initial and maximum polling interval for the result of a saga that runs in another process. */
-const LOOK_MS = { first: 10, longest: 250 }
+const POLL_MS = { first: 10, longest: 250 }
 
 export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output> {
   checkArguments('saga handle', isStore(store), isName('id', id, 500))
@@ -60,8 +60,8 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
     return { state: row.state, output: row.output, reason: row.reason, ended: row.ended_at_ms !== null }
   }
 
-  function poke(): void {
-    for (const runner of runnersOf(store)) runner.poke(id)
+  function wake(): void {
+    for (const runner of runnersOf(store)) runner.wake(id)
   }
 
   /** Applies a change in the caller's transaction or in a new one. Wakes the local runners after the commit. */
@@ -77,29 +77,29 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
         (await tx.query(sql`select 1 from ${store.table('saga')} where id = ${id}`)).length === 0
       )
         throw new HoldfastError('SAGA_NOT_FOUND', { sagaId: id })
-      wakeAfter(tx, poke)
+      wakeAfter(tx, wake)
       return changed
     }
-    async function alone(): Promise<boolean> {
+    async function inNewTransaction(): Promise<boolean> {
       const work = prepare()
       return store.transaction((tx) => apply(tx, work))
     }
-    return given === undefined ? alone() : callIn(given, { subject, store }, apply)
+    return given === undefined ? inNewTransaction() : callIn(given, { subject, store }, apply)
   }
 
   return {
     id,
     async result(options = {}) {
       const { signal } = resolveOptions('saga.result', ResultOptions, options)
-      for (let waitMs = LOOK_MS.first; ; waitMs = Math.min(waitMs * 1.5, LOOK_MS.longest)) {
+      for (let waitMs = POLL_MS.first; ; waitMs = Math.min(waitMs * 1.5, POLL_MS.longest)) {
         throwIfAborted(signal)
         const local = localEnd(store, id)
         if (local !== undefined) {
           const ended = await (signal === undefined ? local : Promise.race([local, aborted(signal)]))
-          if (ended.state !== 'running') return settle<Output>(id, ended)
+          if (ended.state !== 'running') return outputOrThrow<Output>(id, ended)
         }
         const row = await asOwnWork(read)
-        if (row.ended || row.state === 'stuck') return settle<Output>(id, row)
+        if (row.ended || row.state === 'stuck') return outputOrThrow<Output>(id, row)
         await store.clock.sleep(waitMs, signal)
       }
     },
@@ -134,7 +134,7 @@ function aborted(signal: AbortSignal): Promise<never> {
   })
 }
 
-function settle<Output>(id: string, { state, output, reason }: SagaEnd): Output {
+function outputOrThrow<Output>(id: string, { state, output, reason }: SagaEnd): Output {
   if (state === 'completed') return decodeSagaValue(output) as Output
   const error = JSON.parse(reason ?? '{}') as ErrorRecord
   if (state === 'cancelled') throw new HoldfastError('SAGA_CANCELLED', { sagaId: id, reason: error.message })

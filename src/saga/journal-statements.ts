@@ -24,7 +24,7 @@ export interface Guard {
 export type Premise = Pick<CallRow, 'position' | 'stage' | 'attempts'> | 'held'
 
 /** The writes of one run within a batch. */
-export interface Written {
+export interface SagaWrites {
   readonly guard: Guard
   readonly id: string
   readonly name: string
@@ -91,7 +91,7 @@ function startValues(saga: NewSaga): SqlValue[] {
   ]
 }
 
-function changeValues({ id, incarnation, name, guard, change }: Written): SqlValue[] {
+function changeValues({ id, incarnation, name, guard, change }: SagaWrites): SqlValue[] {
   const { state, held, dueAtMs, endedAtMs, output, reason } = change as SagaChange
   const heldEpoch = held ? guard.epoch : null
   return [id, incarnation, name, guard.partition, state, heldEpoch, dueAtMs, endedAtMs, output, reason, 0]
@@ -176,7 +176,7 @@ export function insertSagaSync(tx: SyncTransaction, saga: NewSaga): boolean {
  * row changes only while the saga is held. Updates use INSERT … ON CONFLICT, which always uses the primary
  * key, even if the planner's statistics are out of date.
  */
-function batchStatement(store: Store, batch: readonly Written[]): Sql {
+function batchStatement(store: Store, batch: readonly SagaWrites[]): Sql {
   const parts: Sql[] = [sql`held as (${selectHeld(store, batch)}${store.dialect.forKeyShare})`]
   const starts = batch.filter(({ start }) => start !== undefined)
   const changes = batch.filter(({ change }) => change !== undefined)
@@ -204,7 +204,7 @@ function batchStatement(store: Store, batch: readonly Written[]): Sql {
  */
 function selectAhead(
   { dialect, table }: Store,
-  batch: readonly Pick<Written, 'id' | 'incarnation' | 'premises'>[],
+  batch: readonly Pick<SagaWrites, 'id' | 'incarnation' | 'premises'>[],
 ): Sql | undefined {
   const rows = batch.flatMap(({ id, incarnation, premises }) =>
     premises.map((p) =>
@@ -233,12 +233,12 @@ function selectHeld(store: Store, batch: readonly { readonly guard: Guard }[]): 
   return sql`select name, epoch from ${ownedLeases(store, leases)}`
 }
 
-function insertStarts(store: Store, starts: readonly Written[], join: Sql): Sql {
+function insertStarts(store: Store, starts: readonly SagaWrites[], join: Sql): Sql {
   const rows = guarded(store, START, starts, ({ start }) => [startValues(start as NewSaga)])
   return sql`insert into ${store.table('saga')} as current (${START_NAMES}) ${selectStarts(store, sql`${rows}${join}`)} ${UNLESS_TAKEN}`
 }
 
-function upsertCalls(store: Store, batch: readonly Written[], joinAndWhere: Sql): Sql {
+function upsertCalls(store: Store, batch: readonly SagaWrites[], joinAndWhere: Sql): Sql {
   const rows = guarded(store, [...STARTS, ...CALL], batch, ({ incarnation, start, calls }) =>
     calls.map((row) => [start?.id ?? null, ...callValues(incarnation, row)]),
   )
@@ -254,7 +254,7 @@ const FORWARD =
   where (current.stage, current.attempts) < (excluded.stage, excluded.attempts)`)
 
 /** Updates the rows of held sagas. A change that releases a saga therefore has no effect if it is repeated. */
-function upsertChanges(store: Store, changes: readonly Written[], join: Sql): Sql {
+function upsertChanges(store: Store, changes: readonly SagaWrites[], join: Sql): Sql {
   const rows = guarded(store, CHANGE, changes, (written) => [changeValues(written)])
   return sql`insert into ${store.table('saga')} as current (${sql.names(CHANGE)})
     select ${columnsOf(CHANGE)} from ${rows}${join} where 1 = 1 on conflict (id) do update set state = excluded.state,
@@ -266,8 +266,8 @@ function upsertChanges(store: Store, changes: readonly Written[], join: Sql): Sq
 function guarded(
   store: Store,
   list: readonly InsertColumn[],
-  batch: readonly Written[],
-  valuesOf: (written: Written) => readonly SqlValue[][],
+  batch: readonly SagaWrites[],
+  valuesOf: (written: SagaWrites) => readonly SqlValue[][],
 ): Sql {
   const rows = batch.flatMap((written) =>
     valuesOf(written).map((values) => [written.guard.partition, written.guard.epoch, ...values]),
@@ -320,14 +320,14 @@ function toResult(rows: readonly HeldRow[]): BatchResult {
 }
 
 /** Writes the batch in a transaction of its own. */
-export async function commitBatch(store: Store, batch: readonly Written[]): Promise<BatchResult> {
+export async function commitBatch(store: Store, batch: readonly SagaWrites[]): Promise<BatchResult> {
   if (store.dialect.writableCte)
     return toResult(await store.autocommit<HeldRow>(batchStatement(store, batch), { urgent: true }))
   return store.transaction((tx) => writeBatch(tx, batch), { urgent: true })
 }
 
 /** Writes the batch in an open transaction. */
-export async function writeBatch(tx: Transaction, batch: readonly Written[]): Promise<BatchResult> {
+export async function writeBatch(tx: Transaction, batch: readonly SagaWrites[]): Promise<BatchResult> {
   const { store } = tx
   if (store.dialect.writableCte) return toResult(await tx.query<HeldRow>(batchStatement(store, batch)))
   const { holds } = toResult(await tx.query<HeldRow>(selectHeld(store, batch)))
@@ -354,7 +354,7 @@ export async function writeBatch(tx: Transaction, batch: readonly Written[]): Pr
  */
 export async function writeCall(
   tx: Transaction,
-  author: Pick<Written, 'guard' | 'id' | 'incarnation' | 'premises'>,
+  author: Pick<SagaWrites, 'guard' | 'id' | 'incarnation' | 'premises'>,
   row: CallRow,
 ): Promise<'written' | 'conflict' | 'stale'> {
   const { store } = tx

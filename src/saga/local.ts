@@ -24,7 +24,7 @@ export interface LocalRunner {
   /** Runs a saga that another transaction has committed. */
   offer(saga: NewSaga, guard: Guard | undefined): void
   /** Polls without a delay, because something has changed for this saga. */
-  poke(id: string): void
+  wake(id: string): void
   /** Resolves when the saga leaves memory. Returns undefined if this runner does not have it in memory. */
   ended(id: string): Promise<SagaEnd> | undefined
 }

@@ -32,7 +32,7 @@ export class Mailbox {
   }
 
   /** Makes signals available again that the losers of a race had received. Returns true if there were any. */
-  giveBack(lost: readonly CallRow[]): boolean {
+  requeue(lost: readonly CallRow[]): boolean {
     const received = lost.filter(({ kind, inputHash }) => kind === 'receive' && inputHash !== null)
     for (const { inputHash, position } of received) this.#receivers.get(inputHash as string)?.delete(position)
     return received.length > 0

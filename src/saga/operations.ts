@@ -54,13 +54,13 @@ export function sagaOperations(store: Store): SagaOperations {
   return {
     list: (filter, options) => listSagas(store, filter, options),
     count: (filter) => countSagas(store, filter),
-    show: (id) => of('show', id, () => showSaga(store, id)),
+    show: (id) => withValidId('show', id, () => showSaga(store, id)),
     figures: () => readFigures(store),
-    retry: (id) => of('retry', id, () => retrySaga(store, id)),
-    skipStep: (id, options) => of('skipStep', id, () => skipStep(store, id, options)),
-    forceUndo: (id) => of('forceUndo', id, () => forceUndo(store, id)),
-    fork: (id, options) => of('fork', id, () => fork(store, id, options)),
-    cancel: (id) => of('cancel', id, () => store.transaction((tx) => requestCancel(tx, id))),
+    retry: (id) => withValidId('retry', id, () => retrySaga(store, id)),
+    skipStep: (id, options) => withValidId('skipStep', id, () => skipStep(store, id, options)),
+    forceUndo: (id) => withValidId('forceUndo', id, () => forceUndo(store, id)),
+    fork: (id, options) => withValidId('fork', id, () => fork(store, id, options)),
+    cancel: (id) => withValidId('cancel', id, () => store.transaction((tx) => requestCancel(tx, id))),
     async purge(filter) {
       checkSagaFilter(filter)
       if (filter.ids === undefined && filter.state === undefined) {

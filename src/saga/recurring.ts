@@ -74,7 +74,7 @@ export function latestTick(
 }
 
 /** The store's clock is read again at least this often. */
-const LOOK_MS = 600_000
+const POLL_MS = 600_000
 
 /**
  * Starts a saga at each tick of the schedule, by the store's clock. If ticks were missed during an outage,
@@ -106,7 +106,7 @@ export async function startRecurring(life: Life, store: Store, recurring: Recurr
       activity.succeeded()
       const next = nextTick(cron, timezone, tick ?? new Date(nowMs))
       if (next === null) return
-      waitMs = Math.min(LOOK_MS, Math.max(1, next.getTime() - nowMs))
+      waitMs = Math.min(POLL_MS, Math.max(1, next.getTime() - nowMs))
     } catch (error) {
       if (stopping.aborted) return
       if (isPermanent(error)) throw error

@@ -31,5 +31,5 @@ export interface RunEnvironment {
   /** Called when all calls of the run start waiting, and again when a call becomes active. */
   onIdle(run: SagaRun, idle: boolean): void
   /** Statements for the transaction in which the saga leaves memory. */
-  besideLeaving(run: SagaRun, state: SagaState): NamedStatements
+  statementsOnLeaving(run: SagaRun, state: SagaState): NamedStatements
 }

@@ -34,7 +34,7 @@ import {
   AlreadyStarted,
   type JournalWriter,
   type PendingWrites,
-  Unanswered,
+  WriteOutcomeUnknown,
 } from './journal.ts'
 import { markUnknown } from './journal-statements.ts'
 import { abandonAttempt, keepAttempt } from './late-attempts.ts'
@@ -62,11 +62,11 @@ export class SagaRun {
   readonly env: RunEnvironment
   /** The name under which participants know the saga. */
   readonly identity: string
-  readonly mail: Mailbox
+  readonly mailbox: Mailbox
   /** How to compensate or confirm each call that the code has made, by position. */
   readonly reversals = new Map<string, Reversal>()
   /** The compensations that this run has started, by position. */
-  readonly reversing = new Map<string, Promise<boolean>>()
+  readonly compensations = new Map<string, Promise<boolean>>()
   readonly calls: RecordedCalls
   readonly cancellation: Cancellation
   /** Attempts whose result is not durable yet, by position. */
@@ -78,7 +78,7 @@ export class SagaRun {
   #yielding = false
   #parkTimer: NodeJS.Timeout | undefined
   /** Counts wake-ups, so that a call can detect an event that arrived while it was reading from the store. */
-  pokes = 0
+  wakeCount = 0
   /** The first mismatch between the code and the journal. `checkUpgrade` reports it. */
   changed: HoldfastError<'SAGA_CHANGED'> | undefined
 
@@ -99,7 +99,7 @@ export class SagaRun {
     this.calls = new RecordedCalls(found.calls)
     this.cancellation = new Cancellation(row.id, this.calls)
     this.#hasProgress = row.crashes === 0
-    this.mail = new Mailbox(found.signals, found.calls)
+    this.mailbox = new Mailbox(found.signals, found.calls)
     this.#activity = new ActiveCalls({
       nowMs: () => env.nowMs(),
       onQuiet: () => this.#onQuiet(),
@@ -125,7 +125,7 @@ export class SagaRun {
    * Checks, at the end of a branch, that its code has replayed all recorded calls. If not, the saga becomes
    * stuck and the result is false.
    */
-  checkAsked(path: string): boolean {
+  checkReplayed(path: string): boolean {
     const skipped = this.calls.firstUnreplayed(path)
     if (skipped === undefined) return true
     this.codeChanged(
@@ -142,12 +142,12 @@ export class SagaRun {
   /** Writes the row with the next commit. */
   put(row: CallRow): CallRow {
     this.calls.set(row)
-    const share = this.writer.pending()
-    share.calls.set(row.position, row)
+    const writes = this.writer.pending()
+    writes.calls.set(row.position, row)
     if (row.stage === STAGE.begun) return row
-    this.#noteProgress(share)
+    this.#noteProgress(writes)
     if (this.#attempts.has(row.position))
-      share.durable.then(
+      writes.durable.then(
         () => this.#attempts.delete(row.position),
         () => {},
       )
@@ -163,23 +163,23 @@ export class SagaRun {
     return row
   }
 
-  #noteProgress(share?: PendingWrites): void {
+  #noteProgress(writes?: PendingWrites): void {
     if (this.env.alwaysReplay) this.#yielding = true
     if (this.#hasProgress) return
     this.#hasProgress = true
-    const pending = share ?? this.writer.pending()
+    const pending = writes ?? this.writer.pending()
     pending.change ??= this.#change({}) // any change of the saga's row resets its crash count
   }
 
   /** Adds a statement to the transaction that commits the pending rows. */
   addStatement(work: PendingWrites["statements"][number]): void {
-    this.writer.pending().beside.push(work)
+    this.writer.pending().statements.push(work)
   }
 
   startWith(start: NonNullable<PendingWrites['start']>): Promise<void> {
-    const share = this.writer.pending()
-    share.start = start
-    return share.durable
+    const writes = this.writer.pending()
+    writes.start = start
+    return writes.durable
   }
 
   /** Resolves when all queued writes are durable. Never settles if the run is over. */
@@ -196,14 +196,14 @@ export class SagaRun {
    * Retries an internal statement until it succeeds or the run is over. Its errors must not reach the saga's
    * code, which would mistake them for the failure of a step.
    */
-  async persist<T>(what: string, work: () => Promise<T>): Promise<T> {
+  async retryStatement<T>(description: string, work: () => Promise<T>): Promise<T> {
     const { log, store } = this.env
     for (let failures = 1; !this.#over; failures++) {
       try {
         const value = await work()
         if (!this.#over) return value
       } catch (error) {
-        log.warn(`could not ${what}; retrying`, { saga: this.id, error })
+        log.warn(`could not ${description}; retrying`, { saga: this.id, error })
         await store.clock.sleep(backoffMs(failures, { baseMs: 20, capMs: 1_000 }, store.clock))
       }
     }
@@ -233,10 +233,10 @@ export class SagaRun {
    * Waits until `untilMs` or until an event arrives. The saga may be parked meanwhile.
    * @throws the signal's reason if the signal aborts
    */
-  async wait(untilMs: number | undefined, what: string, signal: AbortSignal): Promise<void> {
+  async wait(untilMs: number | undefined, description: string, signal: AbortSignal): Promise<void> {
     if (this.#over) return never()
     try {
-      await this.#activity.wait(untilMs, what, signal)
+      await this.#activity.wait(untilMs, description, signal)
     } catch (error) {
       if (this.#over) return never()
       throw error
@@ -255,7 +255,7 @@ export class SagaRun {
   }
 
   /** True if any call other than the caller's own is active or waiting. */
-  get hasCalls(): boolean {
+  get hasOtherCalls(): boolean {
     return this.#activity.hasOthers
   }
 
@@ -265,7 +265,7 @@ export class SagaRun {
   }
 
   /** Remembers the attempt, in case this run loses its lease before the result is durable. */
-  keep(position: string, attempt: Promise<unknown>): void {
+  trackAttempt(position: string, attempt: Promise<unknown>): void {
     this.#attempts.set(position, attempt)
     attempt.catch(() => {
       if (this.#attempts.get(position) === attempt) this.#attempts.delete(position)
@@ -318,7 +318,7 @@ export class SagaRun {
   }
 
   /** Parks the saga and returns true if the run is yielding. Called between compensations. */
-  mustPark(): boolean {
+  parkIfYielding(): boolean {
     if (!this.#yielding || this.env.alwaysReplay) return false
     void this.park(this.env.nowMs())
     return true
@@ -331,17 +331,17 @@ export class SagaRun {
     this.#stop()
     try {
       // One statement cannot both insert and update the saga's row, so a pending start must commit first.
-      for (let share = this.writer.pending(); ; share = this.writer.pending()) {
-        if (share.start === undefined) {
-          share.change = change
-          share.shared = this.env.besideLeaving(this, change.state)
-          await share.durable
+      for (let writes = this.writer.pending(); ; writes = this.writer.pending()) {
+        if (writes.start === undefined) {
+          writes.change = change
+          writes.namedStatements = this.env.statementsOnLeaving(this, change.state)
+          await writes.durable
           break
         }
-        await share.durable
+        await writes.durable
       }
     } catch (error) {
-      if (isLost(error)) this.#forget(error)
+      if (isLost(error)) this.#drop(error)
       else await this.#writeStuck(describeThrown(error))
       return false
     }
@@ -397,14 +397,14 @@ export class SagaRun {
   /** Marks the saga as stuck after a rejected write. Needs a new writer: the old one rejects all writes. */
   async #writeStuck(record: ErrorRecord): Promise<void> {
     const reason = JSON.stringify(record)
-    const share = this.env.journal.writer(this.author).pending()
-    share.change = this.#change({ state: 'stuck', held: false, reason })
-    share.shared = this.env.besideLeaving(this, 'stuck')
-    share.beside.push((tx) => markUnknown(tx, [this.row.incarnation]))
+    const writes = this.env.journal.writer(this.author).pending()
+    writes.change = this.#change({ state: 'stuck', held: false, reason })
+    writes.namedStatements = this.env.statementsOnLeaving(this, 'stuck')
+    writes.statements.push((tx) => markUnknown(tx, [this.row.incarnation]))
     this.env.log.error('saga is stuck', { saga: this.id, reason: record.message })
-    await share.durable.then(
+    await writes.durable.then(
       () => this.env.onOver(this, { state: 'stuck', output: null, reason }),
-      (error) => this.#forget(error),
+      (error) => this.#drop(error),
     )
   }
 
@@ -423,10 +423,10 @@ export class SagaRun {
     if (this.#over) return
     this.#stop()
     this.cancellation.abortCalls(reason)
-    this.#forget(reason)
+    this.#drop(reason)
   }
 
-  #forget(reason: unknown): void {
+  #drop(reason: unknown): void {
     this.#keepAttempts()
     // If the store has lost the saga, this log entry is the only record of its calls.
     const calls = [...this.calls].slice(-LOGGED_CALLS_MAX).map(({ step }) => step)
@@ -460,9 +460,9 @@ export class SagaRun {
   // --- events and decisions --------------------------------------------------------------------------------
 
   /** Wakes all waiting calls, so that they check their conditions again. */
-  poke(): void {
-    this.pokes += 1
-    this.#activity.poke()
+  wake(): void {
+    this.wakeCount += 1
+    this.#activity.wake()
   }
 
   /** Disables cancellation and clears the park timer. Called when the code has ended or the run is over. */
@@ -475,8 +475,8 @@ export class SagaRun {
   decideToCompensate(cause: Cause): void {
     if (this.calls.compensationDecision !== undefined) return
     this.put(this.calls.newDecision('compensate', JSON.stringify(cause), this.env.nowMs()))
-    const share = this.writer.pending()
-    if (share.start === undefined) share.change = this.#change({ reason: cause.error.message })
+    const writes = this.writer.pending()
+    if (writes.start === undefined) writes.change = this.#change({ reason: cause.error.message })
   }
 
   /** Records the decision to confirm. Like a pivot, this decision rules out cancellation. */
@@ -501,6 +501,6 @@ function isLost(error: unknown): boolean {
     code === 'LEASE_LOST' ||
     error instanceof AheadOfStore ||
     error instanceof AlreadyStarted ||
-    error instanceof Unanswered
+    error instanceof WriteOutcomeUnknown
   )
 }

@@ -8,11 +8,11 @@ interface Held {
 }
 
 /** The sagas that one runner has in memory. Only active sagas count towards its concurrency limit. */
-export class Runs {
+export class SagasInMemory {
   readonly #held = new Map<string, Held>()
   readonly #concurrency: number
   #active = 0
-  #onFewer: (() => void)[] = []
+  #onRemoved: (() => void)[] = []
   /** True if due sagas may be waiting in the store because the runner had no capacity. */
   isBehind = false
   readonly counts = { completed: 0, failed: 0, cancelled: 0, stuck: 0 }
@@ -71,16 +71,16 @@ export class Runs {
     if (ended !== undefined && isFinal(ended.state)) this.counts[ended.state] += 1
     // The state `running` makes `handle.result()` fall back to polling the store.
     held.ended.resolve(ended ?? { state: 'running', output: null, reason: null })
-    for (const resolve of this.#onFewer.splice(0)) resolve()
+    for (const resolve of this.#onRemoved.splice(0)) resolve()
     return true
   }
 
   /** Resolves when no saga of this partition is in memory. */
-  async goneFrom(partition: string): Promise<void> {
-    while (this.of(partition).length > 0) await new Promise<void>((resolve) => this.#onFewer.push(resolve))
+  async partitionDrained(partition: string): Promise<void> {
+    while (this.of(partition).length > 0) await new Promise<void>((resolve) => this.#onRemoved.push(resolve))
   }
 }
 
-function isFinal(state: string): state is keyof Runs['counts'] {
+function isFinal(state: string): state is keyof SagasInMemory['counts'] {
   return state !== 'running' && state !== 'undoing'
 }

@@ -17,7 +17,7 @@ import type { Store } from '../store/store.ts'
 import type { AnyTransaction, SyncTransaction } from '../store/transaction.ts'
 import type { SagaContext } from './context.ts'
 import { type SagaHandle, sagaHandle } from './handle.ts'
-import { prepareStart, type StartOptions, startAlone, startSteps, startSync } from './start.ts'
+import { prepareStart, type StartOptions, startOnStore, startSteps, startSync } from './start.ts'
 import { standardSchema } from './value.ts'
 
 export interface SagaOptions<Input> {
@@ -34,7 +34,7 @@ export interface SagaOptions<Input> {
   readonly rate?: { readonly limit: number; readonly perMs: number }
 }
 
-const places = count(1, 1_000_000)
+const limitSize = count(1, 1_000_000)
 const perMs = valueThat<number>(
   'a number of milliseconds, 1 or more',
   (ms) => Number.isFinite(ms) && (ms as number) >= 1,
@@ -43,10 +43,10 @@ const perMs = valueThat<number>(
 const Options = v.object({
   timeoutMs: v.optional(ageMs),
   schema: v.optional(standardSchema),
-  concurrency: v.optional(places),
+  concurrency: v.optional(limitSize),
   key: v.optional(functionOf<(input: never) => string>()),
-  concurrencyPerKey: v.optional(places),
-  rate: v.optional(v.object({ limit: places, perMs }, 'must be { limit, perMs }')),
+  concurrencyPerKey: v.optional(limitSize),
+  rate: v.optional(v.object({ limit: limitSize, perMs }, 'must be { limit, perMs }')),
 } satisfies EntriesOf<SagaOptions<unknown>>)
 
 interface ResolvedSagaOptions {
@@ -153,7 +153,7 @@ export function saga<Input = undefined, Output = void>(
     startOptions: StartOptions,
   ): Promise<SagaHandle<Output>> {
     const row = await prepare(input, startOptions)
-    await startAlone(store, row)
+    await startOnStore(store, row)
     return sagaHandle<Output>(store, row.id)
   }
 }

@@ -39,14 +39,14 @@ export async function insertSignal(
       { onConflict: 'ignore' },
     ),
   )
-  return announce(tx, sagaId, isSame)
+  return notifySaga(tx, sagaId, isSame)
 }
 
 /**
  * Increments the saga's event count, so that its runner wakes it. A saga that has not begun is not woken,
  * because a signal must not shorten its start delay. Returns false if the saga does not exist or has ended.
  */
-export async function announce(tx: Transaction, sagaId: string, condition = sql``): Promise<boolean> {
+export async function notifySaga(tx: Transaction, sagaId: string, condition = sql``): Promise<boolean> {
   const changed = await tx.execute(
     sql`update ${tx.store.table('saga')} set events = events + begun where id = ${sagaId} and ended_at_ms is null${condition}`,
   )

@@ -117,34 +117,34 @@ export function* startSteps(tx: Transaction, row: NewSaga): Steps<void> {
   const startedAtMs = yield* insertSaga(tx, saga)
   if (startedAtMs === undefined) {
     const [found] = yield* query<Existing>(tx, existing(tx.store, saga.id))
-    judgeSame(saga, found)
+    assertSameSaga(saga, found)
     return
   }
-  if (tx.joined) pokeAfter(tx, saga.id)
+  if (tx.joined) wakeRunnersAfter(tx, saga.id)
   else
     tx.afterCommit(() => {
       for (const runner of runnersOf(tx.store)) runner.offer({ ...saga, startedAtMs }, guard)
     })
 }
 
-function pokeAfter(tx: Transaction | SyncTransaction, id: string): void {
+function wakeRunnersAfter(tx: Transaction | SyncTransaction, id: string): void {
   wakeAfter(tx, () => {
-    for (const runner of runnersOf(tx.store)) runner.poke(id)
+    for (const runner of runnersOf(tx.store)) runner.wake(id)
   })
 }
 
 export function startSync(tx: SyncTransaction, row: NewSaga): void {
-  pokeAfter(tx, row.id)
+  wakeRunnersAfter(tx, row.id)
   if (insertSagaSync(tx, row)) return
   const [found] = tx.querySync<Existing>(existing(tx.store, row.id))
-  judgeSame(row, found)
+  assertSameSaga(row, found)
 }
 
 /**
  * Starts a saga outside a caller's transaction. If a local runner holds one of its partitions, the start joins
  * the journal's next commit, so that thousands of starts need few commits. Otherwise uses a new transaction.
  */
-export async function startAlone(store: Store, row: NewSaga): Promise<void> {
+export async function startOnStore(store: Store, row: NewSaga): Promise<void> {
   for (const runner of runnersOf(store)) {
     const guard = runner.holds(row.name)
     if (guard === undefined) continue
@@ -182,7 +182,7 @@ async function findStarted(store: Store, saga: NewSaga, guard: Guard): Promise<b
   const { clock } = store
   const untilMs = clock.monotonic() + SEARCH_MS
   let cause: unknown
-  for (let looks = 1; clock.monotonic() < untilMs; looks++) {
+  for (let polls = 1; clock.monotonic() < untilMs; polls++) {
     try {
       const { incarnation, epoch } = await readStart(store, saga.id, guard)
       if (incarnation !== undefined) return incarnation === saga.incarnation
@@ -190,7 +190,7 @@ async function findStarted(store: Store, saga: NewSaga, guard: Guard): Promise<b
     } catch (error) {
       cause = error
     }
-    await clock.sleep(backoffMs(looks, { baseMs: 20, capMs: 500 }, clock))
+    await clock.sleep(backoffMs(polls, { baseMs: 20, capMs: 500 }, clock))
   }
   const details = { transactionId: randomUUID(), witnessed: false, atMs: clock.now() }
   throw new HoldfastError('COMMIT_UNKNOWN', details, { cause })
@@ -215,7 +215,7 @@ function existing(store: Store, id: string) {
 }
 
 /** Throws SAGA_ID_TAKEN unless the existing saga has the same name and input as the new one. */
-function judgeSame(row: NewSaga, found: Existing | undefined): void {
+function assertSameSaga(row: NewSaga, found: Existing | undefined): void {
   if (found === undefined) return // the existing saga has just been deleted
   if (found.name !== row.name)
     throw new HoldfastError('SAGA_ID_TAKEN', {

@@ -3,7 +3,7 @@ import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
 /** The column type of an auto-incrementing primary key. */
-const COUNTED = {
+const AUTO_INCREMENT = {
   postgres: 'bigint generated always as identity primary key',
   sqlite: 'integer primary key autoincrement',
 }
@@ -106,7 +106,7 @@ export const sagaTables: TableSet = {
   primary key (incarnation, position)
 )${clustered}`,
         `create table ${table('saga_signal')} (
-  number ${COUNTED[dialect]},
+  number ${AUTO_INCREMENT[dialect]},
   saga_id text not null,
   name text not null,
   id text not null,

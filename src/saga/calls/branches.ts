@@ -20,27 +20,27 @@ type Outcome =
   | { readonly ok: false; readonly error: unknown }
 
 /** Runs all branches. If a branch fails, closes the other branches and throws its error. */
-export function callAll(place: BranchPosition, name: string, branches: Branches): Promise<unknown> {
-  return place.begin('all', name, async (call) => {
-    const { outcomes, decider } = await runBranches(place, call, branches, 'all')
+export function callAll(branch: BranchPosition, name: string, branches: Branches): Promise<unknown> {
+  return branch.begin('all', name, async (call) => {
+    const { outcomes, decider } = await runBranches(branch, call, branches, 'all')
     const failed =
       decider === undefined ? [...outcomes.values()].find(({ ok }) => !ok) : outcomes.get(decider)
-    if (failed !== undefined) throw failed.ok ? place.signal.reason : failed.error
-    return Object.fromEntries([...outcomes].map(([key, one]) => [key, one.ok && one.value]))
+    if (failed !== undefined) throw failed.ok ? branch.signal.reason : failed.error
+    return Object.fromEntries([...outcomes].map(([key, outcome]) => [key, outcome.ok && outcome.value]))
   })
 }
 
 /** Runs all branches. The first branch to finish wins. The other branches are closed and compensated. */
-export function callRace(place: BranchPosition, name: string, branches: Branches): Promise<unknown> {
-  return place.begin('race', name, async (call) => {
+export function callRace(branch: BranchPosition, name: string, branches: Branches): Promise<unknown> {
+  return branch.begin('race', name, async (call) => {
     if (Object.keys(branches).length === 0)
       throw new HoldfastError('CONFIG_INVALID', {
         subject: `race "${name}"`,
         problems: ['it has no branches'],
       })
-    const { outcomes, decider } = await runBranches(place, call, branches, 'race')
+    const { outcomes, decider } = await runBranches(branch, call, branches, 'race')
     const won = decider === undefined ? undefined : outcomes.get(decider)
-    if (won === undefined) throw place.signal.reason
+    if (won === undefined) throw branch.signal.reason
     if (!won.ok) throw won.error
     return won.value
   })
@@ -52,41 +52,41 @@ export function callRace(place: BranchPosition, name: string, branches: Branches
  * them, so it reaches the same decision.
  */
 async function runBranches(
-  place: BranchPosition,
+  branch: BranchPosition,
   call: PositionedCall,
   branches: Branches,
   kind: 'all' | 'race',
 ): Promise<{ outcomes: Map<string, Outcome>; decider: string | undefined }> {
-  const { run } = place
+  const { run } = branch
   // Detect renamed branches: their calls would not find their rows and would run again.
   const inputHash = hashValue(JSON.stringify(Object.keys(branches).sort()))
-  if (!place.isSameInput(call, inputHash)) return never()
-  if (call.row === undefined) await mayBegin(place)
-  const row = call.row ?? run.put(place.newRow(call, { inputHash }))
+  if (!branch.isSameInput(call, inputHash)) return never()
+  if (call.row === undefined) await mayBegin(branch)
+  const row = call.row ?? run.put(branch.newRow(call, { inputHash }))
   let decider = row.result === null ? undefined : (JSON.parse(row.result) as string)
   const parts = Object.entries(branches).map(([key, code]) => {
     assertName('branch', key)
     const controller = new AbortController()
     const path = `${call.step}/${key}/`
-    const signal = anySignal(place.signal, controller.signal) as AbortSignal
-    const { forward, lastMs } = place
-    return { key, code, controller, path, place: new BranchPosition(run, { path, signal, forward, lastMs }) }
+    const signal = anySignal(branch.signal, controller.signal) as AbortSignal
+    const { forward, lastMs } = branch
+    return { key, code, controller, path, branch: new BranchPosition(run, { path, signal, forward, lastMs }) }
   })
   const closeOthers = (): void => {
     for (const { key, controller } of parts)
       if (key !== decider) controller.abort(new BranchClosedError(call.step, decider as string, kind))
   }
   const settle = (result: string | null): void => {
-    if (row.stage === STAGE.begun) run.put({ ...settledAs(place, row, 'done'), result })
+    if (row.stage === STAGE.begun) run.put({ ...settledAs(branch, row, 'done'), result })
   }
   if (decider !== undefined) closeOthers()
-  const running = parts.map(async ({ key, code, place: at }): Promise<[string, Outcome]> => {
-    const outcome = await (async () => code(contextOf(at) as never))().then(
+  const running = parts.map(async ({ key, code, branch: nested }): Promise<[string, Outcome]> => {
+    const outcome = await (async () => code(contextOf(nested) as never))().then(
       (value): Outcome => ({ ok: true, value }),
       (error: unknown): Outcome => ({ ok: false, error }),
     )
-    if (call.row !== undefined && !run.checkAsked(at.path)) return never()
-    if (decider === undefined && !place.signal.aborted && (kind === 'race' || !outcome.ok)) {
+    if (call.row !== undefined && !run.checkReplayed(nested.path)) return never()
+    if (decider === undefined && !branch.signal.aborted && (kind === 'race' || !outcome.ok)) {
       decider = key
       settle(JSON.stringify(key))
       closeOthers()
@@ -94,18 +94,18 @@ async function runBranches(
     return [key, outcome]
   })
   const outcomes = new Map(await run.pause(Promise.all(running)))
-  if (place.signal.aborted && decider === undefined) return { outcomes, decider }
+  if (branch.signal.aborted && decider === undefined) return { outcomes, decider }
   if (decider === undefined) settle(null)
-  place.reach(run.calls.get(call.position) ?? row)
+  branch.advanceTime(run.calls.get(call.position) ?? row)
   for (const part of parts)
-    if (kind === 'all' || part.key === decider) place.lastMs = Math.max(place.lastMs, part.place.lastMs)
+    if (kind === 'all' || part.key === decider) branch.lastMs = Math.max(branch.lastMs, part.branch.lastMs)
   const closed = parts.filter(({ key }) => decider !== undefined && key !== decider)
   const lost = callsUnder(
     run,
     closed.map(({ path }) => path),
   )
-  if (kind === 'race' && run.mail.giveBack(lost)) run.poke()
-  if (!place.signal.aborted && !(await compensate(run, lost, { isReversed: kind === 'race' }))) return never()
+  if (kind === 'race' && run.mailbox.requeue(lost)) run.wake()
+  if (!branch.signal.aborted && !(await compensate(run, lost, { includeSucceeded: kind === 'race' }))) return never()
   return { outcomes, decider }
 }
 

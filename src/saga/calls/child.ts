@@ -1,7 +1,7 @@
 import { HoldfastError } from '../../core/errors.ts'
 import { sql } from '../../store/sql.ts'
 import { never } from '../activity.ts'
-import { CALM, compensate } from '../compensate.ts'
+import { NEVER_ABORTED, compensate } from '../compensate.ts'
 import type { StepOptions } from '../context.ts'
 import { insertSagas } from '../journal-statements.ts'
 import { runnersOf } from '../local.ts'
@@ -19,46 +19,46 @@ type ChildOptions = Pick<StepOptions<unknown, unknown>, 'undo' | 'undoRetry' | '
 
 /** Starts a child saga in the same commit as the call's row, and waits for the child to end. */
 export function callChild(
-  place: BranchPosition,
+  branch: BranchPosition,
   name: string,
   child: Saga<unknown, unknown>,
   input: unknown,
   options: ChildOptions = {},
 ): Promise<unknown> {
-  return place.begin('child', name, async (call) => {
-    const { run } = place
+  return branch.begin('child', name, async (call) => {
+    const { run } = branch
     const parent = parentOf(run, call.row)
     const childId = `${parent.id}/${call.step}`
     const text = encodeSagaValue(`input of saga "${childId}"`, input)
-    if (!place.isSameInput(call, hashValue(text))) return never()
+    if (!branch.isSameInput(call, hashValue(text))) return never()
     const undo = wrapUndo(options.undo, input)
     run.reversals.set(call.position, {
       policy: resolvePolicy(options.undoRetry, UNDO_ATTEMPTS),
       timeoutMs: STEP_TIMEOUT_MS,
       undoLater: options.undoLater ?? false,
-      isPlain: false,
+      lacksBarrier: false,
       phase: 'undo',
       undo: async (context, result, row) => undo?.(context, result, row),
       prepare: (row) => cancelChild(run, childId, row),
     })
     let { row } = call
     if (row === undefined) {
-      await mayBegin(place)
+      await mayBegin(branch)
       const saga = newSaga(child, childId, text, {
         parentId: parent.id,
         parentIncarnation: parent.incarnation,
         key: child.options.key?.(input as never),
       })
-      row = run.put(place.newRow(call, { inputHash: hashValue(text) }))
+      row = run.put(branch.newRow(call, { inputHash: hashValue(text) }))
       run.addStatement((tx) => insertSagas(tx, [saga]))
       await run.durable()
-      for (const runner of runnersOf(run.env.store)) runner.poke(childId)
+      for (const runner of runnersOf(run.env.store)) runner.wake(childId)
     }
-    if (row.stage === STAGE.begun) row = await awaitEnd(place, childId, row)
-    place.reach(row)
+    if (row.stage === STAGE.begun) row = await awaitEnd(branch, childId, row)
+    branch.advanceTime(row)
     if (row.outcome === 'done') return decodeSagaValue(row.result)
-    if (!place.signal.aborted && !(await compensate(run, [row], { isReversed: false }))) return never()
-    throw place.failure(row)
+    if (!branch.signal.aborted && !(await compensate(run, [row], { includeSucceeded: false }))) return never()
+    throw branch.failure(row)
   })
 }
 
@@ -76,8 +76,8 @@ interface ChildEnd {
   readonly reason: string | null
 }
 
-async function awaitEnd(place: BranchPosition, childId: string, row: CallRow): Promise<CallRow> {
-  const { run } = place
+async function awaitEnd(branch: BranchPosition, childId: string, row: CallRow): Promise<CallRow> {
+  const { run } = branch
   if (run.env.dry) return never()
   for (;;) {
     const end = await readChild(run, childId, row)
@@ -86,18 +86,18 @@ async function awaitEnd(place: BranchPosition, childId: string, row: CallRow): P
         sagaId: childId,
         reason: 'another saga has the id of the child',
       })
-      return run.put(settledAs(place, row, 'refused', error))
+      return run.put(settledAs(branch, row, 'refused', error))
     }
     if (end !== 'running' && end !== 'stuck') {
-      if (end.state === 'completed') return run.put({ ...settledAs(place, row, 'done'), result: end.output })
+      if (end.state === 'completed') return run.put({ ...settledAs(branch, row, 'done'), result: end.output })
       // The child has compensated its own effects.
-      const { error, ...settled } = settledAs(place, row, 'refused', undefined)
+      const { error, ...settled } = settledAs(branch, row, 'refused', undefined)
       return run.put({ ...settled, error: end.reason ?? error })
     }
     try {
-      await run.wait(undefined, `saga "${childId}"`, place.signal)
+      await run.wait(undefined, `saga "${childId}"`, branch.signal)
     } catch (error) {
-      run.put(settledAs(place, row, 'failed', error))
+      run.put(settledAs(branch, row, 'failed', error))
       throw error
     }
   }
@@ -110,15 +110,15 @@ async function readChild(
 ): Promise<ChildEnd | 'running' | 'stuck' | 'taken'> {
   const {
     env: { store },
-    pokes,
+    wakeCount,
   } = run
-  const [found] = await run.persist('read a child saga', () =>
+  const [found] = await run.retryStatement('read a child saga', () =>
     store.read<ChildEnd & { ended_at_ms: unknown; parent_incarnation: unknown }>(
       sql`select state, output, reason, ended_at_ms, parent_incarnation from ${store.table('saga')} where id = ${childId}`,
     ),
   )
   // The child may have ended during the read. That event is delivered only once, so read again.
-  if (run.pokes !== pokes) return readChild(run, childId, row)
+  if (run.wakeCount !== wakeCount) return readChild(run, childId, row)
   if (found === undefined || Number(found.parent_incarnation) !== parentOf(run, row).incarnation)
     return 'taken'
   if (found.ended_at_ms !== null) return found
@@ -137,14 +137,14 @@ async function cancelChild(
 ): Promise<false | { result: unknown }> {
   if (row.outcome === 'done') return { result: decodeSagaValue(row.result) }
   const { store } = run.env
-  for (let isAsked = false; ; isAsked = true) {
+  for (let isCancelRequested = false; ; isCancelRequested = true) {
     const end = await readChild(run, childId, row)
     if (end === 'taken') return false
     if (end === 'stuck') throw new Error(`saga "${childId}" is stuck; resolve that child saga, then retry its parent`)
     if (end !== 'running') return end.state === 'completed' && { result: decodeSagaValue(end.output) }
-    if (!isAsked) {
-      await run.persist('cancel a child saga', () => store.transaction((tx) => requestCancel(tx, childId)))
-      for (const runner of runnersOf(store)) runner.poke(childId)
-    } else await run.wait(undefined, `the end of saga "${childId}"`, CALM)
+    if (!isCancelRequested) {
+      await run.retryStatement('cancel a child saga', () => store.transaction((tx) => requestCancel(tx, childId)))
+      for (const runner of runnersOf(store)) runner.wake(childId)
+    } else await run.wait(undefined, `the end of saga "${childId}"`, NEVER_ABORTED)
   }
 }

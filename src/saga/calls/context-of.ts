@@ -25,18 +25,18 @@ const CALLS = {
   receive: callReceive,
   all: callAll,
   race: callRace,
-  patched: (place: BranchPosition, id: string) => place.patched(id),
-  now: (place: BranchPosition) => place.lastMs,
-  random: (place: BranchPosition) => place.draw().readUIntBE(0, 6) / 2 ** 48,
-  id: (place: BranchPosition) => toUuid(place.draw()),
+  patched: (branch: BranchPosition, id: string) => branch.patched(id),
+  now: (branch: BranchPosition) => branch.lastMs,
+  random: (branch: BranchPosition) => branch.draw().readUIntBE(0, 6) / 2 ** 48,
+  id: (branch: BranchPosition) => toUuid(branch.draw()),
 }
 
 /** Builds the `s` argument of a saga's code. See context.ts for the types and guarantees of its methods. */
-export function contextOf(place: BranchPosition): SagaContext & ForwardContext {
-  const context: Record<string, unknown> = { sagaId: place.run.id }
+export function contextOf(branch: BranchPosition): SagaContext & ForwardContext {
+  const context: Record<string, unknown> = { sagaId: branch.run.id }
   for (const [name, call] of Object.entries(CALLS))
     context[name] = (...given: never[]) =>
-      (call as (place: BranchPosition, ...given: never[]) => unknown)(place, ...given)
+      (call as (branch: BranchPosition, ...given: never[]) => unknown)(branch, ...given)
   return context as unknown as SagaContext & ForwardContext
 }
 

@@ -16,41 +16,41 @@ import { nextSignal, received } from './wait.ts'
  * sagas share.
  */
 export function callMessage(
-  place: BranchPosition,
+  branch: BranchPosition,
   name: string,
   message: MessageCall<unknown>,
 ): Promise<unknown> {
-  return place.begin('message', name, async (call) => {
-    const { run } = place
+  return branch.begin('message', name, async (call) => {
+    const { run } = branch
     const { outbox, undo, reply } = message
     const inputHash = hashValue(encodeSagaValue(`payload of step "${name}"`, message.payload))
-    if (!place.isSameInput(call, inputHash)) return never()
-    const forth = stepMessage(run, call, 'do', message)
-    const back = undo && stepMessage(run, call, 'undo', { ...message, ...undo })
+    if (!branch.isSameInput(call, inputHash)) return never()
+    const request = stepMessage(run, call, 'do', message)
+    const undoRequest = undo && stepMessage(run, call, 'undo', { ...message, ...undo })
     run.reversals.set(call.position, {
       policy: UNDO_POLICY,
       timeoutMs: STEP_TIMEOUT_MS,
       undoLater: false,
-      isPlain: false,
+      lacksBarrier: false,
       phase: 'undo',
       undo:
-        back &&
+        undoRequest &&
         (async () => {
-          run.addStatement((tx) => outbox.publish(tx, back))
+          run.addStatement((tx) => outbox.publish(tx, undoRequest))
           return undefined
         }),
     })
     let { row } = call
     if (row === undefined) {
-      const rejected = await rejectionOf(place, message, forth, back)
-      await mayBegin(place)
-      const created = place.newRow(call, { inputHash })
+      const rejected = await rejectionOf(branch, message, request, undoRequest)
+      await mayBegin(branch)
+      const created = branch.newRow(call, { inputHash })
       if (rejected !== undefined) {
-        if (place.forward) return stuck(place, rejected.error)
-        row = run.put(settledAs(place, created, 'refused', rejected.error))
+        if (branch.forward) return stuck(branch, rejected.error)
+        row = run.put(settledAs(branch, created, 'refused', rejected.error))
       } else {
-        row = run.put(reply === undefined ? settledAs(place, created, 'done') : created)
-        run.addStatement((tx) => outbox.publish(tx, forth))
+        row = run.put(reply === undefined ? settledAs(branch, created, 'done') : created)
+        run.addStatement((tx) => outbox.publish(tx, request))
       }
     }
     if (row.stage === STAGE.begun) {
@@ -59,32 +59,32 @@ export function callMessage(
       const untilMs = timeoutMs === undefined ? null : row.beganAtMs + timeoutMs
       try {
         const signal = await nextSignal(
-          place,
+          branch,
           call.position,
           signalName,
           untilMs,
           `the reply to "${call.step}"`,
         )
-        const late = new HoldfastError('WAIT_TIMEOUT', {
+        const timeout = new HoldfastError('WAIT_TIMEOUT', {
           subject: `"${signalName}"`,
           timeoutMs: timeoutMs ?? 0,
         })
         row = run.put(
           signal === undefined
-            ? settledAs(place, row, 'failed', late)
-            : { ...settledAs(place, row, 'done'), result: signal.payload },
+            ? settledAs(branch, row, 'failed', timeout)
+            : { ...settledAs(branch, row, 'done'), result: signal.payload },
         )
       } catch (error) {
-        run.put(settledAs(place, row, 'failed', error)) // the branch was closed after the message was sent
+        run.put(settledAs(branch, row, 'failed', error)) // the branch was closed after the message was sent
         throw error
       }
     }
-    place.reach(row)
+    branch.advanceTime(row)
     if (row.outcome === 'done')
-      return reply === undefined ? undefined : received(place, row, `"reply:${call.step}"`, reply)
-    if (!place.signal.aborted && !(await compensate(run, [row], { isReversed: false }))) return never()
+      return reply === undefined ? undefined : received(branch, row, `"reply:${call.step}"`, reply)
+    if (!branch.signal.aborted && !(await compensate(run, [row], { includeSucceeded: false }))) return never()
     throw row.outcome === 'refused'
-      ? place.failure(row)
+      ? branch.failure(row)
       : new HoldfastError('WAIT_TIMEOUT', {
           subject: `"reply:${call.step}"`,
           timeoutMs: reply?.timeoutMs ?? 0,
@@ -100,12 +100,12 @@ async function stuck({ run }: BranchPosition, error: unknown): Promise<never> {
 async function rejectionOf(
   { run }: BranchPosition,
   { outbox }: MessageCall<unknown>,
-  forth: OutboundMessage,
-  back: OutboundMessage | undefined,
+  request: OutboundMessage,
+  undoRequest: OutboundMessage | undefined,
 ): Promise<{ readonly error: unknown } | undefined> {
   try {
-    await outbox.check(run.env.store, forth)
-    if (back !== undefined) await outbox.check(run.env.store, back)
+    await outbox.check(run.env.store, request)
+    if (undoRequest !== undefined) await outbox.check(run.env.store, undoRequest)
     return undefined
   } catch (error) {
     return { error }

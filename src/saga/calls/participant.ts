@@ -5,27 +5,27 @@ import { encodeSagaValue } from '../value.ts'
 import { commonSpec, perform } from './perform.ts'
 import type { BranchPosition } from './place.ts'
 
-export function callHttp(place: BranchPosition, name: string, http: HttpCall<unknown>): Promise<unknown> {
-  return callParticipant(place, 'http', name, http, sendHttp)
+export function callHttp(branch: BranchPosition, name: string, http: HttpCall<unknown>): Promise<unknown> {
+  return callParticipant(branch, 'http', name, http, sendHttp)
 }
 
 export function callThrift(
-  place: BranchPosition,
+  branch: BranchPosition,
   name: string,
   thrift: ThriftCall<unknown>,
 ): Promise<unknown> {
-  return callParticipant(place, 'thrift', name, thrift, sendThrift)
+  return callParticipant(branch, 'thrift', name, thrift, sendThrift)
 }
 
 function callParticipant<Options extends HttpCall<unknown> | ThriftCall<unknown>>(
-  place: BranchPosition,
+  branch: BranchPosition,
   kind: 'http' | 'thrift',
   name: string,
   options: Options,
   send: (options: Options, phase: AttemptPhase, context: AttemptContext) => Promise<unknown>,
 ): Promise<unknown> {
-  return place.begin(kind, name, async (call) =>
-    perform(place, call, {
+  return branch.begin(kind, name, async (call) =>
+    perform(branch, call, {
       ...commonSpec(name, options, encodeSagaValue(`input of step "${name}"`, options.input)),
       attempt: (context) => send(options, 'do', context),
       undo: options.undo

@@ -14,8 +14,8 @@ import { failpoint } from '../../core/failpoint.ts'
 import { durationMs, flag, resolveOptions } from '../../core/option-schemas.ts'
 import { never } from '../activity.ts'
 import type { AttemptContext, AttemptPhase } from '../attempt.ts'
-import { attemptWithRetries, type Tried } from '../attempts.ts'
-import { CALM, compensate, type Reversal } from '../compensate.ts'
+import { attemptWithRetries, type RetryResult } from '../attempts.ts'
+import { NEVER_ABORTED, compensate, type Reversal } from '../compensate.ts'
 import type { UndoContext } from '../context.ts'
 import { describeThrown } from '../errors.ts'
 import { takeAttempt } from '../late-attempts.ts'
@@ -81,39 +81,39 @@ export function commonSpec(
     policy: undoRetry === undefined ? UNDO_POLICY : resolvePolicy(undoRetry, UNDO_ATTEMPTS),
     undoLater,
     timeoutMs,
-    isPlain: false,
+    lacksBarrier: false,
   }
 }
 
 /** @throws SAGA_STEP_FAILED if the call failed permanently; the signal's reason if its branch was closed */
-export async function perform(place: BranchPosition, call: PositionedCall, spec: StepSpec): Promise<unknown> {
-  const { run } = place
-  if (!place.isSameInput(call, spec.hash) || run.changed !== undefined) return never()
+export async function perform(branch: BranchPosition, call: PositionedCall, spec: StepSpec): Promise<unknown> {
+  const { run } = branch
+  if (!branch.isSameInput(call, spec.hash) || run.changed !== undefined) return never()
   run.reversals.set(call.position, { ...spec, phase: call.kind === 'tcc' ? 'cancel' : 'undo' })
-  const { row = await open(place, call, spec) } = call
-  const settled = row.stage === STAGE.begun ? await settle(place, row, spec) : row
-  place.reach(settled)
+  const { row = await recordBegin(branch, call, spec) } = call
+  const settled = row.stage === STAGE.begun ? await settle(branch, row, spec) : row
+  branch.advanceTime(settled)
   if (settled.outcome === 'done') return decodeSagaValue(settled.result)
   // Compensate before throwing, because the code may catch the error and use the same seat or account again.
   // A closed branch is compensated later, as a whole.
-  if (!place.signal.aborted && !(await compensate(run, [settled], { isReversed: false }))) return never()
-  throw place.failure(settled)
+  if (!branch.signal.aborted && !(await compensate(run, [settled], { includeSucceeded: false }))) return never()
+  throw branch.failure(settled)
 }
 
 /** Records the call before it can have an effect. */
-async function open(
-  place: BranchPosition,
+async function recordBegin(
+  branch: BranchPosition,
   call: PositionedCall,
   { hash, close }: StepSpec,
 ): Promise<CallRow> {
-  await mayBegin(place)
-  const row = place.newRow(call, { inputHash: hash })
+  await mayBegin(branch)
+  const row = branch.newRow(call, { inputHash: hash })
   if (close !== undefined) return row
-  place.run.put(row)
-  await place.run.durable()
-  if (!place.signal.aborted) return row
+  branch.run.put(row)
+  await branch.run.durable()
+  if (!branch.signal.aborted) return row
   // The branch was closed before the first attempt.
-  return place.run.put(settledAs(place, row, 'refused', place.signal.reason))
+  return branch.run.put(settledAs(branch, row, 'refused', branch.signal.reason))
 }
 
 /** Resolves if a new call may begin. Throws the abort reason if the branch is closed. */
@@ -122,33 +122,33 @@ export async function mayBegin({ run, signal }: BranchPosition): Promise<void> {
   signal.throwIfAborted()
 }
 
-async function settle(place: BranchPosition, row: CallRow, spec: StepSpec): Promise<CallRow> {
-  const { run } = place
+async function settle(branch: BranchPosition, row: CallRow, spec: StepSpec): Promise<CallRow> {
+  const { run } = branch
   const { position } = row
   await run.mayBegin()
   // An operator may have decided to compensate although the pivot had begun.
-  const isPivot = row.kind === 'pivot' && !place.signal.aborted
+  const isPivot = row.kind === 'pivot' && !branch.signal.aborted
   if (isPivot) run.cancellation.beginPivot()
   const phase: AttemptPhase = row.kind === 'tcc' ? 'try' : 'do'
-  const bounds = { policy: spec.doPolicy, timeoutMs: spec.timeoutMs, signal: isPivot ? CALM : place.signal }
-  const tried =
-    (await late(place, row)) ??
+  const bounds = { policy: spec.doPolicy, timeoutMs: spec.timeoutMs, signal: isPivot ? NEVER_ABORTED : branch.signal }
+  const attempted =
+    (await awaitLateAttempt(branch, row)) ??
     (await attemptWithRetries(run, row, phase, bounds, (context) => attemptAndEncode(spec, context, row)))
-  const present = run.calls.get(position) ?? row
-  if (tried.kind === 'done') {
-    const { value } = tried
+  const current = run.calls.get(position) ?? row
+  if (attempted.kind === 'done') {
+    const { value } = attempted
     if (value instanceof RecordedByAttempt) run.adopt(value.row)
-    else run.put({ ...settledAs(place, present, 'done'), result: value as string | null })
-  } else if (!place.signal.aborted && (place.forward || (isPivot && tried.unknown))) {
+    else run.put({ ...settledAs(branch, current, 'done'), result: value as string | null })
+  } else if (!branch.signal.aborted && (branch.forward || (isPivot && attempted.unknown))) {
     // The call stays open, because an operator decides whether to retry it.
-    const error = JSON.stringify(describeThrown(tried.error))
-    const outcome = tried.unknown ? 'failed' : null
-    run.put({ ...present, attempts: present.attempts + 1, outcome, error, dueAtMs: null })
-    run.stuck(tried.error, { position, phase })
+    const error = JSON.stringify(describeThrown(attempted.error))
+    const outcome = attempted.unknown ? 'failed' : null
+    run.put({ ...current, attempts: current.attempts + 1, outcome, error, dueAtMs: null })
+    run.stuck(attempted.error, { position, phase })
     return never()
-  } else if (tried.unknown && spec.close !== undefined) {
-    run.adopt(await spec.close(settledAs(place, present, 'refused', tried.error)))
-  } else run.put(settledAs(place, present, tried.unknown ? 'failed' : 'refused', tried.error))
+  } else if (attempted.unknown && spec.close !== undefined) {
+    run.adopt(await spec.close(settledAs(branch, current, 'refused', attempted.error)))
+  } else run.put(settledAs(branch, current, attempted.unknown ? 'failed' : 'refused', attempted.error))
   const settled = run.calls.get(position) as CallRow
   if (isPivot) run.cancellation.endPivot(settled.outcome === 'done')
   await failpoint('saga.step.recorded')
@@ -159,14 +159,14 @@ async function settle(place: BranchPosition, row: CallRow, spec: StepSpec): Prom
  * Waits up to `abandonMs` for an attempt that an earlier run in this process left in flight, for example after
  * losing its lease. Returns undefined unless such an attempt succeeds.
  */
-async function late({ run }: BranchPosition, row: CallRow): Promise<Tried<unknown> | undefined> {
+async function awaitLateAttempt({ run }: BranchPosition, row: CallRow): Promise<RetryResult<unknown> | undefined> {
   const running = takeAttempt(run.row.incarnation, row.position)
   if (running === undefined) return undefined
   const timeout = new AbortController()
   try {
     const waiting = run.env.store.clock.sleep(run.env.abandonMs, timeout.signal).catch(() => {})
-    const tried = await Promise.race([running.then((value) => ({ kind: 'done', value }) as const), waiting])
-    if (tried !== undefined) return tried
+    const attempted = await Promise.race([running.then((value) => ({ kind: 'done', value }) as const), waiting])
+    if (attempted !== undefined) return attempted
     run.abandon(row.position, running)
     return undefined
   } catch {

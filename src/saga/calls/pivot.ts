@@ -8,20 +8,20 @@ import type { BranchPosition } from './place.ts'
 
 /** Runs the pivot and returns a new context with its result. The old context rejects all further calls. */
 export function callPivot(
-  place: BranchPosition,
+  branch: BranchPosition,
   name: string,
   work: (context: AttemptContext) => unknown,
   options: ForwardOptions = {},
 ): Promise<unknown> {
-  return place.begin('pivot', name, async (call) => {
-    place.assertRoot('pivot', name)
-    const result = await perform(place, call, {
+  return branch.begin('pivot', name, async (call) => {
+    branch.assertRoot('pivot', name)
+    const result = await perform(branch, call, {
       ...commonSpec(name, options, null),
       attempt: async (context) => work(context),
       undo: undefined,
     })
-    place.close('pivot')
-    if (!(await confirmAll(place.run))) return never()
-    return Object.assign(contextOf(place.behindPivot()), { result })
+    branch.close('pivot')
+    if (!(await confirmAll(branch.run))) return never()
+    return Object.assign(contextOf(branch.afterPivot()), { result })
   })
 }

@@ -2,7 +2,7 @@ import { createHash } from 'node:crypto'
 import { checkArguments, isName } from '../../core/arguments.ts'
 import { HoldfastError } from '../../core/errors.ts'
 import { never } from '../activity.ts'
-import { inside } from '../attempt.ts'
+import { runningStep } from '../attempt.ts'
 import type { ErrorRecord } from '../errors.ts'
 import { type CallKind, type CallRow, STAGE } from '../rows.ts'
 import type { SagaRun } from '../run.ts'
@@ -22,7 +22,7 @@ const NAME_MAX = 100
 /** The maximum number of calls per saga. A replay loads all calls and blocks the event loop while it runs. */
 const CALLS_MAX = 10_000
 
-export interface PlaceOptions {
+export interface BranchPositionOptions {
   /** Empty for the saga itself, `book/flight/` for a branch. */
   readonly path: string
   /** Aborts when the branch is closed. Recorded calls still return their results, but no new call begins. */
@@ -48,7 +48,7 @@ export class BranchPosition {
   #closed: 'pivot' | 'ended' | undefined
   readonly #names = new Map<string, number>()
 
-  constructor(run: SagaRun, { path, signal, forward, lastMs }: PlaceOptions) {
+  constructor(run: SagaRun, { path, signal, forward, lastMs }: BranchPositionOptions) {
     this.run = run
     this.path = path
     this.signal = signal
@@ -57,7 +57,7 @@ export class BranchPosition {
   }
 
   /** Returns a copy of this position for the calls after the pivot. */
-  behindPivot(): BranchPosition {
+  afterPivot(): BranchPosition {
     const { run, path, signal, lastMs } = this
     const next = new BranchPosition(run, { path, signal, forward: true, lastMs })
     next.#number = this.#number
@@ -67,7 +67,7 @@ export class BranchPosition {
   }
 
   /** Advances `s.now()` to the time at which this call settled. */
-  reach({ settledAtMs }: CallRow): void {
+  advanceTime({ settledAtMs }: CallRow): void {
     this.lastMs = Math.max(this.lastMs, settledAtMs ?? 0)
   }
 
@@ -93,7 +93,7 @@ export class BranchPosition {
       rejected.catch(() => {})
       return rejected
     }
-    if (call.row !== undefined && !this.#fits(call, call.row)) return never()
+    if (call.row !== undefined && !this.#matchesRow(call, call.row)) return never()
     if (call.row === undefined && run.calls.size >= CALLS_MAX && !this.signal.aborted && !run.env.dry) {
       // Mark the saga as stuck instead of throwing, because a loop that catches the error would never end.
       run.stuck(new HoldfastError('SAGA_TOO_LONG', { callsMax: CALLS_MAX }), undefined)
@@ -106,7 +106,7 @@ export class BranchPosition {
   }
 
   assertUsable(name: string): void {
-    if (inside.getStore()?.saga === this.run.identity)
+    if (runningStep.getStore()?.saga === this.run.identity)
       throw new HoldfastError('CONFIG_INVALID', {
         subject: `"${name}"`,
         problems: ['it is called inside the work of a step; call it before or after the step'],
@@ -137,7 +137,7 @@ export class BranchPosition {
     return { kind, step, position, idsDrawn: this.#drawn, row: this.run.calls.replay(position) }
   }
 
-  #fits(call: PositionedCall, row: CallRow): boolean {
+  #matchesRow(call: PositionedCall, row: CallRow): boolean {
     const same = row.kind === call.kind && row.step === call.step
     if (same && row.idsDrawn === call.idsDrawn) return true
     const drawn = ({ kind, step, idsDrawn }: PositionedCall | CallRow): string =>
@@ -163,7 +163,7 @@ export class BranchPosition {
   }
 
   /** Builds a row for a new call, without writing it. */
-  newRow(call: PositionedCall, more: Partial<CallRow>): CallRow {
+  newRow(call: PositionedCall, overrides: Partial<CallRow>): CallRow {
     const nowMs = this.run.env.nowMs()
     const { kind, step, position, idsDrawn } = call
     return {
@@ -181,16 +181,16 @@ export class BranchPosition {
       failures: 0,
       dueAtMs: null,
       beganAtMs: nowMs,
-      settledAtMs: more.stage === STAGE.settled ? nowMs : null,
+      settledAtMs: overrides.stage === STAGE.settled ? nowMs : null,
       finishedAtMs: null,
       caller: null,
-      ...more,
+      ...overrides,
     }
   }
 
   /** Builds the error of a failed call from its row, so that the first run and replays throw the same error. */
   failure(row: CallRow): HoldfastError<'SAGA_STEP_FAILED'> {
-    this.reach(row)
+    this.advanceTime(row)
     const error = JSON.parse(row.error ?? '{}') as ErrorRecord
     const cause = Object.assign(new Error(error.message), error)
     // Use the row's outcome, because it covers all attempts. The error describes only the last attempt.
@@ -231,7 +231,7 @@ export class BranchPosition {
   /** Returns pseudo-random bytes that are the same on every replay. */
   draw(): Buffer {
     const { identity, row } = this.run
-    const work = inside.getStore()
+    const work = runningStep.getStore()
     const isInside = work?.saga === identity
     if (isInside) work.drawn += 1
     else this.#drawn += 1

@@ -10,7 +10,7 @@ type Work = (context: AttemptContext & { input: unknown }) => unknown
 
 /** Implements both forms of `s.step`: `(name, work, options)` and `(name, input, work, options)`. */
 export function callPlainStep(
-  place: BranchPosition,
+  branch: BranchPosition,
   name: string,
   ...rest: readonly unknown[]
 ): Promise<unknown> {
@@ -20,15 +20,15 @@ export function callPlainStep(
     Work,
     StepOptions<unknown, unknown>?,
   ]
-  return place.begin('step', name, async (call) => {
+  return branch.begin('step', name, async (call) => {
     if (typeof work !== 'function')
       throw new HoldfastError('CONFIG_INVALID', {
         subject: `step "${name}"`,
         problems: ['the work must be a function'],
       })
-    return perform(place, call, {
+    return perform(branch, call, {
       ...commonSpec(name, options, declared ? encodeSagaValue(`input of step "${name}"`, input) : null),
-      isPlain: true,
+      lacksBarrier: true,
       attempt: async (context) => work(declared ? { ...context, input } : (context as never)),
       undo: wrapUndo(options.undo, input),
     })

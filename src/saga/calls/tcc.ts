@@ -3,12 +3,12 @@ import { commonSpec, perform, wrapUndo } from './perform.ts'
 import type { BranchPosition } from './place.ts'
 
 /** Runs the `try` phase, and registers `confirm` and `cancel` for compensate.ts to run later. */
-export function callTcc(place: BranchPosition, name: string, phases: Tcc<unknown>): Promise<unknown> {
-  return place.begin('tcc', name, async (call) => {
-    place.assertRoot('tcc', name)
-    return perform(place, call, {
+export function callTcc(branch: BranchPosition, name: string, phases: Tcc<unknown>): Promise<unknown> {
+  return branch.begin('tcc', name, async (call) => {
+    branch.assertRoot('tcc', name)
+    return perform(branch, call, {
       ...commonSpec(name, phases, null),
-      isPlain: true,
+      lacksBarrier: true,
       attempt: async (context) => phases.try(context),
       undo: wrapUndo(phases.cancel as never, undefined),
       confirm: (context, result) => phases.confirm({ ...context, input: undefined, result }),

@@ -4,7 +4,7 @@ import type { OwnTransaction } from '../../store/transaction.ts'
 import type { AttemptContext } from '../attempt.ts'
 import { finishedAs } from '../compensate.ts'
 import type { TransactionStepOptions } from '../context.ts'
-import { stale } from '../journal.ts'
+import { staleEpochError } from '../journal.ts'
 import { readCalls, writeCall } from '../journal-statements.ts'
 import { type CallRow, STAGE } from '../rows.ts'
 import type { SagaRun } from '../run.ts'
@@ -18,14 +18,14 @@ type Work = (tx: OwnTransaction, context: AttemptContext) => Promise<unknown>
  * call's row. On any other store, a participant barrier detects duplicates.
  */
 export function callTransaction(
-  place: BranchPosition,
+  branch: BranchPosition,
   name: string,
   store: Store,
   work: Work,
   options: TransactionStepOptions<unknown> = {},
 ): Promise<unknown> {
-  return place.begin('transaction', name, async (call) => {
-    const { run } = place
+  return branch.begin('transaction', name, async (call) => {
+    const { run } = branch
     const common = commonSpec(name, options, null)
     const undo =
       options.undo === undefined
@@ -35,22 +35,22 @@ export function callTransaction(
               options.undo?.(tx, { ...context, input: undefined, result }) ?? Promise.resolve()
     if (store !== run.env.store) {
       const barrier = run.env.barriers.of(store)
-      return perform(place, call, {
+      return perform(branch, call, {
         ...common,
-        attempt: (context) => behindBarrier(barrier, 'do', context, work),
+        attempt: (context) => throughBarrier(barrier, 'do', context, work),
         undo:
           undo &&
           (async (context, result) => {
-            await behindBarrier(barrier, 'undo', context, undo(result))
+            await throughBarrier(barrier, 'undo', context, undo(result))
             return undefined
           }),
       })
     }
-    return perform(place, call, {
+    return perform(branch, call, {
       ...common,
       attempt: (context, row) =>
         withRow(run, context, work, (value) => ({
-          ...settledAs(place, run.calls.get(row.position) ?? row, 'done'),
+          ...settledAs(branch, run.calls.get(row.position) ?? row, 'done'),
           result: encodeStepResult(row.step, value),
         })),
       close: (refused) => close(run, refused),
@@ -65,7 +65,7 @@ export function callTransaction(
 }
 
 /** Runs `work` through the barrier, so that each phase takes effect at most once. */
-async function behindBarrier(
+async function throughBarrier(
   barrier: Participant,
   phase: 'do' | 'undo',
   context: AttemptContext,
@@ -113,8 +113,8 @@ async function withRow(
         const outcome = await writeCall(tx, { ...run.author, premises }, written)
         if (outcome === 'conflict') throw new Conflict()
         if (outcome === 'stale') {
-          run.lose(stale(run.author))
-          throw stale(run.author)
+          run.lose(staleEpochError(run.author))
+          throw staleEpochError(run.author)
         }
       },
       { signal: context.signal },
@@ -141,10 +141,10 @@ async function readCall({ env: { store }, row }: SagaRun, position: string): Pro
  * already committed, returns that attempt's row instead.
  */
 function close(run: SagaRun, refused: CallRow): Promise<CallRow> {
-  return run.persist('find out how a transaction ended', async () => {
+  return run.retryStatement('find out how a transaction ended', async () => {
     const author = { ...run.author, premises: run.writer.premises }
     const outcome = await run.env.store.transaction((tx) => writeCall(tx, author, refused), { urgent: true })
-    if (outcome === 'stale') run.lose(stale(run.author))
+    if (outcome === 'stale') run.lose(staleEpochError(run.author))
     if (outcome !== 'conflict') return refused
     const stored = await readCall(run, refused.position)
     if (stored === undefined || stored.stage < STAGE.settled)

@@ -17,22 +17,22 @@ type Work = (txs: readonly OwnTransaction[], context: AttemptContext) => Promise
  * Each retry first resolves the prepared transactions of earlier attempts, because they still hold row locks.
  */
 export function callTwoPhase(
-  place: BranchPosition,
+  branch: BranchPosition,
   name: string,
   twoPhase: TwoPhase,
   stores: readonly Store[],
   work: Work,
   options: TwoPhaseStepOptions<readonly Store[], unknown> = {},
 ): Promise<unknown> {
-  return place.begin('two-phase', name, async (call) => {
+  return branch.begin('two-phase', name, async (call) => {
     const { undo, isolation } = options
-    const barrier = place.run.env.barriers.of(twoPhase.decisionStore)
+    const barrier = branch.run.env.barriers.of(twoPhase.decisionStore)
     const run = async (phase: AttemptPhase, context: AttemptContext, once: Work): Promise<unknown> => {
       const mayNotBeFirst = phase === 'undo' || context.attempt > 1 || call.row !== undefined
       if (mayNotBeFirst) await takeOver(barrier, twoPhase, stores, phase, context)
       return decideOnce(barrier, twoPhase, stores, { phase, context, isolation }, once)
     }
-    return perform(place, call, {
+    return perform(branch, call, {
       ...commonSpec(name, options, null),
       attempt: (context) => run('do', context, work),
       undo:

@@ -14,57 +14,57 @@ const waitMs = durationMs({ min: 0, max: 3_155_760_000_000 })
 const Sleep = v.object({ ms: waitMs })
 const Receive = v.object({ timeoutMs: v.optional(waitMs), schema: v.optional(standardSchema) })
 
-export function callSleep(place: BranchPosition, name: string, ms: number): Promise<void> {
-  return place.begin('sleep', name, async (call) => {
+export function callSleep(branch: BranchPosition, name: string, ms: number): Promise<void> {
+  return branch.begin('sleep', name, async (call) => {
     resolveOptions(`sleep "${name}"`, Sleep, { ms })
-    const { run } = place
-    if (call.row === undefined) await mayBegin(place)
+    const { run } = branch
+    if (call.row === undefined) await mayBegin(branch)
     const row =
       call.row ??
       run.put(
-        place.newRow(call, {
+        branch.newRow(call, {
           stage: STAGE.settled,
           outcome: 'done',
           dueAtMs: Math.ceil(run.env.nowMs() + ms),
         }),
       )
     const untilMs = row.dueAtMs as number
-    while (untilMs > run.env.nowMs()) await run.wait(untilMs, `sleep "${call.step}"`, place.signal)
-    place.lastMs = Math.max(place.lastMs, untilMs)
+    while (untilMs > run.env.nowMs()) await run.wait(untilMs, `sleep "${call.step}"`, branch.signal)
+    branch.lastMs = Math.max(branch.lastMs, untilMs)
   })
 }
 
 export function callReceive(
-  place: BranchPosition,
+  branch: BranchPosition,
   name: string,
   options: ReceiveOptions<unknown> = {},
 ): Promise<unknown> {
-  return place.begin('receive', name, async (call) => {
+  return branch.begin('receive', name, async (call) => {
     const { timeoutMs, schema } = resolveOptions(`receive "${name}"`, Receive, options)
-    const { run } = place
+    const { run } = branch
     let { row } = call
     if (row?.stage !== STAGE.settled) {
-      await mayBegin(place)
+      await mayBegin(branch)
       const dueAtMs = timeoutMs === undefined ? null : Math.ceil(run.env.nowMs() + timeoutMs)
-      row ??= timeoutMs === undefined ? place.newRow(call, {}) : run.put(place.newRow(call, { dueAtMs }))
-      const signal = await nextSignal(place, call.position, name, row.dueAtMs)
+      row ??= timeoutMs === undefined ? branch.newRow(call, {}) : run.put(branch.newRow(call, { dueAtMs }))
+      const signal = await nextSignal(branch, call.position, name, row.dueAtMs)
       row =
         signal === undefined
           ? run.put(
               settledAs(
-                place,
+                branch,
                 row,
                 'refused',
                 new HoldfastError('WAIT_TIMEOUT', { subject: `"${name}"`, timeoutMs: timeoutMs ?? 0 }),
               ),
             )
           : run.put({
-              ...settledAs(place, row, 'done'),
+              ...settledAs(branch, row, 'done'),
               inputHash: signal.key,
               result: signal.payload,
             })
     }
-    return received(place, row, `"${name}"`, { schema, timeoutMs })
+    return received(branch, row, `"${name}"`, { schema, timeoutMs })
   })
 }
 
@@ -78,7 +78,7 @@ export async function nextSignal(
 ): Promise<Signal | undefined> {
   for (;;) {
     await run.mayBegin()
-    const signal = run.mail.take(name, position)
+    const signal = run.mailbox.take(name, position)
     if (signal !== undefined) return signal
     if (untilMs !== null && untilMs <= run.env.nowMs()) return undefined
     await run.wait(untilMs ?? undefined, reason, closed)
@@ -87,7 +87,7 @@ export async function nextSignal(
 
 /** @throws WAIT_TIMEOUT, PAYLOAD_INVALID */
 export function received(
-  place: BranchPosition,
+  branch: BranchPosition,
   row: CallRow,
   what: string,
   {
@@ -95,7 +95,7 @@ export function received(
     timeoutMs = 0,
   }: { readonly [Name in keyof ReceiveOptions<unknown>]: ReceiveOptions<unknown>[Name] | undefined },
 ): unknown {
-  place.reach(row)
+  branch.advanceTime(row)
   if (row.outcome !== 'done') throw new HoldfastError('WAIT_TIMEOUT', { subject: what, timeoutMs })
   const payload = decodeSagaValue(row.result)
   return schema === undefined ? payload : checkSchema(what, schema, payload)
