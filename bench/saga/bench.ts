@@ -10,7 +10,10 @@ const WORKER = fileURLToPath(new URL('./worker.ts', import.meta.url))
 const SYSTEMS: readonly Job['system'][] = ['holdfast', 'dbos', 'control']
 const CONCURRENCIES = [1, 16, 64]
 
-/** Sagas of 1, 3 and 5 steps beside DBOS Transact and a bare control; and 50 half-done ones taken up after a kill. */
+/**
+ * Compares sagas of 1, 3 and 5 steps with DBOS Transact and with a minimal baseline. Also measures how long
+ * 50 unfinished sagas take to recover after a crash.
+ */
 export const bench: Bench = {
   async run({ serverUrl, rounds, scale, only, progress }) {
     const samples: Sample[] = []
@@ -26,7 +29,7 @@ export const bench: Bench = {
                 system,
                 steps,
                 kind,
-                what: 'measure',
+                mode: 'measure',
                 concurrency,
                 durationMs: 2_500 * scale,
                 count: 0,
@@ -91,12 +94,12 @@ async function measure(
     const worker = start({ ...job, url })
     const answer = (await worker.answer) as Answer
     await worker.exited
-    await new Promise((resolve) => setTimeout(resolve, 600)) // the server adds up its figures that late
+    await new Promise((resolve) => setTimeout(resolve, 600)) // PostgreSQL updates its statistics with a delay
     const after = await commitsOf(pool)
     await pool.end()
-    // The warm-up is a third as long at most.
-    const share = 1 + Math.min(1_000, job.durationMs / 3) / job.durationMs
-    return { answer, commits: (after - before) / (answer.done * share) }
+    // The commit count includes the warm-up, so scale the number of sagas to match.
+    const warmUpFactor = 1 + Math.min(1_000, job.durationMs / 3) / job.durationMs
+    return { answer, commits: (after - before) / (answer.done * warmUpFactor) }
   })
 }
 
@@ -107,7 +110,10 @@ async function commitsOf(pool: ReturnType<typeof openPool>): Promise<number> {
   return rows[0].n
 }
 
-/** From the start of the second process to the end of the last saga, once the first one's leases are over. */
+/**
+ * Kills a worker and waits for its leases to expire. Returns the time that a new process needs to start and
+ * finish all sagas.
+ */
 async function recover(serverUrl: string, system: Job['system']): Promise<number> {
   return withDatabase(serverUrl, async (url) => {
     const job: Job = {
@@ -115,7 +121,7 @@ async function recover(serverUrl: string, system: Job['system']): Promise<number
       url,
       steps: 3,
       kind: 'trivial',
-      what: 'hang',
+      mode: 'hang',
       concurrency: 1,
       durationMs: 0,
       count: 50,
@@ -137,7 +143,7 @@ async function recover(serverUrl: string, system: Job['system']): Promise<number
       }
     }
     const began = performance.now()
-    const second = start({ ...job, what: 'recover' })
+    const second = start({ ...job, mode: 'recover' })
     await second.answer
     const tookMs = performance.now() - began
     await second.exited
@@ -156,7 +162,7 @@ function start(job: Job): { child: ChildProcess; answer: Promise<unknown>; exite
       if (line.startsWith('@')) resolve(JSON.parse(line.slice(1)))
     })
     child.once('error', reject)
-    child.once('exit', (code) => reject(new Error(`${job.system} ended with ${code} before it answered`)))
+    child.once('exit', (code) => reject(new Error(`${job.system} exited with status ${code} before it reported a result`)))
   })
   answer.catch(() => {})
   return { child, answer, exited }

@@ -1,7 +1,9 @@
 import { openPool } from '../lib/server.ts'
 import type { Job, SagaSystem } from './job.ts'
 
-/** The least that a durable log without group commit writes: a start, each step, the end, one commit each. */
+/**
+ * The baseline: a minimal log without group commit. The start, each step and the end cost one commit each.
+ */
 export async function open(job: Job): Promise<SagaSystem> {
   const pool = openPool(job.url, 20)
   await pool.query('create table if not exists log (saga text, seq int, data text, primary key (saga, seq))')

@@ -15,8 +15,8 @@ export async function open(job: Job): Promise<SagaSystem> {
           },
           { name: 'step' },
         )
-        if (job.what !== 'measure' && i === 0)
-          await DBOS.runStep(() => (job.what === 'hang' ? new Promise<void>(() => {}) : Promise.resolve()), {
+        if (job.mode !== 'measure' && i === 0)
+          await DBOS.runStep(() => (job.mode === 'hang' ? new Promise<void>(() => {}) : Promise.resolve()), {
             name: 'hang',
           })
       }

@@ -9,7 +9,7 @@ export async function open(job: Job): Promise<SagaSystem> {
   const pool = openPool(job.url, 20)
   const store = postgres(pool)
   await migrate(store, allTables)
-  let hanging = job.what === 'hang'
+  let hanging = job.mode === 'hang'
   const work = saga('work', async (s, steps: number) => {
     for (let i = 0; i < steps; i++) {
       if (job.kind === 'trivial') await s.step('step', async () => i)
@@ -19,7 +19,7 @@ export async function open(job: Job): Promise<SagaSystem> {
         )
       }
       if (hanging && i === 0) await s.step('hang', () => new Promise(() => {}))
-      else if (job.what !== 'measure' && i === 0) await s.step('hang', () => {})
+      else if (job.mode !== 'measure' && i === 0) await s.step('hang', () => {})
     }
     return steps
   })

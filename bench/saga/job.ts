@@ -1,11 +1,11 @@
-/** What one process of the saga benchmark is told, and what it answers: one line of JSON. */
+/** The parameters of one benchmark process, passed as JSON on its command line. */
 export interface Job {
   readonly system: 'holdfast' | 'dbos' | 'control'
   readonly url: string
   readonly steps: number
   readonly kind: 'trivial' | 'row'
   /** `measure`: runs sagas for a while. `hang`: leaves `count` sagas half done. `recover`: finishes them. */
-  readonly what: 'measure' | 'hang' | 'recover'
+  readonly mode: 'measure' | 'hang' | 'recover'
   readonly concurrency: number
   readonly durationMs: number
   readonly count: number
@@ -17,12 +17,12 @@ export interface Answer {
   readonly done: number
 }
 
-/** A system under test: one three-step (or n-step) saga, run to its end. */
+/** The adapter for a system under test. `run` runs one saga to completion. */
 export interface SagaSystem {
   run(id: string): Promise<unknown>
   /** Starts a saga that stops after its first step until the process is killed. */
   hang(id: string): Promise<unknown>
-  /** Fulfils when the sagas that were left half done have ended. */
+  /** Resolves when these unfinished sagas have been recovered and have ended. */
   recovered(ids: readonly string[]): Promise<void>
   stop(): Promise<void>
 }

@@ -8,21 +8,21 @@ const systems: Record<Job['system'], () => Promise<{ open(job: Job): Promise<Sag
   control: () => import('./control.ts'),
 }
 const system = await (await systems[job.system]()).open(job)
-const say = (answer: object): void => void process.stdout.write(`@${JSON.stringify(answer)}\n`)
+const report = (answer: object): void => void process.stdout.write(`@${JSON.stringify(answer)}\n`)
 
-if (job.what === 'measure') {
+if (job.mode === 'measure') {
   await measure(Math.min(1_000, job.durationMs / 3))
-  say(await measure(job.durationMs))
+  report(await measure(job.durationMs))
   await system.stop()
   process.exit(0)
 }
 const ids = Array.from({ length: job.count }, (_, i) => `half-${i}`)
-if (job.what === 'hang') {
+if (job.mode === 'hang') {
   await Promise.all(ids.map((id) => system.hang(id)))
-  say({ hanging: true })
+  report({ hanging: true })
 } else {
   await system.recovered(ids)
-  say({ recovered: true })
+  report({ recovered: true })
   process.exit(0)
 }
 

@@ -1,20 +1,21 @@
-/** Judges what programs left behind, from the program, the journal and the tables of the participants. */
+/** Checks the result of a random program against its journal and the tables of its participants. */
 import type { CallRow } from 'holdfast/saga'
 import { type Node, type Program, stepsOf } from './program.ts'
 
-/** What became of a program. */
+/** The final state of a program. */
 export interface Outcome {
   readonly state: string
   readonly entries: readonly CallRow[]
-  /** `do NAME` and `undo NAME`, each as often as it happened. */
+  /** One entry, such as `do NAME` or `undo NAME`, for each time that an effect happened. */
   readonly effects: readonly string[]
 }
 
 /**
- * Returns what is wrong with the effects of one ended program. Each effect happens at most once. A call whose row is `done` has its
- * effect, unless it was compensated. Completed: nothing is owed, and every try is confirmed. Failed or cancelled: nothing remains.
+ * Returns the rule violations of an ended program. Each effect must happen at most once. A call recorded as
+ * `done` must keep its effect unless it was compensated. A completed saga must have confirmed all its
+ * reservations. A failed or cancelled saga must leave no effects.
  */
-export function judge(program: Program, { state, entries, effects }: Outcome): string[] {
+export function auditProgram(program: Program, { state, entries, effects }: Outcome): string[] {
   const problems: string[] = []
   const counts = new Map<string, number>()
   for (const effect of effects) counts.set(effect, (counts.get(effect) ?? 0) + 1)
@@ -62,12 +63,12 @@ export function judge(program: Program, { state, entries, effects }: Outcome): s
         problems.push(`${node.name} was ${cancelled ? '' : 'not '}cancelled`)
     }
     if (node.kind === 'pivot' && has(`do ${node.name}`) !== (state === 'completed'))
-      problems.push(`the pivot ${node.name} does not agree with the end`)
+      problems.push(`the effect of pivot ${node.name} does not match the final state`)
   }
   return problems
 }
 
-/** Whether the code fails here, whatever happens. */
+/** True if this node fails in every run. */
 function mustFail(node: Node): boolean {
   if (node.kind === 'all' || node.kind === 'child')
     return stepsOf(node).some(({ fails }) => fails === 'refused')

@@ -9,7 +9,7 @@ const note = (tx: OwnTransaction, id: string, what: string) =>
   tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)
 
 describe.each(stores)('sagas on $name', ({ open }) => {
-  it('run their steps in order, give each result on, and end with a result', async () => {
+  it('run their steps in order, pass results between steps, and return an output', async () => {
     await using opened = await open()
     const { store } = opened
     const keys: string[] = []
@@ -54,7 +54,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     expect(await effectsOf(store, 'once')).toEqual(['ordered', 'did'])
   })
 
-  it('undo what was done in reverse order of completion, and not what was refused', async () => {
+  it('compensate successful steps in reverse order and skip the refused step', async () => {
     await using opened = await open()
     const { store } = opened
     const undone: unknown[] = []
@@ -109,7 +109,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     expect(await journalOf(store, 'p')).toEqual(['charge failed compensated', 'compensate done'])
   })
 
-  it('try a step again until it works, and stop a step that takes too long', async () => {
+  it('abort an attempt that times out, and retry until the step succeeds', async () => {
     await using opened = await open()
     const { store } = opened
     let tries = 0
@@ -130,7 +130,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     expect(tries).toBe(3)
   })
 
-  it('have one effect on another store, whatever is repeated there', async () => {
+  it('apply and compensate a transaction on another store exactly once', async () => {
     await using opened = await open()
     const { store } = opened
     const { store: kitchen } = await opened.second()
@@ -156,7 +156,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     expect(await effectsOf(kitchen, 'b')).toEqual(['cooked'])
   })
 
-  it('wait for a signal without being in memory, and take each one once', async () => {
+  it('are parked while they wait for a signal, and receive each signal once', async () => {
     await using opened = await open()
     const { store } = opened
     const ask = saga('ask', async (s) => {
@@ -166,7 +166,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     })
     await using runner = await startRunner(store, [ask])
     const handle = await ask.start(store, undefined, { id: 'q' })
-    await until(() => runner.figures().inMemory === 0, { what: 'the saga to be laid down' })
+    await until(() => runner.figures().inMemory === 0, { what: 'the saga to be parked' })
     expect(await handle.signal('answer', 1, { id: 'm1' })).toBe(true)
     expect(await handle.signal('answer', 1, { id: 'm1' })).toBe(true)
     await handle.signal('answer', 2)
@@ -174,7 +174,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     expect(await handle.signal('answer', 3)).toBe(false)
   })
 
-  it('give up a wait after its time', async () => {
+  it('throw WAIT_TIMEOUT if no signal arrives in time', async () => {
     await using opened = await open()
     const { store } = opened
     const ask = saga('ask', async (s) => {
@@ -189,7 +189,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     expect(await ask.run(store, undefined)).toBe('WAIT_TIMEOUT')
   })
 
-  it('go back when they are cancelled or run out of time, and stay when past the pivot', async () => {
+  it('compensate after a cancellation or a timeout, but not after the pivot', async () => {
     await using opened = await open()
     const { store } = opened
     const log: string[] = []
@@ -221,7 +221,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     expect(log).toEqual(['undo a', 'undo a'])
   })
 
-  it('refuse the handle from before the pivot before any effect', async () => {
+  it('reject calls on the old context after the pivot, without running them', async () => {
     await using opened = await open()
     const { store } = opened
     let effects = 0
@@ -235,7 +235,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     expect(effects).toBe(0)
   })
 
-  it('confirm what they tried when the code has returned, and cancel it when it fails', async () => {
+  it('confirm reservations if the code returns, and cancel them if it throws', async () => {
     await using opened = await open()
     const { store } = opened
     const log: string[] = []
@@ -281,7 +281,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     expect(await journalOf(store, 'ok')).toContain('book/hotel/reserve done')
   })
 
-  it('undo the step of a branch that was stopped while its effect may have happened', async () => {
+  it('compensate a step that was aborted because another branch failed', async () => {
     await using opened = await open()
     const { store } = opened
     let charged = (): void => {}
@@ -295,7 +295,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
           b.step(
             'charge',
             async ({ signal }) => {
-              charged() // the effect is there, and its answer is lost to the failure of the other branch
+              charged() // the charge takes effect, but the branch is aborted before the reply arrives
               await new Promise((_, reject) => signal.addEventListener('abort', () => reject(signal.reason)))
             },
             { undo: ({ result, key }) => void undone.push([key, result]) },
@@ -312,7 +312,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     expect(undone).toEqual([[expect.stringMatching(/^both~\w+\/both\/card\/charge:undo$/), undefined]])
   })
 
-  it('race branches, and undo those that lose at once', async () => {
+  it('compensate the losers of a race before they continue', async () => {
     await using opened = await open()
     const { store } = opened
     const log: string[] = []
@@ -358,7 +358,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     ])
   })
 
-  it('derive time, randomness and ids, the same on replay', async () => {
+  it('see the same time, random numbers and ids on replay', async () => {
     await using opened = await open()
     const { store } = opened
     const seen: unknown[] = []
@@ -378,7 +378,7 @@ describe.each(stores)('sagas on $name', ({ open }) => {
     expect(seen[1]).toEqual(seen[0])
   })
 
-  it('become stuck when an undo fails past its bound, and say why', async () => {
+  it('become stuck and report the error if an undo runs out of attempts', async () => {
     await using opened = await open()
     const { store } = opened
     const bad = saga('bad', async (s) => {

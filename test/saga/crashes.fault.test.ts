@@ -1,4 +1,4 @@
-/** Runners that are killed: what becomes of what they had in hand. */
+/** Kills runners and checks that their sagas in flight are recovered. */
 import { sql } from 'holdfast'
 import { deliverReply, MESSAGE_HEADERS, sagaOperations } from 'holdfast/saga'
 import { testMessage } from 'holdfast/testing'
@@ -10,11 +10,11 @@ import { askSaga, tripSaga } from './trip.ts'
 
 const PROCESS = new URL('./step-process.ts', import.meta.url)
 
-function launch(places: object) {
-  return startFixture<{ ready?: boolean }>(PROCESS, { args: [JSON.stringify({ ttlMs: 600, ...places })] })
+function launch(services: object) {
+  return startFixture<{ ready?: boolean }>(PROCESS, { args: [JSON.stringify({ ttlMs: 600, ...services })] })
 }
 
-async function openPlaces(open: () => Promise<OpenedStore>) {
+async function openServices(open: () => Promise<OpenedStore>) {
   const opened = await open()
   const second = await opened.second()
   return {
@@ -26,13 +26,13 @@ async function openPlaces(open: () => Promise<OpenedStore>) {
 }
 
 describe.each(stores)('a killed runner on $name', ({ open }) => {
-  it('stuck PENDING after a crash, and double run by two recoverers: two take over at once, and each effect is there once', async () => {
-    await using places = await openPlaces(open)
-    const { own, other } = places
-    const trip = tripSaga(places)
+  it('is replaced by two concurrent runners, which finish its sagas and apply each effect once', async () => {
+    await using services = await openServices(open)
+    const { own, other } = services
+    const trip = tripSaga(services)
     const ids = Array.from({ length: 30 }, (_, i) => `trip ${i}`)
     for (const id of ids) await trip.start(own, {}, { id })
-    const killed = launch({ ...places.at, failpoint: 'participant.worked=kill@10' })
+    const killed = launch({ ...services.at, failpoint: 'participant.worked=kill@10' })
     expect(await killed.exited).toMatchObject({ signal: 'SIGKILL' })
     const [row] = await own.query<{ n: unknown }>(
       sql`select count(*) as n from ${own.table('saga')} where held_epoch is not null and ended_at_ms is null`,
@@ -52,17 +52,17 @@ describe.each(stores)('a killed runner on $name', ({ open }) => {
 
 const [sqlite, postgres] = stores as [(typeof stores)[number], (typeof stores)[number]]
 
-it('a poison saga that kills each process that runs it is given to a person, and the others arrive', async () => {
-  await using places = await openPlaces(sqlite.open)
-  const { own } = places
-  const trip = tripSaga(places)
+it('a saga that crashes every runner becomes stuck, and the other sagas complete', async () => {
+  await using services = await openServices(sqlite.open)
+  const { own } = services
+  const trip = tripSaga(services)
   await trip.start(own, { poison: true }, { id: 'poison' })
   const ids = Array.from({ length: 10 }, (_, i) => `trip ${i}`)
   for (const id of ids) await trip.start(own, {}, { id })
   const operations = sagaOperations(own)
   let deaths = 0
   for (;;) {
-    const child = launch({ ...places.at, ttlMs: 1_000 })
+    const child = launch({ ...services.at, ttlMs: 1_000 })
     const stuck = until(async () => (await operations.show('poison')).state === 'stuck', {
       everyMs: 20,
     })
@@ -82,12 +82,12 @@ it('a poison saga that kills each process that runs it is given to a person, and
 })
 
 it('a recurring saga runs once per tick over two processes', async () => {
-  await using places = await openPlaces(postgres.open)
-  for (const child of [launch({ ...places.at, ticks: true }), launch({ ...places.at, ticks: true })])
+  await using services = await openServices(postgres.open)
+  for (const child of [launch({ ...services.at, ticks: true }), launch({ ...services.at, ticks: true })])
     await child.line((line) => line.ready === true)
   const ticks = await until(
     async () => {
-      const found = await effectsOf(places.own, 'tick')
+      const found = await effectsOf(services.own, 'tick')
       return found.length >= 2 ? found : undefined
     },
     { what: 'two ticks' },
@@ -100,30 +100,30 @@ describe.each(stores)('a reply on $name', ({ open }) => {
     ['in memory', 60_000, 'saga.events=kill'],
     ['parked', 0, 'saga.claimed=kill@2'],
   ])(
-    'that a runner took up when it died, the saga %s, is there for its successor',
+    'reaches the next runner if the first runner crashes after reading it (saga %s)',
     async (_, parkAfterMs, failpoint) => {
-      await using places = await openPlaces(open)
-      const { own } = places
-      const ask = askSaga(places)
+      await using services = await openServices(open)
+      const { own } = services
+      const ask = askSaga(services)
       const handle = await ask.start(own, undefined, { id: 'q' })
-      // The process ends after it has read the reply, and before the saga gets it.
-      // If a lease expired on a loaded machine, the saga would be loaded twice, and the process would end too early.
-      const killed = launch({ ...places.at, parkAfterMs, ttlMs: 2_000, failpoint })
+      // The process is killed after it reads the reply but before it delivers the reply to the saga.
+      // The lease is long, because an expired lease would reload the saga and hit the failpoint too early.
+      const killed = launch({ ...services.at, parkAfterMs, ttlMs: 2_000, failpoint })
       const sent = sql`select message_id from ${own.table('outbox')}`
       await until(async () => (await own.query(sent)).length === 1, {
         what: 'the question to be sent',
       })
       if (parkAfterMs === 0) {
-        const laidDown = sql`select id from ${own.table('saga')} where held_epoch is null`
-        await until(async () => (await own.query(laidDown)).length === 1, {
-          what: 'the saga to be laid down',
+        const parked = sql`select id from ${own.table('saga')} where held_epoch is null`
+        await until(async () => (await own.query(parked)).length === 1, {
+          what: 'the saga to be parked',
         })
       }
       const headers = { [MESSAGE_HEADERS.saga]: 'q', [MESSAGE_HEADERS.step]: 'ask' }
-      const told = await own.transaction((tx) =>
+      const isDelivered = await own.transaction((tx) =>
         deliverReply(tx, { ...testMessage({ headers }), payload: 42 }),
       )
-      expect(told).toBe(true)
+      expect(isDelivered).toBe(true)
       expect(await killed.exited).toMatchObject({ signal: 'SIGKILL' })
       await using _successor = await startRunner(own, [ask])
       expect(await handle.result()).toBe(42)

@@ -1,6 +1,6 @@
-import { HoldfastError } from '../../src/core/errors.ts'
-/** A database that loses a reply, or rejects writes for a while: every saga continues afterwards. */
+/** Sagas continue after the database loses a reply or temporarily rejects writes. */
 
+import { HoldfastError } from '../../src/core/errors.ts'
 import { postgres } from 'holdfast/postgres'
 import { saga } from 'holdfast/saga'
 import { failpoints } from 'holdfast/testing'

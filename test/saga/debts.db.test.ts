@@ -1,4 +1,4 @@
-/** What the journal records before it happens: effects that are owed a compensation, and names that identify them. */
+/** Tests failures that the code catches, the identity of sagas and calls, and waiting sagas. */
 import { createServer } from 'node:http'
 import { type Store, sql } from 'holdfast'
 import { type SagaContext, saga, sagaOperations } from 'holdfast/saga'
@@ -13,8 +13,8 @@ const refused = (message: string) =>
   Object.assign(new Error(message), { final: true, outcome: 'not-applied' })
 const lost = { retry: { attemptsMax: 1 } }
 
-describe.each(stores)('effects that are owed, on $name', ({ open }) => {
-  it('a failure that the code catches is compensated before the code continues, or later if it says so', async () => {
+describe.each(stores)('caught failures on $name', ({ open }) => {
+  it('a caught failure is compensated before the code continues, unless undoLater is set', async () => {
     await using opened = await open()
     const { store } = opened
     const log: string[] = []
@@ -114,7 +114,7 @@ describe.each(stores)('effects that are owed, on $name', ({ open }) => {
   })
 })
 
-describe.each(stores)('names that identify, on $name', ({ open }) => {
+describe.each(stores)('ids and names on $name', ({ open }) => {
   const charge = (other: Store) => (s: SagaContext, cents: number) =>
     s.transaction('charge', other, async (tx, { saga: id }) => {
       await tx.execute(sql`insert into effects (saga, what) values (${id}, ${`${cents}`})`)
@@ -144,14 +144,14 @@ describe.each(stores)('names that identify, on $name', ({ open }) => {
     await expect(parent.run(store, undefined, { id: 'p' })).rejects.toThrow('has the id of the child')
   })
 
-  it('calls inside the work of a step, and names like those that Holdfast makes, are rejected', async () => {
+  it('nested calls and step names with a reserved suffix are rejected', async () => {
     await using opened = await open()
     const { store } = opened
     const ids: string[] = []
     const nested = saga('nested', async (s) => {
       await s.step('draw', () => void ids.push(s.id()))
       ids.push(s.id())
-      await s.sleep('a while', 30) // ids that were drawn inside do not change those outside
+      await s.sleep('a while', 30) // forces a replay, which skips the s.id() inside the step
       for (const name of ['a#2', 'a:undo'])
         await expect(s.step(name, () => 1)).rejects.toThrow('must not end')
       await s.step('outer', async () => {
@@ -207,7 +207,7 @@ describe.each(stores)('sagas that wait, on $name', ({ open }) => {
     expect(began).toBe(1)
   })
 
-  it('sleeping and stuck sagas occupy no place under a limit', async () => {
+  it('sleeping and stuck sagas do not count towards a concurrency limit', async () => {
     await using opened = await open()
     const { store } = opened
     const job = saga(
@@ -227,7 +227,7 @@ describe.each(stores)('sagas that wait, on $name', ({ open }) => {
     await Promise.all(Array.from({ length: 5 }, () => job.run(store, 'fine')))
   })
 
-  it('runners of two services leave each other their sagas', async () => {
+  it('two services share a store, and each runs its own sagas', async () => {
     await using opened = await open()
     const { store } = opened
     const [checkout, invoice] = [saga('checkout', async () => 1), saga('invoice', async () => 2)]
@@ -239,7 +239,7 @@ describe.each(stores)('sagas that wait, on $name', ({ open }) => {
     expect(ends).toEqual([1, 2, 1, 2, 1, 2])
   })
 
-  it('a participant that is away costs no attempt, and a 404 without its code is retried', async () => {
+  it('an unavailable participant does not use up attempts, and a 404 without an error code is retried', async () => {
     await using opened = await open()
     const { store } = opened
     const answers = [503, 503, 503, 404, 200]

@@ -1,4 +1,6 @@
-/** Costs are counted in commits, row updates and turns of the event loop, so that the speed of the machine does not matter. */
+/**
+ * Measures costs in commits, row updates and event loop turns, which do not depend on the machine's speed.
+ */
 import { type Store, sql } from 'holdfast'
 import { type SagaContext, saga, sagaOperations } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
@@ -83,7 +85,7 @@ describe.each(stores)('costs on $name', ({ open }) => {
     expect(await handle.result()).toBe('done')
   })
 
-  it('lets the event loop turn during many starts without a runner', async () => {
+  it('does not block the event loop during many starts without a runner', async () => {
     await using opened = await open()
     const job = saga('job', async () => {})
     let started = 0

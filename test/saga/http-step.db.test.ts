@@ -1,4 +1,6 @@
-/** `s.http` against participants that listen: one of each framework, and a network that loses answers. */
+/**
+ * Tests `s.http` against real servers of each framework, over a network that loses requests and responses.
+ */
 import { type Store, sql } from 'holdfast'
 import { STEP_HEADERS } from 'holdfast/participant'
 import { postgres } from 'holdfast/postgres'
@@ -34,7 +36,7 @@ afterAll(async () => {
 
 const balance = z.object({ balance: z.number() })
 
-/** Two accounts are charged, the first one is given back when the second step fails. */
+/** Charges two accounts. If the second charge fails, the first is compensated. */
 const pay = (name: string, url: string, second: Partial<HttpCall<unknown>> = {}) =>
   saga(name, async (s: SagaContext, account: string) => {
     const first = await s.http('first', {
@@ -58,7 +60,7 @@ const amounts = async (id: string) => [
   (await readAccount(accounts, `${id} 2`)).balance,
 ]
 
-/** The calls that the participant's marks tell of. */
+/** Returns the calls that the participant's barrier has recorded for a saga. */
 async function calls(id: string): Promise<string[]> {
   const rows = await accounts.query<{ phase: string }>(
     sql`select phase from holdfast_effect where id like ${`${id}~%`} and phase <> '' order by phase`,
@@ -72,7 +74,10 @@ interface Sent {
   readonly authorization: string | null
 }
 
-/** Sends, and notes what was sent. `lose` says which answers, counted from 1, do not arrive; `requests` which requests. */
+/**
+ * Returns a `fetch` that records each call. The first `lose.requests` calls lose their request, and the first
+ * `lose.answers` calls lose their response.
+ */
 function network(lose: { readonly answers?: number; readonly requests?: number } = {}) {
   const sent: Sent[] = []
   const send: typeof fetch = async (url, init) => {
@@ -92,7 +97,7 @@ function network(lose: { readonly answers?: number; readonly requests?: number }
   return { sent, send }
 }
 
-describe.each(frameworks)('a step over HTTP at a participant of %s', (framework) => {
+describe.each(frameworks)('an HTTP step with a participant on %s', (framework) => {
   let service: Service
   let url: string
   beforeAll(async () => {
@@ -102,7 +107,7 @@ describe.each(frameworks)('a step over HTTP at a participant of %s', (framework)
   afterAll(() => service[Symbol.asyncDispose]())
   const id = (what: string) => `${framework} ${what}`
 
-  it('sends the key of the step, the epoch of the lease and the headers given', async () => {
+  it('sends the idempotency key, the epoch and custom headers', async () => {
     const { store } = journal
     const { sent, send } = network()
     const job = pay('headers', url, { fetch: send, headers: { authorization: 'Bearer x' } })
@@ -122,7 +127,7 @@ describe.each(frameworks)('a step over HTTP at a participant of %s', (framework)
     expect(await amounts(id('headers'))).toEqual([5, 7])
   })
 
-  it('an answer that is lost, and a request that is lost, are sent again with the same key: one effect', async () => {
+  it('retries lost requests and responses with the same key, and takes effect once', async () => {
     const { store } = journal
     const { sent, send } = network({ answers: 2, requests: 1 })
     const job = pay('lossy', url, { fetch: send })
@@ -133,7 +138,7 @@ describe.each(frameworks)('a step over HTTP at a participant of %s', (framework)
     expect(await calls(id('lossy'))).toEqual(['first/do', 'second/do'])
   })
 
-  it('when the participant refuses, what was done before is given back, and what was refused is not called again', async () => {
+  it('is not retried after a refusal, and earlier steps are compensated', async () => {
     const { store } = journal
     const { sent, send } = network()
     const input = { account: `${id('refused')} 2`, amount: 7, outcome: 'refuse' }
@@ -146,7 +151,7 @@ describe.each(frameworks)('a step over HTTP at a participant of %s', (framework)
     expect(await calls(id('refused'))).toEqual(['first/do', 'first/undo', 'second/do'])
   })
 
-  it('an answer that lacks a field is an error of the step, and the step is given back', async () => {
+  it('fails and is compensated if the response does not match the schema', async () => {
     const { store } = journal
     const { sent, send } = network()
     const schema = z.object({ balance: z.number(), receipt: z.string() })
@@ -157,12 +162,12 @@ describe.each(frameworks)('a step over HTTP at a participant of %s', (framework)
       code: 'SAGA_FAILED',
       message: expect.stringMatching(/step "second" failed.*receipt/s),
     })
-    // Once for the step, since asking again would be answered the same, and once to undo it.
+    // The step is not retried, because the response would be the same. The second request is the undo.
     expect(sent.map((one) => one.key)).toEqual([`${id('lacks')}/second`, `${id('lacks')}/second:undo`])
     expect(await amounts(id('lacks'))).toEqual([0, 0])
   })
 
-  it('an input that the participant does not accept fails at once, with nothing to give back there', async () => {
+  it('fails without a retry or an undo if the participant rejects the input', async () => {
     const { store } = journal
     const { sent, send } = network()
     const job = pay('invalid', url, { fetch: send, input: { account: '' } })
@@ -173,8 +178,8 @@ describe.each(frameworks)('a step over HTTP at a participant of %s', (framework)
   })
 })
 
-describe('a participant that does not answer', () => {
-  it('in time is called again with the same key, and what it then did late counts once', async () => {
+describe('an HTTP step that gets no response', () => {
+  it('is retried with the same key after a timeout, and the late attempt takes effect once', async () => {
     const { store } = journal
     let release = (): void => {}
     const late = new Promise<void>((resolve) => {
@@ -208,11 +213,11 @@ describe('a participant that does not answer', () => {
     expect(await amounts('slow')).toEqual([5, 7])
   })
 
-  it('at all has an unknown outcome: it is undone until the undo is answered', async () => {
+  it('is compensated, and the undo is retried until the participant responds', async () => {
     const { store } = journal
     await using service = await serveAccounts('fastify', accounts)
     const url = `${service.url}/step`
-    // Two tries of the step and the first of its undo get no answer, though the participant has done all three.
+    // The participant handles both attempts and the first undo, but these three responses are lost.
     const { sent, send } = network({ answers: 3 })
     const job = pay('gone', url, {
       fetch: send,
@@ -230,7 +235,7 @@ describe('a participant that does not answer', () => {
     expect(await amounts('gone')).toEqual([0, 0])
   })
 
-  it('to its undo makes the saga stuck, and names the participant', async () => {
+  it('makes the saga stuck if its undo gets no response either', async () => {
     const { store } = journal
     await using service = await serveAccounts('hono', accounts)
     const { send } = network({ answers: 100 })

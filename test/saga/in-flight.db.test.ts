@@ -26,8 +26,8 @@ const busy = saga('busy', (s) =>
 const levels = async (store: Store) =>
   judgeSagas(await readSagaFacts(store)).map(({ level, check }) => `${level} ${check}`)
 
-describe.each(stores)('what is in flight, on $name', ({ open }) => {
-  it('is told apart: with a runner, without one, not taken up, stuck', async () => {
+describe.each(stores)('readInFlight on $name', ({ open }) => {
+  it('distinguishes running, unheld, overdue and stuck sagas', async () => {
     await using opened = await open()
     const { store } = opened
     expect(await readInFlight(store)).toEqual({
@@ -47,7 +47,7 @@ describe.each(stores)('what is in flight, on $name', ({ open }) => {
     const runner = await startRunner(store, [fine, stuck, waits])
     await fine.run(store, undefined)
     await expect(stuck.run(store, undefined, { id: 's' })).rejects.toThrow(/stuck/)
-    await until(async () => (await readInFlight(store)).unheld === 0, { what: 'the runner to hold all' })
+    await until(async () => (await readInFlight(store)).unheld === 0, { what: 'the runner to hold all partitions' })
     const found = await readInFlight(store)
     expect(found).toMatchObject({ inFlight: 1, stuck: 1, unheld: 0, overdue: 0 })
     expect(found.stuckSagas).toMatchObject([{ id: 's', name: 'stuck' }])
@@ -55,12 +55,12 @@ describe.each(stores)('what is in flight, on $name', ({ open }) => {
     expect(found.stepMs?.p50).toBeGreaterThanOrEqual(0)
     expect(await levels(store)).toEqual(['warning sagas-stuck'])
 
-    // The priority of a saga counts as an earlier time. Only its age makes it overdue.
+    // A high priority moves the poll time into the past. That alone must not make a saga overdue.
     await runner.stop()
     const full = await startRunner(store, [fine, waits, busy], { concurrency: 1 })
     await busy.start(store, undefined)
     await fine.start(store, undefined, { id: 'u', priority: 1_000 })
-    await until(async () => (await readInFlight(store)).unheld === 0, { what: 'the runner to hold all' })
+    await until(async () => (await readInFlight(store)).unheld === 0, { what: 'the runner to hold all partitions' })
     expect(await readInFlight(store)).toMatchObject({ inFlight: 3, overdue: 0 })
     await store.execute(
       sql`update ${store.table('saga')} set started_at_ms = started_at_ms - 120000,
@@ -77,7 +77,7 @@ describe.each(stores)('what is in flight, on $name', ({ open }) => {
   })
 })
 
-it('a store without tables of sagas has no findings of them', async () => {
+it('readSagaFacts returns undefined for a store without saga tables', async () => {
   await using store = sqlite({ open: () => openSqlite(':memory:') })
   await migrate(store, [])
   expect(await readSagaFacts(store)).toBeUndefined()

@@ -1,4 +1,4 @@
-/** Group commit, by itself: what goes into which statement, in which order, and who is told what. */
+/** Tests group commit without a database: the content and order of batches, and the result of each write. */
 import { type Sql, type Store, sql } from 'holdfast'
 import { postgresDialect } from 'holdfast/postgres'
 import { describe, expect, it } from 'vitest'
@@ -8,7 +8,7 @@ import type { Guard } from '../../src/saga/journal-statements.ts'
 import type { CallRow } from '../../src/saga/rows.ts'
 
 interface Sent {
-  /** The sagas whose entries it has, each with its entries. */
+  /** The entries of the statement, each named `SAGA#NUMBER`. */
   readonly entries: readonly string[]
   answer(): void
   fail(code: string): void
@@ -17,7 +17,7 @@ interface Sent {
 const HERE: Guard = { partition: 'default/0', owner: 'a', epoch: 3n }
 const GONE: Guard = { partition: 'default/1', owner: 'a', epoch: 2n }
 
-/** A journal on a database that answers when the test says so. `GONE` has passed to another. */
+/** Creates a journal on a fake database whose replies the test controls. Another runner holds `GONE`. */
 function journalOn({ inFlightMax = 1, batchMax = 100 } = {}) {
   const sent: Sent[] = []
   let held = true
@@ -44,7 +44,7 @@ function journalOn({ inFlightMax = 1, batchMax = 100 } = {}) {
   return {
     journal,
     sent,
-    /** Who was told, in order. */
+    /** The writes that have settled, in order. Rejected writes include their error code. */
     ends,
     lose: () => {
       held = false
@@ -53,11 +53,11 @@ function journalOn({ inFlightMax = 1, batchMax = 100 } = {}) {
       const id = `${sagaId}@${guard.partition}`
       const writer = writers.get(id) ?? journal.writer({ guard, id: sagaId, name: 'saga', incarnation: 1 })
       writers.set(id, writer)
-      const share = writer.pending()
+      const writes = writer.pending()
       count += 1
       const row = { step: `${sagaId}#${count}`, position: `${count}` } as CallRow
-      share.calls.set(row.position, row)
-      share.durable.then(
+      writes.calls.set(row.position, row)
+      writes.durable.then(
         () => ends.push(row.step),
         (error: { code: string }) => ends.push(`${row.step} ${error.code ?? error.constructor.name}`),
       )
@@ -71,7 +71,7 @@ const turns = async (): Promise<void> => {
 const entriesOf = (sent: readonly Sent[]) => sent.map(({ entries }) => entries)
 
 describe('group commit', () => {
-  it('what arrives in one turn goes out as one statement', async () => {
+  it('sends all writes of one event loop turn in one statement', async () => {
     const { sent, ends, append } = journalOn()
     for (const saga of ['a', 'b', 'a', 'c']) append(saga)
     expect(sent).toEqual([])
@@ -83,7 +83,7 @@ describe('group commit', () => {
     expect([...ends].sort()).toEqual(['a#1', 'a#3', 'b#2', 'c#4'])
   })
 
-  it('while batches are under way, what comes collects for the next one', async () => {
+  it('collects writes for the next batch while inFlightMax batches are in flight', async () => {
     const { sent, append } = journalOn({ inFlightMax: 2 })
     for (const saga of ['a', 'b', 'c', 'd', 'e']) {
       append(saga)
@@ -95,7 +95,7 @@ describe('group commit', () => {
     expect(entriesOf(sent).slice(2)).toEqual([['c#3', 'd#4', 'e#5']])
   })
 
-  it('a saga has one share under way: its entries become durable in their order, beside those of others', async () => {
+  it('commits the writes of one saga in order, without delaying other sagas', async () => {
     const { sent, ends, append } = journalOn({ inFlightMax: 2 })
     append('a')
     await turns()
@@ -112,7 +112,7 @@ describe('group commit', () => {
     expect(ends).toEqual(['b#3', 'a#1'])
   })
 
-  it('a batch has a bound, and the rest follows', async () => {
+  it('splits writes into batches of at most batchMax sagas', async () => {
     const { sent, append } = journalOn({ batchMax: 2 })
     for (const saga of ['a', 'b', 'c', 'd', 'e']) append(saga)
     for (let i = 0; i < 3; i++) {
@@ -123,7 +123,7 @@ describe('group commit', () => {
   })
 
   it.each(['STATEMENT_FAILED', 'CONSTRAINT_VIOLATED', 'PAYLOAD_INVALID', 'CONFIG_INVALID'])(
-    'a batch that is refused (%s) is sent share by share: the bad one alone is told',
+    'retries each saga of a rejected batch separately, so that only the bad write fails (%s)',
     async (code) => {
       const { sent, ends, append } = journalOn()
       for (const saga of ['a', 'b', 'c']) append(saga)
@@ -136,7 +136,7 @@ describe('group commit', () => {
       sent[3]?.answer()
       await turns()
       expect([...ends].sort()).toEqual(['a#1', `b#2 ${code}`, 'c#3'])
-      // What follows may depend on the rejected rows.
+      // Later writes of that saga are rejected too, because they may depend on the rejected rows.
       append('b')
       await turns()
       expect(sent.length).toBe(4)
@@ -144,7 +144,7 @@ describe('group commit', () => {
     },
   )
 
-  it('a batch without an answer is sent again as it is, and nobody is told before', async () => {
+  it('resends a batch that got no reply, and keeps its writers waiting', async () => {
     const { sent, ends, append } = journalOn()
     append('a')
     append('b')
@@ -163,7 +163,7 @@ describe('group commit', () => {
     expect(entriesOf(sent).at(-1)).toEqual(['c#3'])
   })
 
-  it('a share whose epoch has passed is refused, and those beside it are not', async () => {
+  it('rejects writes with a stale epoch and commits the rest of the batch', async () => {
     const { sent, ends, append } = journalOn()
     append('a')
     append('b', GONE)
@@ -173,7 +173,7 @@ describe('group commit', () => {
     expect(ends).toEqual(['a#1', 'b#2 STALE_EPOCH'])
   })
 
-  it('without its lease, nothing is sent again', async () => {
+  it('stops resending after the lease is lost', async () => {
     const { sent, ends, append, lose } = journalOn()
     append('a')
     await turns()
@@ -183,6 +183,6 @@ describe('group commit', () => {
     append('a')
     await turns()
     expect(sent.length).toBe(1)
-    expect(ends).toEqual(['a#1 Unanswered', 'a#2 Unanswered'])
+    expect(ends).toEqual(['a#1 WriteOutcomeUnknown', 'a#2 WriteOutcomeUnknown'])
   })
 })

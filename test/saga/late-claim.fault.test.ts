@@ -18,7 +18,7 @@ async function lowestEpoch(store: Store): Promise<number> {
 afterEach(() => failpoints.reset())
 
 it.each(stores)(
-  'what was taken under a lease that is over runs under the next one, on $name',
+  'a saga whose lease expires during the claim runs under the next lease, on $name',
   async ({ open }) => {
     await using opened = await open()
     const { store } = opened
@@ -26,30 +26,30 @@ it.each(stores)(
     const job = saga('job', (s) =>
       s.step('long', async ({ epoch }) => {
         epochs.push(epoch)
-        await new Promise((resolve) => setTimeout(resolve, 300)) // long enough for the next look at what is due
+        await new Promise((resolve) => setTimeout(resolve, 300)) // long enough for another poll
         return 'done'
       }),
     )
     const handle = await job.start(store, undefined)
-    let stoodStill = false
+    let hasPaused = false
     const ttlMs = 600
     failpoints.arm('saga.claimed', async () => {
-      if (stoodStill) return
-      stoodStill = true
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs) // nothing of this process runs
+      if (hasPaused) return
+      hasPaused = true
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs) // blocks the whole process
       await until(async () => (await lowestEpoch(store)) >= 2, { everyMs: 2, what: 'the next lease' })
-      await until(() => runner.figures().partitions > 0, { everyMs: 2, what: 'it to be open' })
+      await until(() => runner.figures().partitions > 0, { everyMs: 2, what: 'a partition to open' })
     })
     // The failpoint needs the runner, and the claim can come before the runner is ready.
     await using runner = sagaRunner(store, { sagas: [job], pollMs: 20, parkAfterMs: 0, ttlMs })
     expect(await handle.result()).toBe('done')
-    expect(stoodStill).toBe(true)
+    expect(hasPaused).toBe(true)
     expect(epochs).not.toContain(1n)
     expect(new Set(epochs).size).toBe(epochs.length) // on a busy machine, the next lease may expire too
   },
 )
 
-it.each(stores)('what was taken by a COMMIT without an answer is taken again, on $name', async ({ open }) => {
+it.each(stores)('a saga is claimed again if the reply to the claim is lost, on $name', async ({ open }) => {
   await using opened = await open()
   const { store, at } = opened
   await using beside = openStoreAt(at)
@@ -61,7 +61,7 @@ it.each(stores)('what was taken by a COMMIT without an answer is taken again, on
   }
   const job = saga('job', async (s) => s.step('step', () => 'done'))
   await using _runner = await startRunner(store, [job], { pollMs: 50 })
-  // The runner's commits alone are to fail, and not those of this test.
+  // Fail only the runner's commits, not the commits of the test itself.
   const ofThisTest = new AsyncLocalStorage<true>()
   let lost = false
   failpoints.arm('store.commit.after', async () => {
@@ -78,7 +78,7 @@ it.each(stores)('what was taken by a COMMIT without an answer is taken again, on
 })
 
 it.each(stores)(
-  'sagas that wait when their lease is lost take no place from others, on $name',
+  'a waiting saga that loses its lease does not leak runner capacity, on $name',
   async ({ open }) => {
     await using opened = await open()
     const { store } = opened
@@ -87,7 +87,7 @@ it.each(stores)(
     await using runner = await startRunner(store, [job], { ttlMs, concurrency: 1, parkAfterMs: 60_000 })
     const handle = await job.start(store, undefined)
     await until(() => runner.figures().waiting === 1, { what: 'the saga to wait' })
-    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs) // nothing of this process runs
+    Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, ttlMs) // blocks the whole process
     await until(async () => (await lowestEpoch(store)) >= 2, { everyMs: 2, what: 'the next lease' })
     await handle.signal('go', 'gone')
     expect(await handle.result()).toBe('gone')

@@ -1,4 +1,4 @@
-/** Attempts, children and starts that overlap with something else. */
+/** Tests attempts, child sagas and starts that overlap in time with other events. */
 import { HoldfastError, type Store, sql, systemClock } from 'holdfast'
 import { saga } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
@@ -9,7 +9,7 @@ import { gate, startRunner } from './stores.ts'
 const noReply = () => Promise.reject(new Error('no reply'))
 const inAnHour = { baseMs: 3_600_000, capMs: 3_600_000 }
 
-/** Runs `meanwhile` between the first read of a child's row and its reply. */
+/** Wraps a store so that the first read of a child's row returns only after `meanwhile` has run. */
 function afterReadOfChild(store: Store, meanwhile: () => Promise<unknown>): Store {
   let isFirst = true
   const read: Store['read'] = async <R extends object>(...given: Parameters<Store['read']>) => {
@@ -167,7 +167,7 @@ describe.each(stores)('overlapping work on $name', ({ open }) => {
     expect(await clock.run(store, undefined)).toBeLessThan(Date.now() + 3_600_000)
   })
 
-  it("retries a compensation that meets a gateway's 404 with a JSON error", async () => {
+  it('retries a compensation that gets a 404 with a JSON error from a gateway', async () => {
     await using opened = await open()
     const { store } = opened
     const ok = () => Response.json({ result: 1 })

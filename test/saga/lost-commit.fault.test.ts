@@ -1,4 +1,4 @@
-/** A COMMIT that gets no answer: of a batch of the journal, of `s.transaction`, and of both in one. */
+/** Loses the reply to each COMMIT of a saga in turn, for journal batches and for `s.transaction`. */
 import { type OwnTransaction, type Store, sql } from 'holdfast'
 import { createOutbox } from 'holdfast/outbox'
 import { postgres } from 'holdfast/postgres'
@@ -10,13 +10,13 @@ import { effectsOf, quick, startRunner, stores } from './stores.ts'
 
 const [, onPostgres] = stores as [unknown, (typeof stores)[number]]
 
-/** More than a saga below has commits, so that the last runs are not disturbed. */
+/** Exceeds the number of commits of the test saga, so that every commit is interrupted once. */
 const COMMITS = 14
 
 const note = (tx: OwnTransaction, id: string, what: string) =>
   tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)
 
-/** A store behind a proxy that cuts one connection at the nth write of the journal from now on. */
+/** Opens a store behind a proxy. After `arm(n)`, the proxy cuts the connection at the nth commit. */
 async function cuttingStore(url: string) {
   let left = 0
   let mode: 'lost' | 'applied' = 'lost'
@@ -27,7 +27,7 @@ async function cuttingStore(url: string) {
     target: { host: hostname, port: Number(port) },
     onPiece: (piece, direction, connection) => {
       if (direction === 'down') return replies.delete(connection) ? 'cut' : undefined
-      // A batch that goes alone is one statement and its own commit.
+      // A batch without additional statements uses autocommit, so it sends no COMMIT.
       if (!piece.includes('commit\0') && !piece.includes('with held as')) return undefined
       if (left === 0 || --left > 0) return undefined
       cut += 1
@@ -43,7 +43,7 @@ async function cuttingStore(url: string) {
   pool.on('connect', (client) => client.on('error', () => {}))
   return {
     store: postgres(pool, { prepare: false }),
-    /** How often it has cut. */
+    /** The number of connections cut so far. */
     get cuts() {
       return cut
     },
@@ -61,10 +61,10 @@ async function cuttingStore(url: string) {
 it.each([
   ['lost', 'completes'],
   ['applied', 'completes'],
-  ['lost', 'goes back'],
-  ['applied', 'goes back'],
+  ['lost', 'compensates'],
+  ['applied', 'compensates'],
 ] as const)(
-  'a COMMIT that was %s without an answer, at each place of a saga that %s: each effect once',
+  'applies each effect once if any COMMIT is %s without a reply, in a saga that %s',
   async (mode, how) => {
     await using opened = await onPostgres.open()
     const { store: direct } = opened
@@ -93,7 +93,7 @@ it.each([
           undo: (tx, { result }) => note(tx, id, `unpacked ${result}`),
         },
       )
-      if (how === 'goes back') throw new Error('nobody came')
+      if (how === 'compensates') throw new Error('nobody came')
       return m
     })
     await using _runner = await startRunner(store, [order])
@@ -106,7 +106,7 @@ it.each([
       expect((await effectsOf(direct, id)).sort(), id).toEqual(
         how === 'completes' ? ['packed', 'reserved'] : ['packed', 'released', 'reserved', 'unpacked 2'],
       )
-      expect(await toldOf(direct, id), id).toEqual(how === 'completes' ? ['do'] : ['do', 'undo'])
+      expect(await publishedPhases(direct, id), id).toEqual(how === 'completes' ? ['do'] : ['do', 'undo'])
       const shown = await sagaOperations(direct).show(id)
       const steps = shown.entries.map((entry) => entry.step)
       expect(new Set(steps).size, id).toBe(steps.length)
@@ -117,8 +117,8 @@ it.each([
   60_000,
 )
 
-/** What was published for it; a copy has the id of its original, by which consumers tell. */
-async function toldOf(store: Store, id: string): Promise<string[]> {
+/** Returns the phases of the saga's published messages. Ignores duplicate ids, as a consumer would. */
+async function publishedPhases(store: Store, id: string): Promise<string[]> {
   const rows = await store.query<{ message_id: string }>(
     sql`select distinct message_id from ${store.table('outbox')} where message_key = ${id} order by message_id`,
   )

@@ -1,4 +1,4 @@
-/** `s.message`: asked and answered through outbox, broker and inbox, over the embedded broker and over NATS. */
+/** Tests `s.message` end to end through outbox, broker and inbox, with the embedded broker and with NATS. */
 import { randomBytes } from 'node:crypto'
 import { type Store, sql } from 'holdfast'
 import { createOutbox } from 'holdfast/outbox'
@@ -47,8 +47,8 @@ async function openWorld(
 const embedded = async ({ store }: OpenedStore) => ({ broker: storeQueue(store), close: async () => {} })
 
 function describeMessages(name: string, open: () => Promise<World>): void {
-  describe(`a step by message over ${name}`, () => {
-    /** The side of the orders, all of it at work: its saga with a runner, its relay, and who takes the replies. */
+  describe(`a message step over ${name}`, () => {
+    /** Starts the order service: a saga runner, a relay and a consumer for replies. */
     const openOrders = async ({ store, brokers }: World) => {
       const suffix = randomBytes(4).toString('hex')
       const topics = { orders: `dishes-${suffix}`, replies: `cooked-${suffix}` }
@@ -67,7 +67,7 @@ function describeMessages(name: string, open: () => Promise<World>): void {
       }
     }
 
-    it('has its effect once and gets its reply, however often the reply comes', async () => {
+    it('takes effect once and ignores duplicate replies', async () => {
       await using world = await open()
       const { store, kitchenStore, brokers } = world
       await using orders = await openOrders(world)
@@ -78,13 +78,13 @@ function describeMessages(name: string, open: () => Promise<World>): void {
         dishes.map((dish) => order.run(store, { dish }, { id: `of ${dish}` })),
       )
       expect(results).toEqual(dishes.map((dish) => dish.length))
-      await until(() => replies.delivered.length === 12, { what: 'every reply to come' })
+      await until(() => replies.delivered.length === 12, { what: 'all replies to arrive' })
       for (const dish of dishes) expect(await effectsOf(kitchenStore, `of ${dish}`)).toEqual([`do ${dish}`])
-      // A saga that has ended does not take what comes late.
-      expect(await deliverReply0(store, 'of soup')).toBe(false)
+      // An ended saga ignores late replies.
+      expect(await deliverLateReply(store, 'of soup')).toBe(false)
     })
 
-    it('that is not answered in time is undone, its outcome unknown; what is cooked later is refused or thrown away', async () => {
+    it('is compensated if its reply times out, and ignores the late reply', async () => {
       await using world = await open()
       const { store, kitchenStore, brokers } = world
       await using orders = await openOrders(world)
@@ -94,7 +94,7 @@ function describeMessages(name: string, open: () => Promise<World>): void {
         code: 'SAGA_FAILED',
         message: expect.stringContaining('reply:cook'),
       })
-      // The kitchen opens only now: the order and its undo are both there, in this order.
+      // The kitchen starts only now, so it receives the order and then the undo.
       await using _kitchen = kitchen(kitchenStore, brokers[1], topics)
       await until(async () => (await effectsOf(kitchenStore, 'late')).length === 2, {
         what: 'the undo to come',
@@ -105,7 +105,7 @@ function describeMessages(name: string, open: () => Promise<World>): void {
       expect(await handle.state()).toBe('failed')
     })
 
-    it('that was answered is undone when the saga goes back', async () => {
+    it('is compensated if the saga fails after the reply', async () => {
       await using world = await open()
       const { store, kitchenStore, brokers } = world
       await using orders = await openOrders(world)
@@ -114,7 +114,7 @@ function describeMessages(name: string, open: () => Promise<World>): void {
         answer: (dish) => (dish === 'tea' ? { nothing: true } : { number: 4 }),
       })
       await expect(order.run(store, { dish: 'soup', fails: true }, { id: 'back' })).rejects.toThrow('guest')
-      // A reply that lacks a field is an error of the step.
+      // A reply that does not match the schema fails the step.
       await expect(order.run(store, { dish: 'tea' }, { id: 'tea' })).rejects.toThrow('$.number: not given')
       for (const [id, dish] of [
         ['back', 'soup'],
@@ -127,7 +127,7 @@ function describeMessages(name: string, open: () => Promise<World>): void {
   })
 }
 
-const deliverReply0 = (store: Store, sagaId: string) =>
+const deliverLateReply = (store: Store, sagaId: string) =>
   store.transaction((tx) =>
     deliverReply(tx, {
       ...testMessage({ headers: { [MESSAGE_HEADERS.saga]: sagaId, [MESSAGE_HEADERS.step]: 'cook' } }),
@@ -141,8 +141,8 @@ describeWith(await natsServer(), 'with a server', (url) => {
   describeMessages('NATS', () => openWorld(postgres, () => openBroker(url)))
 })
 
-describe.each(stores)('what cannot be sent, on $name', ({ open }) => {
-  it('fails the step before it is sent, and holds up nobody else', async () => {
+describe.each(stores)('message validation on $name', ({ open }) => {
+  it('an invalid message fails its step before it is sent, without blocking other sagas', async () => {
     await using opened = await open()
     const { store } = opened
     const outbox = createOutbox(store, {
@@ -175,7 +175,7 @@ describe.each(stores)('what cannot be sent, on $name', ({ open }) => {
     expect(undone.sort()).toEqual(Object.keys(bad).sort())
   })
 
-  it('two sagas of long ids that end alike send two messages', async () => {
+  it('long saga ids with the same ending produce different message ids', async () => {
     await using opened = await open()
     const { store } = opened
     const outbox = createOutbox(store)
@@ -183,7 +183,7 @@ describe.each(stores)('what cannot be sent, on $name', ({ open }) => {
       await s.message('send', { outbox, topic: 't', payload: 1 })
     })
     await using _runner = await startRunner(store, [ask])
-    // At the place where the ids are cut, half of a letter would be left.
+    // Truncation splits these ids in the middle of a surrogate pair.
     const ids = ['a', 'b'].map((first) => `${first}${'💶'.repeat(189)}`)
     await Promise.all(ids.map((id) => ask.run(store, undefined, { id })))
     const rows = await store.query<{ message_id: string }>(

@@ -1,4 +1,6 @@
-/** An order service with sagas and a kitchen that is asked by message; each has its database, outbox and consumer. */
+/**
+ * An order service whose sagas send messages to a kitchen. Each service has a database, outbox and consumer.
+ */
 import { isHoldfastError, type Store, sql } from 'holdfast'
 import { createInbox } from 'holdfast/inbox'
 import { createOutbox, type Outbox } from 'holdfast/outbox'
@@ -19,7 +21,7 @@ export interface Order {
   readonly fails?: boolean
 }
 
-/** Asks the kitchen, which answers with a number of the table's. */
+/** Sends the order to the kitchen and returns the number in the kitchen's reply. */
 export function orderSaga(outbox: Outbox, topics: Topics): Saga<Order, number> {
   return saga('order', async (s, { dish, patienceMs, fails = false }) => {
     const reply: MessageCall<{ number: number }>['reply'] = {
@@ -45,7 +47,7 @@ function hasNumber(value: unknown) {
     : { issues: [{ message: 'a number is missing', path: ['number'] }] }
 }
 
-/** Hands replies to their sagas. Says what it was told: false for a saga that has ended. */
+/** Delivers replies to their sagas, and collects the results of `deliverReply` in `delivered`. */
 export function receiveReplies(store: Store, broker: Broker, topics: Topics, group = 'orders') {
   const delivered: boolean[] = []
   const consumer = createInbox(store).consumer({
@@ -58,13 +60,13 @@ export function receiveReplies(store: Store, broker: Broker, topics: Topics, gro
 }
 
 export interface KitchenOptions {
-  /** How often each reply is published, each time as a message of its own. */
+  /** The number of copies of each reply. Each copy has its own message id. */
   readonly replies?: number
-  /** What it answers with. */
+  /** Returns the payload of the reply. */
   readonly answer?: (dish: string) => unknown
 }
 
-/** Cooks behind the barrier and replies in the same transaction. An undo throws away, or leaves its mark. */
+/** Starts the kitchen. It handles orders and undos through a barrier, and replies in the same transaction. */
 export function kitchen(
   store: Store,
   broker: Broker,
@@ -94,7 +96,7 @@ export function kitchen(
           )
         })
       } catch (error) {
-        if (isHoldfastError(error, 'STEP_UNDONE')) return // it comes after its undo
+        if (isHoldfastError(error, 'STEP_UNDONE')) return // the order arrived after its undo
         throw error
       }
       if (call.phase !== 'do') return

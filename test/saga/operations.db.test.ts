@@ -13,7 +13,7 @@ import { quick, startRunner } from './stores.ts'
 describe.each(stores)('operating sagas on $name', ({ name, open }) => {
   const address = (at: string) => (name === 'sqlite' ? `sqlite:${at}` : at)
 
-  it('a stuck saga is shown with its reason, retried, skipped, and forced back', async () => {
+  it('the CLI shows why a saga is stuck, and resolves it with retry, skip-step or force-undo', async () => {
     await using opened = await open()
     const { store } = opened
     const cli = (...args: string[]) => holdfast(['sagas', ...args, '--store', address(opened.at)])
@@ -42,7 +42,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
       /✓ {2}hold[\s\S]*▲ {2}pay \(pivot\) → 7[\s\S]*· {2}ship: begun; .*; 2 failed attempts, the last: the gate is closed/,
     )
     expect((await cli('list', '--state', 'stuck', '--json')).json().sagas.length).toBe(3)
-    // An id that is not there, or not stuck, is told before anything is done to those beside it.
+    // If one id is invalid, the command fails before it changes any of the other sagas.
     const stuckId = (await cli('list', '--state', 'stuck', '--json')).json().sagas[0].id
     for (const command of ['retry', 'cancel']) {
       const { code, err } = await cli(command, stuckId, 'nowhere')
@@ -71,7 +71,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     expect(Number(left?.n)).toBe(0)
   })
 
-  it('a waiting saga says what it waits for; signal, cancel and fork work from outside', async () => {
+  it('the CLI shows the reason for a wait, and can signal, fork and cancel a saga', async () => {
     await using opened = await open()
     const { store } = opened
     const cli = (...args: string[]) => holdfast(['sagas', ...args, '--store', address(opened.at)])
@@ -105,7 +105,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     expect(figures).toMatchObject({ byState: { completed: 3, cancelled: 1 }, inFlight: 0, stuck: 0 })
   })
 
-  it('code that changed under a saga makes it stuck with both sides, and check-upgrade tells before', async () => {
+  it('checkUpgrade reports incompatible code, and deploying that code makes the saga stuck', async () => {
     await using opened = await open()
     const { store } = opened
     const old = saga('grow', async (s, input: { n: number }) => {
@@ -155,7 +155,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     expect(await patched.get(store, 'g').result()).toBe('new')
   })
 
-  it('limits hold over two runners: at a time, for each key, and in a while', async () => {
+  it('total and per-key concurrency limits hold across two runners', async () => {
     await using opened = await open()
     const { store } = opened
     let running = 0
@@ -187,7 +187,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     expect(mostPerKey).toBe(1)
   })
 
-  it('more than a rate allows waits for the next window', async () => {
+  it('sagas above the rate limit wait for the next window', async () => {
     await using opened = await open()
     const { store } = opened
     const times: number[] = []
@@ -204,7 +204,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     expect((times[4] as number) - before).toBeGreaterThan(590)
   })
 
-  it('a higher priority goes first, a later start later', async () => {
+  it('sagas with a higher priority run first, and delayed sagas wait', async () => {
     await using opened = await open()
     const { store } = opened
     const order: string[] = []
@@ -223,7 +223,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     expect(order).toEqual(['high', 'low', 'later'])
   })
 
-  it('a recurring saga is started once per tick, though two processes have it', async () => {
+  it('a recurring saga starts once per tick even with two runners', async () => {
     await using opened = await open()
     const { store } = opened
     const ticks: string[] = []
@@ -237,7 +237,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     expect(new Set(ticks).size).toBe(ticks.length)
   })
 
-  it('a recurring saga starts once after ticks were missed, for the last of them', async () => {
+  it('a recurring saga starts only for the latest of several missed ticks', async () => {
     await using opened = await open()
     const { store } = opened
     const ticks: string[] = []
@@ -260,7 +260,7 @@ describe.each(stores)('operating sagas on $name', ({ name, open }) => {
     expect(Date.now() - Date.parse(ticks[0] as string)).toBeLessThan(366 * 86_400_000)
   })
 
-  it('check-upgrade from the command line reads a module, and ends with 1 when something would break', async () => {
+  it('check-upgrade loads a module and exits with status 1 if a saga would break', async () => {
     await using opened = await open()
     const { store } = opened
     using folder = tempFolder('module')
@@ -312,7 +312,7 @@ it.each([
     '2026-05-02T03:00:05.000Z',
   ],
   [
-    'the last of few ticks is long ago',
+    'ticks are rare and the latest was long ago',
     '0 0 1 1 *',
     '2020-06-01T00:00:00Z',
     '2026-12-31T00:00:00Z',

@@ -1,4 +1,4 @@
-/** The journal behind a proxy that pools by transaction: whole programs run there as they do without it. */
+/** Runs random saga programs through PgBouncer in transaction pooling mode. */
 import { type Store, sql } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import { sagaOperations } from 'holdfast/saga'
@@ -7,7 +7,7 @@ import { expect, it } from 'vitest'
 import { pgbouncerServer } from '../support/pgbouncer.ts'
 import { describeWith } from '../support/servers.ts'
 import { until } from '../support/wait.ts'
-import { judge } from './audit.ts'
+import { auditProgram } from './audit.ts'
 import { idOf, makeProgram, signalsOf, toChild, toSaga } from './program.ts'
 import { effectsOf, startRunner, stores } from './stores.ts'
 import { recordTrace } from './trace.ts'
@@ -17,7 +17,7 @@ const PROGRAMS = 60
 const SEED = Math.floor(Math.random() * 1e9)
 
 describeWith(await pgbouncerServer(), 'sagas behind PgBouncer in transaction mode', (proxy) => {
-  it(`${PROGRAMS} programs from seed ${SEED} over two runners have each effect once, whole or given back`, async () => {
+  it(`two runners apply each effect once or compensate it, in ${PROGRAMS} programs from seed ${SEED}`, async () => {
     await using opened = await onPostgres.open()
     const second = await opened.second()
     await using own = behind(proxy, opened.at)
@@ -44,7 +44,7 @@ describeWith(await pgbouncerServer(), 'sagas behind PgBouncer in transaction mod
       const id = idOf(program)
       const { state, entries } = await sagaOperations(opened.store).show(id)
       const effects = [...(await effectsOf(opened.store, id)), ...(await effectsOf(second.store, id))]
-      for (const problem of judge(program, { state, entries, effects }))
+      for (const problem of auditProgram(program, { state, entries, effects }))
         problems.push(`seed ${program.seed}: ${problem}`)
     }
     expect(problems).toEqual([])

@@ -1,9 +1,9 @@
-/** The stores of random programs, for processes of their own as well. */
+/** Opens the stores of random programs. Used by both the tests and their child processes. */
 import { createTwoPhase } from 'holdfast/two-phase'
 import { openStoreAt } from '../support/store-at.ts'
 import type { ProgramStores } from './program.ts'
 
-/** Each a file or a URL. */
+/** Each address is an SQLite file path or a PostgreSQL URL. */
 export interface ProgramAddresses {
   readonly own: string
   readonly other: string
@@ -11,7 +11,7 @@ export interface ProgramAddresses {
 
 export const isPostgres = (at: string): boolean => at.startsWith('postgres')
 
-/** The journal's store is the log of two-phase commit, so on SQLite it is the last resource. */
+/** The journal's store also holds the two-phase decisions, so it never prepares and may be SQLite. */
 export function openPrograms(at: ProgramAddresses): ProgramStores & { close(): Promise<void> } {
   const canPrepare = isPostgres(at.other)
   const open = (place: string) =>

@@ -1,7 +1,7 @@
 /**
- * Random saga programs. A program is data, made from a seed; `toSaga` makes a saga of it whose every step has its effect
- * in a participant's table that the audit reads. What a program should leave behind follows from the program alone, up
- * to where it was cancelled, so the audit does not ask the saga.
+ * Random saga programs. `makeProgram` generates a program as data from a seed, and `toSaga` interprets it.
+ * Every step writes its effect to a participant's table, so audit.ts can check the effects without trusting
+ * the saga's own result.
  */
 import { HoldfastError, type OwnTransaction, type Store, sql } from 'holdfast'
 import { type AttemptContext, type ForwardContext, type Saga, type SagaContext, saga } from 'holdfast/saga'
@@ -14,8 +14,8 @@ export interface Step {
   readonly kind: 'local' | 'own' | 'other' | 'both'
   readonly name: string
   /**
-   * `lost`: the step has its effect, but each attempt fails with an unknown outcome. `late`: the first attempt ignores its signal and
-   * takes effect after its time-out.
+   * With `lost`, the step takes effect, but every attempt fails with an unknown outcome. With `late`, the
+   * first attempt ignores its abort signal and takes effect after its timeout.
    */
   readonly fails: 'never' | 'once' | 'refused' | 'lost' | 'late'
 }
@@ -39,18 +39,18 @@ export type Node =
 export interface Program {
   readonly seed: number
   readonly nodes: readonly Node[]
-  /** Throws at the end of its code, when it is not past a pivot. */
+  /** If true, the code throws after its last node. Always false for programs with a pivot. */
   readonly throws: boolean
 }
 
-/** Where programs run. `twoPhase` is missing where one of the stores could not take part. */
+/** The stores that programs use. `twoPhase` is undefined if `other` cannot prepare transactions. */
 export interface ProgramStores {
   readonly own: Store
   readonly other: Store
   readonly twoPhase: TwoPhase | undefined
 }
 
-/** `twoPhase` says whether it has steps over both stores. */
+/** Generates a program. If `twoPhase` is true, the program may have steps that span both stores. */
 export function makeProgram(seed: number, { twoPhase }: { readonly twoPhase: boolean }): Program {
   const kinds = ['local', 'own', 'other', ...(twoPhase ? (['both'] as const) : [])] as const
   const random = seededRandom(seed)
@@ -108,7 +108,7 @@ export function makeProgram(seed: number, { twoPhase }: { readonly twoPhase: boo
 
 export const idOf = (program: Program): string => `program-${program.seed}`
 
-/** All steps of a node, also those of its branches. */
+/** Returns all steps of a node, including the steps of its branches. */
 export function stepsOf(node: Node): Step[] {
   if ('branches' in node) return node.branches.flatMap((branch) => branch.flatMap(stepsOf))
   if (node.kind === 'try') return [...node.steps]
@@ -116,7 +116,7 @@ export function stepsOf(node: Node): Step[] {
   return 'fails' in node ? [node] : []
 }
 
-/** Every name that a program waits for. */
+/** Returns the names of the signals that a program waits for. */
 export function signalsOf(program: Program): string[] {
   return program.nodes.flatMap((node) => (node.kind === 'receive' ? [node.name] : []))
 }
@@ -125,7 +125,7 @@ export function note(tx: OwnTransaction, id: string, what: string) {
   return tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)
 }
 
-/** For compensations that no participant protects: a second one changes nothing. */
+/** An idempotent `note`, for compensations that have no barrier and may run twice. */
 function noteOnce(tx: OwnTransaction, id: string, what: string): Promise<number> {
   return tx.execute(
     sql`insert into effects (saga, what) select ${id}, ${what} where not exists (select 1 from effects where saga = ${id} and what = ${what})`,
@@ -133,8 +133,8 @@ function noteOnce(tx: OwnTransaction, id: string, what: string): Promise<number>
 }
 
 /**
- * A participant outside of any store: what a step did is one line under its key, which a repetition finds. So a step that
- * runs twice under one key has one effect, and one that ran under two keys would have two.
+ * Simulates an external service that deduplicates by idempotency key. A step that runs twice with the same
+ * key has one effect. If its key changed, the audit would find two effects.
  */
 async function external(stores: ProgramStores, context: AttemptContext, what: string): Promise<void> {
   const { saga: id, key } = context
@@ -149,7 +149,10 @@ async function external(stores: ProgramStores, context: AttemptContext, what: st
 
 const quick = { attemptsMax: 50, baseMs: 1, capMs: 5 }
 
-/** A row that every step over both stores changes: what is prepared and left keeps the others of its saga waiting. */
+/**
+ * Records an effect in both stores. Also updates one row per saga, so that a leftover prepared transaction
+ * blocks the saga's next two-phase step.
+ */
 async function noteInBoth([own, other]: readonly OwnTransaction[], id: string, what: string): Promise<void> {
   for (const [tx, text] of [
     [own, what],
@@ -161,7 +164,7 @@ async function noteInBoth([own, other]: readonly OwnTransaction[], id: string, w
   }
 }
 
-/** The saga that programs start as a child. Its effects are noted for the program. */
+/** Defines the child saga of programs. Its effects are recorded under the parent's id. */
 export function toChild(stores: ProgramStores): Saga<{ id: string; step: Step }, string> {
   return saga<{ id: string; step: Step }, string>('child', async (s, { id, step: { name, fails } }) => {
     await s.transaction(

@@ -1,6 +1,7 @@
 /**
- * Random programs of sagas under kills, stops and duplicates, judged by the participants' tables. `HOLDFAST_SAGA_PROGRAMS`
- * says how many (20 without it), `HOLDFAST_SAGA_SEED` where to begin: a failure names the seed of its program.
+ * Runs random saga programs with kills, pauses and duplicate signals, then audits the participants' tables.
+ * `HOLDFAST_SAGA_PROGRAMS` sets the number of programs (default 20), and `HOLDFAST_SAGA_SEED` sets the first
+ * seed. Each failure reports the seed of its program.
  */
 import { sql } from 'holdfast'
 import { sagaOperations } from 'holdfast/saga'
@@ -9,7 +10,7 @@ import { describe, expect, it } from 'vitest'
 import { readUnsettled } from '../../src/saga/in-flight.ts'
 import { startFixture } from '../support/process.ts'
 import { until } from '../support/wait.ts'
-import { afterPivot, judge } from './audit.ts'
+import { afterPivot, auditProgram } from './audit.ts'
 import { checkTrace } from './model/trace.ts'
 import { idOf, makeProgram, type Program, type ProgramStores, signalsOf, stepsOf, toSaga } from './program.ts'
 import { isPostgres, openPrograms, type ProgramAddresses } from './program-stores.ts'
@@ -19,9 +20,9 @@ import { readTrace, recordTrace } from './trace.ts'
 const PROCESS = new URL('./runner-process.ts', import.meta.url)
 const PROGRAMS = Number(process.env.HOLDFAST_SAGA_PROGRAMS ?? 20)
 const SEED = Number(process.env.HOLDFAST_SAGA_SEED ?? Math.floor(Math.random() * 1e9))
-const PER_LIFE = 125
+const PROGRAMS_PER_ROUND = 125
 
-/** Where a process is killed, or stopped for longer than its leases. */
+/** The failpoints at which a process is killed, or paused until its leases expire. */
 const FAILPOINTS = [
   'saga.journal.before',
   'saga.journal.after',
@@ -38,7 +39,7 @@ const FAILPOINTS = [
   'store.commit.after',
 ]
 
-/** Where there are steps over both stores. */
+/** Additional failpoints for programs with two-phase steps. */
 const TWO_PHASE_FAILPOINTS = [
   'two-phase.worked',
   'store.prepare.before',
@@ -50,7 +51,7 @@ const TWO_PHASE_FAILPOINTS = [
 ]
 
 const [onSqlite, onPostgres] = stores as [(typeof stores)[number], (typeof stores)[number]]
-/** The journal's store, and the one of other participants. Programs have steps over both where the other can prepare. */
+/** `own` holds the journal, and `other` is a participant. Two-phase steps need `other` to be PostgreSQL. */
 const worlds = [
   { name: 'sqlite', own: onSqlite, other: onSqlite },
   { name: 'postgres', own: onPostgres, other: onPostgres },
@@ -61,17 +62,17 @@ describe.each(worlds)('random programs on $name', ({ own, other }) => {
   const twoPhase = other === onPostgres
 
   it.for([
-    { faults: 'kills, pauses and a deploy', count: PROGRAMS, live: liveWithKills },
-    { faults: 'a restore', count: Math.max(30, Math.ceil(PROGRAMS / 5)), live: liveWithRestore },
+    { faults: 'kills, pauses and a deploy', count: PROGRAMS, runRound: runWithKills },
+    { faults: 'a restore', count: Math.max(30, Math.ceil(PROGRAMS / 5)), runRound: runWithRestore },
   ])(
     `$count programs from seed ${SEED} have each effect once or compensate it, with $faults`,
     {
       timeout: 240_000 + PROGRAMS * 1_500,
     },
-    async ({ count, live }) => {
+    async ({ count, runRound }) => {
       const random = seededRandom(SEED)
-      for (let done = 0; done < count; done += PER_LIFE) {
-        const programs = Array.from({ length: Math.min(PER_LIFE, count - done) }, (_, i) =>
+      for (let done = 0; done < count; done += PROGRAMS_PER_ROUND) {
+        const programs = Array.from({ length: Math.min(PROGRAMS_PER_ROUND, count - done) }, (_, i) =>
           makeProgram(SEED + done + i, { twoPhase }),
         )
         await using first = await own.open()
@@ -83,21 +84,21 @@ describe.each(worlds)('random programs on $name', ({ own, other }) => {
         await recordTrace(first.store)
         const at = { own: first.at, other: second.at }
         const opened = openPrograms(at)
-        await live({ random, programs, at, stores: opened }).finally(() => opened.close())
+        await runRound({ random, programs, at, stores: opened }).finally(() => opened.close())
       }
     },
   )
 })
 
-interface Life {
+interface Round {
   readonly random: () => number
   readonly programs: readonly Program[]
   readonly at: ProgramAddresses
   readonly stores: ProgramStores
 }
 
-/** The journal's store goes back under a running runner. The other programs start afterwards. */
-async function liveWithRestore({ random, programs, at, stores }: Life): Promise<void> {
+/** Restores the journal's store to an earlier state while a runner is working, then starts more programs. */
+async function runWithRestore({ random, programs, at, stores }: Round): Promise<void> {
   const { own } = stores
   const start = async (program: Program): Promise<void> => {
     const handle = await toSaga(stores).start(own, program.seed, { id: idOf(program) })
@@ -130,7 +131,10 @@ async function liveWithRestore({ random, programs, at, stores }: Life): Promise<
   ]).toEqual([])
 }
 
-/** Whether the program makes the same calls if it runs again. The log of two-phase commit must not go back. */
+/**
+ * True if the program makes the same calls in every run. Also excludes two-phase steps, because their
+ * decision log must never lose commits.
+ */
 function hasOnePath({ nodes }: Program): boolean {
   return nodes.every(
     (node) =>
@@ -141,7 +145,7 @@ function hasOnePath({ nodes }: Program): boolean {
   )
 }
 
-async function liveWithKills({ random, programs, at, stores }: Life): Promise<void> {
+async function runWithKills({ random, programs, at, stores }: Round): Promise<void> {
   const { own, twoPhase } = stores
   const definition = toSaga(stores)
   for (const program of programs) await definition.start(own, program.seed, { id: idOf(program) })
@@ -152,10 +156,10 @@ async function liveWithKills({ random, programs, at, stores }: Life): Promise<vo
         JSON.stringify({ ...at, ...(failpoint === undefined ? { version: 2 } : { failpoint, version: 1 }) }),
       ],
     })
-  const tell = async (): Promise<void> => {
+  const sendEvents = async (): Promise<void> => {
     for (const program of programs) {
       const handle = definition.get(own, idOf(program))
-      // Twice, as a broker may deliver them; the second is the same message.
+      // Send each signal twice with the same id, as a broker might.
       for (const signal of signalsOf(program)) {
         await handle.signal(signal, 1, { id: signal })
         await handle.signal(signal, 1, { id: signal })
@@ -163,18 +167,18 @@ async function liveWithKills({ random, programs, at, stores }: Life): Promise<vo
       if (program.seed % 11 === 0) await handle.cancel()
     }
   }
-  // Lives that end at a failpoint, or are stopped there for longer than their leases.
-  const lives = PROGRAMS < 100 ? 2 : 4
+  // Each of these processes is killed at a failpoint, or paused there until its leases expire.
+  const processCount = PROGRAMS < 100 ? 2 : 4
   const frozen: ReturnType<typeof launch>[] = []
-  const places = twoPhase === undefined ? FAILPOINTS : [...FAILPOINTS, ...TWO_PHASE_FAILPOINTS]
-  for (let i = 0; i < lives; i++) {
-    const place = places[Math.floor(random() * places.length)]
+  const points = twoPhase === undefined ? FAILPOINTS : [...FAILPOINTS, ...TWO_PHASE_FAILPOINTS]
+  for (let i = 0; i < processCount; i++) {
+    const point = points[Math.floor(random() * points.length)]
     const hit = 1 + Math.floor(random() * 12)
-    // A stopped writer of SQLite holds the file until it is killed, so there only kills.
+    // Never pause a process on SQLite, because a paused writer keeps the file locked.
     const action = isPostgres(at.own) && i % 2 === 1 ? 'stop' : 'kill'
-    const child = launch(`${place}=${action}@${hit}`)
+    const child = launch(`${point}=${action}@${hit}`)
     await child.line((line) => line.ready).catch(() => {})
-    if (i === 1) await tell()
+    if (i === 1) await sendEvents()
     await Promise.race([child.exited, lifetime(300 + random() * 500)])
     if (action === 'kill') await child.kill()
     else {
@@ -184,9 +188,9 @@ async function liveWithKills({ random, programs, at, stores }: Life): Promise<vo
   }
   const last = launch()
   await last.line((line) => line.ready)
-  await tell()
+  await sendEvents()
   await until(() => hasEnded(stores), { everyMs: 50, what: 'the programs to end' })
-  // The zombies wake when everything is over, and must change nothing.
+  // Resume the paused processes after all sagas have ended. They must not change anything.
   for (const child of frozen) child.thaw()
   if (frozen.length > 0) await lifetime(500)
   for (const child of frozen) await child.kill()
@@ -207,7 +211,7 @@ async function untilSettled({ twoPhase }: ProgramStores): Promise<void> {
   if (twoPhase === undefined) return
   await until(async () => (await twoPhase.prepared()).branches.length === 0, {
     everyMs: 50,
-    what: 'recovery to end what is prepared',
+    what: 'recovery to resolve the prepared transactions',
   })
 }
 
@@ -227,7 +231,7 @@ async function problemsOf(
     }
     const { entries } = await sagaOperations(own).show(id)
     const found = [
-      ...judge(program, { state, entries, effects }),
+      ...auditProgram(program, { state, entries, effects }),
       ...checkTrace(
         isTraced ? await readTrace(own, id) : [],
         (step) => !afterPivot(program).has(step.slice(step.lastIndexOf('/') + 1)),
@@ -238,7 +242,9 @@ async function problemsOf(
   return problems
 }
 
-/** How long a process lives, or a zombie is watched: part of the faults, and nothing is waited for in it. */
+/**
+ * Lets a process run for a fixed time. The delay is part of the fault schedule, not a wait for a condition.
+ */
 function lifetime(ms: number): Promise<void> {
   return new Promise((resolve) => setTimeout(resolve, ms))
 }

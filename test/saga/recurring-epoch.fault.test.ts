@@ -18,7 +18,7 @@ async function leaseOf(store: Store, id: string): Promise<HeldLease> {
   return { ...row, epoch: BigInt(row?.epoch ?? 0) } as HeldLease
 }
 
-describe.each(stores)('an epoch that recurs for another runner, on $name', ({ open }) => {
+describe.each(stores)('an epoch that is reused by another runner, on $name', ({ open }) => {
   it.each(['step', 'transaction'])('refuses the %s of the former runner', async (kind) => {
     await using opened = await open()
     const { store, at } = opened

@@ -1,4 +1,4 @@
-/** A replay, a deploy or a fork sees the same signals, errors and debts as the first run. */
+/** A replay, even after a deploy or a fork, sees the same signals, errors and outcomes as the first run. */
 import { checkUpgrade, type SagaContext, saga, sagaOperations } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
 import { until } from '../support/wait.ts'
@@ -23,7 +23,7 @@ describe.each(stores)('replays on $name', ({ open }) => {
     expect(await handle.result()).toEqual(['tea', 'milk'])
   })
 
-  it('keeps a signal that loses two races', async () => {
+  it('keeps a signal that was received by the losers of two races', async () => {
     await using opened = await open()
     const { store } = opened
     const cart = saga('cart', async (s) => {

@@ -40,7 +40,7 @@ describe.each(stores)('a store that goes back in time, on $name', ({ open }) => 
     expect(await effectsOf(bank, 'a')).toEqual(['charge'])
   })
 
-  it('runs every saga that starts afterwards, and invents no row for a lost one', async () => {
+  it('runs sagas that start after the restore, and does not recreate a lost saga', async () => {
     await using opened = await open()
     const { store, at } = opened
     const slow = gate()
@@ -65,7 +65,7 @@ describe.each(stores)('a store that goes back in time, on $name', ({ open }) => 
     expect(await effectsOf(store, 'lost')).toEqual([])
   })
 
-  it('delivers a signal that gets the number of a lost one', async () => {
+  it('delivers a signal that reuses the number of a lost signal', async () => {
     await using opened = await open()
     const { store, at } = opened
     const slow = gate()

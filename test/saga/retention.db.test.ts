@@ -1,4 +1,4 @@
-/** Ended sagas are removed with all that belongs to them, and nothing else is. */
+/** Retention deletes ended sagas with their calls and signals, and keeps all other rows. */
 
 import { type Clock, type Store, sql, systemClock } from 'holdfast'
 import { saga } from 'holdfast/saga'
@@ -14,7 +14,7 @@ import { quick, startRunner } from './stores.ts'
 const once = async (s: { step(name: string, work: () => number): Promise<number> }) => s.step('work', () => 1)
 const done = saga('done', once)
 
-/** Rows of the tables of sagas. */
+/** Counts the rows in each saga table. */
 async function rows(store: Store): Promise<Record<string, number>> {
   const count = async (table: string) =>
     Number((await store.query<{ n: unknown }>(sql`select count(*) as n from ${store.table(table)}`))[0]?.n)
@@ -43,7 +43,7 @@ describe.each(stores)('retention on $name', ({ open }) => {
     expect(await left()).toEqual([])
   })
 
-  it('deletes sagas that ended longer ago, of these names; waiting and stuck sagas stay', async () => {
+  it('deletes ended sagas by age and name, and keeps waiting and stuck sagas', async () => {
     await using opened = await open()
     const { store } = opened
     const waits = saga('waits', async (s) => s.receive('go'))
@@ -74,10 +74,10 @@ describe.each(stores)('retention on $name', ({ open }) => {
   })
 })
 
-it('a runner does it by itself, from time to time, with the journal and the signals', async () => {
+it('a runner periodically deletes ended sagas with their calls and signals', async () => {
   await using opened = await (stores[0] as (typeof stores)[number]).open()
   const asked: number[] = []
-  // Nothing else in a runner pauses for so long: what takes it half a minute and more is over at once.
+  // Shorten sleeps of 30 s or more to 5 ms. Only the retention loop sleeps that long.
   const clock: Clock = {
     ...systemClock,
     sleep(ms, signal) {

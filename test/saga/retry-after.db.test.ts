@@ -1,4 +1,4 @@
-/** What a participant that is busy asks for with `Retry-After`, over real HTTP. */
+/** Tests the `Retry-After` header of a busy participant, over real HTTP. */
 import { createServer, type RequestListener } from 'node:http'
 import { type SagaContext, type SagaRunner, saga } from 'holdfast/saga'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -29,7 +29,7 @@ afterAll(async () => {
   await journal[Symbol.asyncDispose]()
 })
 
-/** Answers the first call of each phase with what `busy` says, and every later one with a result; notes when each came. */
+/** Starts a server that passes the first request of each phase to `busy`. All later requests succeed. */
 async function serve(busy: (answer: Parameters<RequestListener>[1]) => void) {
   const cameMs: Record<string, number[]> = { do: [], undo: [] }
   const server = createServer((request, answer) => {
@@ -41,17 +41,17 @@ async function serve(busy: (answer: Parameters<RequestListener>[1]) => void) {
   })
   return {
     ...(await listen(server)),
-    /** Between the first call of the phase and the second. */
+    /** Returns the time between the first two requests of a phase. */
     gapMs: (phase: 'do' | 'undo') => (cameMs[phase]?.[1] ?? Number.NaN) - (cameMs[phase]?.[0] ?? Number.NaN),
   }
 }
 
-describe.concurrent('a participant that is busy', () => {
+describe.concurrent('Retry-After', () => {
   it.each([
     ['seconds', 503, () => '1'],
     ['seconds, and the status of too many requests', 429, () => '1'],
     ['an HTTP date', 503, (nowMs: number) => new Date(nowMs + 2_000).toUTCString()],
-  ])('is called again after what it asks for: %s', async (what, status, retryAfter) => {
+  ])('delays the retry of a step: %s', async (what, status, retryAfter) => {
     await using participant = await serve((answer) => {
       const nowMs = Date.now()
       const date = new Date(nowMs).toUTCString()
@@ -61,7 +61,7 @@ describe.concurrent('a participant that is busy', () => {
     expect(participant.gapMs('do')).toBeGreaterThanOrEqual(990)
   })
 
-  it('is waited for before its undo is repeated too', async () => {
+  it('also delays the retry of an undo', async () => {
     await using participant = await serve((answer) => {
       answer.writeHead(503, { 'retry-after': '1' }).end()
     })
@@ -70,9 +70,9 @@ describe.concurrent('a participant that is busy', () => {
     expect(participant.gapMs('undo')).toBeGreaterThanOrEqual(990)
   })
 
-  // Without the bound this one ends in an hour, or, with what cannot be read, never.
+  // Without the cap, these values could delay the retry for an hour or forever.
   it.each(['3600', 'Fri, 31 Dec 2100 23:59:59 GMT', 'whenever'])(
-    'is waited for no longer than the policy allows: %s',
+    'never delays a retry for longer than capMs: %s',
     async (retryAfter) => {
       await using participant = await serve((answer) => {
         answer.writeHead(503, { 'retry-after': retryAfter }).end()

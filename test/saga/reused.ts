@@ -1,6 +1,6 @@
 /**
- * Databases that the tests of one file use one after the other: on PostgreSQL, making one takes longer than most tests run.
- * Only for tests whose every connection is of their own process and is idle, or closed, at their end.
+ * Reuses PostgreSQL databases within a test file, because creating a database takes longer than most tests.
+ * Use it only in tests that start no child processes and that leave all connections idle or closed.
  */
 import { type Store, sql } from 'holdfast'
 import { afterAll } from 'vitest'
@@ -9,7 +9,7 @@ import { freshStore } from '../support/stores.ts'
 import { EFFECTS, stores } from './stores.ts'
 
 interface Reused extends StoreAt {
-  /** What a new one has. */
+  /** The tables of a fresh database. Any other table is dropped after each test. */
   readonly tables: ReadonlySet<string>
 }
 
@@ -56,7 +56,7 @@ async function tablesOf(store: Store): Promise<string[]> {
   return rows.map((row) => row.name)
 }
 
-/** Fails, rather than wait for long, when something of the test is still at work here. */
+/** Resets a database for the next test. Fails after 10 s if the previous test still holds a lock. */
 async function empty({ store, tables }: Reused): Promise<void> {
   const statements = (await tablesOf(store)).map((name) =>
     tables.has(name) ? `delete from ${name}` : `drop table ${name} cascade`,

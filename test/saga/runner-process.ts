@@ -1,4 +1,4 @@
-/** A process that runs programs until it is killed; with `failpoint`, it kills or stops itself there. */
+/** A child process that runs random programs. If `failpoint` is set, it kills or pauses itself there. */
 import { sagaRunner } from 'holdfast/saga'
 import { armFailpointsFromEnv } from 'holdfast/testing'
 import { toChild, toSaga } from './program.ts'
@@ -17,11 +17,11 @@ armFailpointsFromEnv(failpoint)
 stores.twoPhase?.recovery({ everyMs: 200, inDoubtMs: 2_000 })
 const runner = sagaRunner(stores.own, {
   sagas: [toSaga(stores, version), toChild(stores)],
-  // A step over both stores locks an SQLite file while the other prepares, and renewing a lease waits for that.
+  // Two-phase steps need a longer lease: they lock the SQLite file during PREPARE, which delays renewals.
   ttlMs: ttlMs ?? (stores.twoPhase === undefined ? 1_000 : 2_000),
   pollMs: 25,
   parkAfterMs: 5,
-  // Longer than any wait for a database: a plain step that ends even later may be compensated twice.
+  // Exceeds any database wait, because a plain step that outlasts it may be compensated twice.
   abandonMs: 10_000,
   concurrency: 32,
 })

@@ -1,4 +1,6 @@
-/** Sagas started in a transaction that the user's own library has open: they exist when, and only when, it commits. */
+/**
+ * A saga started in a transaction of the user's own library exists if and only if that transaction commits.
+ */
 import BetterSqlite3 from 'better-sqlite3'
 import { drizzle as drizzleSqlite } from 'drizzle-orm/better-sqlite3'
 import { drizzle as drizzlePg } from 'drizzle-orm/node-postgres'
@@ -37,7 +39,7 @@ describe('on PostgreSQL', () => {
     await opened[Symbol.asyncDispose]()
   })
 
-  /** Each opens a transaction, lends it, and commits unless `work` throws. */
+  /** Each function opens a transaction, passes it to `work`, and commits unless `work` throws. */
   const libraries: Record<string, (work: (handle: unknown) => Promise<void>) => Promise<void>> = {
     pg: (work) => inTransaction(pool, work),
     kysely: (work) => new Kysely({ dialect: new PostgresDialect({ pool }) }).transaction().execute(work),
@@ -107,7 +109,7 @@ describe('in a synchronous transaction on SQLite', () => {
     )
   })
 
-  it('what cannot be checked at once, or does not fit, is refused at once', async () => {
+  it('startSync throws for an asynchronous schema and for invalid input', async () => {
     const { store } = opened
     const within = (work: (tx: SyncTransaction) => unknown) => db.transaction(() => store.joinSync(db, work))
     const slow = within((tx) => slowSchema.startSync(tx, 1, { id: 'slow' }))

@@ -1,11 +1,11 @@
 /**
- * A runner in a process of its own, for one saga whose steps have their effect in the journal's store, in another store
- * and over HTTP; with `failpoint`, it kills or stops itself there. Says which sagas it may not run any more.
+ * A child process that runs the sagas of trip.ts. If `failpoint` is set, it kills or pauses itself there.
+ * Prints a line for each saga that its runner drops from memory.
  */
 import { sagaRunner } from 'holdfast/saga'
 import { armFailpointsFromEnv } from 'holdfast/testing'
 import { openStoreAt, type StoreAt } from '../support/store-at.ts'
-import { askSaga, type TripPlaces, tickSaga, tripSaga } from './trip.ts'
+import { askSaga, type TripServices, tickSaga, tripSaga } from './trip.ts'
 
 const {
   own,
@@ -21,7 +21,7 @@ const {
   url?: string
   failpoint?: string
   ttlMs: number
-  /** Starts a saga each second as well. */
+  /** If true, also starts a recurring saga every second. */
   ticks?: boolean
   parkAfterMs?: number
 }
@@ -29,23 +29,23 @@ const {
 const opened: StoreAt[] = []
 
 function open(at: string) {
-  // The timeout bounds how long a stopped process can hold what it has locked.
+  // The timeout limits how long a paused process can hold locks.
   const one = openStoreAt(at, { max: 8, idle_in_transaction_session_timeout: 700 })
   opened.push(one)
   return one.store
 }
 
-const say = (line: object): void => void process.stdout.write(`${JSON.stringify(line)}\n`)
-const places: TripPlaces = { own: open(own), other: open(other), url }
+const print = (line: object): void => void process.stdout.write(`${JSON.stringify(line)}\n`)
+const services: TripServices = { own: open(own), other: open(other), url }
 const silent = (): void => {}
 const onLost = (text: string, fields?: Readonly<Record<string, unknown>>): void => {
   if (/dropped a saga from memory/.test(text))
-    say({ lost: fields?.saga, code: (fields?.reason as { code?: string } | undefined)?.code })
+    print({ lost: fields?.saga, code: (fields?.reason as { code?: string } | undefined)?.code })
 }
 armFailpointsFromEnv(failpoint)
-const tick = tickSaga(places)
-const runner = sagaRunner(places.own, {
-  sagas: [tripSaga(places), tick, askSaga(places)],
+const tick = tickSaga(services)
+const runner = sagaRunner(services.own, {
+  sagas: [tripSaga(services), tick, askSaga(services)],
   recurring: ticks
     ? [{ name: 'each second', cron: '* * * * * *', saga: tick, input: (at) => at.toISOString() }]
     : [],
@@ -55,9 +55,9 @@ const runner = sagaRunner(places.own, {
   log: { debug: silent, info: silent, warn: onLost, error: onLost },
 })
 await runner.ready
-say({ ready: true })
+print({ ready: true })
 
-// Ends by itself, once all that was under way has been answered.
+// Shut down without process.exit, so that all requests in flight can finish.
 process.stdin.once('data', async () => {
   process.stdin.destroy()
   await runner.stop()

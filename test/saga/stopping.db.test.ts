@@ -1,4 +1,4 @@
-/** What stops a saga, and what does not: cancellation, time, the pivot, a race that is lost, the runner's end. */
+/** Tests how cancellation, timeouts, the pivot, lost races and runner shutdown affect a running saga. */
 import { type ForwardContext, type SagaContext, saga } from 'holdfast/saga'
 import { describe, expect, expectTypeOf, it } from 'vitest'
 import { deferred } from '../../src/core/deferred.ts'
@@ -6,12 +6,12 @@ import { until } from '../support/wait.ts'
 import { reusedStores as stores } from './reused.ts'
 import { quick, startRunner } from './stores.ts'
 
-/** Fulfils when the signal fires, with its reason. */
+/** Resolves with the abort reason when the signal aborts. */
 const aborted = (signal: AbortSignal) =>
   new Promise<unknown>((resolve) => signal.addEventListener('abort', () => resolve(signal.reason)))
 
-describe.each(stores)('what stops a saga on $name', ({ open }) => {
-  it('a cancel reaches the running step, whose outcome is then unknown, and everything is undone', async () => {
+describe.each(stores)('stopping a saga on $name', ({ open }) => {
+  it('cancellation aborts the running step, then compensates it and all earlier steps', async () => {
     await using opened = await open()
     const { store } = opened
     const log: unknown[] = []
@@ -38,7 +38,7 @@ describe.each(stores)('what stops a saga on $name', ({ open }) => {
     expect(await handle.cancel()).toBe(false)
   })
 
-  it('a cancel that comes before the saga has begun leaves nothing to undo', async () => {
+  it('a saga that is cancelled before it begins runs no step and no undo', async () => {
     await using opened = await open()
     const { store } = opened
     let ran = 0
@@ -50,7 +50,7 @@ describe.each(stores)('what stops a saga on $name', ({ open }) => {
     expect(ran).toBe(0)
   })
 
-  it('a step that does not heed its signal is waited for no longer than abandonMs, and is undone', async () => {
+  it('a step that ignores its abort signal is compensated after abandonMs', async () => {
     await using opened = await open()
     const { store } = opened
     let begun = false
@@ -73,7 +73,7 @@ describe.each(stores)('what stops a saga on $name', ({ open }) => {
     expect(undone).toEqual([undefined])
   })
 
-  it('an error that is declared final is not tried again, by its own word or by the policy', async () => {
+  it('an error is not retried if it has `final: true` or matches isFinal', async () => {
     await using opened = await open()
     const { store } = opened
     const tries = { own: 0, policy: 0 }
@@ -93,7 +93,7 @@ describe.each(stores)('what stops a saga on $name', ({ open }) => {
     expect(tries).toEqual({ own: 1, policy: 1 })
   })
 
-  it('behind the pivot nothing is undone: not by a cancel, by time, or by an error, and it says so before any effect', async () => {
+  it('after the pivot, cancellations, timeouts and errors cause no compensation', async () => {
     await using opened = await open()
     const { store } = opened
     const log: string[] = []
@@ -104,7 +104,7 @@ describe.each(stores)('what stops a saga on $name', ({ open }) => {
       const old = await s
         .transaction('old', store, async () => void log.push('old handle'))
         .catch((error: { code: string }) => error.code)
-      // An undo that JavaScript lets through.
+      // The types forbid this undo, but plain JavaScript can pass it.
       await f.step('after', () => {}, { undo: () => void log.push('undo after') } as never)
       if (how === 'error') throw new Error('too late')
       waiting += 1
@@ -115,9 +115,9 @@ describe.each(stores)('what stops a saga on $name', ({ open }) => {
     const cancelled = await job.start(store, 'cancel')
     const startedAtMs = performance.now()
     const late = await job.start(store, 'time', { timeoutMs: 1_000 })
-    await until(() => waiting === 2, { what: 'both to be behind the pivot' })
+    await until(() => waiting === 2, { what: 'both sagas to pass the pivot' })
     await cancelled.cancel()
-    await until(() => performance.now() - startedAtMs > 1_100, { what: 'the time of one to pass' })
+    await until(() => performance.now() - startedAtMs > 1_100, { what: 'the timeout to expire' })
     for (const handle of [cancelled, late]) {
       await handle.signal('go')
       expect(await handle.result()).toBe('PIVOT_PASSED')
@@ -129,7 +129,7 @@ describe.each(stores)('what stops a saga on $name', ({ open }) => {
     expect(log).toEqual([])
   })
 
-  it('a race cancels what loses: its running step is told, undone, and nothing of it goes on', async () => {
+  it('the loser of a race is aborted and compensated, and does not continue', async () => {
     await using opened = await open()
     const { store } = opened
     const log: unknown[] = []
@@ -169,7 +169,7 @@ describe.each(stores)('what stops a saga on $name', ({ open }) => {
     ])
   })
 
-  it('no more sagas run in a process than its concurrency', async () => {
+  it('a runner never exceeds its concurrency', async () => {
     await using opened = await open()
     const { store } = opened
     let running = 0
@@ -188,7 +188,7 @@ describe.each(stores)('what stops a saga on $name', ({ open }) => {
     expect(most).toBe(3)
   })
 
-  it('a runner that is stopped lets each saga finish the step it is at, and takes none up again', async () => {
+  it('a stopping runner finishes the current step and begins no further step', async () => {
     await using opened = await open()
     const { store } = opened
     const begun: string[] = []
@@ -210,7 +210,7 @@ describe.each(stores)('what stops a saga on $name', ({ open }) => {
   })
 })
 
-it('the handle behind the pivot offers no undo, no try, and no way back', () => {
+it('the context type after the pivot has no undo, tcc or pivot', () => {
   type Options = Exclude<Parameters<ForwardContext['step']>[2], undefined>
   expectTypeOf<SagaContext>().toHaveProperty('tcc')
   expectTypeOf<ForwardContext>().not.toHaveProperty('tcc')
@@ -219,7 +219,7 @@ it('the handle behind the pivot offers no undo, no try, and no way back', () => 
   expectTypeOf<Parameters<ForwardContext['http']>[1]>().not.toHaveProperty('undo')
   expectTypeOf<Parameters<ForwardContext['message']>[1]>().not.toHaveProperty('undo')
   const misuse = (f: ForwardContext) =>
-    // @ts-expect-error nothing is undone behind the pivot
+    // @ts-expect-error steps after the pivot have no undo
     f.step('late', () => 1, { undo: () => {} })
   expect(misuse).toBeTypeOf('function')
 })

@@ -6,13 +6,15 @@ import type { StoreAt } from '../support/store-at.ts'
 import { freshStore, type StoreKind, storeKinds } from '../support/stores.ts'
 
 export interface OpenedStore extends StoreAt {
-  /** A second database of the same kind, with every table too. */
+  /** Opens a second database of the same kind, with the same tables. */
   second(): Promise<{ readonly store: Store; readonly at: string }>
 }
 
 export const EFFECTS = 'create table effects (saga text not null, what text not null)'
 
-/** Stores with every table and `effects(saga, what)`, which has no key: what happens twice is there twice. */
+/**
+ * Stores with all Holdfast tables and an `effects` table. It has no key, so duplicate effects are visible.
+ */
 export const stores: readonly { readonly name: StoreKind; open(): Promise<OpenedStore> }[] = storeKinds.map(
   (name) => ({
     name,
@@ -35,7 +37,7 @@ export const stores: readonly { readonly name: StoreKind; open(): Promise<Opened
   }),
 )
 
-/** A runner that looks often, for tests that wait. */
+/** Starts a runner that polls often and parks immediately, and waits until it is ready. */
 export async function startRunner(
   store: Store,
   sagas: readonly AnySaga[],
@@ -72,7 +74,7 @@ export async function journalOf(store: Store, id: string): Promise<string[]> {
   )
 }
 
-/** Keeps a step in flight: `pass` is its work, which ends after `open`. */
+/** Keeps a step in flight. Use `pass` as the step's work: it resolves only after `open` is called. */
 export function gate(): { readonly reached: Promise<void>; pass(): Promise<void>; open(): void } {
   const [reached, opened] = [deferred<void>(), deferred<void>()]
   const pass = (): Promise<void> => {
@@ -82,6 +84,6 @@ export function gate(): { readonly reached: Promise<void>; pass(): Promise<void>
   return { reached: reached.promise, pass, open: () => opened.resolve() }
 }
 
-/** `at` is a file or a URL. */
+/** Takes a snapshot of the database at this file path or URL. Returns a function that restores it. */
 export const keepStateAt = (at: string): Promise<GoBack> =>
   keepState(at.startsWith('postgres') ? at : `sqlite:${at}`)

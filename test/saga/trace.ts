@@ -1,4 +1,4 @@
-/** Records in the journal's own database, in one order, which rows were committed and which attempts began. */
+/** Records committed journal rows and started attempts in one ordered table in the journal's database. */
 import { type Store, sql } from 'holdfast'
 import type { AttemptContext } from 'holdfast/saga'
 import type { TraceEvent } from './model/trace.ts'
@@ -21,7 +21,7 @@ export async function recordTrace(store: Store): Promise<void> {
   await add('saga_ended', 'holdfast_saga', 'update', ended, END)
 }
 
-/** Records an attempt, unless another runner has taken over the saga. Such a late attempt is rejected by its participant. */
+/** Records an attempt. Skips attempts with a stale epoch, because their participant rejects them. */
 export async function traceAttempt(
   store: Pick<Store, 'execute'>,
   { saga, step, key, epoch }: AttemptContext,
@@ -34,8 +34,8 @@ export async function traceAttempt(
 }
 
 /**
- * Records an attempt at a participant's transaction. An abort rolls that transaction back without waiting for its callback, so
- * the record could arrive after the row that settles the call. An attempt that is aborted during the recording is left out.
+ * Records an attempt of a participant transaction, unless it is aborted meanwhile. An abort does not wait for
+ * the transaction's callback, so the record could otherwise arrive after the row that settles the call.
  */
 export async function traceTransaction(store: Store, context: AttemptContext): Promise<void> {
   const beganAborted = context.signal.aborted

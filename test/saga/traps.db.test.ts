@@ -1,4 +1,4 @@
-/** Bad input, and traps that other systems fell into: each title names one. */
+/** Tests invalid input and well-known pitfalls of saga implementations. */
 import { sql } from 'holdfast'
 import { createParticipant } from 'holdfast/participant'
 import { saga } from 'holdfast/saga'
@@ -8,8 +8,8 @@ import { until } from '../support/wait.ts'
 import { reusedStores as stores } from './reused.ts'
 import { effectsOf, quick, startRunner } from './stores.ts'
 
-describe.each(stores)('traps on $name', ({ open }) => {
-  it('an input that JSON cannot hold is refused before any effect', async () => {
+describe.each(stores)('pitfalls on $name', ({ open }) => {
+  it('an input that is not valid JSON is rejected before any effect', async () => {
     await using opened = await open()
     const { store } = opened
     let ran = 0
@@ -37,7 +37,7 @@ describe.each(stores)('traps on $name', ({ open }) => {
     expect(await bad.run(store, 'x'.repeat(900_000))).toBe(2)
   })
 
-  it('a step whose result JSON cannot hold has failed, and is undone without a result', async () => {
+  it('a step whose result is not valid JSON fails and is compensated without a result', async () => {
     await using opened = await open()
     const { store } = opened
     const undone: unknown[] = []
@@ -49,7 +49,7 @@ describe.each(stores)('traps on $name', ({ open }) => {
     expect(undone).toEqual([undefined])
   })
 
-  it('something thrown that is no Error fails the saga with a text', async () => {
+  it('a thrown value that is not an Error fails the saga with a readable message', async () => {
     await using opened = await open()
     const { store } = opened
     const thrown: unknown[] = ['text', undefined, null, 42, { code: 7 }]
@@ -65,7 +65,7 @@ describe.each(stores)('traps on $name', ({ open }) => {
     }
   })
 
-  it('an id of any script, with quotes and slashes, is an id; a NUL is not', async () => {
+  it('ids may contain Unicode, quotes and slashes, but not NUL', async () => {
     await using opened = await open()
     const { store } = opened
     const echo = saga('echo', async (s) => s.transaction('t', store, async () => s.sagaId))
@@ -81,7 +81,7 @@ describe.each(stores)('traps on $name', ({ open }) => {
     })
   })
 
-  it('an error whose text PostgreSQL cannot hold does not stop the saga from going back', async () => {
+  it('a saga compensates even if its error message has characters that PostgreSQL cannot store', async () => {
     await using opened = await open()
     const { store } = opened
     const bad = saga('bad', async (s) => {
@@ -97,7 +97,7 @@ describe.each(stores)('traps on $name', ({ open }) => {
     await expect(bad.run(store, undefined)).rejects.toMatchObject({ code: 'SAGA_FAILED' })
   })
 
-  it('null compensation that forgets its mark: the forward step that comes late is refused', async () => {
+  it('a step that arrives after its compensation is refused', async () => {
     await using opened = await open()
     const { store } = opened
     const { store: other } = await opened.second()
@@ -128,7 +128,7 @@ describe.each(stores)('traps on $name', ({ open }) => {
     expect(await effectsOf(other, 'n')).toEqual(['booked', 'gave back'])
   })
 
-  it('select-then-insert deadlock: a hundred starts of one id at once make one saga', async () => {
+  it('100 concurrent starts with the same id create one saga without a deadlock', async () => {
     await using opened = await open()
     const { store } = opened
     let ran = 0
@@ -146,7 +146,7 @@ describe.each(stores)('traps on $name', ({ open }) => {
     expect(ran).toBe(1)
   })
 
-  it('a poison saga that never answers does not hold up the others', async () => {
+  it('sagas that hang do not block other sagas', async () => {
     await using opened = await open()
     const { store } = opened
     const job = saga('job', async (s, poison: boolean) => {
@@ -159,7 +159,7 @@ describe.each(stores)('traps on $name', ({ open }) => {
     await runner.stop({ drainMs: 1 })
   })
 
-  it('always replaying finds code that is not deterministic', async () => {
+  it('alwaysReplay detects non-deterministic code', async () => {
     await using opened = await open()
     const { store } = opened
     const fine = saga('fine', async (s) => {

@@ -1,25 +1,25 @@
-/** One saga with a step of each kind that has an effect, and one that may be let wait, or may kill its process. */
+/** The sagas of the crash tests. `trip` has steps in the journal's store, in another store and over HTTP. */
 import { type OwnTransaction, type Store, sql } from 'holdfast'
 import { createOutbox } from 'holdfast/outbox'
 import { type Saga, saga } from 'holdfast/saga'
 import { failpoint } from 'holdfast/testing'
 
-export interface TripPlaces {
+export interface TripServices {
   readonly own: Store
   readonly other: Store
-  /** Of a participant over HTTP. */
+  /** The URL of an HTTP participant. */
   readonly url?: string | undefined
 }
 
 export interface Trip {
-  /** Kills the process that runs it, at its second step. */
+  /** If true, the saga's second step kills the process. */
   readonly poison?: boolean
 }
 
 const note = (tx: OwnTransaction, id: string, what: string) =>
   tx.execute(sql`insert into effects (saga, what) values (${id}, ${what})`)
 
-export function tripSaga({ own, other, url }: TripPlaces): Saga<Trip, string> {
+export function tripSaga({ own, other, url }: TripServices): Saga<Trip, string> {
   return saga('trip', async (s, { poison = false }: Trip) => {
     const id = s.sagaId
     await s.transaction('own', own, (tx) => note(tx, id, 'own'), { undo: (tx) => note(tx, id, 'undo own') })
@@ -28,7 +28,7 @@ export function tripSaga({ own, other, url }: TripPlaces): Saga<Trip, string> {
       undo: (tx) => note(tx, id, 'undo other'),
     })
     if (url !== undefined) {
-      // Between having its key and its epoch, and sending them.
+      // Lets a test pause the process after it has built the request but before it sends it.
       const send: typeof fetch = async (target, init) => {
         await failpoint('trip.send')
         return fetch(target, init)
@@ -40,13 +40,13 @@ export function tripSaga({ own, other, url }: TripPlaces): Saga<Trip, string> {
   })
 }
 
-/** Notes the tick that it was started for. */
-export function tickSaga({ own }: Pick<TripPlaces, 'own'>): Saga<string, number> {
+/** Defines a saga that records the tick for which it was started. */
+export function tickSaga({ own }: Pick<TripServices, 'own'>): Saga<string, number> {
   return saga('tick', (s, at: string) => s.transaction('note', own, (tx) => note(tx, 'tick', at)))
 }
 
-/** Asks by message, and gives the answer. */
-export function askSaga({ own }: Pick<TripPlaces, 'own'>): Saga<undefined, number> {
+/** Defines a saga that sends a message and returns the reply. */
+export function askSaga({ own }: Pick<TripServices, 'own'>): Saga<undefined, number> {
   const outbox = createOutbox(own)
   return saga('ask', (s) => s.message<number>('ask', { outbox, topic: 'question', payload: {}, reply: {} }))
 }

@@ -1,6 +1,6 @@
 /**
- * A runner of two-phase sagas that ends badly. In `crash` it brings one saga to each of the places given, leaves it there
- * and kills itself; in `stop` it stops itself at one place.
+ * A child process that runs two-phase sagas and then fails. In mode `crash`, it blocks one saga at each
+ * failpoint and then kills itself. In mode `stop`, it pauses itself at one failpoint.
  */
 import { failpoints } from 'holdfast/testing'
 import type { Addresses } from '../two-phase/stores.ts'
@@ -12,8 +12,8 @@ const { at, mode, points } = JSON.parse(process.argv[2] as string) as {
   mode: 'crash' | 'stop'
   points: readonly string[]
 }
-const say = (line: object): void => void process.stdout.write(`${JSON.stringify(line)}\n`)
-/** What a stopped process has open is cut after this, as the documentation advises. */
+const print = (line: object): void => void process.stdout.write(`${JSON.stringify(line)}\n`)
+/** Makes PostgreSQL end the open transactions of a paused process after 2 s, as the documentation advises. */
 const bounded = (url: string): string =>
   url.startsWith('postgres') ? `${url}?options=-c%20idle_in_transaction_session_timeout%3D2000` : url
 
@@ -31,7 +31,7 @@ if (mode === 'stop') {
   const handle = await definition.start(world.orders, { fails: false }, { id: 'stopped' })
   await handle.result()
   await runner.stop()
-  say({ ended: true })
+  print({ ended: true })
   process.exit(0)
 } else {
   for (const point of points) {

@@ -1,4 +1,4 @@
-/** A saga of one transaction over two databases, for processes of their own as well. */
+/** A saga with one transaction over two databases. Used by both the tests and their child process. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { type OwnTransaction, type Store, sql } from 'holdfast'
 import { type Saga, type SagaContext, saga } from 'holdfast/saga'
@@ -15,16 +15,18 @@ export function openTwoPhase(at: Addresses): TwoPhaseWorld {
   return { ...stores, twoPhase: coordinatorOf(stores) }
 }
 
-/** The id of the saga whose code called what is running. */
+/** Holds the id of the current saga, so that a failpoint can block one particular saga. */
 export const running = new AsyncLocalStorage<string>()
 
-/** Has no key: what happens twice is there twice. */
+/** The `effects` table has no key, so duplicate effects are visible. */
 export const EFFECTS = [
   'create table effects (saga text not null, what text not null)',
   'create table tally (saga text primary key, n integer not null)',
 ]
 
-/** Changes a row that every attempt of the saga changes, so that one which is prepared and left keeps the next waiting. */
+/**
+ * Records an effect. Also updates one row per saga, so that a leftover prepared attempt blocks the next one.
+ */
 export async function note(tx: OwnTransaction, id: string, what: string): Promise<void> {
   await tx.execute(
     sql`insert into tally (saga, n) values (${id}, 1) on conflict (saga) do update set n = tally.n + 1`,
@@ -37,7 +39,7 @@ export interface Moved {
   readonly to: string
 }
 
-/** Moves, and throws afterwards when `input.fails`, so that the move is given back. */
+/** Defines a saga that writes to both stores. If `input.fails` is set, it then throws and compensates. */
 export function moveSaga({ orders, payments, twoPhase }: TwoPhaseWorld): Saga<{ fails: boolean }, Moved> {
   return saga('move', (s: SagaContext, input: { fails: boolean }) =>
     running.run(s.sagaId, async () => {
@@ -65,7 +67,7 @@ export function moveSaga({ orders, payments, twoPhase }: TwoPhaseWorld): Saga<{ 
   )
 }
 
-/** What each database says was done for the saga, and how many prepared transactions there are. Read by plain SQL. */
+/** Reads the saga's effects from each database with plain SQL. */
 export async function audit(world: Pick<TwoPhaseWorld, 'orders' | 'payments'>, id: string) {
   const of = async (store: Store) =>
     (await store.read<{ what: string }>(sql`select what from effects where saga = ${id} order by what`)).map(

@@ -13,7 +13,7 @@ afterEach(() => failpoints.reset())
 
 const PROCESS = new URL('./two-phase-process.ts', import.meta.url)
 
-/** The journal is in `orders`; the log of the decisions is where `place` says. */
+/** Opens the databases. The journal is in `orders`, and `place` selects the location of the decision log. */
 async function open(place: (typeof PLACES)[number]) {
   const world = await openWorld(place)
   for (const store of new Set([world.orders, world.log])) await migrate(store, allTables)
@@ -30,14 +30,14 @@ const launch = (world: World, mode: 'crash' | 'stop', points: readonly string[])
 
 const preparedLeft = async (world: World) => (await world.audit()).prepared
 
-describe.each(PLACES)('a step over two stores, with the log %s', (place) => {
+describe.each(PLACES)('a two-phase step (decision log: %s)', (place) => {
   let world: World
   beforeAll(async () => {
     world = await open(place)
   })
   afterAll(() => world[Symbol.asyncDispose]())
 
-  it('gives its result and has one effect in each, also when its answer was lost', async () => {
+  it('returns its result and takes effect once in each store, even if replies are lost', async () => {
     const mine = openTwoPhase(world.at)
     const definition = moveSaga(mine)
     const runner = await startRunner(mine.orders, [definition])
@@ -51,7 +51,7 @@ describe.each(PLACES)('a step over two stores, with the log %s', (place) => {
     await mine.close()
   })
 
-  it('is undone in both, with what it gave, and once', async () => {
+  it('is compensated once in both stores, and its undo receives the result', async () => {
     const mine = openTwoPhase(world.at)
     const definition = moveSaga(mine)
     const runner = await startRunner(mine.orders, [definition])
@@ -64,7 +64,7 @@ describe.each(PLACES)('a step over two stores, with the log %s', (place) => {
     await mine.close()
   })
 
-  it('that was never decided leaves a mark when it is undone, and nothing else', async () => {
+  it('leaves only barrier rows if it is compensated without ever having committed', async () => {
     const mine = openTwoPhase(world.at)
     const definition = moveSaga(mine)
     const runner = await startRunner(mine.orders, [definition])
@@ -82,7 +82,7 @@ describe.each(PLACES)('a step over two stores, with the log %s', (place) => {
   })
 })
 
-/** The places of the coordinator, those of the step around it, and those of its barrier in the log. */
+/** The failpoints of the saga step, the coordinator and the barrier. */
 const POINTS = [
   'saga.step.before',
   ...COORDINATOR.slice(0, 1),
@@ -94,9 +94,10 @@ const POINTS = [
   'saga.step.recorded',
 ]
 
-describe.each(['apart', 'orders'] as const)('the process of the step, with the log %s,', (place) => {
-  // No recovery runs, so what a dead attempt has prepared is settled by the next one, or its row locks stop it for good.
-  it('is killed at every place: each saga has one effect in each database, or none after it was given back', async () => {
+describe.each(['apart', 'orders'] as const)('a two-phase step whose process fails (decision log: %s)', (place) => {
+  // Recovery is off. The next attempt must resolve the prepared transactions, or their locks block it
+  // forever.
+  it('takes effect once in each database, or is compensated, after a kill at any failpoint', async () => {
     await using world = await open(place)
     const { signal } = await launch(world, 'crash', POINTS).exited
     expect(signal).toBe('SIGKILL')
@@ -124,7 +125,7 @@ describe.each(['apart', 'orders'] as const)('the process of the step, with the l
   })
 
   it.each(['two-phase.prepared', 'two-phase.decided'])(
-    'is paused at %s, and wakes when its successor is done',
+    'takes effect once if the process pauses at %s and resumes after the next runner has finished',
     async (point) => {
       await using world = await open(place)
       const child = launch(world, 'stop', [point])

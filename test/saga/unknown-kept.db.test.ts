@@ -1,4 +1,4 @@
-/** What may have had an effect is still known to after its process died, a person stepped in, or the saga was laid down. */
+/** A saga remembers unknown outcomes across crashes, operator commands and parking. */
 import { sql } from 'holdfast'
 import { saga, sagaOperations } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
@@ -11,21 +11,21 @@ const refused = () => Object.assign(new Error('no connection'), { outcome: 'not-
 const notApplied = () => Object.assign(new Error('the bank says no'), { outcome: 'not-applied', final: true })
 const never = () => new Promise<void>(() => {})
 
-/** Says that it has begun. */
-function telling(begun: { resolve(): void }, work: () => Promise<void>): Promise<void> {
+/** Resolves `begun`, then runs `work`. */
+function notifyThenRun(begun: { resolve(): void }, work: () => Promise<void>): Promise<void> {
   begun.resolve()
   return work()
 }
 
-describe.each(stores)('what may stand, on $name', ({ open }) => {
-  it('a step that was under way in a crash is undone, though each try after that was not applied', async () => {
+describe.each(stores)('unknown outcomes on $name', ({ open }) => {
+  it('a step in flight during a crash is compensated, even if all later attempts had no effect', async () => {
     await using opened = await open()
     const { store } = opened
     const undone: unknown[] = []
     let charge = never
     const begun = deferred<void>()
     const pay = saga('pay', async (s) => {
-      await s.step('charge', () => telling(begun, charge), {
+      await s.step('charge', () => notifyThenRun(begun, charge), {
         retry: { attemptsMax: 3, baseMs: 30, capMs: 30 },
         undo: ({ result }) => void undone.push(result ?? 'unknown'),
       })
@@ -37,13 +37,13 @@ describe.each(stores)('what may stand, on $name', ({ open }) => {
     charge = async () => {
       throw refused()
     }
-    // It is laid down between its tries, so that each has a life of its own.
+    // The saga is parked between attempts, so each attempt starts from the stored rows.
     await using _second = await startRunner(store, [pay], { parkAfterMs: 0 })
     await expect(handle.result()).rejects.toMatchObject({ code: 'SAGA_FAILED' })
     expect(undone).toEqual(['unknown'])
   })
 
-  it('a step that was under way in a crash is undone, though the code had changed before it was asked', async () => {
+  it('a step in flight during a crash is compensated, even if changed code made the saga stuck in between', async () => {
     await using opened = await open()
     const { store } = opened
     const undone: string[] = []
@@ -51,7 +51,7 @@ describe.each(stores)('what may stand, on $name', ({ open }) => {
     const code = (name: string) =>
       saga('pay', async (s) => {
         await s.step(name, () => 1, { undo: () => void undone.push('first') })
-        await s.step('charge', () => telling(begun, never), { undo: () => void undone.push('charge') })
+        await s.step('charge', () => notifyThenRun(begun, never), { undo: () => void undone.push('charge') })
       })
     const first = await startRunner(store, [code('reserve')])
     await code('reserve').start(store, undefined, { id: 'p' })
@@ -66,7 +66,7 @@ describe.each(stores)('what may stand, on $name', ({ open }) => {
     expect(undone).toEqual(['charge', 'first'])
   })
 
-  it('a step that ran beside the one that got stuck is undone by force', async () => {
+  it('forceUndo compensates a step that was in flight when another branch became stuck', async () => {
     await using opened = await open()
     const { store } = opened
     const undone: string[] = []
@@ -77,7 +77,7 @@ describe.each(stores)('what may stand, on $name', ({ open }) => {
     const pay = saga('pay', async (s) => {
       await s.all('both', {
         charge: (b) =>
-          b.step('charge', () => telling(begun, never), { undo: () => void undone.push('charge') }),
+          b.step('charge', () => notifyThenRun(begun, never), { undo: () => void undone.push('charge') }),
         ship: (b) =>
           b.step(
             'ship',
@@ -98,7 +98,7 @@ describe.each(stores)('what may stand, on $name', ({ open }) => {
     expect(undone).toEqual(['ship', 'charge'])
   })
 
-  it('a pivot that may have been applied is neither undone nor passed, though a person had it tried again', async () => {
+  it("a pivot with an unknown outcome stays stuck if the operator's retry is refused", async () => {
     await using opened = await open()
     const { store } = opened
     const undone: string[] = []
@@ -123,14 +123,14 @@ describe.each(stores)('what may stand, on $name', ({ open }) => {
     expect(undone).toEqual([])
   })
 
-  it('a step that was first reached after a crash, and never begun, is not undone', async () => {
+  it('a step that never began is not compensated after a crash', async () => {
     await using opened = await open()
     const { store } = opened
     const undone: string[] = []
     let one = never
     const begun = deferred<void>()
     const pay = saga('pay', async (s) => {
-      await s.step('one', () => telling(begun, one), { undo: () => void undone.push('one') })
+      await s.step('one', () => notifyThenRun(begun, one), { undo: () => void undone.push('one') })
       try {
         await s.receive('never')
       } catch {
@@ -149,7 +149,7 @@ describe.each(stores)('what may stand, on $name', ({ open }) => {
     expect(undone).toEqual(['one'])
   })
 
-  it('a cancel that comes during a pivot holds when the pivot fails', async () => {
+  it('a cancellation during the pivot takes effect if the pivot fails', async () => {
     await using opened = await open()
     const { store } = opened
     const begun = deferred<void>()
@@ -182,7 +182,7 @@ describe.each(stores)('what may stand, on $name', ({ open }) => {
 })
 
 describe.each(stores)('a child, on $name', ({ open }) => {
-  it('that completed while its parent went back is undone, with what it gave', async () => {
+  it('is compensated with its result if it completes while its parent is compensating', async () => {
     await using opened = await open()
     const { store } = opened
     const undone: unknown[] = []
@@ -204,7 +204,7 @@ describe.each(stores)('a child, on $name', ({ open }) => {
     expect(undone).toEqual([7])
   })
 
-  it('that is stuck makes the parent that has to give it back stuck as well, and says which', async () => {
+  it('makes its compensating parent stuck if it is stuck itself', async () => {
     await using opened = await open()
     const { store } = opened
     const child = saga('child', async (s) => {
@@ -227,7 +227,7 @@ describe.each(stores)('a child, on $name', ({ open }) => {
     await expect(handle.result()).rejects.toThrow('saga "p/c" is stuck')
   })
 
-  it('is kept as long as its parent, which may not have seen its end yet', async () => {
+  it('is not purged until its parent has ended', async () => {
     await using opened = await open()
     const { store } = opened
     const child = saga('child', async (s) => s.step('a', () => 7))
@@ -249,7 +249,7 @@ describe.each(stores)('a child, on $name', ({ open }) => {
     expect(await sagaOperations(store).purge({ ids: ['p/c'] })).toBe(0)
     await using _runner = await startRunner(store, [parent, child])
     expect(await handle.result()).toBe(7)
-    let purged = 0 // what ended in this very millisecond, the next one removes
+    let purged = 0 // purge skips sagas that ended in the current millisecond, so repeat it
     await until(async () => {
       purged += await sagaOperations(store).purge({})
       return purged === 2
@@ -258,7 +258,7 @@ describe.each(stores)('a child, on $name', ({ open }) => {
 })
 
 describe.each(stores)('branches, on $name', ({ open }) => {
-  it('of which two fail at once: the same error on replay', async () => {
+  it('a replay throws the same error if two branches failed at the same time', async () => {
     await using opened = await open()
     const { store } = opened
     const gate = deferred<never>()
@@ -271,7 +271,7 @@ describe.each(stores)('branches, on $name', ({ open }) => {
         await s.all('both', {
           long: async (b) => {
             await b.step('one', () => 1)
-            await b.step('two', () => telling(ready, () => gate.promise), once)
+            await b.step('two', () => notifyThenRun(ready, () => gate.promise), once)
           },
           short: (b) => b.step('only', () => ready.promise.then(() => gate.promise), once),
         })
@@ -303,7 +303,7 @@ describe.each(stores)('branches, on $name', ({ open }) => {
     const racing = saga('racing', async (s) => {
       await s.race('first', { a: (b) => b.sleep('a', 5) })
       await s.step('at', s.now(), () => 1)
-      await s.sleep('a moment', 50) // laid down meanwhile
+      await s.sleep('a moment', 50) // parks the saga and forces a replay
     })
     await using _runner = await startRunner(store, [racing])
     await racing.run(store, undefined)
@@ -317,7 +317,7 @@ describe.each(stores)('branches, on $name', ({ open }) => {
     await expect(racing.run(store, undefined)).rejects.toThrow('race "none"')
   })
 
-  it('an isFinal that throws on the way back makes the saga stuck, and not forgotten', async () => {
+  it('the saga becomes stuck if isFinal throws during compensation', async () => {
     await using opened = await open()
     const { store } = opened
     const bad = saga('bad', async (s) => {

@@ -1,4 +1,4 @@
-/** What a saga, a step and an undo may give and be given: what JSON cannot hold is refused before any effect. */
+/** Tests which values sagas and steps accept as inputs and results. */
 import { sql } from 'holdfast'
 import { saga } from 'holdfast/saga'
 import { describe, expect, it } from 'vitest'
@@ -8,20 +8,20 @@ import { effectsOf, startRunner } from './stores.ts'
 const cyclic: Record<string, unknown> = {}
 cyclic.self = cyclic
 
-/** With what the message says of it. */
-const BAD: readonly (readonly [what: string, value: unknown, says: RegExp])[] = [
+/** Invalid values, each with a pattern for the expected error message. */
+const BAD: readonly (readonly [what: string, value: unknown, pattern: RegExp])[] = [
   ['a bigint', 1n, /bigint/],
   ['a Date inside', { at: [new Date(0)] }, /\$\.at\[0\].*Date/],
-  ['what contains itself', cyclic, /itself|cycl/i],
+  ['a circular object', cyclic, /itself|cycl/i],
   ['undefined inside', { a: undefined, b: [undefined] }, /undefined/],
   ['a function', { f: () => 1 }, /function/],
-  ['a number that is none', [Number.NaN], /NaN/],
+  ['NaN', [Number.NaN], /NaN/],
   ['a Map', new Map([[1, 2]]), /Map/],
   ['5 MB', 'x'.repeat(5_000_000), /bytes/],
 ]
 
 describe.each(stores)('values on $name', ({ open }) => {
-  it('that JSON cannot hold, as the input of a step: it does not run', async () => {
+  it('a step with an invalid input does not run', async () => {
     await using opened = await open()
     const { store } = opened
     let ran = 0
@@ -37,15 +37,15 @@ describe.each(stores)('values on $name', ({ open }) => {
       await s.step('step', BAD[i]?.[1], () => (ran += 1))
     })
     await using _runner = await startRunner(store, [job])
-    for (const [i, [what, , says]] of BAD.entries()) {
+    for (const [i, [what, , pattern]] of BAD.entries()) {
       if (what === 'undefined inside') continue // see below
-      await expect(job.run(store, i, { id: what }), what).rejects.toThrow(says)
+      await expect(job.run(store, i, { id: what }), what).rejects.toThrow(pattern)
       expect(await effectsOf(store, what), what).toEqual(['done', 'undone'])
     }
     expect(ran).toBe(0)
   })
 
-  it('that JSON cannot hold, as the result of a transaction: nothing of it is committed', async () => {
+  it('a transaction with an invalid result is rolled back', async () => {
     await using opened = await open()
     const { store } = opened
     const { store: other } = await opened.second()
@@ -56,19 +56,19 @@ describe.each(stores)('values on $name', ({ open }) => {
       })
     })
     await using _runner = await startRunner(store, [job])
-    for (const [i, [what, , says]] of BAD.entries()) {
+    for (const [i, [what, , pattern]] of BAD.entries()) {
       for (const where of ['own', 'other'] as const) {
-        // What the barrier stores leaves undefined members out, as JSON does.
+        // Like JSON, the barrier omits undefined properties.
         if (what === 'undefined inside') continue
         if (where === 'other' && what === 'a Date inside') continue
         const id = `${what} ${where}`
-        await expect(job.run(store, [i, where], { id }), id).rejects.toThrow(says)
+        await expect(job.run(store, [i, where], { id }), id).rejects.toThrow(pattern)
         expect([...(await effectsOf(store, id)), ...(await effectsOf(other, id))], id).toEqual([])
       }
     }
   })
 
-  it('that JSON cannot hold, as what the saga returns: it goes back', async () => {
+  it('a saga with an invalid output compensates', async () => {
     await using opened = await open()
     const { store } = opened
     const undone: string[] = []
@@ -78,15 +78,15 @@ describe.each(stores)('values on $name', ({ open }) => {
     })
     await using _runner = await startRunner(store, [job])
     const expected: string[] = []
-    for (const [i, [what, , says]] of BAD.entries()) {
+    for (const [i, [what, , pattern]] of BAD.entries()) {
       if (what === 'undefined inside') continue
-      await expect(job.run(store, i, { id: what }), what).rejects.toThrow(says)
+      await expect(job.run(store, i, { id: what }), what).rejects.toThrow(pattern)
       expected.push(what)
     }
     expect(undone).toEqual(expected)
   })
 
-  it('undefined as a whole is a value; as a member it is left out, the same at once and on replay', async () => {
+  it('undefined is a valid value, and undefined properties are omitted', async () => {
     await using opened = await open()
     const { store } = opened
     const seen: unknown[] = []
@@ -101,7 +101,7 @@ describe.each(stores)('values on $name', ({ open }) => {
     expect(Object.keys((seen.at(-1) as [object, unknown, object])[2])).toEqual(['b'])
   })
 
-  it('the order of members makes no other input, when a saga is started again and when it is replayed', async () => {
+  it('repeated starts and replays ignore the order of properties in an input', async () => {
     await using opened = await open()
     const { store } = opened
     const orders = [

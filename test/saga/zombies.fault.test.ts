@@ -1,6 +1,6 @@
 /**
- * A runner that is stopped past its lease (SIGSTOP), whose successor finishes or undoes its saga, and that then goes on
- * (SIGCONT): nothing changes where the successor has been.
+ * A zombie is a runner that was paused (SIGSTOP) until its lease expired. Another runner completes or
+ * compensates its saga. When the zombie resumes (SIGCONT), it must not change anything.
  */
 import { type Store, sql } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
@@ -36,42 +36,42 @@ interface Line {
   readonly code?: string
 }
 
-/** Where it is stopped, and what the zombie was about to do, or had done without having said so. */
-const PLACES = [
-  ['saga.journal.before@3', 'the last entry and the end of the saga'],
-  ['saga.journal.after@2', 'an entry of the journal that it does not know to be written'],
-  ['participant.begun', 'a step in a store participant'],
-  ['participant.worked', 'a step in a store participant, its work done and not committed'],
-  ['saga.step.after', 'the first entry, its step committed with it'],
-  ['trip.send', 'a step in an HTTP participant'],
+/** The failpoints at which the zombie is paused, each with a description. */
+const PAUSE_POINTS = [
+  ['saga.journal.before@3', 'before the last journal write'],
+  ['saga.journal.after@2', 'before it sees the reply to a journal write'],
+  ['participant.begun', 'at the start of a participant transaction'],
+  ['participant.worked', 'before the commit of a participant transaction'],
+  ['saga.step.after', 'after the first step has committed'],
+  ['trip.send', 'before an HTTP request'],
 ] as const
 
 describe.each(stores)('a zombie on $name', ({ name, open }) => {
-  const holdsTheFile = (place: string) => name === 'sqlite' && /participant/.test(place)
+  const holdsTheFile = (pausePoint: string) => name === 'sqlite' && /participant/.test(pausePoint)
 
-  // A stopped writer of SQLite holds the file until it is killed: there is no successor then.
-  it.for(PLACES.filter(([place]) => !holdsTheFile(place)))(
-    'stopped at %s, before %s, changes nothing of what its successor finished, or undid',
-    async ([place]) => {
-      await Promise.all([passesBy(place, 'finished'), passesBy(place, 'undid')])
+  // A paused SQLite writer keeps the file locked, so no other runner could take over.
+  it.for(PAUSE_POINTS.filter(([pausePoint]) => !holdsTheFile(pausePoint)))(
+    'changes nothing after a takeover if it was paused at %s (%s)',
+    async ([pausePoint]) => {
+      await Promise.all([runZombie(pausePoint, 'finished'), runZombie(pausePoint, 'undid')])
     },
   )
 
-  async function passesBy(place: string, how: 'finished' | 'undid'): Promise<void> {
+  async function runZombie(pausePoint: string, how: 'finished' | 'undid'): Promise<void> {
     await using opened = await open()
     const { store: own, at } = opened
     const second = await opened.second()
-    const places = { own, other: second.store, url: `${service.url}/step` }
-    const trip = tripSaga(places)
-    const id = `${name} ${place} ${how}`
+    const services = { own, other: second.store, url: `${service.url}/step` }
+    const trip = tripSaga(services)
+    const id = `${name} ${pausePoint} ${how}`
     await trip.start(own, {}, { id })
-    const [point, hit] = place.split('@')
+    const [point, hit] = pausePoint.split('@')
     const zombie = startFixture<Line>(PROCESS, {
       args: [
         JSON.stringify({
           own: at,
           other: second.at,
-          url: places.url,
+          url: services.url,
           failpoint: `${point}=stop@${hit ?? 1}`,
           ttlMs: 2_000,
         }),
@@ -83,7 +83,7 @@ describe.each(stores)('a zombie on $name', ({ name, open }) => {
     await using _successor = await startRunner(own, [trip], { ttlMs: 5_000 })
     const ended = await handle.result().catch((error: { code: string }) => error.code)
     expect(ended).toBe(how === 'undid' ? 'SAGA_CANCELLED' : 'arrived')
-    const look = async () => ({
+    const snapshot = async () => ({
       own: await effectsOf(own, id),
       other: await effectsOf(second.store, id),
       account: await readAccount(accounts, id),
@@ -95,7 +95,7 @@ describe.each(stores)('a zombie on $name', ({ name, open }) => {
           where incarnation = (select incarnation from ${own.table('saga')} where id = ${id}) order by begin_order`,
       ),
     })
-    const before = await look()
+    const before = await snapshot()
     if (how === 'undid') {
       expect(before.account).toMatchObject({ balance: 0 })
       for (const [effects, at] of [
@@ -111,10 +111,10 @@ describe.each(stores)('a zombie on $name', ({ name, open }) => {
       ])
     }
     zombie.thaw()
-    // It says so once it has met the newer epoch, wherever that was.
+    // The zombie prints this line when it notices that it has lost the saga.
     await zombie.line((line) => line.lost === id)
     zombie.send('stop')
     expect(await zombie.exited).toMatchObject({ code: 0 })
-    expect(await look()).toEqual(before)
+    expect(await snapshot()).toEqual(before)
   }
 })

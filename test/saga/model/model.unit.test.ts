@@ -16,7 +16,7 @@ describe('the saga journal applies or compensates every effect once and complete
   })
 })
 
-describe('a fault returns without the rule', () => {
+describe('removing any rule breaks the protocol', () => {
   it.each(Object.entries(guardedBy))('%s: %s', (rule, name) => {
     expect(problemsOf(scenarios[name], { ...PROTOCOL, [rule]: false })).not.toEqual([])
   })

@@ -1,7 +1,8 @@
 /**
  * npx tsx test/saga/model/random.ts [seconds] [first seed]
  *
- * Checks random small sagas, each with two kinds of fault. Prints the seed and the shortest sequence to each problem.
+ * Checks small random sagas, each with up to two kinds of fault. Prints the seed and the shortest
+ * counterexample for each problem.
  */
 import { explore } from './explore.ts'
 import { sagaModel } from './saga.ts'

@@ -44,7 +44,7 @@ export const scenarios: Readonly<Record<string, Scenario>> = {
     code: { try: { step: 'card A' }, catch: { step: 'card B' } },
     faults: { crash: 1, lost: 1, late: 1 },
   },
-  'the same with undoLater: card B does not wait for the bank of card A': {
+  'with undoLater, the code charges card B without waiting for the refund of card A': {
     code: { try: { step: 'card A', undoLater: true }, catch: { step: 'card B' } },
     faults: { crash: 1, lost: 1, late: 1 },
   },
@@ -88,7 +88,7 @@ export const scenarios: Readonly<Record<string, Scenario>> = {
     code: { seq: [{ transaction: 'charge' }, { throw: true }] },
     faults: { late: 2, crash: 1 },
   },
-  'such a transaction and a concurrent branch': {
+  'a transaction step and a concurrent branch': {
     code: {
       all: [
         { seq: [{ await: true }, { transaction: 'stock' }] },
@@ -124,7 +124,7 @@ export const guardedBy: Readonly<Record<keyof Rules, keyof typeof scenarios>> = 
   recordsBranch: 'a race whose winner contains a plain `await`',
   sweeps: 'the reply to the start is lost',
   sharesRow: "a transaction on the journal's store",
-  awaitsCarried: 'such a transaction and a concurrent branch',
+  awaitsCarried: 'a transaction step and a concurrent branch',
   awaitsPlain: 'plain steps',
   returnsSignals: 'the loser of a race has received a signal',
 }

@@ -1,8 +1,8 @@
 /**
- * Checks what a real saga did against the model. The trace has every committed row of the journal and every attempt, in the order in
- * which the database saw them. The definitions of the model decide which call may run, and which one is owed a compensation.
+ * Checks the trace of a real saga against the model. The trace lists all committed journal rows and all
+ * attempts in database order. The model decides which calls may run and which need compensation.
  */
-import { type Call, isOwed, mayHaveEffect } from './replay.ts'
+import { type Call, needsCompensation, mayHaveEffect } from './replay.ts'
 import { PROTOCOL } from './scenarios.ts'
 import type { Row, Run } from './world.ts'
 
@@ -22,7 +22,7 @@ export type TraceEvent =
 
 const WITHOUT_EFFECT = ['sleep', 'receive', 'all', 'race', 'patch', 'compensate', 'confirm']
 
-/** Returns what the model does not accept. `hasUndo`: whether a call has a compensation. */
+/** Returns the trace's violations of the model. `hasUndo` returns true for calls that have a compensation. */
 export function checkTrace(events: readonly TraceEvent[], hasUndo: (step: string) => boolean): string[] {
   const problems: string[] = []
   const run = { rows: {}, state: 'running', unanswered: [], gaveUp: [] } as unknown as Run
@@ -37,7 +37,7 @@ export function checkTrace(events: readonly TraceEvent[], hasUndo: (step: string
     )
     return call && { ...call, lost }
   }
-  const owes = (step: string): boolean => hasUndo(step) && isOwed(callOf(step) as Call, run, PROTOCOL)
+  const awaitsUndo = (step: string): boolean => hasUndo(step) && needsCompensation(callOf(step) as Call, run, PROTOCOL)
   const statusOf = (position: string): number => {
     const row = run.rows[position]
     if (row === undefined) return 0
@@ -67,17 +67,17 @@ export function checkTrace(events: readonly TraceEvent[], hasUndo: (step: string
       else if (call === undefined) problems.push(`${phase} of ${step} begins before its row is durable`)
       else if (isForward && !mayHaveEffect(call, run, PROTOCOL))
         problems.push(`${step} begins again after it was settled`)
-      else if (isForward && !step.includes('/') && [...calls.keys()].some(owes))
-        problems.push(`${step} begins while an earlier call is owed a compensation`)
-      else if (phase === 'undo' && !isOwed(call, run, PROTOCOL))
-        problems.push(`${step} is compensated, but nothing is owed`)
+      else if (isForward && !step.includes('/') && [...calls.keys()].some(awaitsUndo))
+        problems.push(`${step} begins while an earlier call still needs compensation`)
+      else if (phase === 'undo' && !needsCompensation(call, run, PROTOCOL))
+        problems.push(`${step} is compensated without a reason`)
     } else ended = event.state
   }
-  // One statement writes the end together with the last rows, in any order.
+  // Check the end only after all events, because one statement writes it and the last rows in any order.
   for (const step of ended === undefined ? [] : calls.keys()) {
     const call = callOf(step) as Call
     if (mayHaveEffect(call, run, PROTOCOL)) problems.push(`the saga ${ended}, but ${step} has no outcome`)
-    if (owes(step)) problems.push(`the saga ${ended}, but ${step} is owed a compensation`)
+    if (awaitsUndo(step)) problems.push(`the saga ${ended}, but ${step} still needs compensation`)
   }
   return problems
 }

@@ -1,14 +1,19 @@
 /**
- * Models two-phase commit of a transaction in three databases: the database of the decision log, whose own COMMIT is the
- * decision, and two others, which prepare. One coordinator can pause for any time. Two recoverers can each fail to reach a
- * database.
+ * Models a two-phase commit across three databases. Two of them prepare a *part* of the transaction. The
+ * third holds the decision log, and its COMMIT is the decision. The coordinator can pause indefinitely, and
+ * each recoverer can fail to reach a database.
  */
 import type { Model, Move } from './explore.ts'
 
 export interface TwoPhaseRules {
-  /** If a conflicting row has disappeared, the recoverer inserts again. Without: it assumes "commit". */
+  /**
+   * If true, a recoverer repeats its insert when the conflicting row is gone. If false, it assumes "commit".
+   */
   readonly retriesInsert: boolean
-  /** A recoverer deletes its own decision to abort if it finds all prepared parts ended. The protocol: only age deletes it. */
+  /**
+   * If true, a recoverer deletes its abort decision when it finds that all prepared parts have already ended.
+   * The real protocol deletes abort decisions only by age.
+   */
   readonly deletesAborts: boolean
 }
 
@@ -17,7 +22,9 @@ type Part = 'open' | 'prepared' | 'committed' | 'rolled back'
 interface Recoverer {
   at: 'idle' | 'reads decision' | 'inserts abort' | 'reads conflict' | 'ends parts'
   listed: number[]
-  /** Of the listed parts, those that it still has to end, and the number of those that did not exist any more. */
+  /**
+   * The listed parts that the recoverer must still resolve. `missing` counts parts that were already gone.
+   */
   open: number[]
   missing: number
   decision: 'commit' | 'abort' | null
@@ -29,12 +36,14 @@ interface World {
   parts: Part[]
   /** The changes in the database of the log, which commit together with the decision. */
   own: 'open' | 'committed' | 'rolled back'
-  /** `asks`: its decision got no reply, so it tries to insert the opposite. */
+  /**
+   * In state `asks`, the commit decision got no reply. The coordinator inserts "abort" to learn the outcome.
+   */
   coordinator: 'prepares' | 'decides' | 'asks' | 'commits' | 'rolls back' | 'gone'
   /** Parts whose PREPARE was confirmed. */
   confirmed: number[]
   result: 'committed' | 'aborted' | null
-  /** Only for the checks: a missing row was taken for "commit". */
+  /** True if a recoverer treated a missing decision as "commit". Used only in problem reports. */
   assumed: boolean
   recoverers: Recoverer[]
   faultsLeft: { crash: number; lost: number; unreachable: number }
@@ -91,7 +100,8 @@ export function twoPhaseModel(rules: TwoPhaseRules, recoverers: number): Model<W
       } else if (confirmed.length === parts.length) add('all parts are prepared', goTo('decides'))
       else add('the coordinator gives up', goTo('rolls back'))
     }
-    // Recovery begins before the time by which the coordinator has to decide.
+    // A recoverer may already have decided to abort, because recovery can start before the coordinator
+    // decides.
     if (at === 'decides') {
       const decide = (w: World): void => {
         w.decision ??= 'commit'
