@@ -162,7 +162,9 @@ function start(job: Job): { child: ChildProcess; answer: Promise<unknown>; exite
       if (line.startsWith('@')) resolve(JSON.parse(line.slice(1)))
     })
     child.once('error', reject)
-    child.once('exit', (code) => reject(new Error(`${job.system} exited with status ${code} before it reported a result`)))
+    child.once('exit', (code) =>
+      reject(new Error(`${job.system} exited with status ${code} before it reported a result`)),
+    )
   })
   answer.catch(() => {})
   return { child, answer, exited }

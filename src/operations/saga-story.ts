@@ -1,6 +1,6 @@
 import { readReason } from '../saga/queries.ts'
 import { type CallRow, parseIdentity, STAGE } from '../saga/rows.ts'
-import type { Cause, StuckReason } from '../saga/run.ts'
+import type { CompensationCause, StuckReason } from '../saga/saga-run.ts'
 import { readReceived } from '../saga/signals.ts'
 import { sql } from '../store/index.ts'
 import { limited, toContent } from './content.ts'
@@ -50,7 +50,7 @@ export async function readSagaStory(reader: BoundedReader, id: string): Promise<
       .reverse()
       .map((call) => {
         const isStuck = call.position === stuck.position
-        const cause = call.kind === 'compensate' ? parse<Cause>(call.result) : undefined
+        const cause = call.kind === 'compensate' ? parse<CompensationCause>(call.result) : undefined
         return {
           step: call.step,
           kind: call.kind,

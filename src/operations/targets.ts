@@ -7,7 +7,7 @@ import { storeLocks } from '../lock/index.ts'
 import { changeLetters, matching } from '../outbox/dead-letters.ts'
 import { sagaHandle } from '../saga/handle.ts'
 import { forceUndo, retrySaga, skipStep } from '../saga/operator-actions.ts'
-import { isUnasked, removeSagas } from '../saga/retention.ts'
+import { isDeletableSaga, removeSagas } from '../saga/retention.ts'
 import { type OwnTransaction, type Sql, sql } from '../store/index.ts'
 import { scanLetters } from './dead-letters.ts'
 import { selectHolders } from './locks.ts'
@@ -124,7 +124,7 @@ function sagas(context: Context, request: SagaRequest): Targets {
   const columns = sql`incarnation, ${stuckOn} as stuck_on`
   const seenOf = ({ incarnation, stuck_on }: SeenSaga) =>
     `${incarnation}${stuck_on === null ? '' : createHash('sha1').update(stuck_on).digest('base64url')}`
-  const applies = allOf(isPurge && isUnasked(store, sql`s`))
+  const applies = allOf(isPurge && isDeletableSaga(store, sql`s`))
   async function scan(reader: BoundedReader): Promise<Scan> {
     const all = await scanSagas(reader, filter, states)
     return { ...all, ranges: all.ranges.map((range) => allOf(range, applies)) }

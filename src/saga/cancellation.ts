@@ -1,25 +1,26 @@
 /**
  * Decides whether a cancellation request or a timeout aborts a run. That depends on the saga's pivot:
- * - `ahead`: the pivot has not begun, or it has failed. Cancelling aborts all calls, and the saga compensates.
- * - `begun`: the pivot is running. The request is deferred and takes effect only if the pivot fails. Otherwise
- *   the saga could compensate its earlier steps while the pivot, which has no undo, succeeds.
+ * - `ahead`: the pivot has not begun, or it has failed. Cancelling aborts all calls, and the saga
+ *   compensates.
+ * - `begun`: the pivot is running. The request is deferred and takes effect only if the pivot fails.
+ *   Otherwise the saga could compensate its earlier steps while the pivot, which has no undo, succeeds.
  * - `passed`: the pivot has succeeded, or the saga has begun to confirm. Requests are ignored.
  *
  * The compensation itself is in compensate.ts.
  */
 import { HoldfastError } from '../core/errors.ts'
 import { TIMER_MAX_MS } from '../core/option-schemas.ts'
-import { describeThrown } from './errors.ts'
+import { describeThrown } from './describe-thrown.ts'
 import type { RecordedCalls } from './recorded-calls.ts'
 import { STAGE } from './rows.ts'
-import type { Cause } from './run.ts'
+import type { CompensationCause } from './saga-run.ts'
 
 export class Cancellation {
   readonly #sagaId: string
   readonly #calls: RecordedCalls
   readonly #controller = new AbortController()
   #pivot: 'ahead' | 'begun' | 'passed' = 'ahead'
-  #cancelled: Cause | undefined
+  #cancelled: CompensationCause | undefined
   /** The reason of a request that arrived while the pivot was running. */
   #deferredReason: string | undefined
   #isDisabled = false
@@ -39,10 +40,10 @@ export class Cancellation {
     return this.#controller.signal
   }
 
-  /** The reason to compensate, from the journal or from a cancellation. Undefined if there is none. */
-  get cause(): Cause | undefined {
+  /** The reason to compensate, from the journal or from a cancellation. Undefined if none exists. */
+  get cause(): CompensationCause | undefined {
     const row = this.#calls.compensationDecision
-    return row === undefined ? this.#cancelled : (JSON.parse(row.result ?? '{}') as Cause)
+    return row === undefined ? this.#cancelled : (JSON.parse(row.result ?? '{}') as CompensationCause)
   }
 
   /** True after the pivot, unless an operator has forced the saga to compensate. */

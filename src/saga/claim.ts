@@ -3,21 +3,21 @@ import type { HeldLease } from '../lease/index.ts'
 import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { OwnTransaction } from '../store/transaction.ts'
-import { admit } from './flow.ts'
 import { markUnknown, readCalls } from './journal-statements.ts'
+import { admit } from './limits.ts'
 import { ownedLeases } from './owned-leases.ts'
 import type { CallRow, SagaRow, SagaState } from './rows.ts'
 import type { AnySaga } from './runner-options.ts'
 import { readSignals, type Signal } from './signals.ts'
 
-export interface Claimed {
+export interface ClaimedSaga {
   readonly row: SagaRow
   readonly calls: readonly CallRow[]
   readonly signals: readonly Signal[]
 }
 
 export interface Claim {
-  readonly claimed: readonly Claimed[]
+  readonly claimed: readonly ClaimedSaga[]
   /** True if the batch was full. Sagas that a concurrency or rate limit held back count towards the batch. */
   readonly hasMore: boolean
 }
@@ -92,8 +92,8 @@ export async function markRead(
 }
 
 /**
- * Loads sagas that are due, the most urgent first. The leases are read FOR KEY SHARE, so that nothing is loaded from a partition
- * that has another holder.
+ * Loads sagas that are due, the most urgent first. The leases are read FOR KEY SHARE, so that nothing is
+ * loaded from a partition that has another holder.
  */
 export function claim(
   store: Store,

@@ -21,13 +21,13 @@
  */
 import { setMaxListeners } from 'node:events'
 import { failpoint } from '../core/failpoint.ts'
-import { never } from './activity.ts'
-import { type AttemptContext, attemptOnce, phaseKeyName } from './attempt.ts'
-import { attemptWithRetries } from './attempts.ts'
+import { never } from './active-calls.ts'
 import { abandonedAttempts } from './late-attempts.ts'
-import type { ResolvedPolicy } from './policy.ts'
+import { attemptWithRetries } from './retry-loop.ts'
+import type { ResolvedPolicy } from './retry-policy.ts'
 import { type CallRow, STAGE } from './rows.ts'
-import type { Cause, SagaRun } from './run.ts'
+import type { CompensationCause, SagaRun } from './saga-run.ts'
+import { type AttemptContext, attemptOnce, phaseKeyName } from './single-attempt.ts'
 import { decodeSagaValue } from './value.ts'
 
 /** How to compensate or confirm a call. */
@@ -56,17 +56,23 @@ export const NEVER_ABORTED: AbortSignal = new AbortController().signal
 setMaxListeners(0, NEVER_ABORTED) // all compensations of the process listen to it
 
 /** Records the decision to compensate, then compensates all calls. Returns false if the run ended first. */
-export async function compensateSaga(run: SagaRun, cause: Cause): Promise<boolean> {
+export async function compensateSaga(run: SagaRun, cause: CompensationCause): Promise<boolean> {
   run.decideToCompensate(cause)
   abandonOpenCalls(run)
   await failpoint('saga.turn')
-  return (await compensate(run, [...run.calls], { includeSucceeded: true })) && (await awaitCompensations(run))
+  return (
+    (await compensate(run, [...run.calls], { includeSucceeded: true })) && (await awaitCompensations(run))
+  )
 }
 
-/** Compensates calls with an unknown outcome before a saga completes. Returns false if the run ended first. */
+/**
+ * Compensates calls with an unknown outcome before a saga completes. Returns false if the run ended first.
+ */
 export async function compensateUnknownCalls(run: SagaRun): Promise<boolean> {
   if (!run.cancellation.pivotPassed) abandonOpenCalls(run)
-  return (await compensate(run, [...run.calls], { includeSucceeded: false })) && (await awaitCompensations(run))
+  return (
+    (await compensate(run, [...run.calls], { includeSucceeded: false })) && (await awaitCompensations(run))
+  )
 }
 
 /** Records an unknown outcome for calls that were still open when the saga's code ended. */
@@ -79,7 +85,14 @@ function abandonOpenCalls(run: SagaRun): void {
 /** Returns a copy of the row in its final stage, without retry state. */
 export function finishedAs(run: SagaRun, position: string, stage: 'compensated' | 'confirmed'): CallRow {
   const row = run.calls.get(position) as CallRow
-  return { ...row, stage: STAGE[stage], attempts: 0, failures: 0, dueAtMs: null, finishedAtMs: run.env.nowMs() }
+  return {
+    ...row,
+    stage: STAGE[stage],
+    attempts: 0,
+    failures: 0,
+    dueAtMs: null,
+    finishedAtMs: run.env.nowMs(),
+  }
 }
 
 function needsCompensation(run: SagaRun, row: CallRow, includeSucceeded: boolean): boolean {
@@ -94,7 +107,8 @@ export function callsUnder(run: SagaRun, paths: readonly string[]): CallRow[] {
 
 /**
  * Compensates the given calls whose outcome is unknown, one at a time and newest first. With
- * `includeSucceeded`, also compensates successful calls. Returns false if the saga became stuck or was parked.
+ * `includeSucceeded`, also compensates successful calls. Returns false if the saga became stuck or was
+ * parked.
  */
 export async function compensate(
   run: SagaRun,
@@ -102,7 +116,9 @@ export async function compensate(
   { includeSucceeded }: { readonly includeSucceeded: boolean },
 ): Promise<boolean> {
   if (run.env.dry) return true
-  const owed = rows.filter((row) => needsCompensation(run, row, includeSucceeded)).sort((a, b) => b.beginOrder - a.beginOrder)
+  const owed = rows
+    .filter((row) => needsCompensation(run, row, includeSucceeded))
+    .sort((a, b) => b.beginOrder - a.beginOrder)
   for (const { position, outcome } of owed) {
     const isLater = outcome === 'failed' && run.reversals.get(position)?.undoLater === true
     const compensation = run.compensations.get(position) ?? begin(run, position)
@@ -140,8 +156,12 @@ async function compensateOne(run: SagaRun, position: string): Promise<boolean> {
     result: row.outcome === 'done' ? decodeSagaValue(row.result) : undefined,
   }
   if (found !== false) {
-    const tried = await attemptWithRetries(run, row, phase, { ...reversal, signal: NEVER_ABORTED }, (context) =>
-      undo?.(context, found.result, row),
+    const tried = await attemptWithRetries(
+      run,
+      row,
+      phase,
+      { ...reversal, signal: NEVER_ABORTED },
+      (context) => undo?.(context, found.result, row),
     )
     if (tried.kind === 'failed') {
       run.stuck(tried.error, { position, phase })
@@ -206,9 +226,15 @@ export async function confirmAll(run: SagaRun): Promise<boolean> {
     const { position } = row
     const reversal = run.reversals.get(position) as Reversal
     if (run.parkIfYielding()) return never()
-    const confirmed = await attemptWithRetries(run, row, 'confirm', { ...reversal, signal: NEVER_ABORTED }, async (context) => {
-      await reversal.confirm?.(context, decodeSagaValue(row.result))
-    })
+    const confirmed = await attemptWithRetries(
+      run,
+      row,
+      'confirm',
+      { ...reversal, signal: NEVER_ABORTED },
+      async (context) => {
+        await reversal.confirm?.(context, decodeSagaValue(row.result))
+      },
+    )
     if (confirmed.kind === 'failed') {
       run.stuck(confirmed.error, { position, phase: 'confirm' })
       return false

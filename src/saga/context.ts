@@ -1,13 +1,15 @@
-/** The types and guarantees of `s`, the first argument of a saga's code. The implementations are in calls/. */
+/**
+ * The types and guarantees of `s`, the first argument of a saga's code. The implementations are in calls/.
+ */
 import type { StandardSchemaV1 } from '../core/standard-schema.ts'
 import type { Outbox } from '../outbox/index.ts'
 import type { ThriftClientTls } from '../participant/index.ts'
 import type { Store } from '../store/store.ts'
 import type { OwnTransaction } from '../store/transaction.ts'
 import type { RunOptions, TransactionsOf, TwoPhase } from '../two-phase/index.ts'
-import type { AttemptContext } from './attempt.ts'
-import type { RetryPolicy } from './policy.ts'
+import type { RetryPolicy } from './retry-policy.ts'
 import type { Saga } from './saga.ts'
+import type { AttemptContext } from './single-attempt.ts'
 
 export interface UndoContext<Input, Result> extends AttemptContext {
   /** The step's declared input, or undefined if it has none. */
@@ -29,7 +31,10 @@ export interface StepOptions<Input, Result> {
   readonly undoLater?: boolean
   readonly retry?: RetryPolicy
   readonly undoRetry?: RetryPolicy
-  /** The time limit per attempt (default 60,000). After a timeout, the outcome is unknown and the step retries. */
+  /**
+   * The time limit per attempt (default 60,000). After a timeout, the outcome is unknown and the step
+   * retries.
+   */
   readonly timeoutMs?: number
 }
 
@@ -56,7 +61,9 @@ export interface TwoPhaseStepOptions<Stores extends readonly Store[], Result>
 export interface Tcc<Tried> {
   /** Makes a reservation. */
   readonly try: (context: AttemptContext) => Tried | Promise<Tried>
-  /** Makes the reservation final. Runs after the pivot or when the code returns. Retries follow `undoRetry`. */
+  /**
+   * Makes the reservation final. Runs after the pivot or when the code returns. Retries follow `undoRetry`.
+   */
   readonly confirm: (context: UndoContext<undefined, Tried>) => unknown
   /** Releases the reservation. */
   readonly cancel: (context: UndoContext<undefined, Tried>) => unknown
@@ -112,7 +119,9 @@ type Results<B> = { [K in keyof B]: B[K] extends (s: never) => Promise<infer R> 
 /** The methods that are available both before and after the pivot. */
 interface Common<Self> {
   readonly sagaId: string
-  /** Returns the time at which the latest call ended, in milliseconds since 1970. Replays see the same time. */
+  /**
+   * Returns the time at which the latest call ended, in milliseconds since 1970. Replays see the same time.
+   */
   now(): number
   /** Returns a random number in [0, 1). Replays see the same number. */
   random(): number
@@ -127,7 +136,9 @@ interface Common<Self> {
    * otherwise. Keep the old code in the `else` branch until `check-upgrade` shows that no saga needs it.
    */
   patched(id: string): boolean
-  /** Runs the branches concurrently. If a branch fails, aborts and awaits the others, then throws its error. */
+  /**
+   * Runs the branches concurrently. If a branch fails, aborts and awaits the others, then throws its error.
+   */
   all<const B extends Readonly<Record<string, (s: Self) => Promise<unknown>>>>(
     name: string,
     branches: B,
@@ -212,7 +223,9 @@ export interface SagaContext extends Common<SagaContext> {
   ): Promise<ForwardContext & { readonly result: Result }>
 }
 
-/** The context after the pivot. If a step fails permanently, the saga becomes stuck instead of compensating. */
+/**
+ * The context after the pivot. If a step fails permanently, the saga becomes stuck instead of compensating.
+ */
 export interface ForwardContext extends Common<ForwardContext> {
   step<Result>(
     name: string,

@@ -1,10 +1,9 @@
 import { setImmediate as nextTurn } from 'node:timers/promises'
 import { HoldfastError } from '../core/errors.ts'
-import { failpoint } from '../core/failpoint.ts'
-import type { BranchPosition } from './calls/place.ts'
+import type { BranchPosition } from './calls/branch-position.ts'
 import { compensateSaga, compensateUnknownCalls, confirmAll } from './compensate.ts'
-import { describeThrown } from './errors.ts'
-import type { Cause, SagaRun } from './run.ts'
+import { describeThrown } from './describe-thrown.ts'
+import type { CompensationCause, SagaRun } from './saga-run.ts'
 import { encodeSagaValue } from './value.ts'
 
 /** A saga becomes stuck after this many consecutive crashes without progress. */
@@ -32,7 +31,9 @@ export async function executeSaga(
   }
 }
 
-/** Applies the crash limit, a pending cancellation and the deadline. Returns false if the code must not run. */
+/**
+ * Applies the crash limit, a pending cancellation and the deadline. Returns false if the code must not run.
+ */
 function prepare(run: SagaRun): boolean {
   const { crashes, cancel, deadlineAtMs } = run.row
   if (crashes >= CRASHES_MAX) {
@@ -42,7 +43,9 @@ function prepare(run: SagaRun): boolean {
   }
   const compensation = run.cancellation.cause
   if (compensation !== undefined)
-    run.cancellation.abortCalls(new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: compensation.error.message }))
+    run.cancellation.abortCalls(
+      new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: compensation.error.message }),
+    )
   else {
     if (cancel) run.cancellation.request('it was cancelled')
     if (deadlineAtMs !== null) run.cancellation.requestAfter(deadlineAtMs - run.env.nowMs())
@@ -84,7 +87,9 @@ async function finish(run: SagaRun, ended: Settled): Promise<void> {
   // Let active calls finish even if the code did not await them. Then abort the calls that are only waiting.
   if (ended.kind === 'returned') await run.quiet()
   if (run.hasOtherCalls && !run.cancellation.pivotPassed) {
-    run.cancellation.abortCalls(new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: 'its code has ended' }))
+    run.cancellation.abortCalls(
+      new HoldfastError('SAGA_CANCELLED', { sagaId: run.id, reason: 'its code has ended' }),
+    )
     await nextTurn() // the aborted calls become active again
   }
   await run.quiet()
@@ -114,11 +119,11 @@ function encodeOutput(
   }
 }
 
-async function compensateAndEnd(run: SagaRun, cause: Cause): Promise<void> {
+async function compensateAndEnd(run: SagaRun, cause: CompensationCause): Promise<void> {
   if (await compensateSaga(run, cause)) await endCompensated(run, cause)
 }
 
-function endCompensated(run: SagaRun, { kind, error }: Cause): Promise<void> {
+function endCompensated(run: SagaRun, { kind, error }: CompensationCause): Promise<void> {
   return run.end({
     state: kind === 'cancelled' ? 'cancelled' : 'failed',
     output: null,

@@ -9,8 +9,8 @@ import { callIn, wakeAfter } from '../store/call-in.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { AnyTransaction, Transaction } from '../store/transaction.ts'
-import type { ErrorRecord } from './errors.ts'
-import { runnersOf, type SagaEnd } from './local.ts'
+import type { ErrorRecord } from './describe-thrown.ts'
+import { runnersOf, type SagaEnd } from './local-runners.ts'
 import type { SagaState } from './rows.ts'
 import { insertSignal, requestCancel } from './signals.ts'
 import { decodeSagaValue, encodeSagaValue } from './value.ts'
@@ -64,7 +64,9 @@ export function sagaHandle<Output>(store: Store, id: string): SagaHandle<Output>
     for (const runner of runnersOf(store)) runner.wake(id)
   }
 
-  /** Applies a change in the caller's transaction or in a new one. Wakes the local runners after the commit. */
+  /**
+   * Applies a change in the caller's transaction or in a new one. Wakes the local runners after the commit.
+   */
   function change(
     subject: string,
     given: AnyTransaction | undefined,

@@ -2,7 +2,7 @@ import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { TransactionBase } from '../store/transaction.ts'
 import { readReason } from './queries.ts'
-import { readStepMs, type StepMs } from './step-ms.ts'
+import { readStepMs, type StepMs } from './step-durations.ts'
 
 /** The sagas that have not ended. */
 export interface SagasInFlight {

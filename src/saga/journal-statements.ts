@@ -126,7 +126,9 @@ const START_NAMES = sql.raw(
   'id, incarnation, name, partition_name, state, held_epoch, begun, priority, started_at_ms, due_at_ms, deadline_at_ms, parent_id, parent_incarnation, flow_key, input_hash, input, continues',
 )
 
-/** Selects the rows of new sagas. The start time comes from the store's clock unless the runner has set it. */
+/**
+ * Selects the rows of new sagas. The start time comes from the store's clock unless the runner has set it.
+ */
 function selectStarts({ dialect: { nowMs } }: Store, from: Sql): Sql {
   const startedAtMs = sql`coalesce(g.started_at_ms, ${nowMs})`
   return sql`select g.id, g.incarnation, g.name, g.partition_name, 'running', g.held_epoch,
@@ -135,7 +137,9 @@ function selectStarts({ dialect: { nowMs } }: Store, from: Sql): Sql {
     from ${from} where 1 = 1`
 }
 
-/** The no-op update makes a resent batch return the row again. No row is returned if another saga has the id. */
+/**
+ * The no-op update makes a resent batch return the row again. No row is returned if another saga has the id.
+ */
 const UNLESS_TAKEN = sql.raw(`on conflict (id) do update set incarnation = current.incarnation
   where current.incarnation = excluded.incarnation returning id, incarnation, started_at_ms`)
 
@@ -172,9 +176,9 @@ export function insertSagaSync(tx: SyncTransaction, saga: NewSaga): boolean {
  * finds a different epoch and writes nothing, because all rows are joined with the leases. The next holder of
  * a partition therefore sees every write of the previous epoch.
  *
- * The statement is idempotent, so a batch that got no reply can be resent: call rows only advance, and a saga's
- * row changes only while the saga is held. Updates use INSERT … ON CONFLICT, which always uses the primary
- * key, even if the planner's statistics are out of date.
+ * The statement is idempotent, so a batch that got no reply can be resent: call rows only advance, and a
+ * saga's row changes only while the saga is held. Updates use INSERT … ON CONFLICT, which always uses the
+ * primary key, even if the planner's statistics are out of date.
  */
 function batchStatement(store: Store, batch: readonly SagaWrites[]): Sql {
   const parts: Sql[] = [sql`held as (${selectHeld(store, batch)}${store.dialect.forKeyShare})`]
@@ -253,7 +257,9 @@ const FORWARD =
   input_hash = excluded.input_hash, settled_at_ms = excluded.settled_at_ms, finished_at_ms = excluded.finished_at_ms
   where (current.stage, current.attempts) < (excluded.stage, excluded.attempts)`)
 
-/** Updates the rows of held sagas. A change that releases a saga therefore has no effect if it is repeated. */
+/**
+ * Updates the rows of held sagas. A change that releases a saga therefore has no effect if it is repeated.
+ */
 function upsertChanges(store: Store, changes: readonly SagaWrites[], join: Sql): Sql {
   const rows = guarded(store, CHANGE, changes, (written) => [changeValues(written)])
   return sql`insert into ${store.table('saga')} as current (${sql.names(CHANGE)})
@@ -302,7 +308,9 @@ function rowsOf(
   return new Sql(parts)
 }
 
-/** A result row of a batch. If `epoch` is set, the row is a lease. Otherwise `name` is `started` or `ahead`. */
+/**
+ * A result row of a batch. If `epoch` is set, the row is a lease. Otherwise `name` is `started` or `ahead`.
+ */
 interface HeldRow {
   readonly incarnation?: unknown
   readonly name: string
@@ -319,7 +327,7 @@ function toResult(rows: readonly HeldRow[]): BatchResult {
   return { holds: ({ partition, epoch }) => held.has(`${partition}@${epoch}`), started, ahead }
 }
 
-/** Writes the batch in a transaction of its own. */
+/** Writes the batch in a new transaction. */
 export async function commitBatch(store: Store, batch: readonly SagaWrites[]): Promise<BatchResult> {
   if (store.dialect.writableCte)
     return toResult(await store.autocommit<HeldRow>(batchStatement(store, batch), { urgent: true }))

@@ -4,7 +4,9 @@ import type { Signal } from './signals.ts'
 /** Holds the signals of one saga and hands out each signal once, oldest first. */
 export class Mailbox {
   readonly #signals = new Map<string, Signal>()
-  /** Maps a signal's key to the positions of the calls that received it. Calls that lose a race are removed. */
+  /**
+   * Maps a signal's key to the positions of the calls that received it. Calls that lose a race are removed.
+   */
   readonly #receivers = new Map<string, Set<string>>()
 
   constructor(signals: readonly Signal[], calls: readonly CallRow[]) {

@@ -15,7 +15,7 @@ import {
   type SagaInfo,
   showSaga,
 } from './queries.ts'
-import { type EndedSaga, isUnasked, purgeEnded, removeSagas } from './retention.ts'
+import { type EndedSaga, isDeletableSaga, purgeEnded, removeSagas } from './retention.ts'
 import { SAGA_ID_LENGTH_MAX } from './rows.ts'
 import { requestCancel } from './signals.ts'
 
@@ -73,7 +73,7 @@ export function sagaOperations(store: Store): SagaOperations {
       for (;;) {
         const count = await store.transaction(async (tx) => {
           const rows = await tx.query<EndedSaga>(
-            sql`select id, incarnation from ${store.table('saga')} as ended where ended_at_ms is not null and ${isUnasked(store)} and ${filterSql(store, filter)} limit 1000`,
+            sql`select id, incarnation from ${store.table('saga')} as ended where ended_at_ms is not null and ${isDeletableSaga(store)} and ${filterSql(store, filter)} limit 1000`,
           )
           await removeSagas(tx, rows)
           return rows.length

@@ -1,4 +1,6 @@
-/** Operator commands for stuck sagas: retry, skip a step, force compensation, fork. Each is one transaction. */
+/**
+ * Operator commands for stuck sagas: retry, skip a step, force compensation, fork. Each is one transaction.
+ */
 import * as v from 'valibot'
 import { HoldfastError } from '../core/errors.ts'
 import { resolveOptions, storedName, text } from '../core/option-schemas.ts'
@@ -15,7 +17,7 @@ import {
   STAGE,
   sagaIdentity,
 } from './rows.ts'
-import type { Cause, StuckReason } from './run.ts'
+import type { CompensationCause, StuckReason } from './saga-run.ts'
 import { encodeSagaValue } from './value.ts'
 
 const SkipOptions = v.object({ result: v.optional(v.unknown()) })
@@ -67,9 +69,11 @@ export function forceUndo(store: Store, id: string): Promise<void> {
     const saga = await lockStuck(tx, id)
     const calls = (await readCalls(tx, [saga.incarnation])).get(saga.incarnation) ?? []
     if (calls.some(({ kind }) => kind === 'compensate'))
-      throw new HoldfastError('SAGA_STATE', { reason: `saga "${id}" is already compensating; retry it instead` })
+      throw new HoldfastError('SAGA_STATE', {
+        reason: `saga "${id}" is already compensating; retry it instead`,
+      })
     const error = { name: 'Operator', message: 'an operator forced the saga to compensate' }
-    const cause: Cause = { kind: 'cancelled', error }
+    const cause: CompensationCause = { kind: 'cancelled', error }
     const { table, dialect } = tx.store
     const order = 1 + Math.max(0, ...calls.map(({ beginOrder }) => beginOrder))
     await tx.execute(
@@ -83,8 +87,8 @@ export function forceUndo(store: Store, id: string): Promise<void> {
 }
 
 /**
- * Copies an ended or stuck saga to a new saga, which continues at the call `from`. The new saga takes over the
- * effects of the earlier calls, so the original ends permanently. Calls that were compensated run again.
+ * Copies an ended or stuck saga to a new saga, which continues at the call `from`. The new saga takes over
+ * the effects of the earlier calls, so the original ends permanently. Calls that were compensated run again.
  */
 export function fork(store: Store, id: string, options: { from: string; newId: string }): Promise<void> {
   const { from, newId } = resolveOptions('sagas.fork', ForkOptions, options)
@@ -129,8 +133,8 @@ export function fork(store: Store, id: string, options: { from: string; newId: s
     ])
     if (inserted.size === 0)
       throw new HoldfastError('SAGA_STATE', { reason: `a saga "${newId}" already exists` })
-    // If the saga as a whole did not compensate, its compensated calls are caught failures or losers of races.
-    // Keep their rows, so that the replay takes the same path.
+    // If the saga as a whole did not compensate, its compensated calls are caught failures or losers of
+    // races. Keep their rows, so that the replay takes the same path.
     const kept = calls.filter(
       ({ beginOrder, stage, kind }) =>
         beginOrder < first.beginOrder &&

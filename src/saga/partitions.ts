@@ -7,8 +7,8 @@ import type { Life } from '../worker/background.ts'
 import { type LeasedPart, runPartitions } from '../worker/run-partitions.ts'
 import { runTogether } from '../worker/run-together.ts'
 import { release } from './claim.ts'
-import { emptyQueue } from './flow.ts'
 import type { Guard } from './journal-statements.ts'
+import { emptyQueue } from './limits.ts'
 import { partitionsOf, scopeOf } from './rows.ts'
 import type { ResolvedRunner } from './runner-options.ts'
 import { wakeMisdated } from './wake-misdated.ts'
@@ -110,7 +110,9 @@ export class Partitions {
     return [...this.#leases.values()].filter((lease) => this.#isOpen(lease))
   }
 
-  /** Picks a partition for a new saga. Always prefers the same partition, so that commits check few leases. */
+  /**
+   * Picks a partition for a new saga. Always prefers the same partition, so that commits check few leases.
+   */
   pick(saga: string): Guard | undefined {
     for (const name of partitionsOf(saga)) {
       const lease = this.#leases.get(name)
@@ -126,8 +128,8 @@ export class Partitions {
   }
 
   /**
-   * Raises a partition's epoch above the epoch that a participant has seen. This is needed after the store has
-   * lost its latest commits. Does nothing if another runner holds the partition.
+   * Raises a partition's epoch above the epoch that a participant has seen. This is needed after the store
+   * has lost its latest commits. Does nothing if another runner holds the partition.
    */
   async raiseEpoch({ partition, epoch }: Guard, above: bigint): Promise<void> {
     const lease = this.#leases.get(partition)

@@ -6,11 +6,11 @@ import { HoldfastError } from '../core/errors.ts'
 import { ageMs, count, type EntriesOf, resolveOptions, text, valueThat } from '../core/option-schemas.ts'
 import { type Sql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import type { ErrorRecord } from './errors.ts'
+import type { ErrorRecord } from './describe-thrown.ts'
 import { readCalls } from './journal-statements.ts'
 import { type CallRow, type SagaState, STAGE } from './rows.ts'
 import { readReceived } from './signals.ts'
-import { readStepMs, type StepMs } from './step-ms.ts'
+import { readStepMs, type StepMs } from './step-durations.ts'
 
 export interface SagaInfo {
   readonly id: string
@@ -87,7 +87,9 @@ export async function listSagas(
   return (await store.read<InfoRow>(selectSagas(store, filter, [], limit))).map(toInfo)
 }
 
-/** Selects `InfoRow` and `columns` from sagas aliased as `s`. With a limit, stuck and unfinished come first. */
+/**
+ * Selects `InfoRow` and `columns` from sagas aliased as `s`. With a limit, stuck and unfinished come first.
+ */
 export function selectSagas(store: Store, filter: SagaFilter, columns: readonly Sql[], limit?: number): Sql {
   const all = sql`select ${sql.join([INFO, ...columns], ', ')} from ${store.table('saga')} as s where ${filterSql(store, filter)}`
   if (limit === undefined) return all

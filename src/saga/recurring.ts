@@ -29,7 +29,8 @@ export function recurringChecks(list: readonly Recurring[]): Check[] {
       const { name, cron, timezone, saga } = one
       return [
         isName('the name of a recurring saga', name, 100),
-        typeof saga?.start === 'function' || `recurring ${show(name)}: saga must be a definition created by saga()`,
+        typeof saga?.start === 'function' ||
+          `recurring ${show(name)}: saga must be a definition created by saga()`,
         canParse(cron, timezone) ||
           `recurring ${show(name)}: cannot read the cron expression ${show(cron)} or the timezone`,
       ]
@@ -45,12 +46,12 @@ function canParse(cron: string, timezone: string | undefined): boolean {
   }
 }
 
-/** Returns the first tick after `after`, or null if there is none. */
+/** Returns the first tick after `after`, or null if none exists. */
 export function nextTick(cron: string, timezone: string | undefined, after: Date): Date | null {
   return new Cron(cron, { timezone: timezone ?? 'UTC', paused: true }).nextRun(after)
 }
 
-/** Returns the latest tick in (`afterMs`, `nowMs`], or undefined if there is none. */
+/** Returns the latest tick in (`afterMs`, `nowMs`], or undefined if none exists. */
 export function latestTick(
   { cron, timezone }: Pick<Recurring, 'cron' | 'timezone'>,
   afterMs: number,
@@ -78,8 +79,8 @@ const POLL_MS = 600_000
 
 /**
  * Starts a saga at each tick of the schedule, by the store's clock. If ticks were missed during an outage,
- * only the latest of them starts a saga. The saga's id contains the tick, so the saga starts only once even if
- * many processes run the schedule.
+ * only the latest of them starts a saga. The saga's id contains the tick, so the saga starts only once even
+ * if many processes run the schedule.
  */
 export async function startRecurring(life: Life, store: Store, recurring: Recurring): Promise<void> {
   const { name, cron, timezone, saga, input } = recurring
@@ -98,7 +99,8 @@ export async function startRecurring(life: Life, store: Store, recurring: Recurr
       if (tick !== undefined) {
         const id = `${name}@${tick.toISOString()}`
         await saga.start(store, input?.(tick), { id }).catch((error: unknown) => {
-          // Another process started this tick with a different input, perhaps because `input` reads the clock.
+          // Another process started this tick with a different input, perhaps because `input` reads the
+          // clock.
           if ((error as { code?: string }).code !== 'SAGA_ID_TAKEN') throw error
         })
         await writeLastTick(store, name, tick)

@@ -61,7 +61,7 @@ export async function purgeEnded(
           names === undefined ? sql`` : sql` and ${dialect.isOneOf(sql.ident('name'), 'text', names)}`
         const rows = await tx.query<EndedSaga>(
           sql`select id, incarnation from ${store.table('saga')} as ended where ended_at_ms < ${dialect.nowMs} - ${Math.floor(olderThanMs)}
-            and ${isUnasked(store)}${ofNames} limit ${BATCH}`,
+            and ${isDeletableSaga(store)}${ofNames} limit ${BATCH}`,
         )
         await removeSagas(tx, rows)
         return rows.length
@@ -74,7 +74,7 @@ export async function purgeEnded(
 }
 
 /** An SQL condition that excludes children of unfinished sagas, because the parent may need their result. */
-export function isUnasked(store: Store, ended = sql`ended`): Sql {
+export function isDeletableSaga(store: Store, ended = sql`ended`): Sql {
   return sql`not exists (select 1 from ${store.table('saga')} as parent
     where parent.id = ${ended}.parent_id and parent.ended_at_ms is null)`
 }

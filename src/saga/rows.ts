@@ -62,8 +62,8 @@ export const STAGE = {
 export type Stage = (typeof STAGE)[keyof typeof STAGE]
 
 /**
- * One call of a saga's code. The row is durable before the call can have an effect, except for a transaction on the journal's
- * store, whose row commits with its effect.
+ * One call of a saga's code. The row is durable before the call can have an effect, except for a transaction
+ * on the journal's store, whose row commits with its effect.
  */
 export interface CallRow {
   /** The branch and the number of the call, such as `2` or `book/flight/0`. */
@@ -89,7 +89,9 @@ export interface CallRow {
   readonly error: string | null
   /** The number of failed attempts in the current stage. */
   readonly attempts: number
-  /** Like `attempts`, but excludes attempts that found the participant unavailable. Limited by `attemptsMax`. */
+  /**
+   * Like `attempts`, but excludes attempts that found the participant unavailable. Limited by `attemptsMax`.
+   */
   readonly failures: number
   /** The time of the next attempt, or the end of a wait. */
   readonly dueAtMs: number | null
@@ -158,7 +160,9 @@ export function newIncarnation(): number {
   return randomInt(1, 2 ** 48 - 1)
 }
 
-/** Deterministic, so that a child keeps its idempotency keys if the store loses it and it is started again. */
+/**
+ * Deterministic, so that a child keeps its idempotency keys if the store loses it and it is started again.
+ */
 export function incarnationOfChild(parentIncarnation: number, id: string): number {
   return createHash('sha256').update(sagaIdentity(id, parentIncarnation)).digest().readUIntBE(0, 6)
 }

@@ -3,9 +3,9 @@ import type { Store } from '../store/store.ts'
 import type { Barriers } from './barriers.ts'
 import type { Journal, NamedStatements } from './journal.ts'
 import type { Guard } from './journal-statements.ts'
-import type { SagaEnd } from './local.ts'
+import type { SagaEnd } from './local-runners.ts'
 import type { SagaState } from './rows.ts'
-import type { SagaRun } from './run.ts'
+import type { SagaRun } from './saga-run.ts'
 
 /** The services, settings and callbacks that a runner provides to a `SagaRun`. */
 export interface RunEnvironment {

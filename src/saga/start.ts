@@ -12,7 +12,7 @@ import { query, runSteps, type Steps } from '../store/steps.ts'
 import type { Store } from '../store/store.ts'
 import type { SyncTransaction, Transaction } from '../store/transaction.ts'
 import { type Guard, insertSaga, insertSagaSync } from './journal-statements.ts'
-import { runnersOf } from './local.ts'
+import { runnersOf } from './local-runners.ts'
 import { ownedLeases } from './owned-leases.ts'
 import {
   incarnationOfChild,
@@ -141,8 +141,9 @@ export function startSync(tx: SyncTransaction, row: NewSaga): void {
 }
 
 /**
- * Starts a saga outside a caller's transaction. If a local runner holds one of its partitions, the start joins
- * the journal's next commit, so that thousands of starts need few commits. Otherwise uses a new transaction.
+ * Starts a saga outside a caller's transaction. If a local runner holds one of its partitions, the start
+ * joins the journal's next commit, so that thousands of starts need few commits. Otherwise uses a new
+ * transaction.
  */
 export async function startOnStore(store: Store, row: NewSaga): Promise<void> {
   for (const runner of runnersOf(store)) {
@@ -226,7 +227,9 @@ function assertSameSaga(row: NewSaga, found: Existing | undefined): void {
     throw new HoldfastError('SAGA_ID_TAKEN', { sagaId: row.id, reason: 'it was started with another input' })
 }
 
-/** Reads the saga's incarnation and its partition's epoch. The epoch is 0 if the partition has a new owner. */
+/**
+ * Reads the saga's incarnation and its partition's epoch. The epoch is 0 if the partition has a new owner.
+ */
 async function readStart(
   store: Store,
   id: string,

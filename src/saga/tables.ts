@@ -8,14 +8,16 @@ const AUTO_INCREMENT = {
   sqlite: 'integer primary key autoincrement',
 }
 
-/** Each priority level moves `poll_at_ms` back by this much, so that one index orders by priority and time. */
+/**
+ * Each priority level moves `poll_at_ms` back by this much, so that one index orders by priority and time.
+ */
 const PRIORITY_MS = '1000000000000'
 
 /**
  * `saga`: one row per saga.
  * - `due_at_ms`: the time at which the saga resumes. Null if it waits for an event.
- * - `events`: the number of unread events (signals, cancellations, ended children). Signals do not count until
- *   the saga has `begun`, because they must not start it early.
+ * - `events`: the number of unread events (signals, cancellations, ended children). Signals do not count
+ *   until the saga has `begun`, because they must not start it early.
  * - `held_epoch`: the epoch under which a runner has the saga in memory.
  * - `queued`: the saga is due but waits for a free slot under its concurrency limit.
  * - `poll_at_ms`: the time at which a runner must load the saga. Generated from the columns above.

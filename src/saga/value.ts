@@ -16,8 +16,8 @@ export const standardSchema = valueThat<StandardSchemaV1<unknown, unknown>>(
 const VALUE_LIMIT_BYTES = 1_048_576
 
 /**
- * Encodes an input or a result as JSON, or as null if it is `undefined`. Rejects values that JSON would change
- * silently. For example, a Date would become a string on replay although its type is still Date.
+ * Encodes an input or a result as JSON, or as null if it is `undefined`. Rejects values that JSON would
+ * change silently. For example, a Date would become a string on replay although its type is still Date.
  * @throws PAYLOAD_INVALID, outcome `not-applied`
  */
 export function encodeSagaValue(subject: string, value: unknown): string | null {

@@ -1,10 +1,10 @@
 /** Sagas continue after the database loses a reply or temporarily rejects writes. */
 
-import { HoldfastError } from '../../src/core/errors.ts'
 import { postgres } from 'holdfast/postgres'
 import { saga } from 'holdfast/saga'
 import { failpoints } from 'holdfast/testing'
 import { afterEach, expect, it } from 'vitest'
+import { HoldfastError } from '../../src/core/errors.ts'
 import { freshPool } from '../support/postgres.ts'
 import { startRunner, stores } from './stores.ts'
 

@@ -47,7 +47,9 @@ describe.each(stores)('readInFlight on $name', ({ open }) => {
     const runner = await startRunner(store, [fine, stuck, waits])
     await fine.run(store, undefined)
     await expect(stuck.run(store, undefined, { id: 's' })).rejects.toThrow(/stuck/)
-    await until(async () => (await readInFlight(store)).unheld === 0, { what: 'the runner to hold all partitions' })
+    await until(async () => (await readInFlight(store)).unheld === 0, {
+      what: 'the runner to hold all partitions',
+    })
     const found = await readInFlight(store)
     expect(found).toMatchObject({ inFlight: 1, stuck: 1, unheld: 0, overdue: 0 })
     expect(found.stuckSagas).toMatchObject([{ id: 's', name: 'stuck' }])
@@ -60,7 +62,9 @@ describe.each(stores)('readInFlight on $name', ({ open }) => {
     const full = await startRunner(store, [fine, waits, busy], { concurrency: 1 })
     await busy.start(store, undefined)
     await fine.start(store, undefined, { id: 'u', priority: 1_000 })
-    await until(async () => (await readInFlight(store)).unheld === 0, { what: 'the runner to hold all partitions' })
+    await until(async () => (await readInFlight(store)).unheld === 0, {
+      what: 'the runner to hold all partitions',
+    })
     expect(await readInFlight(store)).toMatchObject({ inFlight: 3, overdue: 0 })
     await store.execute(
       sql`update ${store.table('saga')} set started_at_ms = started_at_ms - 120000,

@@ -94,56 +94,59 @@ const POINTS = [
   'saga.step.recorded',
 ]
 
-describe.each(['apart', 'orders'] as const)('a two-phase step whose process fails (decision log: %s)', (place) => {
-  // Recovery is off. The next attempt must resolve the prepared transactions, or their locks block it
-  // forever.
-  it('takes effect once in each database, or is compensated, after a kill at any failpoint', async () => {
-    await using world = await open(place)
-    const { signal } = await launch(world, 'crash', POINTS).exited
-    expect(signal).toBe('SIGKILL')
-    const mine = openTwoPhase(world.at)
-    const definition = moveSaga(mine)
-    const runner = await startRunner(mine.orders, [definition])
-    for (const point of POINTS) {
-      const failed = await definition
-        .get(mine.orders, point)
-        .result()
-        .then(
-          () => false,
-          () => true,
-        )
-      const fails = point.length % 2 === 1
-      expect(failed, point).toBe(fails)
-      const expected = fails ? ['do', 'undo payments'] : ['do']
-      expect(await audit(world, point), point).toEqual({ orders: expected, payments: expected })
-    }
-    await until(async () => (await preparedLeft(world)).length === 0, {
-      what: 'no prepared transaction',
-    })
-    await runner.stop()
-    await mine.close()
-  })
-
-  it.each(['two-phase.prepared', 'two-phase.decided'])(
-    'takes effect once if the process pauses at %s and resumes after the next runner has finished',
-    async (point) => {
+describe.each(['apart', 'orders'] as const)(
+  'a two-phase step whose process fails (decision log: %s)',
+  (place) => {
+    // Recovery is off. The next attempt must resolve the prepared transactions, or their locks block it
+    // forever.
+    it('takes effect once in each database, or is compensated, after a kill at any failpoint', async () => {
       await using world = await open(place)
-      const child = launch(world, 'stop', [point])
-      await until(() => isStopped(child.pid), { everyMs: 50 })
+      const { signal } = await launch(world, 'crash', POINTS).exited
+      expect(signal).toBe('SIGKILL')
       const mine = openTwoPhase(world.at)
       const definition = moveSaga(mine)
       const runner = await startRunner(mine.orders, [definition])
-      const handle = definition.get(mine.orders, 'stopped')
-      expect(await handle.result()).toEqual({ from: 'orders', to: 'payments' })
-      child.thaw()
-      await child.line((line) => line.ended === true)
+      for (const point of POINTS) {
+        const failed = await definition
+          .get(mine.orders, point)
+          .result()
+          .then(
+            () => false,
+            () => true,
+          )
+        const fails = point.length % 2 === 1
+        expect(failed, point).toBe(fails)
+        const expected = fails ? ['do', 'undo payments'] : ['do']
+        expect(await audit(world, point), point).toEqual({ orders: expected, payments: expected })
+      }
       await until(async () => (await preparedLeft(world)).length === 0, {
         what: 'no prepared transaction',
       })
-      expect(await audit(world, 'stopped')).toEqual({ orders: ['do'], payments: ['do'] })
       await runner.stop()
       await mine.close()
-    },
-    60_000,
-  )
-})
+    })
+
+    it.each(['two-phase.prepared', 'two-phase.decided'])(
+      'takes effect once if the process pauses at %s and resumes after the next runner has finished',
+      async (point) => {
+        await using world = await open(place)
+        const child = launch(world, 'stop', [point])
+        await until(() => isStopped(child.pid), { everyMs: 50 })
+        const mine = openTwoPhase(world.at)
+        const definition = moveSaga(mine)
+        const runner = await startRunner(mine.orders, [definition])
+        const handle = definition.get(mine.orders, 'stopped')
+        expect(await handle.result()).toEqual({ from: 'orders', to: 'payments' })
+        child.thaw()
+        await child.line((line) => line.ended === true)
+        await until(async () => (await preparedLeft(world)).length === 0, {
+          what: 'no prepared transaction',
+        })
+        expect(await audit(world, 'stopped')).toEqual({ orders: ['do'], payments: ['do'] })
+        await runner.stop()
+        await mine.close()
+      },
+      60_000,
+    )
+  },
+)

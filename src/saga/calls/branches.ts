@@ -5,13 +5,13 @@
 
 import { anySignal } from '../../core/abort.ts'
 import { HoldfastError } from '../../core/errors.ts'
-import { never } from '../activity.ts'
+import { never } from '../active-calls.ts'
 import { callsUnder, compensate } from '../compensate.ts'
 import { STAGE } from '../rows.ts'
 import { hashValue } from '../value.ts'
+import { assertName, BranchPosition, type PositionedCall } from './branch-position.ts'
 import { contextOf } from './context-of.ts'
 import { mayBegin, settledAs } from './perform.ts'
-import { assertName, BranchPosition, type PositionedCall } from './place.ts'
 
 type Branches = Readonly<Record<string, (s: never) => Promise<unknown>>>
 
@@ -105,7 +105,8 @@ async function runBranches(
     closed.map(({ path }) => path),
   )
   if (kind === 'race' && run.mailbox.requeue(lost)) run.wake()
-  if (!branch.signal.aborted && !(await compensate(run, lost, { includeSucceeded: kind === 'race' }))) return never()
+  if (!branch.signal.aborted && !(await compensate(run, lost, { includeSucceeded: kind === 'race' })))
+    return never()
   return { outcomes, decider }
 }
 

@@ -1,19 +1,19 @@
 import { HoldfastError } from '../../core/errors.ts'
 import { sql } from '../../store/sql.ts'
-import { never } from '../activity.ts'
-import { NEVER_ABORTED, compensate } from '../compensate.ts'
+import { never } from '../active-calls.ts'
+import { compensate, NEVER_ABORTED } from '../compensate.ts'
 import type { StepOptions } from '../context.ts'
 import { insertSagas } from '../journal-statements.ts'
-import { runnersOf } from '../local.ts'
-import { resolvePolicy } from '../policy.ts'
+import { runnersOf } from '../local-runners.ts'
+import { resolvePolicy } from '../retry-policy.ts'
 import { type CallRow, parseIdentity, type SagaState, STAGE } from '../rows.ts'
-import type { SagaRun } from '../run.ts'
 import type { Saga } from '../saga.ts'
+import type { SagaRun } from '../saga-run.ts'
 import { requestCancel } from '../signals.ts'
 import { newSaga } from '../start.ts'
 import { decodeSagaValue, encodeSagaValue, hashValue } from '../value.ts'
+import type { BranchPosition } from './branch-position.ts'
 import { mayBegin, STEP_TIMEOUT_MS, settledAs, UNDO_ATTEMPTS, wrapUndo } from './perform.ts'
-import type { BranchPosition } from './place.ts'
 
 type ChildOptions = Pick<StepOptions<unknown, unknown>, 'undo' | 'undoRetry' | 'undoLater'>
 
@@ -140,10 +140,13 @@ async function cancelChild(
   for (let isCancelRequested = false; ; isCancelRequested = true) {
     const end = await readChild(run, childId, row)
     if (end === 'taken') return false
-    if (end === 'stuck') throw new Error(`saga "${childId}" is stuck; resolve that child saga, then retry its parent`)
+    if (end === 'stuck')
+      throw new Error(`saga "${childId}" is stuck; resolve that child saga, then retry its parent`)
     if (end !== 'running') return end.state === 'completed' && { result: decodeSagaValue(end.output) }
     if (!isCancelRequested) {
-      await run.retryStatement('cancel a child saga', () => store.transaction((tx) => requestCancel(tx, childId)))
+      await run.retryStatement('cancel a child saga', () =>
+        store.transaction((tx) => requestCancel(tx, childId)),
+      )
       for (const runner of runnersOf(store)) runner.wake(childId)
     } else await run.wait(undefined, `the end of saga "${childId}"`, NEVER_ABORTED)
   }

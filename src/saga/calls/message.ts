@@ -1,13 +1,13 @@
 import { HoldfastError } from '../../core/errors.ts'
 import type { OutboundMessage } from '../../outbox/index.ts'
-import { never } from '../activity.ts'
+import { never } from '../active-calls.ts'
 import { compensate } from '../compensate.ts'
 import type { MessageCall } from '../context.ts'
 import { stepMessage } from '../message-step.ts'
 import { STAGE } from '../rows.ts'
 import { encodeSagaValue, hashValue } from '../value.ts'
+import type { BranchPosition } from './branch-position.ts'
 import { mayBegin, STEP_TIMEOUT_MS, settledAs, UNDO_POLICY } from './perform.ts'
-import type { BranchPosition } from './place.ts'
 import { nextSignal, received } from './wait.ts'
 
 /**

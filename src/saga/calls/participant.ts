@@ -1,9 +1,9 @@
 import { callStep, callThriftStep } from '../../participant/index.ts'
-import type { AttemptContext, AttemptPhase } from '../attempt.ts'
 import type { HttpCall, ThriftCall } from '../context.ts'
+import type { AttemptContext, AttemptPhase } from '../single-attempt.ts'
 import { encodeSagaValue } from '../value.ts'
+import type { BranchPosition } from './branch-position.ts'
 import { commonSpec, perform } from './perform.ts'
-import type { BranchPosition } from './place.ts'
 
 export function callHttp(branch: BranchPosition, name: string, http: HttpCall<unknown>): Promise<unknown> {
   return callParticipant(branch, 'http', name, http, sendHttp)

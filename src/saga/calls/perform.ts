@@ -12,17 +12,17 @@
 import * as v from 'valibot'
 import { failpoint } from '../../core/failpoint.ts'
 import { durationMs, flag, resolveOptions } from '../../core/option-schemas.ts'
-import { never } from '../activity.ts'
-import type { AttemptContext, AttemptPhase } from '../attempt.ts'
-import { attemptWithRetries, type RetryResult } from '../attempts.ts'
-import { NEVER_ABORTED, compensate, type Reversal } from '../compensate.ts'
+import { never } from '../active-calls.ts'
+import { compensate, NEVER_ABORTED, type Reversal } from '../compensate.ts'
 import type { UndoContext } from '../context.ts'
-import { describeThrown } from '../errors.ts'
+import { describeThrown } from '../describe-thrown.ts'
 import { takeAttempt } from '../late-attempts.ts'
-import { type ResolvedPolicy, type RetryPolicy, resolvePolicy, retryPolicy } from '../policy.ts'
+import { attemptWithRetries, type RetryLoopResult } from '../retry-loop.ts'
+import { type ResolvedPolicy, type RetryPolicy, resolvePolicy, retryPolicy } from '../retry-policy.ts'
 import { type CallRow, STAGE } from '../rows.ts'
+import type { AttemptContext, AttemptPhase } from '../single-attempt.ts'
 import { decodeSagaValue, encodeSagaValue, hashValue } from '../value.ts'
-import type { BranchPosition, PositionedCall } from './place.ts'
+import type { BranchPosition, PositionedCall } from './branch-position.ts'
 
 /** Describes how to run and compensate a step of any kind. */
 export interface StepSpec extends Omit<Reversal, 'phase'> {
@@ -47,7 +47,7 @@ export class RecordedByAttempt {
 
 export const STEP_TIMEOUT_MS = 60_000
 const ATTEMPTS = 5
-/** At the default maximum delay of 30 s, this many attempts take up to about eight hours. */
+/** At the default maximum delay of 30 s, this many attempts last up to eight hours. */
 export const UNDO_ATTEMPTS = 1_000
 
 const STEP_POLICY = resolvePolicy(undefined, ATTEMPTS)
@@ -72,7 +72,7 @@ export function commonSpec(
   name: string,
   { retry, undoRetry, undoLater = false, timeoutMs = STEP_TIMEOUT_MS }: CommonOptions,
   input: string | null,
-): Pick<StepSpec, 'hash' | 'doPolicy' | 'policy' | 'undoLater' | 'timeoutMs' | 'isPlain'> {
+): Pick<StepSpec, 'hash' | 'doPolicy' | 'policy' | 'undoLater' | 'timeoutMs' | 'lacksBarrier'> {
   if (retry !== undefined || undoRetry !== undefined || undoLater !== false || timeoutMs !== STEP_TIMEOUT_MS)
     resolveOptions(`step "${name}"`, Options, { retry, undoRetry, undoLater, timeoutMs })
   return {
@@ -86,7 +86,11 @@ export function commonSpec(
 }
 
 /** @throws SAGA_STEP_FAILED if the call failed permanently; the signal's reason if its branch was closed */
-export async function perform(branch: BranchPosition, call: PositionedCall, spec: StepSpec): Promise<unknown> {
+export async function perform(
+  branch: BranchPosition,
+  call: PositionedCall,
+  spec: StepSpec,
+): Promise<unknown> {
   const { run } = branch
   if (!branch.isSameInput(call, spec.hash) || run.changed !== undefined) return never()
   run.reversals.set(call.position, { ...spec, phase: call.kind === 'tcc' ? 'cancel' : 'undo' })
@@ -96,7 +100,8 @@ export async function perform(branch: BranchPosition, call: PositionedCall, spec
   if (settled.outcome === 'done') return decodeSagaValue(settled.result)
   // Compensate before throwing, because the code may catch the error and use the same seat or account again.
   // A closed branch is compensated later, as a whole.
-  if (!branch.signal.aborted && !(await compensate(run, [settled], { includeSucceeded: false }))) return never()
+  if (!branch.signal.aborted && !(await compensate(run, [settled], { includeSucceeded: false })))
+    return never()
   throw branch.failure(settled)
 }
 
@@ -130,7 +135,11 @@ async function settle(branch: BranchPosition, row: CallRow, spec: StepSpec): Pro
   const isPivot = row.kind === 'pivot' && !branch.signal.aborted
   if (isPivot) run.cancellation.beginPivot()
   const phase: AttemptPhase = row.kind === 'tcc' ? 'try' : 'do'
-  const bounds = { policy: spec.doPolicy, timeoutMs: spec.timeoutMs, signal: isPivot ? NEVER_ABORTED : branch.signal }
+  const bounds = {
+    policy: spec.doPolicy,
+    timeoutMs: spec.timeoutMs,
+    signal: isPivot ? NEVER_ABORTED : branch.signal,
+  }
   const attempted =
     (await awaitLateAttempt(branch, row)) ??
     (await attemptWithRetries(run, row, phase, bounds, (context) => attemptAndEncode(spec, context, row)))
@@ -156,16 +165,22 @@ async function settle(branch: BranchPosition, row: CallRow, spec: StepSpec): Pro
 }
 
 /**
- * Waits up to `abandonMs` for an attempt that an earlier run in this process left in flight, for example after
- * losing its lease. Returns undefined unless such an attempt succeeds.
+ * Waits up to `abandonMs` for an attempt that an earlier run in this process left in flight, for example
+ * after losing its lease. Returns undefined unless such an attempt succeeds.
  */
-async function awaitLateAttempt({ run }: BranchPosition, row: CallRow): Promise<RetryResult<unknown> | undefined> {
+async function awaitLateAttempt(
+  { run }: BranchPosition,
+  row: CallRow,
+): Promise<RetryLoopResult<unknown> | undefined> {
   const running = takeAttempt(run.row.incarnation, row.position)
   if (running === undefined) return undefined
   const timeout = new AbortController()
   try {
     const waiting = run.env.store.clock.sleep(run.env.abandonMs, timeout.signal).catch(() => {})
-    const attempted = await Promise.race([running.then((value) => ({ kind: 'done', value }) as const), waiting])
+    const attempted = await Promise.race([
+      running.then((value) => ({ kind: 'done', value }) as const),
+      waiting,
+    ])
     if (attempted !== undefined) return attempted
     run.abandon(row.position, running)
     return undefined

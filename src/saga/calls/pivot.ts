@@ -1,10 +1,10 @@
-import { never } from '../activity.ts'
-import type { AttemptContext } from '../attempt.ts'
+import { never } from '../active-calls.ts'
 import { confirmAll } from '../compensate.ts'
 import type { ForwardOptions } from '../context.ts'
+import type { AttemptContext } from '../single-attempt.ts'
+import type { BranchPosition } from './branch-position.ts'
 import { contextOf } from './context-of.ts'
 import { commonSpec, perform } from './perform.ts'
-import type { BranchPosition } from './place.ts'
 
 /** Runs the pivot and returns a new context with its result. The old context rejects all further calls. */
 export function callPivot(

@@ -1,10 +1,9 @@
 import { HoldfastError } from '../../core/errors.ts'
-
-import type { AttemptContext } from '../attempt.ts'
 import type { StepOptions } from '../context.ts'
+import type { AttemptContext } from '../single-attempt.ts'
 import { encodeSagaValue } from '../value.ts'
+import type { BranchPosition } from './branch-position.ts'
 import { commonSpec, perform, wrapUndo } from './perform.ts'
-import type { BranchPosition } from './place.ts'
 
 type Work = (context: AttemptContext & { input: unknown }) => unknown
 

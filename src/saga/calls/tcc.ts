@@ -1,6 +1,6 @@
 import type { Tcc } from '../context.ts'
+import type { BranchPosition } from './branch-position.ts'
 import { commonSpec, perform, wrapUndo } from './perform.ts'
-import type { BranchPosition } from './place.ts'
 
 /** Runs the `try` phase, and registers `confirm` and `cancel` for compensate.ts to run later. */
 export function callTcc(branch: BranchPosition, name: string, phases: Tcc<unknown>): Promise<unknown> {

@@ -1,15 +1,15 @@
 import type { Participant } from '../../participant/index.ts'
 import type { Store } from '../../store/store.ts'
 import type { OwnTransaction } from '../../store/transaction.ts'
-import type { AttemptContext } from '../attempt.ts'
 import { finishedAs } from '../compensate.ts'
 import type { TransactionStepOptions } from '../context.ts'
 import { staleEpochError } from '../journal.ts'
 import { readCalls, writeCall } from '../journal-statements.ts'
 import { type CallRow, STAGE } from '../rows.ts'
-import type { SagaRun } from '../run.ts'
+import type { SagaRun } from '../saga-run.ts'
+import type { AttemptContext } from '../single-attempt.ts'
+import type { BranchPosition } from './branch-position.ts'
 import { commonSpec, encodeStepResult, perform, RecordedByAttempt, settledAs } from './perform.ts'
-import type { BranchPosition } from './place.ts'
 
 type Work = (tx: OwnTransaction, context: AttemptContext) => Promise<unknown>
 
@@ -57,7 +57,9 @@ export function callTransaction(
       undo:
         undo &&
         (async (context, result, { position }) => {
-          const recorded = await withRow(run, context, undo(result), () => finishedAs(run, position, 'compensated'))
+          const recorded = await withRow(run, context, undo(result), () =>
+            finishedAs(run, position, 'compensated'),
+          )
           return recorded.row
         }),
     })

@@ -1,10 +1,10 @@
 import type { Participant } from '../../participant/index.ts'
 import type { OwnTransaction, Store } from '../../store/index.ts'
 import type { TwoPhase } from '../../two-phase/index.ts'
-import type { AttemptContext, AttemptPhase } from '../attempt.ts'
 import type { TwoPhaseStepOptions } from '../context.ts'
+import type { AttemptContext, AttemptPhase } from '../single-attempt.ts'
+import type { BranchPosition } from './branch-position.ts'
 import { commonSpec, perform } from './perform.ts'
-import type { BranchPosition } from './place.ts'
 
 type Work = (txs: readonly OwnTransaction[], context: AttemptContext) => Promise<unknown>
 

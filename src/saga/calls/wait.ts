@@ -6,8 +6,8 @@ import type { ReceiveOptions } from '../context.ts'
 import { type CallRow, STAGE } from '../rows.ts'
 import type { Signal } from '../signals.ts'
 import { decodeSagaValue, standardSchema } from '../value.ts'
+import type { BranchPosition } from './branch-position.ts'
 import { mayBegin, settledAs } from './perform.ts'
-import type { BranchPosition } from './place.ts'
 
 /** A wait can last up to 100 years. */
 const waitMs = durationMs({ min: 0, max: 3_155_760_000_000 })

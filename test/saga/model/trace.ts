@@ -2,7 +2,7 @@
  * Checks the trace of a real saga against the model. The trace lists all committed journal rows and all
  * attempts in database order. The model decides which calls may run and which need compensation.
  */
-import { type Call, needsCompensation, mayHaveEffect } from './replay.ts'
+import { type Call, mayHaveEffect, needsCompensation } from './replay.ts'
 import { PROTOCOL } from './scenarios.ts'
 import type { Row, Run } from './world.ts'
 
@@ -37,7 +37,8 @@ export function checkTrace(events: readonly TraceEvent[], hasUndo: (step: string
     )
     return call && { ...call, lost }
   }
-  const awaitsUndo = (step: string): boolean => hasUndo(step) && needsCompensation(callOf(step) as Call, run, PROTOCOL)
+  const awaitsUndo = (step: string): boolean =>
+    hasUndo(step) && needsCompensation(callOf(step) as Call, run, PROTOCOL)
   const statusOf = (position: string): number => {
     const row = run.rows[position]
     if (row === undefined) return 0

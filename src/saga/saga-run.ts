@@ -15,20 +15,18 @@
  * - `put` only queues a write. Callers await `durable` before they start an effect.
  * - `end`, `park` and `stuck` write the saga's row before the run leaves memory. `lose` cannot write, so the
  *   runner's sweep or the partition's next holder releases the row.
- * - Once the run is over, its calls never settle, and the suspended code is garbage-collected. Throwing would
- *   be wrong: the saga's code could catch the error and take a path that no replay takes.
+ * - Once the run has ended, its calls never settle, and the suspended code is garbage-collected. Throwing
+ *   would be wrong: the saga's code could catch the error and take a path that no replay takes.
  *
  * See also recorded-calls.ts (the rows), active-calls.ts (waits) and cancellation.ts (deadline and pivot).
  */
 
 import { backoffMs } from '../core/backoff.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { ActiveCalls, never } from './activity.ts'
-import type { AttemptPhase } from './attempt.ts'
+import { ActiveCalls, never } from './active-calls.ts'
 import { Cancellation } from './cancellation.ts'
-import { RecordedCalls } from './recorded-calls.ts'
 import type { Reversal } from './compensate.ts'
-import { describeThrown, type ErrorRecord } from './errors.ts'
+import { describeThrown, type ErrorRecord } from './describe-thrown.ts'
 import {
   AheadOfStore,
   AlreadyStarted,
@@ -38,14 +36,16 @@ import {
 } from './journal.ts'
 import { markUnknown } from './journal-statements.ts'
 import { abandonAttempt, keepAttempt } from './late-attempts.ts'
-import type { SagaEnd } from './local.ts'
+import type { SagaEnd } from './local-runners.ts'
 import { Mailbox } from './mailbox.ts'
+import { RecordedCalls } from './recorded-calls.ts'
 import { type CallRow, type SagaChange, type SagaRow, type SagaState, STAGE, sagaIdentity } from './rows.ts'
 import type { RunEnvironment } from './run-environment.ts'
 import type { Signal } from './signals.ts'
+import type { AttemptPhase } from './single-attempt.ts'
 
 /** The reason why a saga compensates. */
-export interface Cause {
+export interface CompensationCause {
   readonly kind: 'failed' | 'cancelled'
   readonly error: ErrorRecord
 }
@@ -131,7 +131,7 @@ export class SagaRun {
     this.codeChanged(
       new HoldfastError('SAGA_CHANGED', {
         sagaId: this.id,
-        'place': path === '' ? 'the end of the code' : `the end of branch "${path.slice(0, -1)}"`,
+        place: path === '' ? 'the end of the code' : `the end of branch "${path.slice(0, -1)}"`,
         recorded: `${skipped.kind} "${skipped.step}"`,
         called: 'no such call',
       }),
@@ -172,7 +172,7 @@ export class SagaRun {
   }
 
   /** Adds a statement to the transaction that commits the pending rows. */
-  addStatement(work: PendingWrites["statements"][number]): void {
+  addStatement(work: PendingWrites['statements'][number]): void {
     this.writer.pending().statements.push(work)
   }
 
@@ -182,7 +182,7 @@ export class SagaRun {
     return writes.durable
   }
 
-  /** Resolves when all queued writes are durable. Never settles if the run is over. */
+  /** Resolves when all queued writes are durable. Never settles if the run has ended. */
   async durable(): Promise<void> {
     try {
       await this.writer.durable()
@@ -193,8 +193,8 @@ export class SagaRun {
   }
 
   /**
-   * Retries an internal statement until it succeeds or the run is over. Its errors must not reach the saga's
-   * code, which would mistake them for the failure of a step.
+   * Retries an internal statement until it succeeds or the run has ended. Its errors must not reach the
+   * saga's code, which would mistake them for the failure of a step.
    */
   async retryStatement<T>(description: string, work: () => Promise<T>): Promise<T> {
     const { log, store } = this.env
@@ -230,7 +230,7 @@ export class SagaRun {
   }
 
   /**
-   * Waits until `untilMs` or until an event arrives. The saga may be parked meanwhile.
+   * Waits until `untilMs` or until an event arrives. The saga may be parked during the wait.
    * @throws the signal's reason if the signal aborts
    */
   async wait(untilMs: number | undefined, description: string, signal: AbortSignal): Promise<void> {
@@ -244,7 +244,7 @@ export class SagaRun {
     if (this.#over) return never()
   }
 
-  /** Awaits other calls of the saga. The caller is not active meanwhile, so the saga may be parked. */
+  /** Awaits other calls of the saga. The caller is not active during the wait, so the saga may be parked. */
   async pause<T>(others: Promise<T>): Promise<T> {
     this.leave()
     try {
@@ -272,7 +272,9 @@ export class SagaRun {
     })
   }
 
-  /** Tracks an attempt that ignores its abort signal, so that the undo is repeated if the attempt ends late. */
+  /**
+   * Tracks an attempt that ignores its abort signal, so that the undo is repeated if the attempt ends late.
+   */
   abandon(position: string, running: Promise<unknown>): void {
     this.env.log.warn('an attempt ignores its signal', {
       saga: this.id,
@@ -309,7 +311,7 @@ export class SagaRun {
     if (this.idle && !this.#over) void this.park(this.env.nowMs())
   }
 
-  /** Resolves if a new call may begin. Never settles if the run is over, yielding or a dry run. */
+  /** Resolves if a new call may begin. Never settles if the run has ended, is yielding or is a dry run. */
   async mayBegin(): Promise<void> {
     if (this.#over || this.env.dry) await never()
     if (!this.#yielding) return
@@ -418,7 +420,9 @@ export class SagaRun {
     }
   }
 
-  /** Ends the run without writing, for example after a lost lease. The partition's holder reloads the saga. */
+  /**
+   * Ends the run without writing, for example after a lost lease. The partition's holder reloads the saga.
+   */
   lose(reason: unknown): void {
     if (this.#over) return
     this.#stop()
@@ -465,14 +469,14 @@ export class SagaRun {
     this.#activity.wake()
   }
 
-  /** Disables cancellation and clears the park timer. Called when the code has ended or the run is over. */
+  /** Disables cancellation and clears the park timer. Called when the code or the run has ended. */
   disarm(): void {
     this.cancellation.disable()
     clearTimeout(this.#parkTimer)
   }
 
   /** Records the decision to compensate. From now on no new call begins, even in a replay. */
-  decideToCompensate(cause: Cause): void {
+  decideToCompensate(cause: CompensationCause): void {
     if (this.calls.compensationDecision !== undefined) return
     this.put(this.calls.newDecision('compensate', JSON.stringify(cause), this.env.nowMs()))
     const writes = this.writer.pending()

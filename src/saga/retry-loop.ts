@@ -1,13 +1,19 @@
 import { CLOCK_TOLERANCE_MS } from '../core/clock-tolerance.ts'
 import { isHoldfastError } from '../core/errors.ts'
-import { never } from './activity.ts'
-import { AbortedError, type AttemptContext, type AttemptPhase, attemptOnce, phaseKeyName } from './attempt.ts'
-import { describeThrown } from './errors.ts'
-import { isFinal, isNotApplied, isUnavailable, type ResolvedPolicy, waitMs } from './policy.ts'
+import { never } from './active-calls.ts'
+import { describeThrown } from './describe-thrown.ts'
+import { isFinal, isNotApplied, isUnavailable, type ResolvedPolicy, waitMs } from './retry-policy.ts'
 import { type CallRow, STAGE } from './rows.ts'
-import type { SagaRun } from './run.ts'
+import type { SagaRun } from './saga-run.ts'
+import {
+  AbortedError,
+  type AttemptContext,
+  type AttemptPhase,
+  attemptOnce,
+  phaseKeyName,
+} from './single-attempt.ts'
 
-export type RetryResult<T> =
+export type RetryLoopResult<T> =
   | { readonly kind: 'done'; readonly value: T }
   | {
       readonly kind: 'failed'
@@ -32,7 +38,7 @@ export async function attemptWithRetries<T>(
   phase: AttemptPhase,
   { policy, timeoutMs, signal }: RetryLimits,
   work: (context: AttemptContext) => T | Promise<T>,
-): Promise<RetryResult<T>> {
+): Promise<RetryLoopResult<T>> {
   const { env } = run
   const { position, step } = given
   const caller = given.caller ?? run.identity
@@ -81,7 +87,8 @@ export async function attemptWithRetries<T>(
       attempts: attempt,
       failures,
       dueAtMs: Math.ceil(env.nowMs() + waitMs(attempt, error, policy, env.store.clock)),
-      // Every replay must throw the call's original error, so an error of the compensation must not replace it.
+      // Every replay must throw the call's original error, so an error of the compensation must not replace
+      // it.
       error: !isForward && row.outcome === 'failed' ? row.error : JSON.stringify(describeThrown(error)),
       outcome: isForward ? (unknown ? 'failed' : null) : row.outcome,
     })
@@ -104,7 +111,9 @@ async function isSuperseded(run: SagaRun, error: unknown): Promise<boolean> {
   return true
 }
 
-/** True if the retry is not due yet. Ignores delays above `capMs`: they were set while the clock was ahead. */
+/**
+ * True if the retry is not due yet. Ignores delays above `capMs`: they were set while the clock was ahead.
+ */
 function isPending(leftMs: number, { capMs }: { readonly capMs: number }): boolean {
   return leftMs > 0 && leftMs <= capMs + CLOCK_TOLERANCE_MS
 }

@@ -1,6 +1,6 @@
 import { type Deferred, deferred } from '../core/deferred.ts'
-import type { SagaEnd } from './local.ts'
-import type { SagaRun } from './run.ts'
+import type { SagaEnd } from './local-runners.ts'
+import type { SagaRun } from './saga-run.ts'
 
 interface Held {
   readonly run: SagaRun

@@ -2,7 +2,7 @@ import { AsyncLocalStorage } from 'node:async_hooks'
 import { channels } from '../core/channels.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { failpoint } from '../core/failpoint.ts'
-import { isNotApplied } from './policy.ts'
+import { isNotApplied } from './retry-policy.ts'
 
 export interface AttemptContext {
   /** The saga's id. */
@@ -73,7 +73,8 @@ export async function attemptOnce<T>(
   const onAbort = (): void => stop(signal.reason)
   signal.addEventListener('abort', onAbort, { once: true })
   const timer = setTimeout(
-    () => stop(new HoldfastError('STEP_TIMEOUT', { subject: `${phase} of step "${identity.step}"`, timeoutMs })),
+    () =>
+      stop(new HoldfastError('STEP_TIMEOUT', { subject: `${phase} of step "${identity.step}"`, timeoutMs })),
     timeoutMs,
   )
   let running: Promise<T> | undefined

@@ -4,22 +4,22 @@ import type { HeldLease } from '../lease/index.ts'
 import type { Store } from '../store/store.ts'
 import {
   type Claim,
-  type Claimed,
+  type ClaimedSaga,
   claim,
+  markRead,
   type PollResult,
   pollPartitions,
-  markRead,
   readEvents,
   readHeld,
   release,
 } from './claim.ts'
 import type { Guard } from './journal-statements.ts'
 import { guardOf, type Partitions } from './partitions.ts'
-import { isNotApplied } from './policy.ts'
+import { isNotApplied } from './retry-policy.ts'
 import type { SagaRow } from './rows.ts'
-import type { SagaRun } from './run.ts'
 import type { AnySaga } from './runner-options.ts'
-import type { SagasInMemory } from './runs.ts'
+import type { SagaRun } from './saga-run.ts'
+import type { SagasInMemory } from './sagas-in-memory.ts'
 import { wakeMisdated } from './wake-misdated.ts'
 
 interface LoaderOptions {
@@ -27,7 +27,7 @@ interface LoaderOptions {
   readonly known: ReadonlyMap<string, AnySaga>
   readonly partitions: Partitions
   readonly runs: SagasInMemory
-  start(claimed: Claimed, guard: Guard): SagaRun | undefined
+  start(claimed: ClaimedSaga, guard: Guard): SagaRun | undefined
 }
 
 /** How often to search for sagas that this runner should have in memory but does not. */
@@ -102,9 +102,9 @@ export class SagaLoader {
   }
 
   /**
-   * Releases sagas that are marked as held by this runner but are not in its memory, so that no failure leaves
-   * a saga without an owner. Reads the rows before checking memory, so that a saga that has just started is
-   * not released.
+   * Releases sagas that are marked as held by this runner but are not in its memory, so that no failure
+   * leaves a saga without an owner. Reads the rows before checking memory, so that a saga that has just
+   * started is not released.
    */
   async #sweep(held: readonly HeldLease[]): Promise<void> {
     const { store, runs } = this.#parts
@@ -150,7 +150,7 @@ export class SagaLoader {
     }
   }
 
-  #start(claimed: Claimed): void {
+  #start(claimed: ClaimedSaga): void {
     const lease = this.#parts.partitions.open().find(({ name }) => name === claimed.row.partition)
     const run = lease && this.#parts.start(claimed, guardOf(lease))
     if (run === undefined) this.sweepSoon()

@@ -88,7 +88,7 @@ export class ActiveCalls {
   }
 
   /**
-   * Waits until `untilMs` or until `wake` is called. The call does not count as active meanwhile.
+   * Waits until `untilMs` or until `wake` is called. The call does not count as active during the wait.
    * @throws the signal's reason if the signal aborts
    */
   async wait(untilMs: number | undefined, description: string, signal: AbortSignal): Promise<void> {

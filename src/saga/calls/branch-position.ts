@@ -1,11 +1,11 @@
 import { createHash } from 'node:crypto'
 import { checkArguments, isName } from '../../core/arguments.ts'
 import { HoldfastError } from '../../core/errors.ts'
-import { never } from '../activity.ts'
-import { runningStep } from '../attempt.ts'
-import type { ErrorRecord } from '../errors.ts'
+import { never } from '../active-calls.ts'
+import type { ErrorRecord } from '../describe-thrown.ts'
 import { type CallKind, type CallRow, STAGE } from '../rows.ts'
-import type { SagaRun } from '../run.ts'
+import type { SagaRun } from '../saga-run.ts'
+import { runningStep } from '../single-attempt.ts'
 
 /** One call of a saga's code. */
 export interface PositionedCall {
@@ -159,7 +159,9 @@ export class BranchPosition {
   #changed(call: PositionedCall, recorded: string, called: string): void {
     const where = this.path === '' ? 'the saga' : `branch "${this.path.slice(0, -1)}"`
     const location = `call ${call.position.slice(this.path.length)} of ${where}`
-    this.run.codeChanged(new HoldfastError('SAGA_CHANGED', { sagaId: this.run.id, 'place': location, recorded, called }))
+    this.run.codeChanged(
+      new HoldfastError('SAGA_CHANGED', { sagaId: this.run.id, place: location, recorded, called }),
+    )
   }
 
   /** Builds a row for a new call, without writing it. */
@@ -188,7 +190,9 @@ export class BranchPosition {
     }
   }
 
-  /** Builds the error of a failed call from its row, so that the first run and replays throw the same error. */
+  /**
+   * Builds the error of a failed call from its row, so that the first run and replays throw the same error.
+   */
   failure(row: CallRow): HoldfastError<'SAGA_STEP_FAILED'> {
     this.advanceTime(row)
     const error = JSON.parse(row.error ?? '{}') as ErrorRecord
@@ -248,7 +252,9 @@ export function assertName(kind: string, name: unknown): void {
   checkArguments(
     kind,
     isName('the name', name, NAME_MAX),
-    typeof name !== 'string' || !/[/\n]/.test(name) || `the name "${name}" must not contain "/" or a line break`,
+    typeof name !== 'string' ||
+      !/[/\n]/.test(name) ||
+      `the name "${name}" must not contain "/" or a line break`,
     typeof name !== 'string' ||
       !/#\d+$|:(undo|confirm|cancel)$/.test(name) ||
       `the name "${name}" must not end with a reserved suffix ("#" and a number, ":undo", ":confirm" or ":cancel")`,

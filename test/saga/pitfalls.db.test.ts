@@ -108,7 +108,7 @@ describe.each(stores)('pitfalls on $name', ({ open }) => {
         'book',
         other,
         async (tx) => tx.execute(sql`insert into effects (saga, what) values (${s.sagaId}, 'booked')`),
-        { undo: (tx) => tx.execute(sql`insert into effects (saga, what) values (${s.sagaId}, 'gave back')`) },
+        { undo: (tx) => tx.execute(sql`insert into effects (saga, what) values (${s.sagaId}, 'cancelled')`) },
       )
       await s.step('wait', () => gate.promise)
       throw new Error('no')
@@ -125,7 +125,7 @@ describe.each(stores)('pitfalls on $name', ({ open }) => {
       (tx) => tx.execute(sql`insert into effects (saga, what) values ('n', 'booked again')`),
     )
     await expect(late).rejects.toMatchObject({ code: 'STEP_UNDONE' })
-    expect(await effectsOf(other, 'n')).toEqual(['booked', 'gave back'])
+    expect(await effectsOf(other, 'n')).toEqual(['booked', 'cancelled'])
   })
 
   it('100 concurrent starts with the same id create one saga without a deadlock', async () => {
