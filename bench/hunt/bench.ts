@@ -14,7 +14,10 @@ const APPLICATIONS = [
   { name: 'generated', script: './generated.mjs', planted: 10, secondsMax: BUDGET_SECONDS },
 ]
 
-/** The whole command, with recording and remedies: its duration, the share of planted races that it finds, and false alarms. */
+/**
+ * Measures the whole command, including recording and remedies: its duration, the percentage of planted races
+ * that it finds, and its false alarms.
+ */
 export const bench: Bench = {
   async run({ serverUrl, rounds, only, progress }) {
     const samples: Sample[] = []

@@ -1,4 +1,4 @@
-// An application with 40 endpoints over 20 tables, and one request to each. Ten endpoints have a planted race.
+// An application with 40 endpoints on 20 tables, which calls each endpoint once. Ten have a planted race.
 import { once } from 'node:events'
 import express from 'express'
 import pg from 'pg'

@@ -12,9 +12,12 @@ interface Message {
   readonly error?: string
 }
 
-const CLOSED = 'the process of the application has ended'
+const CLOSED = 'the application process has exited'
 
-/** Calls in both directions between the command and one process. The socket keeps a process alive only during a call. */
+/**
+ * Two-way remote calls between the `holdfast` process and one application process. The socket keeps a process
+ * alive only while it waits for a reply.
+ */
 export class Channel {
   readonly #socket: Socket
   readonly #handlers: Handlers

@@ -1,8 +1,10 @@
 /**
- * Spends the budget on the suspected pairs.
+ * Searches the suspected pairs for races, most likely pair first, until the time limit expires.
  *
- * Each variant of a pair is a job. Starting the command is expensive, so a host tries all open jobs, also those of other test
- * files. A job that ends without a verdict stays open until each of its own entries has had its turn.
+ * Each variant of a pair is a job. A job has entries: points at which a second run of the user's command can
+ * be stopped to host the search. Starting the command is slow, so each host tries all open jobs, including
+ * jobs from other test files. A job without a verdict stays open until all of its own entries have been
+ * tried.
  */
 import { headline } from '../race/difference-text.ts'
 import { usesIssued } from './credentials.ts'
@@ -70,7 +72,7 @@ export class Confirmation {
     this.#jobs = pairs
       .flatMap((pair) =>
         pair.variants.map((variant, at): Job => {
-          // A new pair is more promising than another variant of a route with itself.
+          // Later variants rank lower, especially if the pair consists of the same route twice.
           const step = pair.names[0] === pair.names[1] ? 4 : 0.2
           const job = { pair, variant, score: pair.score / (1 + at * step) }
           const known = options.known.get(pair)
@@ -101,7 +103,7 @@ export class Confirmation {
     }
   }
 
-  /** A pair is clean only if none of its variants is left without a verdict. */
+  /** Combines the results of a pair's variants. The pair is clean only if every variant has a verdict. */
   resultOf(pair: Pair): RememberedResult {
     const results = this.#jobs.filter((job) => job.pair === pair).map(({ result }) => result)
     const [worst] = ['race', 'unknown', 'untried'].flatMap((kind) =>
@@ -137,7 +139,7 @@ export class Confirmation {
       const { finding, tasks, name, coverage, untested } = verdict.report
       if (finding === undefined) {
         const [reason] =
-          coverage.unrepeated > 0 ? ['a run ended as no serial order does, but did not repeat'] : untested
+          coverage.unrepeated > 0 ? ['one run did not match any serial order, but a replay did not reproduce it'] : untested
         if (!verdict.isComplete) job.result = UNTRIED
         else
           job.result =
@@ -168,12 +170,15 @@ export class Confirmation {
   }
 }
 
-/** The function of an operation exists only in its own process. */
+/** An operation is a closure, so only the process of its own script can run it. */
 function fits(variant: Variant, { script }: StopCondition): boolean {
   return variant.every((call) => call.operation === undefined || call.script === script)
 }
 
-/** The first request of a test file is reached soonest. The request itself has the stubs of its own test in place. */
+/**
+ * Returns the entries to try, in order. The first request of the test file comes first, because it is reached
+ * soonest. The recorded request comes next, because the stubs of its test are installed at that point.
+ */
 function entriesOf(variant: Variant, { calls, exitCode }: HuntRecording): StopCondition[] {
   const { script, isTest } = variant[0]
   const operations = [...new Set(variant.flatMap(({ operation }) => operation ?? []))].sort()

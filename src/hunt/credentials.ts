@@ -2,10 +2,10 @@
 import type { HttpRequest, Issued } from './model.ts'
 
 const IDENTIFYING = /cookie|auth|token|csrf|xsrf|session|api-?key|user|customer/
-/** Shorter values occur in headers by accident. */
+/** Requires 8 characters, because a shorter value could match a header by accident. */
 const TOKEN = /^[\w.%+/=~:-]{8,}$/
 
-/** Returns the headers that say who sends the request. */
+/** Returns the headers that identify the sender of the request. */
 export function credentialHeaders(request: HttpRequest | undefined): Record<string, string> {
   const headers = Object.entries(request?.headers ?? {})
   return Object.fromEntries(
@@ -13,7 +13,7 @@ export function credentialHeaders(request: HttpRequest | undefined): Record<stri
   )
 }
 
-/** Returns the request as the sender of `other` would send it. */
+/** Returns a copy of `request` with the credentials of `other`. */
 export function sentAs(request: HttpRequest, other: HttpRequest): HttpRequest {
   const own = credentialHeaders(request)
   const rest = Object.entries(request.headers).filter(([name]) => !(name in own))
@@ -36,7 +36,7 @@ export function usesIssued(request: HttpRequest | undefined, issued: Issued = {}
   return Object.values(issued).some((token) => identity.includes(token))
 }
 
-/** Replaces the credentials of an earlier login by those of a new one. */
+/** Replaces the credentials from the recorded login with the credentials from a new login. */
 export function renewed(request: HttpRequest, before: Issued, now: Issued): HttpRequest {
   const renew = (text: string): string =>
     Object.entries(before).reduce(

@@ -1,4 +1,4 @@
-/** The databases that the application connects to: which may be changed, and how each gets its rows back. */
+/** Checks which of the application's databases may be changed, and saves and restores their rows. */
 import type { EventEmitter } from 'node:events'
 import { existsSync, rmSync, writeFileSync } from 'node:fs'
 import { createRequire } from 'node:module'
@@ -37,9 +37,9 @@ export interface DatabaseRules {
 /** An open connection would keep a test from dropping or copying its database. */
 const IDLE_MS = 200
 const READ_ATTEMPTS = 4
-/** A lock was not free, or the application dropped a table during the read. */
+/** Errors that a retry may fix: a table was locked, or the application dropped it during the read. */
 const PASSING = ['55P03', '40P01', '42P01', 'XX000']
-/** The database or its server does not exist, or not yet. */
+/** Errors that mean that the database or its server does not exist yet or was removed. */
 const ABSENT = ['3D000', 'ECONNREFUSED', '57P03', 'ENOENT']
 
 const hasCode = (error: unknown, codes: readonly string[]): boolean =>
@@ -59,7 +59,9 @@ export class Databases {
     return [...this.#known.keys()]
   }
 
-  /** Checks a database before the command starts, because programs without the agent may change it first. */
+  /**
+   * Checks a database before the user's command starts, because programs such as psql run without the agent.
+   */
   async admitUrl(url: string | undefined): Promise<void> {
     const Client = driverOf([this.#rules.root])
     if (Client === undefined || !/^postgres(ql)?:/.test(url ?? '')) return
@@ -67,7 +69,9 @@ export class Databases {
     await this.admit({ host, port, database, user, password, ssl }, [])
   }
 
-  /** Checks a database before the application's first connection. Returns false if the database does not exist. */
+  /**
+   * Checks a database before the application first connects. Returns false if the database does not exist.
+   */
   async admit(address: DatabaseAddress, folders: readonly string[]): Promise<boolean> {
     const name = databaseName(address)
     if (!this.#admissions.has(name)) this.#admissions.set(name, this.#admit(name, address, folders))
@@ -88,7 +92,7 @@ export class Databases {
     const backup = memory.path(`restore-${digest(name).slice(0, 8)}.sql`)
     if (existsSync(backup))
       throw failure(
-        `another search is running on the database ${name}, or was killed: to get the earlier rows back, run ${backup} with psql; then delete that file`,
+        `another search is running on the database ${name}, or was killed. If it was killed, run ${backup} with psql to restore the rows, then delete that file`,
       )
     const isNamed = named !== undefined && databaseName(new Client({ connectionString: named })) === name
     const database = new Database(() => new Client(address), backup, isNamed && isTemporary)
@@ -105,7 +109,7 @@ export class Databases {
     return this.#known.get(name)?.read()
   }
 
-  /** Saves the rows that `restore` brings back. Databases that appear later are saved when they are admitted. */
+  /** Saves the rows for `restore`. Databases that appear later are saved when they are admitted. */
   async save(): Promise<void> {
     this.#saves = true
     for (const [name, database] of this.#known) {
@@ -124,7 +128,9 @@ export class Databases {
     }
   }
 
-  /** Refuses the writes of other clients, also to the tables that the start of the command has created. */
+  /**
+   * Rejects writes from other clients, including writes to tables that the application created at start-up.
+   */
   async guard(): Promise<void> {
     for (const database of this.#known.values()) {
       try {
@@ -135,12 +141,15 @@ export class Databases {
     }
   }
 
-  /** The start of the command may have run new migrations. Saves the tables that these added or altered, as they are now. */
+  /** Saves the current rows of tables that a migration added or altered during the application's start-up. */
   async saveMigrated(): Promise<void> {
     for (const database of this.#known.values()) await database.saveMigrated()
   }
 
-  /** Call this only when no process of the application is left. `isLast` deletes the backups of restored databases. */
+  /**
+   * Restores the saved rows. Call this only after all application processes have exited. If `isLast` is true,
+   * also deletes the backup files of the restored databases.
+   */
   async restore(isLast = false): Promise<void> {
     await Promise.allSettled(this.#admissions.values())
     const problems: string[] = []
@@ -216,7 +225,7 @@ class Database {
   }
 
   async save(): Promise<State> {
-    // The start-up may fill a database without the user's rows by any program.
+    // An empty database is guarded only after start-up, so that any program can seed it.
     if (!this.wasEmpty) await this.guard.start()
     const state = await this.read()
     this.#keep(state, await this.#objects())
@@ -253,7 +262,8 @@ class Database {
     if (this.#saved === undefined) return
     const { state, objects } = this.#saved
     try {
-      // The command was stopped before its own cleanup. Objects are dropped only if no earlier row can be in them.
+      // The user's command was killed before its cleanup, so drop the objects that it created. This is safe
+      // only if the database had no tables before: a migration may have moved saved rows to a new table.
       if (!hasTables(objects)) {
         const added = (await this.#objects()).filter((text) => !objects.includes(text))
         await this.#use((client) => client.query(added.join(';')))

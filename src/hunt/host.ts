@@ -1,4 +1,6 @@
-/** Runs the command again up to an entry. The process that reaches the entry hosts the searches. */
+/**
+ * Runs the user's command again until a process reaches the `StopCondition`. That process hosts the searches.
+ */
 import { messageOf } from '../core/thrown.ts'
 import type { Channel } from './channel.ts'
 import { launch, orUndefinedAfter, type Project } from './launch.ts'
@@ -8,7 +10,7 @@ export interface Host {
   /** False once the process has ended or stopped replying. */
   readonly isAlive: boolean
   search(search: Search): Promise<PairVerdict>
-  /** Tries remedies for the race of this name. Returns undefined if no trial came to a result. */
+  /** Tries remedies for the named race. Returns undefined if no trial produced a result. */
   remedy(name: string, seconds: number): Promise<string | undefined>
 }
 
@@ -18,11 +20,11 @@ export interface HostOptions {
   readonly signal: AbortSignal
 }
 
-/** A search runs its serial orders even if its time has expired. */
+/** Extra time to wait for a reply, because a search runs its serial orders even after its time limit. */
 const OVERTIME_MS = 60_000
 const PAUSE_MS = 10_000
 
-/** Afterwards the command's processes have ended, and the databases have their saved rows. */
+/** Starts a host and calls `use`. Then kills the application's processes and restores the saved rows. */
 export async function withHost<T>(
   project: Project,
   { entry, startMs, signal }: HostOptions,
@@ -38,7 +40,7 @@ export async function withHost<T>(
     state: (database: string) => project.databases.read(database),
   }))
   try {
-    // An abort waits for the entry too: a command that is killed during its migrations may leave tables missing.
+    // This wait ignores `signal`, because killing the application during its migrations could lose tables.
     const channel = await orUndefinedAfter(
       startMs,
       Promise.race([arrived, launched.ended.then(() => undefined)]),

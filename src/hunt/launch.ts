@@ -25,10 +25,13 @@ export interface Project {
 }
 
 export interface Launched {
-  /** Resolves with the exit code, or null after a signal. Rejects if the command cannot start or a database is refused. */
+  /**
+   * Resolves with the exit code, or with null after a signal. Rejects if the command cannot start or a
+   * database is refused.
+   */
   readonly ended: Promise<number | null>
   readonly channels: ReadonlySet<Channel>
-  /** The end of the output of a second run. */
+  /** Returns the last part of the command's output. Output is captured only in a second run. */
   output(): string
   /** Ends all processes of the command. They get `graceMs` to react to SIGINT. */
   stop(graceMs?: number): Promise<void>
@@ -42,7 +45,7 @@ export async function launch(
   entry: StopCondition | undefined,
   handlersOf: (channel: () => Channel) => Handlers,
 ): Promise<Launched> {
-  // Only this user can enter the folder. Passwords pass through the socket.
+  // Passwords pass through the socket, so it is in a folder that only this user can access.
   const folder = mkdtempSync(join(tmpdir(), 'holdfast-hunt-'))
   const settings: AgentSettings = { socket: join(folder, 'socket'), root, allow, entry }
   const channels = new Set<Channel>()

@@ -1,4 +1,4 @@
-/** The folder `.holdfast`: results of earlier runs, and the backup of a database during a search. */
+/** Manages the folder `.holdfast`, which caches results and holds database backups during a search. */
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { digest, type RecordedCall, statementShape } from './model.ts'
@@ -12,9 +12,9 @@ export type RememberedResult =
   | { readonly kind: 'untried'; readonly reason: string; readonly variants?: readonly RememberedResult[] }
 
 interface Stored {
-  /** By the names of the pair. */
+  /** The cached results, keyed by pair id. */
   readonly pairs: Record<string, { readonly key: string; readonly result: RememberedResult }>
-  /** By database: the digest of the rows that a recorded run left in an empty database. */
+  /** For each database that was empty at first, a digest of the rows that the recorded run left in it. */
   readonly rows: Record<string, string>
 }
 
@@ -50,12 +50,17 @@ export class Memory {
     this.#write()
   }
 
-  /** Notes the files that belong to particular calls. Every result depends on all other source files. */
+  /**
+   * Records which files sent the statements of these calls. A change to any other source file invalidates all
+   * cached results.
+   */
   attribute(calls: readonly RecordedCall[]): void {
     this.#attributed = new Set(calls.flatMap((call) => [...call.files]))
   }
 
-  /** `settings`: the options on which the result depends. */
+  /**
+   * Returns the cached result if it is still valid. `settings` are the options on which the result depends.
+   */
   recall(pair: Pair, settings: unknown): RememberedResult | undefined {
     const { key, result } = this.#stored.pairs[pair.id] ?? {}
     if (result === undefined || key !== this.#keyOf(pair, result, settings)) return undefined
@@ -68,7 +73,10 @@ export class Memory {
     this.#write()
   }
 
-  /** A race may be fixed in any file. Other results ignore the files that sent only the statements of other calls. */
+  /**
+   * Returns the cache key. For a race, the key covers all source files, because the fix may be in any file.
+   * For other results, it omits files that sent statements only for other calls.
+   */
   #keyOf({ variants }: Pair, { kind }: RememberedResult, settings: unknown): string {
     const calls = variants.flat()
     const needsAll = kind === 'race' || calls.some((call) => call.files.size === 0)
@@ -108,6 +116,6 @@ function sourcesIn(folder: string): string[] {
       return entry.isFile() && SOURCE.test(entry.name) ? [path] : []
     })
   } catch {
-    return [] // such as the volume of a container, which belongs to another user
+    return [] // The folder is unreadable, for example a container volume that another user owns.
   }
 }

@@ -1,4 +1,4 @@
-/** The values that the command and the application's processes exchange. See docs/design/0026-hunt.md. */
+/** The values that `holdfast` and the application's processes exchange. See docs/design/0026-hunt.md. */
 import { createHash } from 'node:crypto'
 import type { RaceOptions, RaceReport } from '../race/index.ts'
 import type { StepStatement } from '../race/interruptions.ts'
@@ -47,7 +47,7 @@ export interface Action {
   readonly status: number
   /** The tables that the recorded run wrote. */
   readonly writes: readonly string[]
-  /** The request that issued the credentials of this one. */
+  /** The login request that issued the credentials for this action. */
   readonly login?: Login | undefined
 }
 
@@ -57,7 +57,7 @@ export interface Login {
   readonly state: State
 }
 
-/** Possible credentials in a response, by their place. */
+/** Possible credentials in a response, keyed by the cookie, JSON field or header that contains them. */
 export type Issued = Readonly<Record<string, string>>
 
 export interface Begun {
@@ -65,9 +65,9 @@ export interface Begun {
   readonly script: string
   readonly isTest: boolean
   readonly operation?: string | undefined
-  /** The number of the server among those of its process. */
+  /** The index of the HTTP server within its process, in the order of the `listen` calls. */
   readonly server?: number | undefined
-  /** The databases that the process knows. */
+  /** The databases to which the process has connected. */
   readonly databases: readonly string[]
 }
 
@@ -89,7 +89,10 @@ export interface RecordedCall extends Begun, CallEnd {
   readonly state: State | undefined
 }
 
-/** The moment at which a second run of the command is stopped for the search. All conditions must hold. */
+/**
+ * The point at which the second run of the user's command is stopped for the search, also called the entry.
+ * All conditions must hold.
+ */
 export interface StopCondition {
   readonly script: string
   /** These operations have been called. */
@@ -100,7 +103,7 @@ export interface StopCondition {
   readonly server?: number | undefined
 }
 
-/** Two actions, and the moment before the first one. */
+/** Two actions to interleave, with the time and the database state just before the first action. */
 export interface Meeting {
   readonly actions: readonly [Action, Action]
   readonly atMs: number
@@ -110,7 +113,7 @@ export interface Meeting {
 export interface Search {
   readonly meeting: Meeting
   readonly options: RaceOptions
-  /** True ends the search at the first race that changes rows. */
+  /** If true, the search stops at the first race that affects rows or errors. */
   readonly stopsEarly?: boolean
   /** Statements that the first action has to send, as evidence that this process runs the recorded code. */
   readonly expected?: readonly string[] | undefined
@@ -118,7 +121,7 @@ export interface Search {
 
 export type PairVerdict =
   | { readonly kind: 'searched'; readonly report: RaceReport; readonly isComplete: boolean }
-  /** `apart`: the second action does not apply to the rows of the first. */
+  /** `apart` means that the second action is declined on the rows that were recorded for the first action. */
   | { readonly kind: 'apart' | 'unknown'; readonly reason: string }
 
 export function databaseName({ database, host, port }: DatabaseAddress): string {

@@ -3,13 +3,17 @@ import { checkArguments, isName } from '../core/arguments.ts'
 
 export const OPERATION = Symbol.for('holdfast.hunt.operation')
 
-/** Holds the agent's hook. The sandboxes of test runners have their own globals, but share Node's classes. */
+/**
+ * Holds the agent's hook. It is stored on a Node class, because test runners give each sandbox its own
+ * globals but share Node's classes.
+ */
 export const hooks = EventEmitter as { [OPERATION]?: (name: string, run: () => unknown) => Promise<unknown> }
 
 export const hunt = {
   /**
-   * Calls `run` and resolves with its result. Under `holdfast hunt`, the call is recorded like an HTTP request, and `run` is
-   * called many more times. Within a request or another operation, the call is part of the outer one.
+   * Calls `run` and resolves with its result. Under `holdfast hunt`, the call is recorded like an HTTP
+   * request, and the search calls `run` many more times. A call inside a request or another operation is
+   * recorded as part of that request or operation.
    */
   async operation<T>(name: string, run: () => T): Promise<Awaited<T>> {
     checkArguments(

@@ -1,8 +1,11 @@
 /**
- * Predicts from the recorded statements which calls can break each other. Pure.
+ * Predicts from the recorded statements which pairs of calls may race. Pure.
  *
- * A call is exposed if two of its statements conflict with the other call, which can then come between them. The text of a
- * statement cannot prove that a lock works: the locked row may not exist. So locks lower the rank, and the search decides.
+ * A call is exposed to another call if two of its statements conflict with that call. The other call can then
+ * run between the two statements, for example between a read and the write that depends on it.
+ *
+ * SQL text cannot prove that a lock works, because the locked row may not exist. A lock therefore only lowers
+ * the rank of a pair, and the search decides whether there is a race.
  *
  * @see Warszawski, Bailis 2017, ACIDRain: Concurrency-Related Attacks on Database-Backed Web Applications
  */
@@ -11,20 +14,20 @@ import { PURE_FUNCTIONS } from '../race/sql-words.ts'
 import { credentialHeaders, sentAs } from './credentials.ts'
 import { digest, type RecordedCall, requestShape, statementShape } from './model.ts'
 
-/** Two calls. They start from the rows before the first one. */
+/** Two calls to interleave. The search starts from the rows that were recorded before the first call. */
 export type Variant = readonly [RecordedCall, RecordedCall]
 
 export interface Pair {
   readonly id: string
   readonly names: readonly [string, string]
   readonly score: number
-  /** The most promising first. */
+  /** Sorted so that the variant most likely to race comes first. */
   readonly variants: readonly Variant[]
 }
 
-/** Calls of one route that are compared with other routes. */
+/** The maximum number of calls per route that are compared. */
 const CALLS_MAX = 12
-/** Combinations of calls that are searched for one pair of routes. */
+/** The maximum number of call combinations that are searched per pair of routes. */
 const COMBINATIONS_MAX = 3
 const HOUSEKEEPING = /^(updated_?at|last_?\w*(at|login|seen))$/
 
@@ -36,13 +39,13 @@ export function predict(calls: readonly RecordedCall[]): Pair[] {
     route,
     all: varied(all, pathOf, CALLS_MAX)
       .map((call) => ({ call, path: pathOf(call), uses: usesOf(call.statements) }))
-      // A declined call matters only if it writes, as a counter of failed logins does.
+      // A declined call matters only if it writes, for example to count failed logins.
       .filter(({ call, uses }) => call.status < 400 || (call.status < 500 && uses.some((use) => use.writes))),
   }))
   const pairs = profiles.flatMap((one, at) =>
     profiles.slice(at).flatMap((other) => pairOf(`${one.route} × ${other.route}`, one.all, other.all, calls)),
   )
-  // Each further pair over the same table ranks lower, so that one busy table does not take the whole budget.
+  // Each further pair on the same table ranks lower, so that one busy table does not use all the time.
   return [...grouped(pairs.sort(byScore), ({ table }) => table).values()]
     .flatMap((all) => all.map((pair, at) => ({ ...pair, score: pair.score / (1 + at / 20) })))
     .sort(byScore)
@@ -107,7 +110,7 @@ function pairOf(
   return [{ id, names: [best.a.call.name, best.b.call.name], score: best.score, table: best.table, variants }]
 }
 
-/** The same request with the session of the nearest other user. */
+/** Pairs the request with a copy that has the credentials of another user, taken from the nearest call. */
 function withOtherUser(call: RecordedCall, calls: readonly RecordedCall[]): Variant[] {
   const [other] = calls
     .filter(
@@ -129,7 +132,9 @@ function suspicion(a: Profile, b: Profile): Suspicion {
   return { score: (high.score + low.score / 2) * factor, table: high.table }
 }
 
-/** Rates the best place at which `other` can come between two statements of `own`. */
+/**
+ * Scores each point at which `other` can run between two statements of `own`, and returns the highest score.
+ */
 function exposure(own: Profile, other: Profile): Suspicion {
   const touched = own.uses.filter((use) => other.uses.some((theirs) => conflicts(use, theirs)))
   let best: Suspicion = { score: 0, table: '' }
@@ -176,7 +181,8 @@ function usesOf(statements: readonly StepStatement[]): Use[] {
   return accesses.flatMap((access, index) => {
     const text = access.text.toLowerCase()
     const words = new Set(text.match(/\w+|\*/g))
-    // With OR, a comparison does not limit the rows. A column that the statement sets does not identify them.
+    // Finds the comparisons that identify rows. They do not count if the statement contains OR or sets the
+    // compared column.
     const keys = new Map(
       words.has('or') ? [] : [...access.keys].filter(([column]) => !access.sets?.includes(column)),
     )
@@ -226,7 +232,7 @@ function routeOf({ name, request }: RecordedCall): string {
     : requestShape({ method: request.method, url: name.replace(/^\S+ /, '') })
 }
 
-/** Equal for calls that took the same path through the code. */
+/** Returns a digest that is equal for calls that took the same path through the code. */
 function pathOf({ status, statements }: RecordedCall): string {
   return digest([status, [...new Set(statements.map(statementShape))]])
 }

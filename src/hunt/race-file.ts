@@ -1,4 +1,4 @@
-/** The file that repeats one confirmed race with `holdfast race`. */
+/** Writes the file with which `holdfast race` reproduces a confirmed race. */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, relative, resolve } from 'node:path'
 import type { Project } from './launch.ts'
@@ -43,7 +43,7 @@ export function writeRaceFile(
   writeFileSync(
     file,
     `// Written by "holdfast hunt". Run this file with "npx holdfast race FILE", which fails until the race is fixed.
-// It runs the command up to the entry, loads the state, and interleaves the two actions.
+// The search starts "command", pauses it at "entry", loads the rows in "state", and interleaves the "actions".
 // ${SECRETS_WARNING}
 ${names.length > 0 ? 'const { env } = process\n' : ''}${names.map((name) => `if (!env.${name}) throw new Error('this race needs the variable ${name}')\n`).join('')}export const recordedByHunt = ${text}\n`,
     { mode: 0o600 },
@@ -51,7 +51,7 @@ ${names.length > 0 ? 'const { env } = process\n' : ''}${names.map((name) => `if 
   return relative(root, file)
 }
 
-/** Replaces the secrets of the environment by references, in all strings of `source` that are not keys. */
+/** Replaces secrets from the environment with `env.NAME` in all string values of `source`. */
 function withoutSecrets(source: string, env: Project['env']): { text: string; names: string[] } {
   const secrets = Object.entries(env)
     .flatMap(([name, value = '']) =>
@@ -71,7 +71,7 @@ function withoutSecrets(source: string, env: Project['env']): { text: string; na
   return { text, names: [...names] }
 }
 
-/** JSON with one line for each row. */
+/** Formats a value as a JavaScript literal, with one line per database row. */
 function printed(value: unknown, indent: string): string {
   const isNested = (one: unknown): one is object => typeof one === 'object' && one !== null
   if (!isNested(value) || (Array.isArray(value) && !value.some(isNested))) return JSON.stringify(value)

@@ -1,4 +1,7 @@
-/** Records one ordinary run. Calls take turns, in all processes together, so that each has its own state. */
+/**
+ * Records one ordinary run of the user's command. Calls run one at a time across all processes, so that the
+ * database state before each call can be saved.
+ */
 import { messageOf } from '../core/thrown.ts'
 import type { StepStatement } from '../race/interruptions.ts'
 import { launch, orUndefinedAfter, type Project } from './launch.ts'
@@ -14,7 +17,7 @@ export interface HuntRecording {
   readonly otherDrivers: readonly string[]
 }
 
-/** An addition to a call, which may also arrive after the response. */
+/** New information about a call. It may arrive after the response was sent. */
 export interface CallUpdate {
   readonly statement?: StepStatement
   readonly database?: string
@@ -33,7 +36,7 @@ interface Open {
   release?: (value: unknown) => void
 }
 
-/** A call may wait for the next one, as a long poll does. */
+/** The next call starts after this time at the latest, because a call such as a long poll may wait for it. */
 const TURN_MS = 1_000
 const SHUTDOWN_MS = 5_000
 

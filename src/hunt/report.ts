@@ -1,4 +1,4 @@
-/** The results of a hunt, for people and for CI servers. Pure. */
+/** Formats the results of a hunt as text and as JUnit XML. Pure. */
 import { oneLine } from '../core/printable.ts'
 import { escapeText } from '../history/report/svg-text.ts'
 import type { RememberedResult } from './memory.ts'
@@ -19,7 +19,7 @@ export interface HuntReport {
 const LABELS = {
   race: 'with a race',
   clean: 'searched without a finding',
-  apart: 'could not meet',
+  apart: 'with incompatible rows',
   unknown: 'without a verdict',
   untried: 'not finished in time',
 } as const
@@ -44,7 +44,7 @@ export function raceLines(report: HuntReport): string[] {
   ])
 }
 
-/** Says how much was tested. */
+/** Returns the verdict, the number of pairs per result, and the reasons why pairs were not searched. */
 export function summaryLines(report: HuntReport): string[] {
   const { requests, results, problems } = report
   const races = confirmedRaces(report).length
@@ -60,7 +60,7 @@ export function summaryLines(report: HuntReport): string[] {
     ...results.flatMap((one) =>
       one.kind === 'unknown' || one.kind === 'apart'
         ? oneLine(
-            `${one.kind === 'apart' ? LABELS.apart : 'NO VERDICT'}: ${one.pair.join(' × ')}: ${one.reason}`,
+            `${one.kind === 'apart' ? 'incompatible rows' : 'NO VERDICT'}: ${one.pair.join(' × ')}: ${one.reason}`,
           )
         : [],
     ),
@@ -76,7 +76,7 @@ export function summaryLines(report: HuntReport): string[] {
   ]
 }
 
-/** One case for the recording, and one for each pair. */
+/** Returns JUnit XML with one test case for the recording and one per pair. */
 export function junitOf({ results, problems }: HuntReport): string {
   const element = (tag: string, message: string, text = ''): string =>
     `<${tag} message="${escapeText(oneLine(message))}">${escapeText(text)}</${tag}>`

@@ -1,4 +1,7 @@
-/** Reads and writes all rows and sequences of a database. Values travel as PostgreSQL's own text, which is exact forevery type. */
+/**
+ * Reads and writes all rows and sequences of a database. Values use PostgreSQL's text format, which is exact
+ * for every type.
+ */
 import { HoldfastError } from '../core/index.ts'
 import type { RawClient } from '../race/intercept-pg.ts'
 
@@ -8,7 +11,7 @@ export interface TableState {
   readonly rows: readonly (readonly (string | null)[])[]
 }
 
-/** All names are quoted. */
+/** A snapshot of a database. Table, column and sequence names are already quoted for SQL. */
 export interface State {
   readonly tables: Readonly<Record<string, TableState>>
   readonly sequences: Readonly<Record<string, readonly [value: string, isCalled: boolean]>>
@@ -16,13 +19,16 @@ export interface State {
   readonly schema: string
 }
 
-/** The last version that was read of each table. States share the tables that did not change between them. */
+/** The latest snapshot of each table. Database snapshots share unchanged tables to save memory. */
 export type TableCache = Map<string, { readonly version: string; readonly table: TableState }>
 
-/** All states are held in memory. */
+/** Limits the size of the database, because all snapshots are held in memory. */
 const ROWS_MAX = 500_000
 
-/** The lists of applied migrations describe the schema, which is never set back. */
+/**
+ * Lists the application's tables and sequences. Migration history tables are excluded, because they describe
+ * the schema, which is not restored.
+ */
 export const OWN_RELATIONS = `
     select c.oid, c.relkind, format('%I.%I', n.nspname, c.relname) as name
     from pg_class c join pg_namespace n on n.oid = c.relnamespace
@@ -58,7 +64,10 @@ interface Catalog {
 const EXACT = `set local row_security = off; set local datestyle = iso; set local extra_float_digits = 3;
 set local standard_conforming_strings = on; set local jit = off`
 
-/** Reads one snapshot. The wait for a lock is shorter than `deadlock_timeout`, so the application is never the victim. */
+/**
+ * Reads one snapshot. The lock timeout is shorter than `deadlock_timeout`, so a deadlock aborts this read and
+ * not the application's transaction.
+ */
 export async function readDatabaseState(client: RawClient, cache: TableCache): Promise<State> {
   await client.query(
     `begin isolation level repeatable read read only; set local lock_timeout = 500; ${EXACT}`,
@@ -100,7 +109,7 @@ export async function readDatabaseState(client: RawClient, cache: TableCache): P
   }
 }
 
-/** Writes the tables that differ, in one transaction. Tables that the state does not know stay as they are. */
+/** Rewrites the tables that differ from `state`, in one transaction. Ignores tables that `state` lacks. */
 export async function writeDatabaseState(client: RawClient, state: State, cache: TableCache): Promise<void> {
   const present = await readDatabaseState(client, cache)
   try {
@@ -111,7 +120,9 @@ export async function writeDatabaseState(client: RawClient, state: State, cache:
   }
 }
 
-/** Returns the SQL that leads from `present` to `state`. Columns that were added since get their defaults. Pure. */
+/**
+ * Returns the SQL that changes the database from `present` to `state`. New columns get their defaults. Pure.
+ */
 export function scriptOf(state: State, present?: State): string {
   const tables = Object.entries(state.tables).flatMap(([name, table]) => {
     const target = (present ?? state).tables[name]
@@ -153,7 +164,7 @@ async function json<T>(client: RawClient, select: string): Promise<T> {
   return JSON.parse((await client.query(`select (${select})::text as value`)).rows[0].value)
 }
 
-/** A script has no parameters. */
+/** Quotes a string literal. The SQL is also saved as a psql script, so it cannot use parameters. */
 function literal(text: string): string {
   return `E'${text.replace(/['\\]/g, '$&$&')}'`
 }

@@ -3,12 +3,13 @@ import type { StepStatement } from '../race/interruptions.ts'
 const isWrite = (step: StepStatement | undefined): boolean =>
   /^(insert|update|delete|with)\b/i.test(step?.text ?? '')
 
-/** The limit keeps a request with a long loop from taking the budget. */
+/** Keeps a request with a long loop from using all the search time. */
 const WINDOWS_MAX = 20
 
 /**
- * Returns the numbers of steps after which a task is worth interrupting: before each series of writes, and before the step
- * that precedes it, with which an ORM reloads the row. The explorer's own guesses favor early reads, which are many under an ORM.
+ * Returns the step counts after which a task is worth interrupting. These points are just before each series
+ * of writes, and one step earlier, because ORMs reload a row before they save it. The explorer's own
+ * suggestions favor early reads, and an ORM sends too many of those.
  */
 export function windowsOf(steps: readonly StepStatement[]): number[] {
   const starts = steps.flatMap((step, at) => (isWrite(step) && !isWrite(steps[at - 1]) ? at : []))

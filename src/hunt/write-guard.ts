@@ -1,9 +1,14 @@
 /**
- * Refuses the writes of other clients during a search, because the restore would revert them after they were acknowledged.
+ * Rejects writes from other clients during a search. Otherwise, restoring the rows would revert writes that
+ * the database has already acknowledged.
  *
- * Detecting such a write is too late: the explorer restores the rows after each run. Refusing a database with other sessions
- * would miss short connections and exclude readers. So each table gets a trigger. Its function is temporary, and PostgreSQL drops
- * both when this session ends, also after kill -9. A trigger that survives has no effect without this session's advisory lock.
+ * Detecting such a write afterwards is too late, because the explorer restores the rows after each run.
+ * Refusing a database with other sessions would miss short connections and lock out readers. The guard
+ * therefore adds a trigger to each table.
+ *
+ * The trigger function is temporary, so PostgreSQL drops it and its triggers when the guard's session ends,
+ * even after kill -9. A leftover trigger is harmless: it rejects writes only while the guard holds its
+ * advisory lock.
  */
 import type { EventEmitter } from 'node:events'
 import { HoldfastError } from '../core/index.ts'
@@ -14,7 +19,9 @@ import { OWN_RELATIONS } from './state.ts'
 type Client = RawClient & EventEmitter
 
 const LOCK = `hashtextextended('holdfast hunt', 0)`
-/** DROP DATABASE and CREATE DATABASE wait five seconds for other sessions to end. */
+/**
+ * How often to check if DROP or CREATE DATABASE is waiting for this session. They fail after five seconds.
+ */
 const POLL_MS = 500
 
 const OPEN = `
@@ -25,7 +32,7 @@ const OPEN = `
     raise read_only_sql_transaction using message = 'holdfast hunt is searching this database and would revert this write';
   end $$`
 
-/** CREATE TRIGGER waits for open writes. One transaction per table cannot deadlock with them. */
+/** CREATE TRIGGER waits for uncommitted writes. Committing after each table avoids a deadlock with them. */
 const COVER = `
   do $$ declare target text; begin
     for target in select name from (${OWN_RELATIONS}) own where relkind <> 'S' and not exists (
@@ -74,7 +81,7 @@ export class WriteGuard {
     const client = this.#client
     this.#client = undefined
     clearInterval(this.#poll)
-    // The end of the session does the same, but only after `end` has resolved.
+    // Closing the session also releases the lock and drops the triggers, but only after `end` has resolved.
     await client?.query('select pg_advisory_unlock_all(); discard temp').catch(() => {})
     await client?.end().catch(() => {})
   }

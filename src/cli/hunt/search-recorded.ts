@@ -22,7 +22,7 @@ export async function searchRecorded(
   const name = meeting.actions.map((action) => action.name).join(' × ')
   if ((textValue(given, 'only') ?? name) !== name) return undefined
   if (options.workers !== undefined)
-    throw usageError('a race that hunt wrote runs in one process: leave --workers out')
+    throw usageError('--workers is not supported for race files that holdfast hunt wrote')
   return withProject(
     given,
     { command, allow, root: resolve(dirname(file), root) },

@@ -12,17 +12,20 @@ import { prepareDatabase } from '../race/race-database.ts'
 export interface HuntSession {
   readonly project: Project
   readonly memory: Memory
-  /** Aborts when the command is to end. */
+  /** Aborts when the process receives a signal to exit. */
   readonly signal: AbortSignal
   /** Runs `work`, during which Ctrl-C aborts only the signal that `work` gets. */
   untilCtrlC<T>(work: (signal: AbortSignal) => Promise<T>): Promise<T>
 }
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
-/** npm passes a Ctrl-C on, so one key press may arrive twice. */
+/** npm forwards Ctrl-C to its child, so one key press may arrive twice within this time. */
 const ECHO_MS = 1_000
 
-/** Provides the database for a command of the user. No signal ends the process before the rows are restored. */
+/**
+ * Prepares the database for the user's command, calls `use`, and restores the rows. SIGINT, SIGTERM and
+ * SIGHUP do not end the process until the rows are restored.
+ */
 export async function withProject<T>(
   given: Given,
   base: Pick<Project, 'command' | 'root' | 'allow'>,

@@ -1,13 +1,13 @@
 import type { Channel } from '../channel.ts'
 import type { AgentSettings } from '../model.ts'
 
-// biome-ignore lint/suspicious/noExplicitAny: the agent wraps methods of Node and of the driver, which take many shapes
+// biome-ignore lint/suspicious/noExplicitAny: the agent wraps methods with many different signatures
 export type Any = any
 
 export interface Agent {
   readonly settings: AgentSettings
   readonly channel: Channel
-  /** The methods that the command may call. */
+  /** The methods that the `holdfast` process may call. */
   readonly handlers: Record<string, (argument: never) => unknown>
   /** Folders from which `pg` may be found. */
   readonly folders: readonly string[]

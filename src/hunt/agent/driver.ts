@@ -1,4 +1,7 @@
-/** Finds every copy of `pg` by the objects that it creates, so the way in which it was loaded or bundled does not matter. */
+/**
+ * Patches each copy of `pg` when it constructs its first client or pool. This works however the application
+ * loads or bundles `pg`.
+ */
 import { AsyncResource } from 'node:async_hooks'
 import { EventEmitter } from 'node:events'
 import { type DatabaseAddress, databaseName } from '../model.ts'
@@ -15,7 +18,7 @@ export interface DriverHooks {
 export class Driver {
   /** The open clients. */
   readonly clients = new Set<Any>()
-  /** The last client of each admitted database, the most recent one last. */
+  /** The latest client of each admitted database, in the order of their connections. */
   readonly databases = new Map<string, Any>()
   readonly pools: Any[] = []
   readonly #agent: Agent
@@ -35,7 +38,10 @@ export class Driver {
     })
   }
 
-  /** Asks the command whether the database may be used. Resolves with false if it does not exist, and never if it is refused. */
+  /**
+   * Asks the `holdfast` process whether the client's database may be used. Resolves with false if the
+   * database does not exist. Never resolves if the database is refused.
+   */
   async admit(client: Any): Promise<boolean> {
     const name = databaseName(client)
     const { channel, folders } = this.#agent
@@ -78,7 +84,10 @@ export class Driver {
     })
   }
 
-  /** The driver would run a callback in the context of the request that opened the connection. */
+  /**
+   * Binds callbacks to the caller's async context. Otherwise they would run in the context of the request
+   * that opened the connection.
+   */
   #bound(args: Any[]): Any[] {
     return args.map((one) => (typeof one === 'function' ? AsyncResource.bind(one) : one))
   }

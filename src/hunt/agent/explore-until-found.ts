@@ -6,7 +6,10 @@ import type { Exploration } from '../../race/remedy/try-remedies.ts'
 import { ScheduleRunner } from '../../race/schedule-runner.ts'
 import type { Ran, Unit } from '../../race/unit.ts'
 
-/** Ends at the first confirmed difference in rows or failures. Other pairs need the time, and the race file shows the rest. */
+/**
+ * Searches until the first confirmed difference in rows or errors, to leave time for other pairs. Running the
+ * race file later finds any further differences.
+ */
 export async function exploreUntilFound(race: Race, options: ResolvedOptions): Promise<Exploration> {
   const names = Object.keys(race.definition.tasks)
   const limits = { ...options }

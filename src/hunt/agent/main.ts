@@ -1,4 +1,7 @@
-/** The agent. `--import` loads it into every Node process of the user's command, so it loads little before it is needed. */
+/**
+ * The entry point of the agent. `--import` loads it into every Node process of the user's command, so it
+ * imports most modules only when they are needed.
+ */
 import { ChildProcess } from 'node:child_process'
 import { connect } from 'node:net'
 import { dirname, relative } from 'node:path'
@@ -11,7 +14,7 @@ const text = process.env[SETTINGS]
 if (text !== undefined && isMainThread) {
   const settings: AgentSettings = JSON.parse(text)
   const socket = connect(settings.socket)
-  // The command has ended, so nothing else would stop this process.
+  // The `holdfast` process has exited, so nothing else would stop this process.
   socket.on('close', () => process.kill(process.pid, 'SIGKILL'))
   const handlers: Agent['handlers'] = {}
   const [, main = ''] = process.argv
@@ -31,7 +34,7 @@ if (text !== undefined && isMainThread) {
   else (await import('./second-run.ts')).awaitEntry(agent, settings.entry)
 }
 
-/** A test may start its server with its own environment. */
+/** Adds the agent to each child process, because a test may start its server with a different environment. */
 function passOn(settings: string): void {
   const option = `--import=${import.meta.url}`
   wrap(ChildProcess.prototype, 'spawn', (spawn, _, [options]) => {

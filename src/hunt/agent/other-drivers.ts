@@ -1,4 +1,6 @@
-/** Recognizes database drivers whose statements are not recorded. A hunt that missed statements must not pass. */
+/**
+ * Detects database drivers whose statements are not recorded. A hunt that missed statements must not pass.
+ */
 import { type Any, wrap } from './agent.ts'
 
 const REMOTE =
@@ -8,13 +10,16 @@ const NATIVE = [
   [/query_engine/, "Prisma's query engine"],
 ] as const
 
-/** `files`: the stack of a write to a socket. */
+/** Returns the name of the driver that used a socket, given the `files` in the stack trace of that call. */
 export function remoteDriverIn(files: readonly string[]): string | undefined {
   const name = REMOTE.exec(files.join('\n'))?.[1]
   return name && `the package ${name}`
 }
 
-/** Returns a function that names a loaded native driver. Its calls are not visible, so any request may have used it. */
+/**
+ * Returns a function that reports which native driver is loaded, if any. The agent cannot see calls to native
+ * code, so any request may have used that driver.
+ */
 export function watchNativeDrivers(): () => string | undefined {
   let loaded: string | undefined
   wrap(process, 'dlopen', (open, _, args) => {

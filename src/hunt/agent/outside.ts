@@ -1,4 +1,4 @@
-/** Sees data that leaves the process for anything but PostgreSQL, before it is sent. */
+/** Intercepts calls to outside services: child processes, and sockets that do not belong to `pg`. */
 import programs from 'node:child_process'
 import http2 from 'node:http2'
 import { syncBuiltinESMExports } from 'node:module'
@@ -9,14 +9,16 @@ import { servers } from './servers.ts'
 
 const exempted = new WeakSet<object>()
 const LOOPBACK = /^(localhost|127\.\d+\.\d+\.\d+|::1?|0\.0\.0\.0)$/
-/** Loaders of TypeScript use these when a request imports a module. */
+/** TypeScript loaders use these targets when a request imports a module. */
 const LOADER = /[/\\]tsx-[^/]*[/\\]\d+\.pipe$|^the program esbuild$/
 
 export function exempt(socket: object): void {
   exempted.add(socket)
 }
 
-/** `blocks` is asked for each connection, write and program. If it returns true, the caller gets an error. */
+/**
+ * Calls `blocks` before each connect, socket write and process start. The operation fails if it returns true.
+ */
 export function watchOutside(allow: readonly string[], blocks: (target: string) => boolean): void {
   const canonical = (target: string): string => target.replace(/^localhost:/, '127.0.0.1:')
   const allowed = new Set(allow.map(canonical))
@@ -65,7 +67,7 @@ export function watchOutside(allow: readonly string[], blocks: (target: string) 
   syncBuiltinESMExports()
 }
 
-/** Reads the arguments of `connect`. Returns undefined for a server of this process. */
+/** Returns the target in the arguments of `connect`, or undefined if it is a server in this process. */
 function targetOf([first, second]: unknown[]): string | undefined {
   if (typeof first === 'string' && Number.isNaN(Number(first))) return first
   const given =

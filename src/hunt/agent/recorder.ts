@@ -1,4 +1,4 @@
-/** Reports each request and operation of this process to the command, with its statements. */
+/** Reports each request and operation, with its SQL statements, to the `holdfast` process. */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { isUtf8 } from 'node:buffer'
 import { fileURLToPath } from 'node:url'
@@ -16,15 +16,15 @@ import { routeNameOf, watchExpress, watchFastify } from './routes.ts'
 import { type Arrival, handleWith, operationKeys, servers, watchServers } from './servers.ts'
 
 const BODY_BYTES_MAX = 1_000_000
-/** Credentials are looked for in the start of a response. */
+/** Only this many characters of a response are scanned for credentials. */
 const RESPONSE_MAX = 16_000
-/** A poller that a request has started would add statements without end. */
+/** Limits the updates per call, because a request may start a poller that sends statements forever. */
 const NOTES_MAX = 5_000
 const FRAMES = 60
-/** Databases whose rows are read before each call. A suite may create one for each test. */
+/** The maximum number of databases to read before each call. A test suite may create a database per test. */
 const DATABASES_MAX = 3
 const ASSET = /^[^?]*\.(m?js|css|map|png|jpe?g|gif|svg|ico|webp|woff2?)(\?|$)/
-/** Headers that describe one transmission. */
+/** Transport headers, which are not recorded because they do not apply to a repeated request. */
 const TRANSPORT = /^(:.*|connection|keep-alive|content-length|transfer-encoding|accept-encoding|expect)$/
 const OWN_FOLDER = fileURLToPath(new URL('../..', import.meta.url))
 
@@ -153,7 +153,10 @@ function observe(
   response.once('finish', finish)
 }
 
-/** Parameters only distinguish rows. Objects count as equal, which errs towards suspecting a pair. */
+/**
+ * Parameters are recorded only to distinguish rows. All objects count as equal, which may add suspected pairs
+ * but cannot hide any.
+ */
 function keyText(value: unknown): string {
   return typeof value === 'object' ? '' : String(value).slice(0, 200).toLowerCase()
 }

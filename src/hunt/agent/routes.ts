@@ -34,7 +34,7 @@ export function routeNameOf(incoming: object, { method, url, body }: HttpRequest
   return [method, path, graphqlField(body) ?? []].flat().join(' ')
 }
 
-/** All requests of GraphQL share one route, so the first field distinguishes them. */
+/** All GraphQL requests share one route, so the first field of the query distinguishes them. */
 function graphqlField(body: string): string | undefined {
   try {
     return /(?:^\s*|\b(?:query|mutation)\b[^{]*)\{\s*(?:\w+\s*:\s*)?(\w+)/.exec(JSON.parse(body).query)?.[1]

@@ -1,9 +1,10 @@
 /**
- * Searches meetings in the application's process.
+ * Searches a pair of recorded actions for races, inside the application's process.
  *
- * A repeated request may be declined because a token has expired, or may get a stale value from a cache. A search of two
- * declined requests would be clean and mean nothing. So a rehearsal comes first: each action has to do what it did in the
- * recording. If it does not, the next setting is tried.
+ * A repeated request may be declined because a token has expired, or may get a stale value from a cache. Two
+ * declined requests never race, so their search would pass without testing anything. Each search therefore
+ * starts with a rehearsal: a serial run in which each action must behave as it did in the recording. If the
+ * rehearsal fails, the searcher tries the next entry of `SETTINGS`.
  */
 import type { Server } from 'node:net'
 import { isHoldfastError } from '../../core/index.ts'
@@ -53,20 +54,27 @@ export interface Application {
 }
 
 /**
- * `no cache`: nothing is changed, and two rehearsals must send the same statements. `advancing clock`: caches expire between
- * runs. `warm cache`: nothing is changed. `new login`: for sessions in memory. `recorded clock`: for tokens that have expired.
+ * The ways to repeat an action, in the order in which they are tried:
+ * - `no cache` changes nothing, and requires two rehearsals to send the same number of statements.
+ * - `advancing clock` moves the clock forward between runs, so that cache entries expire.
+ * - `warm cache` changes nothing, and accepts that later runs use cached values.
+ * - `new login` repeats the login first, for applications that keep sessions in memory.
+ * - `recorded clock` sets the clock back to the time of the recording, so that expired tokens are valid.
  */
 const SETTINGS = ['no cache', 'advancing clock', 'warm cache', 'new login', 'recorded clock'] as const
 type Setting = (typeof SETTINGS)[number]
 
 const CACHE_MS = 10 * 60_000
-/** The serial orders, and the interruptions that the explorer suggests. */
+/** The number of runs for the serial orders and for the interruptions that the explorer suggests. */
 const GUESSED_RUNS = 16
-/** Short requests are cheap, so they also get other schedules. */
+/** Pairs with at most `steps` steps are cheap to run, so they get at least `runs` runs. */
 const SHORT = { steps: 40, runs: 40 }
 const STALL_MS = 10_000
 const UNAUTHORIZED = 401
-/** ORMs write an old value back into this column. That is harmless, and as a finding it would hide the others. */
+/**
+ * Timestamp columns that are not compared. ORMs often write a stale value back into them. This is harmless,
+ * and reporting it would hide more important findings.
+ */
 const UPDATED_AT = /updated_?at$/i
 
 interface Found extends Exploration {
@@ -160,7 +168,7 @@ export class Searcher {
     if (finding !== undefined)
       this.#found.set(race.name, { meeting, setting, report, serial, schedules: options.schedules })
     const remedies = wantsRemedies(report, options) ? await remediesOf(race, report, serial, options) : []
-    // The rehearsal has shown that each status is the recorded one, even if it is that of an error.
+    // Error responses do not count as failures here: the rehearsal has shown that they match the recording.
     const ok = finding === undefined && report.untested.length === 0
     return {
       kind: 'searched',
@@ -170,7 +178,10 @@ export class Searcher {
     }
   }
 
-  /** Loads the rows. The race has no set-up, so the explorer restores them after each run. */
+  /**
+   * Loads the recorded rows and builds the race. It has no `setup`, so the explorer restores the rows each
+   * run.
+   */
   async #prepare({ actions: recorded, state, atMs }: Meeting, setting: Setting): Promise<Race> {
     const { store, operations } = this.#application
     const actions = setting === 'new login' ? await this.#logIn(recorded) : recorded
@@ -238,7 +249,7 @@ function unknown(reason: string): Declined {
   return { kind: 'unknown', reason }
 }
 
-/** Runs the actions one after the other. If both behave as recorded, returns how many runs the search needs. */
+/** Runs the actions serially. If both behave as recorded, returns how many runs the search needs. */
 async function rehearse(
   race: Race,
   { meeting, expected = [] }: Search,
@@ -256,9 +267,9 @@ async function rehearse(
     const reason = deviation(run, 0)
     if (reason !== undefined) return unknown(reason)
     const sent = new Set(stepsOf(run, 0).map(statementShape))
-    if (!expected.every((shape) => sent.has(shape))) return unknown('this process runs other code')
+    if (!expected.every((shape) => sent.has(shape))) return unknown('this process did not send the recorded statements')
     if (twice && (await execution.run(serially([0, 1]))).run.steps.length !== run.steps.length)
-      return unknown('a second run sent other statements than the first')
+      return unknown('two serial runs sent different statements')
     const runsFor = (second: Run): number =>
       Math.max(
         run.steps.length > SHORT.steps ? 0 : SHORT.runs,
@@ -282,7 +293,11 @@ async function rehearse(
 
 type Result = Run['results'][number] | undefined
 
-/** Tolerates other statements and some other tables, because a race file has to work after the fix. */
+/**
+ * Describes how a repeated action differs from its recording, or returns undefined if it is similar enough.
+ * The statements and up to half of the written tables may differ, because a race file must still work after
+ * the user has fixed the code.
+ */
 function deviationOf(action: Action, result: Result, steps: readonly Step[]): string | undefined {
   const { name, writes } = action
   if (result !== undefined && 'error' in result)

@@ -1,11 +1,13 @@
 /**
- * The agent in a second run of the command.
+ * The agent during the second run of the user's command. It stops the application at the entry (see
+ * `StopCondition`), so that searches can run inside it. Each process is in one of three phases:
  *
- * *Running*: the command runs as usual, except that requests and operations cannot reach outside services.
- * *Hosting*: this process has reached the entry. Its requests and operations wait forever and its timers do not fire, so tests
- * neither continue nor time out, and pollers stop. Only the search runs.
- * *Paused*: another process hosts. Timers do not fire, and the connections to PostgreSQL are closed.
- * The command ends the last two states by killing the process.
+ * - `running`: the application runs as usual, but requests and operations cannot reach outside services.
+ * - `hosting`: this process has reached the entry, and only the search runs. Other requests and operations
+ *   wait forever and timers do not fire. Tests therefore neither continue nor time out, and pollers stop.
+ * - `paused`: another process is hosting. Timers do not fire, and the PostgreSQL connections are closed.
+ *
+ * The last two phases end when the `holdfast` process kills this process.
  */
 import { AsyncLocalStorage } from 'node:async_hooks'
 import { Socket as UdpSocket } from 'node:dgram'
@@ -43,7 +45,7 @@ export function awaitEntry(agent: Agent, entry: StopCondition): void {
   let lastClient: Any
 
   const driver = new Driver(agent, {
-    // The options of a client replace PGOPTIONS.
+    // A client with its own `options` ignores PGOPTIONS, so the session marker is added here too.
     connecting({ connectionParameters }) {
       connectionParameters.options = `${connectionParameters.options ?? ''} ${OWN_SESSION}`
     },
@@ -159,7 +161,7 @@ export function awaitEntry(agent: Agent, entry: StopCondition): void {
     if (context.getStore() !== undefined) return run()
     if (phase === 'running' && agent.script() === entry.script) {
       const key = keyOf(entry.script, name)
-      // The function refers to the ids of this run, so it needs the rows of this run.
+      // `run` is a closure over ids from this run, so it needs the current rows, not the recorded rows.
       operations.set(key, {
         run,
         state: await channel.call<State>('state', databaseName(await findClient())),
@@ -171,7 +173,7 @@ export function awaitEntry(agent: Agent, entry: StopCondition): void {
   standIn()
 }
 
-/** `fires` is called in the context in which the timer was set. */
+/** Lets timers fire only if `fires` returns true. `fires` runs in the async context that set the timer. */
 function gateTimers(fires: () => boolean): void {
   for (const holder of [globalThis, timers])
     for (const name of ['setTimeout', 'setInterval'])
@@ -191,7 +193,10 @@ function gateTimers(fires: () => boolean): void {
   )
 }
 
-/** The explorer takes the classes to intercept from a pool. Some libraries use only clients. */
+/**
+ * Builds a pool-like object, from which the explorer takes the classes to intercept. The application may not
+ * have a real pool, because some libraries use only clients.
+ */
 async function storeOf(client: Any, pools: readonly Any[]): Promise<Any> {
   const pool = pools.findLast((one) => client instanceof one.Client)
   const prototype = pool === undefined ? { connect() {}, end() {} } : Object.getPrototypeOf(pool)

@@ -11,7 +11,10 @@ export interface HttpResponse {
 
 export type Send = (request: HttpRequest) => Promise<HttpResponse>
 
-/** Reaches the handlers of a server through a separate port. The server may use TLS, or a test may have closed it. */
+/**
+ * Returns a function that sends requests to the handlers of `server`. It uses a separate port, because the
+ * server may use TLS or a test may have closed it.
+ */
 export async function senderFor(server: Server): Promise<Send> {
   const front = http.createServer((request, response) => server.emit('request', request, response))
   await once(front.listen(0, '127.0.0.1'), 'listening')

@@ -17,7 +17,10 @@ export interface Arrival {
   handle(): void
 }
 
-/** Wraps the base class, which covers HTTPS and leaves `http.Server` to the explorer. */
+/**
+ * Intercepts incoming requests. Patching `net.Server` covers HTTPS too, and does not conflict with the
+ * explorer, which patches `http.Server`.
+ */
 export function watchServers(arrives: (arrival: Arrival) => void, listens?: () => void): void {
   const emitted = new WeakSet<object>()
   subscribe('fastify.initialization', ({ fastify }: Any) => {
@@ -40,7 +43,7 @@ export function watchServers(arrives: (arrival: Arrival) => void, listens?: () =
   })
 }
 
-/** Handles the request with a context that also reaches the listeners of its body. */
+/** Handles the request in an async context that also applies to the request's and response's listeners. */
 export function handleWith<T>(
   storage: AsyncLocalStorage<T>,
   value: T,
