@@ -1,8 +1,12 @@
 /**
- * Runs PostgreSQL's own isolation specs and compares the output byte for byte: `npm run spec-suite -- [--folder FOLDER]
- * [NAME...]`; the folder is `../shared/histories/postgres-isolation/pg15` where none is given. Starts a PostgreSQL 15 of Debian where it is installed, else the
- * version at hand, whose messages differ. Prints matched/total, permutations, waits and the time, and lists the
- * mismatches; their outputs stay in the folder that it names. Ends with 1 below HOLDFAST_SPEC_MIN matches, 114 by default.
+ * Runs PostgreSQL's own isolation specs and compares the output byte for byte.
+ *
+ * Usage: `npm run spec-suite -- [--folder FOLDER] [NAME...]`. FOLDER has the layout of src/test/isolation in
+ * PostgreSQL 15.
+ *
+ * Uses Debian's PostgreSQL 15 if it is installed. Other versions print different messages for some specs.
+ * Outputs that differ are saved in .cache/spec-suite. Exits with 1 if fewer than HOLDFAST_SPEC_MIN specs
+ * match (default 114).
  */
 import { existsSync, mkdirSync, readdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -14,7 +18,7 @@ import { startPostgres } from '../test/support/postgres-server.ts'
 
 const DEBIAN_15 = '/usr/lib/postgresql/15/bin'
 const DATABASE = 'isolation_regression'
-/** As PostgreSQL's regression driver creates its database. */
+/** The settings that PostgreSQL's regression test driver applies to its database. */
 const DATABASE_SETTINGS = {
   lc_messages: 'C',
   lc_monetary: 'C',
@@ -60,7 +64,7 @@ console.log(
     `${totals.permutations} permutations, ${totals.waits} waits, ${seconds} s`,
 )
 if (mismatches.length > 0)
-  console.log(`what was printed instead is in .cache/spec-suite: ${mismatches.join(', ')}`)
+  console.log(`the outputs that differ are in .cache/spec-suite: ${mismatches.join(', ')}`)
 await server.stop()
 process.exit(matched >= Math.min(names.length, Number(process.env.HOLDFAST_SPEC_MIN ?? 114)) ? 0 : 1)
 
@@ -76,7 +80,7 @@ async function createDatabase(): Promise<string> {
   return rows[0].server_version
 }
 
-/** As the schedule has them, and then the ones that it leaves out. */
+/** Returns the specs in the order of `isolation_schedule`, followed by the specs that it does not list. */
 function inOrder(): string[] {
   const all = readdirSync(join(folder, 'specs')).map((file) => file.replace(/\.spec$/, ''))
   const schedule = [...readFileSync(join(folder, 'isolation_schedule'), 'utf8').matchAll(/^test: (\S+)/gm)]
@@ -106,7 +110,7 @@ async function outputOf(name: string): Promise<string> {
   return output
 }
 
-/** The tester's own comparison: one of the variants has to be equal. */
+/** Returns all expected outputs of a spec. As in PostgreSQL's test suite, matching any of them is enough. */
 function expectedOf(name: string): string[] {
   return ['', '_1', '_2', '_3']
     .map((variant) => join(folder, 'expected', `${name}${variant}.out`))

@@ -8,8 +8,11 @@ const SEEDS = 20
 const SCHEDULES = 1_000
 
 /**
- * The explorer: how soon five well-known races are found and that their cures are clean, schedules per second of two
- * tasks with four statements each (all of its 35 schedules, ten times over, without the start), how soon a blocked statement is known to be, and whether anything hangs.
+ * Measures the race explorer:
+ * - the runs needed to find five well-known races, and whether their repaired versions pass
+ * - schedules per second for two tasks with four statements each, excluding start-up
+ * - the time to detect a blocked statement
+ * - the number of searches that hang
  */
 export const bench: Bench = {
   async run({ serverUrl, rounds, scale, only, progress }) {
@@ -40,8 +43,8 @@ export const bench: Bench = {
           slowest = Math.max(slowest, coverage.seconds)
         }
         foundAfter = Math.max(foundAfter, most)
-        note('found after, most runs', name, 'runs', most)
-        note('found after, longest', name, 's', slowest)
+        note('runs to find, max', name, 'runs', most)
+        note('time to find, max', name, 's', slowest)
         const clean = await explore(race(name, repaired), { schedules: Math.round(SCHEDULES * scale) })
         if (clean.finding !== undefined) misses.push(`${name}, repaired: ${clean.finding.explanation}`)
         const reduced = await explore(race(name, repaired), {
@@ -49,7 +52,7 @@ export const bench: Bench = {
           skipEquivalent: true,
         })
         if (!reduced.ok) misses.push(`${name}, repaired, without equivalent schedules`)
-        note('clean without equivalent ones', name, 'schedules', reduced.coverage.schedules)
+        note('clean with skipEquivalent', name, 'schedules', reduced.coverage.schedules)
         note('clean when repaired', name, 'schedules', clean.coverage.schedules, clean.ok ? 0 : 1)
       }
       const locked = cases.find((one) => one.name === 'lost update')
@@ -58,8 +61,8 @@ export const bench: Bench = {
         const [start, whole] = [await total(locked, 5), await total(locked, SCHEDULES)]
         const rate = (whole.schedules - start.schedules) / (whole.seconds - start.seconds)
         note('8 statements, blocking', 'one worker', 'schedules/s', rate)
-        note('to begin with', 'one worker', 'ms', (start.seconds * 1_000) / EXPLORATIONS)
-        note('blocked is known after, p50', 'one worker', 'ms', whole.blockedP50Ms)
+        note('start-up', 'one worker', 'ms', (start.seconds * 1_000) / EXPLORATIONS)
+        note('time to detect blocking, p50', 'one worker', 'ms', whole.blockedP50Ms)
       }
       const runs = Math.round(SCHEDULES * scale)
       for (let seed = 1; seed <= runs; seed++) {
@@ -80,7 +83,7 @@ export const bench: Bench = {
       rows: toRows(samples),
       targets: [
         atLeast('race.schedulesPerSecond', of('8 statements, blocking'), 400),
-        atMost('race.blockedP50Ms', of('blocked is known after, p50'), 1),
+        atMost('race.blockedP50Ms', of('time to detect blocking, p50'), 1),
         atMost('race.hangs', hangs, 0),
         atMost('race.missed', misses.length, 0),
         atMost('race.foundAfter', foundAfter, 8),
@@ -91,7 +94,9 @@ export const bench: Bench = {
 
 const EXPLORATIONS = 10
 
-/** Schedules and seconds of ten explorations. What each needs to begin with is told apart by a second, shorter, lot. */
+/**
+ * Sums the schedules and seconds of ten searches. The caller subtracts short searches to exclude start-up.
+ */
 async function total(definition: RaceDefinition, schedules: number) {
   const blocked: number[] = []
   const sum = { schedules: 0, seconds: 0 }

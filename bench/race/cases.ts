@@ -2,7 +2,7 @@ import type { RaceDefinition } from 'holdfast/race'
 import type pg from 'pg'
 import { inTransaction } from '../../test/support/in-transaction.ts'
 
-/** A well-known race as people write it, and the same with its cure. Neither has an assertion. */
+/** A well-known race and its repaired version. Neither version has an assertion. */
 export interface Case {
   readonly name: string
   readonly anomaly: string
@@ -12,7 +12,7 @@ export interface Case {
 
 type Query = (text: string, values?: unknown[]) => Promise<pg.QueryResult>
 
-/** The tables of all cases; made once. */
+/** Creates the tables for all cases. */
 export const TABLES = `
   create table account (id text primary key, balance int not null);
   create table doctor (id text primary key, shift int not null, on_call boolean not null);

@@ -1,4 +1,4 @@
-/** Check-then-insert, with Drizzle: both look for the address, neither finds it, and both sign up. */
+/** Check-then-insert, with Drizzle: two tasks find that an email address is free, and both insert it. */
 import { eq } from 'drizzle-orm'
 import { drizzle } from 'drizzle-orm/node-postgres'
 import { pgTable, serial, text } from 'drizzle-orm/pg-core'
@@ -31,6 +31,6 @@ function signUps(name: string, table: typeof member | typeof memberOnce) {
 
 export default [
   signUps('two sign up', member),
-  // A unique constraint looks and inserts in one.
+  // A unique constraint makes the check and the insert atomic.
   signUps('two sign up, repaired', memberOnce),
 ]

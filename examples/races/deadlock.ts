@@ -19,7 +19,7 @@ async function transfer(from: string, to: string, ordered: boolean): Promise<voi
 
 function transfers(name: string, ordered: boolean) {
   return race(name, {
-    store: pool, // of the same pg that Knex uses
+    store: pool, // must come from the same copy of pg that Knex uses
     setup: (db) =>
       db.query(`create table if not exists account (id text primary key, balance int not null);
                 delete from account; insert into account values ('a', 100), ('b', 100)`),
@@ -29,6 +29,6 @@ function transfers(name: string, ordered: boolean) {
 
 export default [
   transfers('two transfers', false),
-  // Everybody locks in one order.
+  // Both transfers lock the rows in the same order.
   transfers('two transfers, repaired', true),
 ]

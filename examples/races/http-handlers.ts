@@ -1,4 +1,4 @@
-/** The lost update behind HTTP: one handler in Fastify, Hono and Express, called in process as clients call it. */
+/** A lost update in an HTTP handler, with Fastify, Hono and Express. The servers run in this process. */
 import { createServer } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import express from 'express'
@@ -39,7 +39,7 @@ const server = createServer(withExpress)
 await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve))
 const { port } = server.address() as AddressInfo
 
-/** The answer's status is compared too: both were told that they got the money. */
+/** Each task returns its HTTP status, so the report also shows that both withdrawals were accepted. */
 function two(name: string, post: (amount: number) => Promise<number>) {
   return race(name, {
     store: pool,

@@ -1,4 +1,4 @@
-/** Lost update, with pg: both read the balance, both write what is left of it, and one withdrawal is gone. */
+/** Lost update, with pg: two tasks read the same balance, and the second write overwrites the first. */
 import { race } from 'holdfast/race'
 import pg from 'pg'
 
@@ -33,6 +33,6 @@ const READ = `select balance from account where id = 'a'`
 
 export default [
   withdrawals('two withdrawals', READ),
-  // Who reads in order to write locks the row.
+  // FOR UPDATE locks the row from the read until the commit.
   withdrawals('two withdrawals, repaired', `${READ} for update`),
 ]

@@ -1,4 +1,4 @@
-/** Phantom, with TypeORM: both count the bookings of a room with one seat, and the row that each adds changes the other's count. */
+/** Phantom, with TypeORM: two tasks count the bookings of a room with one seat, and both book that seat. */
 import { race } from 'holdfast/race'
 import pg from 'pg'
 import { DataSource } from 'typeorm'
@@ -16,9 +16,9 @@ async function book(readRoom: string): Promise<void> {
 
 function bookings(name: string, readRoom: string) {
   return race(name, {
-    store: pool, // of the same pg that TypeORM uses
+    store: pool, // must come from the same copy of pg that TypeORM uses
     setup: async (db) => {
-      // It connects when it is initialized, so not while the file is loaded.
+      // `initialize` connects, and a temporary database starts only after this file has loaded.
       if (!source.isInitialized) await source.initialize()
       await db.query(`create table if not exists room (id int primary key, seats int not null);
                       create table if not exists booking (id serial primary key, room int not null);
@@ -32,6 +32,6 @@ const READ = 'select seats from room where id = 7'
 
 export default [
   bookings('two bookings', READ),
-  // The room's row stands for all of its bookings.
+  // Locking the room's row makes all bookings for that room run one at a time.
   bookings('two bookings, repaired', `${READ} for update`),
 ]

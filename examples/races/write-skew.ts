@@ -1,4 +1,7 @@
-/** Write skew, with Kysely: each sees that the other is on call and goes home. The rows differ, so nothing collides. */
+/**
+ * Write skew, with Kysely: each doctor sees that the other is on call and goes home. They update different
+ * rows, so the database does not detect a conflict.
+ */
 import { race } from 'holdfast/race'
 import { Kysely, PostgresDialect } from 'kysely'
 import pg from 'pg'
@@ -35,6 +38,6 @@ function shift(name: string, level: Level) {
 
 export default [
   shift('two doctors go home', 'repeatable read'),
-  // The database refuses one of them, which may then try again.
+  // SERIALIZABLE aborts one of the two transactions, which the application can retry.
   shift('two doctors go home, repaired', 'serializable'),
 ]

@@ -216,7 +216,7 @@ it('has no verdict without requests, and refuses a database with rows that is no
   await rows(BANK)
   expect(await run('hunt --junit hunt.xml -- node bank.cjs')).toMatchObject({
     code: 2,
-    err: expect.stringContaining('name it by --store'),
+    err: expect.stringContaining('confirm this database with --store'),
   })
   expect(await rows('select * from poll')).toEqual([{ count: 0 }])
   expect(readFileSync(folder.file('hunt.xml'), 'utf8')).toContain('errors="1"')

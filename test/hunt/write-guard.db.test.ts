@@ -3,7 +3,7 @@ import { expect, it, onTestFinished } from 'vitest'
 import { WriteGuard } from '../../src/hunt/write-guard.ts'
 import { freshPool } from '../support/postgres.ts'
 
-it('guards later and partitioned tables, and lets the command copy the database', async () => {
+it('guards new and partitioned tables, and lets the command copy the database', async () => {
   await using database = await freshPool()
   const guard = new WriteGuard(() => new pg.Client(database.url) as never)
   onTestFinished(() => guard.stop())

@@ -1,4 +1,4 @@
-/** The files of examples/races: five well-known races, each with another library over `pg`; found, and clean once repaired. */
+/** Tests examples/races: five well-known races and their repaired versions, each with a different library. */
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { explore, type Race } from '../../src/race/index.ts'
 import { type FreshDatabase, freshDatabase } from '../support/postgres.ts'
@@ -21,7 +21,7 @@ let db: FreshDatabase
 const { DATABASE_URL: before } = process.env
 beforeAll(async () => {
   db = await freshDatabase()
-  process.env.DATABASE_URL = db.url // where the files' pools lead
+  process.env.DATABASE_URL = db.url // The examples create their pools from this variable.
 })
 afterAll(async () => {
   if (before === undefined) delete process.env.DATABASE_URL
@@ -39,7 +39,7 @@ describe.each(examples)('%s with %s', (anomaly, _, load) => {
     await Promise.all([store.end(), example.knex?.destroy(), example.source?.destroy()])
   })
 
-  it('is found within 8 runs, and named', async () => {
+  it('is found within 8 runs and classified correctly', async () => {
     const { finding, coverage } = await explore(example.default[0], { remedies: false })
     expect(coverage.schedules).toBeLessThanOrEqual(50)
     expect(finding?.run).toBeLessThanOrEqual(8)

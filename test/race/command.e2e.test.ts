@@ -1,4 +1,4 @@
-/** `holdfast race FILE` as a user runs it: a TypeScript file, a finding, its replay. */
+/** Tests `holdfast race FILE` end to end: loading TypeScript, reporting a race and replaying it. */
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -59,7 +59,7 @@ async function run(path: string, values: Record<string, string | boolean> = {}) 
   }
 }
 
-it('prints the race as a table, ends with 1, and replays it', async () => {
+it('prints the race as a table, exits with 1, and replays the race', async () => {
   const found = await run(file('lost.mjs', 'select balance from account'))
   expect(found.exitCode).toBe(1)
   expect(found.text).toMatch(
@@ -77,13 +77,13 @@ it('prints the race as a table, ends with 1, and replays it', async () => {
   })
 })
 
-it('ends with 0 once the row is locked', async () => {
+it('exits with 0 if the row is locked', async () => {
   const { exitCode, report } = await run(file('locked.mjs', 'select balance from account for update'))
   expect(exitCode).toBe(0)
   expect(report.coverage.exhaustive).toBe(true)
 })
 
-it('leaves out what differs only by the order of independent statements with --skip-equivalent, and says so', async () => {
+it('skips equivalent schedules with --skip-equivalent, and mentions this in the report', async () => {
   const path = file('skips.mjs', 'select balance from account for update')
   const { exitCode, text, report } = await run(path, { 'skip-equivalent': true })
   expect(exitCode).toBe(0)
@@ -91,7 +91,7 @@ it('leaves out what differs only by the order of independent statements with --s
   expect(text).toContain('every schedule was run, or one that differs only by the order of statements')
 })
 
-it('leaves remedies at their names with --no-remedies', async () => {
+it('suggests remedies without trying them with --no-remedies', async () => {
   const { text, report } = await run(file('named.mjs', 'select balance from account'), {
     'no-remedies': true,
   })
@@ -99,7 +99,7 @@ it('leaves remedies at their names with --no-remedies', async () => {
   expect(report.finding?.remedies).toEqual([])
 })
 
-it('ends although a task never gave its client back', async () => {
+it('exits even if a task never releases its client', async () => {
   const path = file('leak.mjs', 'select balance from account')
   writeFileSync(path, readFileSync(path, 'utf8').replace('client.release()', ''))
   const { exitCode, report } = await run(path, { 'no-remedies': true })
@@ -107,7 +107,7 @@ it('ends although a task never gave its client back', async () => {
   expect(report.finding?.anomaly).toBe('deadlock')
 })
 
-it('a file that exports no race is a usage error', async () => {
+it('reports a usage error if the file does not export a race', async () => {
   const path = folder.file('none.mjs')
   writeFileSync(path, 'export default 1')
   await expect(run(path)).rejects.toMatchObject({ exitCode: 64 })
@@ -118,7 +118,7 @@ const main = join(root, 'dist/cli/main.js')
 
 const strips = Boolean((process.features as { typescript?: unknown }).typescript)
 
-/** A project of a user with the README's race, run as a user does. */
+/** Creates a project with a lost update and runs the built command in it. */
 function runInProject({
   type,
   packages,
@@ -172,7 +172,7 @@ it.each(['module', 'commonjs'])('runs TypeScript with tsx in the folder of a "%s
   expect(status).toBe(1)
 })
 
-it('a module that a task loads under a row lock is waited for', () => {
+it('waits for a module that a task imports while it holds a row lock', () => {
   const withdraw = `import pg from 'pg'
     export const pool = new pg.Pool({ connectionString: process.env.DATABASE_URL })
     let loads = 0
@@ -190,13 +190,13 @@ it('a module that a task loads under a row lock is waited for', () => {
   expect(status).toBe(0)
 })
 
-it('runs TypeScript without tsx where Node strips types, and names tsx elsewhere', () => {
+it('runs TypeScript without tsx if Node strips types, and otherwise recommends tsx', () => {
   const { status, text } = runInProject({ type: 'module', packages: ['pg'] })
   expect(text).toContain(strips ? 'LOST UPDATE' : 'npm install --save-dev tsx')
   expect(status).toBe(strips ? EXIT.problem : EXIT.unreachable)
 })
 
-it('says what a "commonjs" package needs where there is no tsx', () => {
+it('recommends tsx for TypeScript in a "commonjs" package', () => {
   const { status, text } = runInProject({ type: 'commonjs', packages: ['pg'] })
   expect(text).toContain('npm install --save-dev tsx')
   expect(text).not.toContain('unexpected')

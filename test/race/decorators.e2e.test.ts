@@ -1,4 +1,6 @@
-/** Files with decorators load as TypeScript compiles them, since TypeORM and NestJS read the types of decorated members. */
+/**
+ * Files with decorators must be compiled by TypeScript, because TypeORM and NestJS need decorator metadata.
+ */
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -51,7 +53,7 @@ const RACE = `
     tasks: { a: add(1), b: add(2) },
   })`
 
-it.each(['module', 'commonjs'])('TypeORM entities in a "%s" package are searched', (type) => {
+it.each(['module', 'commonjs'])('searches a race with TypeORM entities in a "%s" package', (type) => {
   using folder = tempFolder('race-decorators')
   mkdirSync(folder.file('node_modules'))
   symlinkSync(root, folder.file('node_modules/holdfast'))

@@ -24,7 +24,7 @@ describe('the difference', () => {
   const stock = (level: number, note = 'x') =>
     outcome([['public.stock_level', { id: 1, stock: level, note }]])
 
-  it('names the column, and the value of the serial order that comes nearest', () => {
+  it('names the column and its value in the most similar serial order', () => {
     const far = outcome([
       ['public.stock_level', { id: 1, stock: 10, note: 'x' }],
       ['public.log', { n: 1 }],
@@ -34,7 +34,7 @@ describe('the difference', () => {
     expect(difference).toMatchObject({ order: ['ben', 'ann'], costly: true })
   })
 
-  it('tells a row that is there twice from one that has other values', () => {
+  it('reports duplicate and missing rows', () => {
     const paid = ['payment', { id: '#1dqeuj9ws7cf3', amount: 5 }] as const
     expect(texts(against(outcome([paid, paid]), outcome([paid]))?.changes)).toEqual([
       'payment: 1 row too many (amount 5)',
@@ -44,14 +44,14 @@ describe('the difference', () => {
     ])
   })
 
-  it('pairs rows without a key by what they share', () => {
+  it('matches rows without a key by their equal columns', () => {
     const seats = (...who: string[]) => outcome(who.map((name, seat) => ['seat', { seat, guest: name }]))
     expect(texts(against(seats('ann', 'ann', 'eve'), seats('ann', 'ben', 'eve'))?.changes)).toEqual([
       "seat: guest is 'ann' instead of 'ben'",
     ])
   })
 
-  it('is costly if a task fails or succeeds otherwise, and not if only a returned value differs', () => {
+  it('is costly if a task succeeds instead of failing, but not if only a returned value differs', () => {
     const same = [['a', { id: 1 }]] as const
     const value = against(outcome(same, ['200', '200']), outcome(same, ['200', '409']))
     expect(texts(value?.changes)).toEqual(['ben returned 200 instead of 409'])
@@ -61,14 +61,14 @@ describe('the difference', () => {
     expect(failure?.costly).toBe(true)
   })
 
-  it('has the same kind for other values and for the other task', () => {
+  it('has the same kind if the same column differs, whatever the values', () => {
     const kinds = [against(stock(25), stock(20)), against(stock(7), stock(9))].map((one) => one?.kind)
     expect(kinds[0]).toBe(kinds[1])
     expect(kinds[0]).not.toBe(against(stock(20, 'y'), stock(20))?.kind)
   })
 })
 
-it('compares rows whose ids are made anew by their other columns', () => {
+it('compares rows with generated ids by their other columns', () => {
   const member = (id: string, points: number) => outcome([['member', { id, name: 'ann', points }]])
   const one = against(member('#1dqeuj9ws7cf3', 1), member('#00qeuj9ws7xyz', 3))
   expect(texts(one?.changes)).toEqual(['member: points is 1 instead of 3'])
@@ -78,7 +78,7 @@ it('compares rows whose ids are made anew by their other columns', () => {
   ])
 })
 
-it('leaves out rows that differ only because another row is there too often', () => {
+it('omits rows that differ only because they refer to a duplicate row', () => {
   const user = (id: string) => ['user', { id, name: 'ann' }] as const
   const session = (user: string) => ['session', { token: 'x', user }] as const
   const found = outcome([user('#1dqeuj9ws7cf3'), user('#2dqeuj9ws7cf3'), session('#1dqeuj9ws7cf3')])

@@ -1,4 +1,6 @@
-/** What `holdfast race` ends with, whatever its file does: 1 says that a race was found, and 0 that none was; nothing else may. */
+/**
+ * Whatever a race file does, exit code 1 must mean "race found" and exit code 0 must mean "no race found".
+ */
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
 import { fileURLToPath } from 'node:url'
@@ -17,7 +19,7 @@ beforeAll(() => {
 })
 afterAll(() => folder.remove())
 
-/** A race file whose tasks read and write one row, with `between` in between for alice. */
+/** Returns a race file whose tasks read and write one row. Alice runs `between` after her read. */
 const withdraw = (between: string, rest = '') => `
   import { race } from 'holdfast/race'
   import pg from 'pg'
@@ -31,22 +33,22 @@ const withdraw = (between: string, rest = '') => `
   export default race('withdraw', { store: pool, setup, tasks: { alice: () => take('alice', 1), bob: () => take('bob', 2) }, ${rest} })`
 
 interface Ending {
-  /** Undefined for a file that is not there. */
+  /** The content of the race file, or undefined if the file should not exist. */
   readonly file: string | undefined
   readonly args?: readonly string[]
   /** Null if a signal ends the process. */
   readonly code: number | null
   readonly error?: string
-  /** What standard error holds, in this order. */
+  /** A pattern that standard error must match. */
   readonly says?: RegExp
 }
 
 const endings: Record<string, Ending> = {
   'a race that is found': { file: withdraw(''), code: 1 },
   'a schedule that is clean': { file: withdraw(''), args: ['--replay', 'r1:a3b3'], code: 0 },
-  'a file that is not there': { file: undefined, code: 64, error: 'USAGE' },
+  'a missing file': { file: undefined, code: 64, error: 'USAGE' },
   'a file that exports no race': { file: 'export default 1', code: 64, error: 'USAGE' },
-  'an option that there is not': { file: '', args: ['--nothing'], code: 64, error: 'USAGE' },
+  'an unknown option': { file: '', args: ['--nothing'], code: 64, error: 'USAGE' },
   'a race with a wrong option': {
     file: withdraw('', 'options: { schedules: -1 }'),
     code: 64,
@@ -64,7 +66,7 @@ const endings: Record<string, Ending> = {
     error: 'MODULE_UNREADABLE',
     says: /cannot be loaded: no; settings\n {4}at load \(.*\.mjs:1:25\)\n {4}at .*\.mjs:2:1\n$/,
   },
-  'a module that throws nothing': { file: 'throw undefined', code: 2, error: 'MODULE_UNREADABLE' },
+  'a module that throws undefined': { file: 'throw undefined', code: 2, error: 'MODULE_UNREADABLE' },
   'a race of one task': {
     file: "import { race } from 'holdfast/race'\nexport default race('one', { store: {}, tasks: { a() {} } })",
     code: 2,
@@ -77,13 +79,13 @@ const endings: Record<string, Ending> = {
     error: 'RACE_ENDED',
     says: /process\.exit\(0\) was called .*\n {4}at file:.*\.mjs:2:9\n$/,
   },
-  'a module that never goes on': {
+  'a top-level await that never resolves': {
     file: 'await new Promise(() => {})',
     code: 2,
     error: 'RACE_ENDED',
-    says: /what nothing will give\n$/,
+    says: /top-level await in the race file never resolves\n$/,
   },
-  'an exception that nobody handles while the file is loaded': {
+  'an uncaught exception while the file loads': {
     file: "setTimeout(() => { throw new Error('later') }, 1)\nawait new Promise(() => setInterval(() => {}, 1000))",
     code: 2,
     error: 'UNEXPECTED',
@@ -94,7 +96,7 @@ const endings: Record<string, Ending> = {
     code: 2,
     error: 'RACE_SETUP_FAILED',
   },
-  'a task that waits for nothing': {
+  'a task that awaits a promise that never resolves': {
     file: withdraw('await new Promise(() => {})'),
     code: 2,
     error: 'RACE_UNCONTROLLED_AWAIT',
@@ -111,7 +113,7 @@ const endings: Record<string, Ending> = {
     code: 2,
     error: 'HTML_UNWRITABLE',
   },
-  'a schedule that is none': {
+  'a malformed schedule': {
     file: withdraw(''),
     args: ['--replay', 'x'],
     code: 64,
@@ -131,7 +133,7 @@ const endings: Record<string, Ending> = {
     error: 'RACE_SPINNING',
     says: /race "withdraw": task alice has kept the event loop for 1000 ms/,
   },
-  'a task that ticks for ever': {
+  'a task that calls nextTick forever': {
     file: withdraw('\nawait new Promise(() => { const f = () => process.nextTick(f); f() })'),
     args: ['--spin-seconds', '1'],
     code: null,
@@ -150,7 +152,7 @@ const endings: Record<string, Ending> = {
 it.concurrent.for(Object.entries(endings))('%s', async ([name, ending], { expect }) => {
   const path = folder.file(`${name.replaceAll(/\W+/g, '-')}.mjs`)
   if (ending.file !== undefined) writeFileSync(path, ending.file)
-  // Of its own, since the tables of all of it are read.
+  // Each case needs its own database, because a search compares all tables.
   await using db = ending.file?.includes('pg.Pool') ? await freshDatabase() : undefined
   const url = new URL(db?.url ?? 'postgres://nobody:x@127.0.0.1:1/none')
   const env = {
@@ -170,6 +172,6 @@ it.concurrent.for(Object.entries(endings))('%s', async ([name, ending], { expect
   })
 })
 
-it('the codes of the table are all met', () => {
+it('covers exit codes 0, 1, 2 and 64, and termination by a signal', () => {
   expect(new Set(Object.values(endings).map(({ code }) => code))).toEqual(new Set([0, 1, 2, 64, null]))
 })

@@ -1,4 +1,4 @@
-/** One search finds several differences: the costly one is reported first, and the report fits on one screen. */
+/** If a search finds several differences, it reports the most serious first and fits on one screen. */
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { explore, race, renderReport } from '../../src/race/index.ts'
 import { type FreshPool, freshPool, inTransaction } from '../support/postgres.ts'
@@ -18,7 +18,7 @@ const setup = (on: { query(text: string): unknown }) =>
     'delete from visit; delete from account; insert into account values (1, 100), (2, 100); delete from wide; insert into wide values (1)',
   )
 
-it('does not stop at returned values that differ before an update that is lost', async () => {
+it('continues past a difference in returned values and finds the lost update', async () => {
   const pay = async () => {
     const { rows } = await db.pool.query('select count(*)::int as n from visit')
     await db.pool.query('insert into visit values (1)')
@@ -33,7 +33,7 @@ it('does not stop at returned values that differ before an update that is lost',
   expect(report.others.map(({ difference }) => difference?.costly)).toContain(false)
 }, 30_000)
 
-it('names the read on which the decision rests among many statements, in at most 40 lines', async () => {
+it('identifies the stale read among many statements, in a report of at most 40 lines', async () => {
   const change = (by: number) => () =>
     inTransaction(db.pool, async (client) => {
       for (let n = 0; n < 6; n++) await client.query('select * from wide where id = $1', [1])

@@ -1,4 +1,7 @@
-/** What a task may do between its statements: pauses and chance are the explorer's, Node's own work is waited for. */
+/**
+ * Tests the work that a task does between statements. The explorer controls timers and random numbers, and
+ * waits for Node's other asynchronous work.
+ */
 import { execFile } from 'node:child_process'
 import {
   createHash,
@@ -58,29 +61,29 @@ const here = import.meta.filename
 /** Each of the 25 schedules has four pauses, so the test would not end if they took real time. */
 const PAUSE_MS = 60_000
 const between: Record<string, () => unknown> = {
-  'a pause of timers/promises': () => sleep(PAUSE_MS),
-  'a pause of the scheduler': () => scheduler.wait(PAUSE_MS),
+  'setTimeout from timers/promises': () => sleep(PAUSE_MS),
+  'scheduler.wait': () => scheduler.wait(PAUSE_MS),
   'a promisified setTimeout': () => promisify(setTimeout)(PAUSE_MS),
-  'a deadline of a signal': () =>
+  'AbortSignal.timeout': () =>
     new Promise((resolve) => AbortSignal.timeout(PAUSE_MS).addEventListener('abort', resolve)),
   'a turn of the event loop': () => soon(),
-  'a file that is read': () => readFile(here),
-  'a file that is opened and closed': async () => (await open(here)).close(),
-  'random bytes, at once': () => [randomBytes(8), randomInt(5), getRandomValues(new Uint8Array(4))],
-  'random bytes by a callback': () => promisify(randomFill)(new Uint8Array(4)),
-  'a key that is derived': () => promisify(pbkdf2)('a', 'b', 100, 8, 'sha256'),
+  'reading a file': () => readFile(here),
+  'opening and closing a file': async () => (await open(here)).close(),
+  'synchronous random bytes': () => [randomBytes(8), randomInt(5), getRandomValues(new Uint8Array(4))],
+  'asynchronous random bytes': () => promisify(randomFill)(new Uint8Array(4)),
+  'a key that is derived': () => promisify(pbkdf2)('deriving a key', 'b', 100, 8, 'sha256'),
   'a hash': async () => [
     createHash('sha256').digest(),
     await webcrypto.subtle.digest('SHA-256', Buffer.of(1)),
   ],
-  'packing, at once and not': async () => [
+  'synchronous and asynchronous compression': async () => [
     gunzipSync(gzipSync('a')),
     await promisify(gzip)('a'.repeat(99_999)),
   ],
-  'another program': () => promisify(execFile)('true'),
+  'another program': () => promisify(execFile)('a child process'),
 }
 
-describe('code that holds its row is clean with, before and after it,', () => {
+describe('finds no race if a transaction with a row lock is surrounded by', () => {
   it.each(Object.entries(between))('%s', async (_, work) => {
     const task = (amount: number) => async () => {
       await work()
@@ -92,7 +95,7 @@ describe('code that holds its row is clean with, before and after it,', () => {
   })
 })
 
-it('random numbers and durations are the same in every schedule, but for one run of each serial order', async () => {
+it('repeats random numbers and durations in every schedule, except in one run of each serial order', async () => {
   const drawn = new Set<string>()
   const draw = async () => {
     await take(0)
@@ -102,10 +105,10 @@ it('random numbers and durations are the same in every schedule, but for one run
     return [text, process.hrtime()[0], String(process.hrtime.bigint())]
   }
   expect((await look({ alice: draw, bob: draw }, 10)).ok).toBe(true)
-  expect(drawn.size).toBe(4) // each task its own, and others in the runs that show what is random
+  expect(drawn.size).toBe(4) // Per task: the usual values, and different values in the runs that detect noise.
 })
 
-it('a task that opens a connection of its own, and closes it, is explored', async () => {
+it('explores a task that opens and closes its own connection', async () => {
   const own = (amount: number) => async () => {
     const client = new pg.Client(db.pool.options)
     await client.connect()
@@ -116,7 +119,7 @@ it('a task that opens a connection of its own, and closes it, is explored', asyn
   expect((await look({ alice: own(1), bob: own(2) })).finding?.anomaly).toBe('lost update')
 })
 
-it('a timer that was taken before the search is named, with its place', async () => {
+it('reports the call site of a setTimeout reference that was saved before the search', async () => {
   const taken = setTimeout
   const wait = () => new Promise((resolve) => taken(resolve, 60_000))
   await expect(look({ alice: wait, bob: wait })).rejects.toThrow(
@@ -124,7 +127,7 @@ it('a timer that was taken before the search is named, with its place', async ()
   )
 })
 
-/** A moment of which Node tells nobody: nothing but the engine knows of it. */
+/** Waits inside V8 for 100 ms. Node's async hooks cannot see this wait. */
 const unseen = () => {
   const { waitAsync } = Atomics as unknown as {
     waitAsync(on: Int32Array, index: number, value: number, ms: number): { value: Promise<string> }
@@ -132,7 +135,7 @@ const unseen = () => {
   return waitAsync(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 100).value
 }
 
-it('under a row lock, what nothing here sees is waited for before a deadlock is said', async () => {
+it('does not mistake an invisible wait under a row lock for a deadlock', async () => {
   const { ok, coverage } = await look({ alice: () => take(1, unseen), bob: () => take(2, unseen) })
   expect({ ok, exhaustive: coverage.exhaustive, outcomes: coverage.outcomes }).toEqual({
     ok: true,
@@ -141,7 +144,7 @@ it('under a row lock, what nothing here sees is waited for before a deadlock is 
   })
 })
 
-it('a circle of a row lock and a lock of the process is a deadlock, with both waits', async () => {
+it('reports a deadlock between a row lock and an in-memory mutex, with both waits', async () => {
   let held: Promise<unknown> = Promise.resolve()
   const alone = <T>(use: () => Promise<T>): Promise<T> => {
     const result = held.then(use)
@@ -164,7 +167,7 @@ it.each<[string, () => unknown]>([
   ['fs.watch', () => once(watch(here).unref(), 'change')],
   ['a UDP socket', () => once(createSocket('udp4').bind(0).unref(), 'message')],
   ['listening for a signal', () => once(process, 'SIGUSR2')],
-])('%s that a task waits for is named, with its place', async (what, wait) => {
+])('reports the call site if a task waits for %s', async (what, wait) => {
   const tasks = {
     alice: async () => {
       await take(1)
@@ -177,7 +180,7 @@ it.each<[string, () => unknown]>([
   )
 })
 
-it('a task that waits for what only another one sends has an order in which it cannot run alone, and is refused', async () => {
+it('rejects a task that waits for another task, because it cannot run serially', async () => {
   let sent = deferred<void>()
   const careless = async (amount: number, between?: () => unknown) => {
     const { rows } = await db.pool.query('select balance from account')
@@ -200,7 +203,7 @@ it('a task that waits for what only another one sends has an order in which it c
   )
 })
 
-it('returned values that JSON cannot hold are compared', async () => {
+it('compares returned values that JSON cannot represent', async () => {
   const circular: { self?: unknown } = {}
   circular.self = circular
   const odd = (last: unknown) => async () => {
@@ -215,12 +218,12 @@ it('returned values that JSON cannot hold are compared', async () => {
   })
 })
 
-it('a rejection that nobody handles is an error of the task, and one that no serial order has is found', async () => {
+it('treats an unhandled rejection as a task error, and as a race if no serial order has it', async () => {
   const floating = () => {
     void db.pool.query('selekt 1')
     return take(1)
   }
-  // In every order, so it is not a race, but alice was not tested.
+  // Alice fails in every order. This is not a race, but her task was not tested.
   expect(await look({ alice: floating, bob: () => take(2) })).toMatchObject({
     ok: false,
     finding: undefined,
@@ -238,7 +241,7 @@ it('a rejection that nobody handles is an error of the task, and one that no ser
   )
 })
 
-it('what the callback of a timer throws is an error of its task', async () => {
+it('treats an exception in a timer callback as an error of its task', async () => {
   const throws = async () => {
     await take(1)
     setTimeout(() => {
@@ -252,7 +255,7 @@ it('what the callback of a timer throws is an error of its task', async () => {
   })
 })
 
-it('a read between two writes of another task is a dirty read, unless one transaction holds them', async () => {
+it('reports a dirty read between two writes, unless the writes share a transaction', async () => {
   const write = (balance: number) => `update account set balance = ${balance}`
   const apart = async () => {
     for (const balance of [0, 100]) await db.pool.query(write(balance))
@@ -282,7 +285,7 @@ it('without a setup, the rows are restored before each schedule and at the end',
   )
 })
 
-it('a setup that fails, and a database that is away, are said as that', async () => {
+it('reports a failed setup and an unreachable database with their own error codes', async () => {
   const tasks = { alice: () => take(1), bob: () => take(2) }
   const broken = race('broken', { store: db.pool, setup: (on) => on.query('selekt 1'), tasks })
   await expect(explore(broken)).rejects.toMatchObject({

@@ -1,4 +1,4 @@
-/** Names and values that nobody would choose: they are thrown, returned and shown, and the search and its report stay whole. */
+/** Hostile names, errors and return values must not break the search or its report. */
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { errorOf, reportError } from '../../src/race/error-report.ts'
 import { decodeSchedule, explore, race, raceHtml, renderReport } from '../../src/race/index.ts'
@@ -23,7 +23,7 @@ const no = (): never => {
 }
 const hostile = () => new Proxy({}, { get: no, getPrototypeOf: no, ownKeys: no, has: no })
 
-it('a task that throws what cannot be looked at fails, and is named', async () => {
+it('reports a task that throws a value that cannot be inspected', async () => {
   const thrower = async () => {
     await db.pool.query('select balance from account')
     throw hostile()
@@ -42,7 +42,7 @@ it('a task that throws what cannot be looked at fails, and is named', async () =
   expect(renderReport(report)).toMatch(/note: +alice fails in every serial order \(Error: what was thrown/)
 })
 
-it('a promise that is let go with it, and a value that holds it, are told as that', async () => {
+it('shows unreadable rejections and return values as [unreadable]', async () => {
   const tasks = {
     alice: async () => {
       void Promise.reject({ toJSON: no })
@@ -58,7 +58,7 @@ it('a promise that is let go with it, and a value that holds it, are told as tha
   expect(finding?.outcome.values[1]).toBe('{"hostile":"[unreadable]","seen":true}')
 })
 
-it('errors cross threads and processes whatever they hold', () => {
+it('serializes any thrown value for other threads and processes', () => {
   const circular = Object.assign(new Error('a'), { code: () => 1, problems: [1n, Symbol('s')] })
   circular.cause = circular
   for (const thrown of [hostile(), circular, undefined, { a: 1 }, Symbol('s')]) {
@@ -68,7 +68,7 @@ it('errors cross threads and processes whatever they hold', () => {
   expect(reportError({ a: 1 }).message).toBe('{"a":1}')
 })
 
-it('names, texts and values are shown as they are, and command nothing', async () => {
+it('escapes control characters and HTML in names, statements and values', async () => {
   const [alice, bob] = ['al\u001b[2J\nice <img src=x onerror=alert(1)> & "co"', '\u202ebob\u0000']
   const circular: { toPostgres(): string; self?: unknown } = { toPostgres: () => '\u009b31m<b>' }
   circular.self = circular
@@ -87,7 +87,7 @@ it('names, texts and values are shown as they are, and command nothing', async (
   expect(text).toContain('na me \\u001b]0;x\\u0007<script>: ')
   expect(text).toContain('al\\u001b[2J ice <img')
   expect(text).toContain('"note":"\\u009b31m<b>"')
-  // The heads of the columns stand over them.
+  // The headings are still aligned with their columns.
   const lines = text.split('\n')
   expect(lines.find((line) => /^ {6}.*\\u202ebob/.test(line))?.indexOf('\\u202ebob')).toBe(
     lines.find((line) => line.startsWith('   2  '))?.search(/select/),

@@ -1,4 +1,7 @@
-/** Handlers of Fastify, Hono, Express and plain `http` as tasks: attributed to whoever called, found, and clean once repaired. */
+/**
+ * Tests tasks that call handlers of Fastify, Hono, Express and plain `http`. A handler's statements must be
+ * attributed to the calling task.
+ */
 import { createServer, request, type Server } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import express from 'express'
@@ -25,7 +28,7 @@ afterAll(async () => {
   await db.drop()
 })
 
-/** What every handler below does with the body of its request. */
+/** The logic that all handlers below share. */
 async function withdraw({ amount }: { amount: number }, lock: boolean): Promise<{ left: number }> {
   return await inTransaction(pool, async (client) => {
     const { rows } = await client.query(
@@ -55,7 +58,7 @@ function fetches(url: string): Post {
   }
 }
 
-/** The callbacks of `http`, as libraries of their own time use it. */
+/** Uses the callback API of `http`, as older libraries do. */
 function requests(url: string): Post {
   return (amount) =>
     new Promise((resolve, reject) => {
@@ -93,7 +96,7 @@ function honoApp(lock: boolean) {
   return app
 }
 
-/** A server as it was before promises: the body is collected by listeners. */
+/** A callback-style server, which collects the body with event listeners. */
 function plainApp(lock: boolean) {
   return createServer((req, res) => {
     let text = ''
@@ -146,7 +149,7 @@ describe.each(Object.entries(apps))('%s', (name, open) => {
     )
   }
 
-  it('loses an update, each statement in the column of its caller', async () => {
+  it('finds the lost update and attributes each statement to its caller', async () => {
     const { finding } = await look(false)
     expect(finding?.anomaly).toBe('lost update')
     expect(finding?.preemptions).toBe(1)
@@ -164,11 +167,11 @@ describe.each(Object.entries(apps))('%s', (name, open) => {
   })
 })
 
-describe('what a handler does besides', () => {
+describe('special cases of HTTP handlers', () => {
   const setup = (on: { query(text: string): Promise<unknown> }) =>
     on.query(`delete from account; insert into account values ('a', 100), ('b', 100)`)
 
-  it('a deadlock is that of the callers, without timers of the client in between', async () => {
+  it('attributes a deadlock to the callers, and omits the timers of the HTTP client', async () => {
     const url = await listen(
       createServer((req, res) => {
         const [from, to] = req.url?.endsWith('ab') ? ['a', 'b'] : ['b', 'a']
@@ -202,7 +205,7 @@ describe('what a handler does besides', () => {
     expect(new Set(finding?.steps.map(({ kind }) => kind))).toEqual(new Set(['statement']))
   })
 
-  it('several requests of one task at once stay its own', async () => {
+  it('attributes concurrent requests to the task that sent them', async () => {
     const post = fetches(await listen(expressApp(true)))
     const twice = async (amount: number) => void (await Promise.all([post(amount), post(amount)]))
     const definition = {
@@ -218,7 +221,7 @@ describe('what a handler does besides', () => {
   it.each([
     ['fetch', (url: string) => fetches(url)(1)],
     ['http.request', (url: string) => requests(url)(1)],
-  ])('a call by %s to another process fails with where it leads', async (_, call) => {
+  ])('rejects a call by %s to another process, and names the address', async (_, call) => {
     const { hostname, port } = new URL(db.url)
     const url = await listen(
       createServer((_req, res) => {
@@ -235,7 +238,7 @@ describe('what a handler does besides', () => {
     })
   })
 
-  it('a handler that never answers fails, it does not hang', async () => {
+  it('fails instead of hanging if a handler never responds', async () => {
     const url = await listen(createServer(() => {}))
     const search = explore(
       race('silent', { store: pool, setup, tasks: { one: () => fetch(url), two: () => {} } }),

@@ -1,4 +1,4 @@
-/** A search that has several schedules under way is the search that runs one at a time. */
+/** A search must have the same result whether it runs schedules concurrently or one at a time. */
 import { describe, expect, it } from 'vitest'
 import type { Footprint } from '../../src/race/footprint.ts'
 import { inOrder } from '../../src/race/in-order.ts'
@@ -6,10 +6,10 @@ import { seeded } from '../../src/race/random.ts'
 import { follow, PreemptionSearch, type Turn } from '../../src/race/search.ts'
 
 interface Program {
-  /** Steps of each task. */
+  /** The number of steps of each task. */
   readonly steps: readonly number[]
   readonly skipEquivalent: boolean
-  /** The steps of this run are not understood. */
+  /** The number of the run that has no footprints, as if its SQL could not be analyzed. */
   readonly strange: number
 }
 
@@ -30,7 +30,7 @@ function runOf({ steps }: Program, choices: readonly number[]) {
   return run
 }
 
-/** What is run, in order, until the schedule with this number; then what a search with fewer preemptions would go on with. */
+/** Returns the schedules that run up to number `stopAt`, and the schedules that shrinking would try next. */
 async function sequence(program: Program, width: number, stopAt: number) {
   const search = new PreemptionSearch(program)
   const random = seeded(width)
@@ -79,22 +79,22 @@ const PROGRAMS: readonly Program[] = [
   { steps: [2, 2, 2], skipEquivalent: true, strange: 30 },
 ]
 
-describe('a search with several schedules under way', () => {
+describe('a search with several schedules in flight', () => {
   it.each(PROGRAMS)(
-    'runs and learns what one at a time does: $steps, skips $skipEquivalent, strange $strange',
+    'matches a sequential search: steps $steps, skipEquivalent $skipEquivalent, opaque run $strange',
     async (program) => {
       for (const stopAt of [0, 3, 17, 40, 10_000]) {
         const { result: alone } = await sequence(program, 1, stopAt)
         for (const width of [2, 5, 16]) {
           const { ahead, result } = await sequence(program, width, stopAt)
           expect(result, `width ${width}, stopped at ${stopAt}`).toEqual(alone)
-          if (stopAt > 100) expect(ahead, 'some were under way together').toBeGreaterThan(width === 2 ? 0 : 2)
+          if (stopAt > 100) expect(ahead, 'schedules ran concurrently').toBeGreaterThan(width === 2 ? 0 : 2)
         }
       }
     },
   )
 
-  it('ends with the first failure in order, whichever comes first', async () => {
+  it('throws the error of the earliest schedule, even if a later schedule fails sooner', async () => {
     const learned: number[] = []
     const numbers = [0, 1, 2, 3].values()
     const work = inOrder<number, void>({

@@ -1,4 +1,4 @@
-/** The explorer in a user's tests: the matcher in Vitest, the assertion in a file of node:test. And explicit yield points. */
+/** Tests the Vitest matcher, `assertSerializable` under node:test, and explicit yield points. */
 import { spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -39,18 +39,18 @@ function withdrawals(select: string) {
 }
 
 describe('toBeSerializable', () => {
-  it('passes where every schedule ends as a serial order', async () => {
+  it('passes if every schedule has the outcome of a serial order', async () => {
     await expect(withdrawals('select balance from wallet for update')).toBeSerializable({ seed: 7 })
   })
 
-  it('fails with the report, and by .not keeps a broken example broken', async () => {
+  it('fails with the report if there is a race, and supports .not', async () => {
     const broken = withdrawals('select balance from wallet')
     await expect(broken).not.toBeSerializable()
     await expect(expect(broken).toBeSerializable()).rejects.toThrow(/LOST UPDATE[\s\S]*--replay r1:/)
   })
 })
 
-it('assertSerializable fails a test of node:test with the report, and passes the repaired one', () => {
+it('assertSerializable fails under node:test with the report, and passes after the repair', () => {
   const root = fileURLToPath(new URL('../..', import.meta.url))
   expect(existsSync(join(root, 'dist/race/index.js')), 'dist is built: npm run build').toBe(true)
   using folder = tempFolder('node-test')
@@ -110,14 +110,14 @@ describe('yieldPoint', () => {
       }),
     )
 
-  it('is a place where another task may go on, and a step of the report', async () => {
+  it('lets another task run, and appears as a step in the report', async () => {
     const { finding } = await look(() => yieldPoint('count the visit'))
     expect(finding?.explanation).toContain('no serial order')
     expect(finding?.steps.map(({ kind, text }) => [kind, text])).toContainEqual(['yield', 'count the visit'])
     expect(finding?.remedy).toMatch(/^no statement takes part: /)
   })
 
-  it('without one the same code is not interleaved', async () => {
+  it('is required to interleave code that sends no statements', async () => {
     const { finding, untested } = await look(() => {})
     expect(finding).toBeUndefined()
     expect(untested).toContainEqual(expect.stringContaining('neither the database nor a yield point'))

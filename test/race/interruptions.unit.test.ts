@@ -12,7 +12,7 @@ function first(a: ReturnType<typeof task>, b: ReturnType<typeof task>): readonly
   return interruptionsOf(['a', 'b'], runs)[0]?.choices
 }
 
-it('suggests the place after the read that the other task makes stale, not after an unrelated one', () => {
+it('suggests an interruption after the read that becomes stale, not after an unrelated read', () => {
   const pay = (name: string) =>
     task(
       name,
@@ -40,7 +40,7 @@ it('suggests nothing if both tasks lock the row first, or use other rows', () =>
   expect(first(add('a', 1, ''), add('b', 2, ''))).toBeUndefined()
 })
 
-it('suggests the place between two locks that the tasks take in opposite orders', () => {
+it('suggests an interruption between two locks that the tasks take in opposite orders', () => {
   const move = (name: string, from: number, to: number) =>
     task(
       name,

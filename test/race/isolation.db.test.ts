@@ -1,4 +1,4 @@
-/** The published anomalies as races: each is found at the levels of PostgreSQL that permit it, and clean at the others. */
+/** Each published anomaly must be found at exactly those PostgreSQL isolation levels that permit it. */
 import type pg from 'pg'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { explore, type RaceDefinition, race, renderReport } from '../../src/race/index.ts'
@@ -28,12 +28,12 @@ const writeAll = async (query: Query, ...all: (readonly [id: string, balance: nu
 }
 
 interface Anomaly {
-  /** The highest level at which it occurs; undefined if PostgreSQL never permits it. */
+  /** The highest level that permits the anomaly, or undefined if PostgreSQL never permits it. */
   readonly until: Level | undefined
   readonly tasks: Readonly<Record<string, (query: Query) => Promise<unknown>>>
 }
 
-/** Names of Berenson et al. 1995 and Adya 1999. */
+/** The names are from Berenson et al. 1995 and Adya 1999. */
 const anomalies: Readonly<Record<string, Anomaly>> = {
   'dirty write (G0)': {
     until: undefined,

@@ -1,4 +1,4 @@
-/** The same lost update written with four libraries over `pg`, unmodified, and repaired with the row lock. */
+/** Tests the same lost update, with and without a row lock, in four libraries that use `pg`. */
 import { sql as drizzleSql } from 'drizzle-orm'
 import { drizzle } from 'drizzle-orm/node-postgres'
 import knexOf, { type Knex } from 'knex'
@@ -12,7 +12,7 @@ type Withdraw = (amount: number, lock: boolean) => Promise<unknown>
 const READ = `select balance from account where id = 'a'`
 
 let db: FreshPool
-/** With pools of their own. */
+/** Knex and TypeORM create their own pools. */
 let knex: Knex
 let typeorm: DataSource
 beforeAll(async () => {

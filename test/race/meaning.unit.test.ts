@@ -1,4 +1,7 @@
-/** What a statement means for others; whatever is not understood depends on everything, or ends the reduction. */
+/**
+ * Tests how statements are classified to skip equivalent schedules. A statement that cannot be analyzed
+ * either conflicts with all statements or disables the skipping.
+ */
 import { describe, expect, it } from 'vitest'
 import { meaningOf } from '../../src/race/meaning.ts'
 import type { Relation, Relations } from '../../src/race/relations.ts'
@@ -20,7 +23,7 @@ const relations: Relations = new Map([
 const meaning = (text: string, values: unknown[] = []) => meaningOf(text, values, relations)
 const access = (reads: string[], locks: string[] = []) => ({ kind: 'access', reads, locks })
 
-describe('what is understood', () => {
+describe('statements that can be analyzed', () => {
   it.each([
     ['select balance from account where id = $1', access(['account'])],
     ['SELECT "balance" FROM "account" "a" WHERE "a"."id" = $1 LIMIT $2', access(['account'])],
@@ -45,7 +48,7 @@ describe('what is understood', () => {
   ])('%s', (text, kind) => expect(meaning(text)).toEqual({ kind }))
 })
 
-describe('what depends on everything', () => {
+describe('statements that conflict with all others', () => {
   it.each([
     'begin isolation level serializable',
     'begin isolation level repeatable read',
@@ -67,7 +70,7 @@ describe('what depends on everything', () => {
   ])('%s', (text) => expect(meaning(text)).toEqual({ kind: 'opaque' }))
 })
 
-describe('what may change the meaning of other statements', () => {
+describe('statements that may change the meaning of other statements', () => {
   it.each([
     'create table account (id int)',
     'truncate account',
@@ -83,7 +86,7 @@ describe('what may change the meaning of other statements', () => {
     'delete from before',
   ])('%s', (text) => expect(meaning(text)).toEqual({ kind: 'upsets' }))
 
-  it('the clock as a parameter', () => {
+  it('a statement with "now" as a parameter', () => {
     expect(meaning('insert into account values ($1)', ['now'])).toEqual({ kind: 'upsets' })
   })
 })

@@ -1,4 +1,6 @@
-/** What two runs of one order show to be chance or time, and what remains to be compared. */
+/**
+ * Tests the detection of noise: random or time-dependent values that differ between runs of the same order.
+ */
 import { describe, expect, it } from 'vitest'
 import { learnDurations } from '../../src/race/durations.ts'
 import { distanceText } from '../../src/race/instants.ts'
@@ -21,7 +23,7 @@ function run(rows: SnapshotRow[], { at = NOON, values = [] as unknown[] } = {}):
 }
 
 const names = ['ann', 'ben']
-/** The noise of two runs that differ only by chance and time. */
+/** Learns the noise from two runs that differ only in random and time-dependent values. */
 function learned(one: Snapshot, other: Snapshot): Noise {
   const noise = new Noise()
   expect(learnNoise(noise, one, other, names).unexplained).toBeUndefined()
@@ -62,7 +64,7 @@ describe('noise', () => {
     expect([...noise.kinds]).toEqual([['abo.ms\n1.0', 'measured']])
   })
 
-  it('a date that depends on the clock is compared by its distance, so that a lost day shows', () => {
+  it('compares a time-dependent date by its distance from now, and so detects a lost day', () => {
     const paid = (at: number, days: number) =>
       run([row({ until: new Date(at + days * DAY).toISOString() })], { at })
     const noise = learned(paid(NOON, 2), paid(NOON + 5_000, 2))
@@ -70,7 +72,7 @@ describe('noise', () => {
     expect(outcomeOf(paid(NOON, 1), noise)).not.toEqual(outcomeOf(paid(NOON, 2), noise))
   })
 
-  it('a constant date in the same column stays as it is', () => {
+  it('compares a constant date in the same column exactly', () => {
     const both = (at: number, fixed = '2040-01-01T00:00:00Z') =>
       run([row({ until: new Date(at).toISOString() }), row({ until: fixed })], { at })
     const noise = learned(both(NOON), both(NOON + 5_000))
@@ -78,7 +80,7 @@ describe('noise', () => {
     expect(outcomeOf(both(NOON, '2040-01-02T00:00:00Z'), noise)).not.toEqual(outcomeOf(both(NOON), noise))
   })
 
-  it('random codes are named, so that two equal ones differ from two different ones', () => {
+  it('distinguishes two equal random codes from two different codes', () => {
     const codes = (a: string, b: string) => run([row({ who: 'ann', code: a }), row({ who: 'ben', code: b })])
     const noise = learned(codes('V1StGXR8', 'Zn29fkQp'), codes('a8Kd72mN', 'Lk3jd9sW'))
     expect(outcomeOf(codes('Qw8erTy1', 'pL0oKm9N'), noise)).toEqual(
@@ -89,7 +91,7 @@ describe('noise', () => {
     )
   })
 
-  it('a random word within a text, or in JSON within a text, leaves the rest of it', () => {
+  it('ignores a random word in text or embedded JSON, but compares the rest', () => {
     const mail = (code: string, who: string) =>
       run([row({ body: `order ${code} of ${who}`, data: JSON.stringify({ code, who }) })], {
         values: [{ location: `/orders/${code}` }],
@@ -101,7 +103,7 @@ describe('noise', () => {
     )
   })
 
-  it('generated ids get names by what refers to them', () => {
+  it('compares generated ids by the rows that refer to them', () => {
     const order = (id: number, who: string): SnapshotRow => row({ id: mark(String(id)), who }, 'orders')
     const item = (id: number, of: number, dish: string): SnapshotRow =>
       row({ id: mark(String(id)), order: mark(String(of)), dish }, 'item')
@@ -111,7 +113,7 @@ describe('noise', () => {
     expect(at(order(1, 'ann'), order(2, 'ben'), item(5, 2, 'soup'), item(6, 1, 'rice'))).not.toBe(right)
   })
 
-  it('another number of rows is not noise', () => {
+  it('does not treat a different number of rows as noise', () => {
     const found = learnNoise(new Noise(), run([row({ n: 1 })]), run([row({ n: 1 }), row({ n: 1 })]), names)
     expect(found.unexplained).toBe('abo has 1 row, then 2 rows')
   })
@@ -121,7 +123,7 @@ describe('serial orders', () => {
   const balance = (n: unknown, t = 'account'): Snapshot => run([{ t, r: { balance: n } }], { values: [null] })
   const learn = (...runs: Snapshot[]) => learnSerialRuns('deposits', ['ann'], [{ order: [0], runs }])
 
-  it('that count on from run to run have no setup that restores them', () => {
+  it('are rejected if values carry over from one run to the next', () => {
     expect(() => learn(balance(97), balance(94), balance(91))).toThrow(
       /race "deposits": the serial order ann gave two different outcomes: account.balance is 97, then 94, then 91/,
     )
@@ -130,24 +132,24 @@ describe('serial orders', () => {
     )
   })
 
-  it('that number their requests have names, not balances', () => {
+  it('may contain a request counter inside a text', () => {
     const { noise } = learn(balance('request 1'), balance('request 3'), balance('request 5'))
     expect(outcomeOf(balance('request 9'), new Noise(noise))).toEqual(
       outcomeOf(balance('request 3'), new Noise(noise)),
     )
   })
 
-  it('have names that contain the same number twice', () => {
+  it('may contain a counter that equals another number in the same text', () => {
     const holder = (n: number) => balance(`ann:${n}:1`)
     expect(learn(holder(1), holder(3), holder(5)).firstRun).toBeUndefined()
   })
 
-  it('whose numbers merely vary are measurements', () => {
+  it('may contain numbers that vary without a pattern, such as measurements', () => {
     const { noise } = learn(balance(3), balance(0), balance(7))
     expect(outcomeOf(balance(12), new Noise(noise))).toEqual(outcomeOf(balance(0), new Noise(noise)))
   })
 
-  it('whose first run alone differs have something that outlives the set-up', () => {
+  it('reveal state that outlives the setup if only the first run differs', () => {
     expect(learn(balance('new'), balance('old'), balance('old')).firstRun).toBe(
       'account.balance is new, then old',
     )
@@ -155,7 +157,7 @@ describe('serial orders', () => {
   })
 })
 
-describe('ids of SQLite', () => {
+describe('SQLite ids', () => {
   const tables = [
     { name: 'orders', hasRowid: true, own: ['id'], refs: [] },
     { name: 'item', hasRowid: true, own: ['id'], refs: [{ column: 'order_id', table: 'orders' }] },
@@ -167,7 +169,7 @@ describe('ids of SQLite', () => {
     return outcomeOf(run([...marked.rows]), new Noise())
   }
 
-  it('are known by their columns, and only if the tasks created them', () => {
+  it('are marked only in id columns, and only if the tasks created them', () => {
     expect(at([], [order(1, 'ann')])).toEqual(at([], [order(7, 'ann')]))
     expect(at([order(1, 'ann')], [order(1, 'ann')]).rows).toContain('"id":1')
     const room: SnapshotRow = { t: 'room', r: { id: 7 } }

@@ -29,14 +29,14 @@ describe('the serial oracle', () => {
   const refusedBob = { serial: true, refused: [1] }
   const text = (error: Error) => `${error.name}: ${error.message}`
 
-  it('lets pass what a serial order does', async () => {
+  it('accepts only the outcome of a serial order', async () => {
     expect(await oracle().judge(done, outcome('both'))).toEqual({ serial: true, refused: [] })
     expect(await oracle().judge(done, outcome('none'))).toMatchObject({
       explanation: expect.stringMatching(/no serial order/),
     })
   })
 
-  it('lets pass a refusal that left nothing, and no refusal that left something', async () => {
+  it('accepts a refused task only if it had no effect', async () => {
     const error = Object.assign(new Error('could not serialize'), { code: '40001' })
     const refusal = (rows: string) => outcome(rows, [undefined, text(error)])
     expect(await oracle().judge(bobFails(error), refusal('first'))).toEqual(refusedBob)
@@ -45,7 +45,7 @@ describe('the serial oracle', () => {
     })
   })
 
-  it('recognizes a refusal by the database, whatever error or response it became', async () => {
+  it('recognizes a refusal by the database, even if the task turns it into another error or a response', async () => {
     const error = new Error('the order failed')
     const refusal = Object.assign(new Error('duplicate key'), { code: '23505' })
     const failed = outcome('first', [undefined, text(error)])
@@ -56,14 +56,14 @@ describe('the serial oracle', () => {
     expect(await oracle().judge({ ...response, refusals: [] }, answered)).toMatchObject({ serial: false })
   })
 
-  it('lets pass a returned conflict that left nothing', async () => {
+  it('accepts a 409 response only if the task had no effect', async () => {
     const conflict = { results: [{ value: null }, { value: { status: 409 } }], refusals: [] }
     const answered = { ...outcome('first'), values: ['null', '{"status":409}'] }
     expect(await oracle().judge(conflict, answered)).toEqual(refusedBob)
     expect(await oracle().judge(conflict, { ...answered, rows: 'both' })).toMatchObject({ serial: false })
   })
 
-  it('lets pass an error of the code that some serial order has, if it left nothing', async () => {
+  it('accepts an application error that also occurs in a serial order, if the task had no effect', async () => {
     const error = new Error('not enough money')
     const verdict = await oracle().judge(bobFails(error), outcome('first', [undefined, text(error)]))
     expect(verdict).toEqual({ serial: true, refused: [] })
@@ -85,8 +85,8 @@ describe('refusals', () => {
     ['a serialization failure', error({ code: '40001' }), true],
     ['NOWAIT', error({ code: '55P03' }), true],
     ['a unique key', error({ code: '23505' }), true],
-    ['one inside of a library’s error', error({ cause: error({ code: '40001' }) }), true],
-    ['one that TypeORM wraps', error({ driverError: error({ code: '23505' }) }), true],
+    ['a refusal that a library wraps', error({ cause: error({ code: '40001' }) }), true],
+    ['a refusal that TypeORM wraps', error({ driverError: error({ code: '23505' }) }), true],
     ['a version conflict of Holdfast', error({ code: 'VERSION_CONFLICT', outcome: 'not-applied' }), true],
     ['a deadlock', error({ code: '40P01' }), false],
     ['a deadlock of Holdfast', error({ code: 'DEADLOCK', outcome: 'not-applied' }), false],
@@ -95,14 +95,14 @@ describe('refusals', () => {
     ['a constraint of SQLite', error({ code: 'SQLITE_CONSTRAINT_CHECK' }), true],
     ['a busy file in node:sqlite', error({ code: 'ERR_SQLITE_ERROR', errcode: 517 }), true],
     ['a table that does not exist', error({ code: '42P01' }), false],
-    ['a code of Node', error({ code: 'EPIPE' }), false],
-    ['an error of the code', error({}), false],
-    ['nothing', undefined, false],
+    ['a Node system error', error({ code: 'EPIPE' }), false],
+    ['an application error', error({}), false],
+    ['undefined', undefined, false],
   ])('%s', (_, given, is) => {
     expect(isRefusal(given)).toBe(is)
   })
 
-  it('are recognized in the answer to a statement without looking into other errors', () => {
+  it("are recognized in a statement's own error, but not in its cause", () => {
     expect(isDatabaseRefusal(error({ code: '23505' }))).toBe(true)
     expect(isDatabaseRefusal(error({ cause: error({ code: '23505' }) }))).toBe(false)
   })

@@ -1,6 +1,6 @@
 /**
- * The explorer over the code of this project: each promise holds in every schedule. And the same code with one statement
- * changed on its way to the server, so that the mechanism is out: the explorer has to find that, and say what broke.
+ * Runs the explorer on Holdfast's own code. Each guarantee must hold in every schedule. Each test then
+ * removes the safeguard from the SQL, and the explorer must find and classify the resulting race.
  */
 import { migrate, type Sql, type Store, sql } from 'holdfast'
 import { effectTables } from 'holdfast/effects'
@@ -36,7 +36,7 @@ beforeAll(async () => {
 })
 afterAll(() => db.drop())
 
-/** The lease and the lock were had before and are free again, so that there is a row to meet at. */
+/** The lease and the lock start as released rows, so that the tasks compete for an existing row. */
 const SETUP = `delete from account; delete from payment; delete from keyless; delete from resource; delete from holdfast_lease;
   delete from holdfast_effect; delete from holdfast_fence; delete from holdfast_lock; delete from holdfast_outbox;
   delete from holdfast_outbox_later; delete from holdfast_outbox_parked; delete from holdfast_outbox_lane;
@@ -70,12 +70,12 @@ beforeAll(async () => {
 interface Promised {
   readonly tasks: (store: Store) => RaceDefinition['tasks']
   readonly invariant?: RaceDefinition['invariant']
-  /** The mechanism, and what stands in its place. */
+  /** The change to the SQL that removes the safeguard. */
   readonly without: Alteration
   readonly breaks: RaceAnomaly
 }
 
-/** True where the query gives one row. */
+/** Returns an invariant that holds if the query returns exactly one row. */
 const thereIs = (text: string) => async (on: { query(text: string): Promise<{ rows: unknown[] }> }) =>
   (await on.query(text)).rows.length === 1
 
@@ -112,7 +112,7 @@ const promises: Record<string, Promised> = {
     without: { find: /(update "account" .*) and "version" = (\$\d+::text::numeric)/, put: '$1 and $2 > 0' },
     breaks: 'lost update',
   },
-  'a message that comes twice is handled once': {
+  'a message that is delivered twice is handled once': {
     tasks: (store) => {
       const inbox = createInbox(store)
       const message = testMessage({ id: 'm1', topic: 'paid', payload: {} })
@@ -122,7 +122,7 @@ const promises: Record<string, Promised> = {
       }
       return { first: handle, second: handle }
     },
-    // A look in place of the unique key.
+    // Replaces the unique key with a check before the insert.
     without: {
       find: /^insert into "holdfast_effect" (.*) on conflict do nothing$/,
       put: 'insert into keyless $1 and not exists (select from keyless where id = $$2)',
@@ -142,7 +142,7 @@ const promises: Record<string, Promised> = {
     without: { find: /(insert into "holdfast_fence" [\s\S]*)\s+where [\s\S]*$/, put: '$1' },
     breaks: 'invariant violated',
   },
-  'of two that ask for an ended lease one gets it': {
+  'only one of two owners acquires an expired lease': {
     tasks: (store) => {
       const ask = (owner: string) => async () =>
         (await acquireLease(store, { scope: 's', name: 'job', owner, ttlMs: 60_000 })) !== undefined
@@ -195,9 +195,10 @@ const promises: Record<string, Promised> = {
     without: FOR_UPDATE,
     breaks: 'write skew',
   },
-  'of two that try a lock one gets it': {
+  'only one of two owners acquires a lock': {
     tasks: (store) => {
-      // Its own locks in each schedule: holders are numbered, and the number stands in the row.
+      // Each schedule calls `createLocks` again, because an instance numbers its holders and stores the
+      // number in the row.
       const ask = (owner: string) => async () =>
         (await createLocks(store, { owner }).tryAcquire('job', { ttlMs: 60_000 })) !== undefined
       return { ann: ask('ann'), ben: ask('ben') }
@@ -207,7 +208,7 @@ const promises: Record<string, Promised> = {
     without: { find: /(update "holdfast_lock"[\s\S]*) and entries = '\[\]'( returning)/, put: '$1$2' },
     breaks: 'invariant violated',
   },
-  'a lock that is given back as another one joins is not lost to it': {
+  'releasing a lock does not remove a waiter that joins concurrently': {
     tasks: (store) => ({
       cam: () => storeLocks(store).release({ name: 'held', holder: 'cam' }),
       dan: async () =>
@@ -236,13 +237,13 @@ describe.each(Object.entries(promises))('%s', (name, { tasks, invariant, without
       { schedules: 300, remedies: false },
     )
 
-  it('in every schedule', async () => {
+  it('holds in every schedule', async () => {
     const report = await look(postgres(db.pool))
     expect(report.finding && renderReport(report)).toBeUndefined()
     expect(report.coverage.exhaustive).toBe(true)
   })
 
-  it('and not without its mechanism, which the explorer finds', async () => {
+  it('breaks without its safeguard, and the explorer finds the race', async () => {
     altered.use(without)
     const { finding } = await look(postgres(altered.pool))
     expect(altered.count, `statements that match ${without.find}`).toBeGreaterThan(0)
@@ -250,7 +251,7 @@ describe.each(Object.entries(promises))('%s', (name, { tasks, invariant, without
   })
 })
 
-it('a statement that fails together with its BEGIN is refused, not waited for', async () => {
+it('treats a failed statement with a pipelined BEGIN as refused, not as blocked', async () => {
   const store = postgres(db.pool)
   const open = () =>
     store.transaction(async (tx) => void (await tx.execute(sql`insert into account values (${'b'}, 0, 1)`)))
@@ -261,7 +262,7 @@ it('a statement that fails together with its BEGIN is refused, not waited for', 
   expect(report.coverage.exhaustive).toBe(true)
 })
 
-it('does not fire the limit of a COMMIT that waits for a publish without await', async () => {
+it('does not time out a COMMIT that waits for an unawaited publish', async () => {
   const outbox = createOutbox(postgres(db.pool))
   async function publish(): Promise<void> {
     const client = await db.pool.connect()

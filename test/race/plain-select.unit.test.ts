@@ -9,7 +9,7 @@ import {
 } from '../../src/race/remedy/plain-select.ts'
 import { serializable } from '../../src/race/remedy/treatment.ts'
 
-describe('a SELECT that FOR UPDATE may stand behind', () => {
+describe('a SELECT to which FOR UPDATE can be added', () => {
   it.each([
     'select balance from account where id = $1',
     'SELECT "Account"."id" AS "id" FROM "account" "Account" WHERE "Account"."id" = $1 ORDER BY id, name LIMIT 1;',
@@ -37,7 +37,7 @@ describe('a SELECT that FOR UPDATE may stand behind', () => {
   })
 })
 
-describe('a statement changed', () => {
+describe('rewriting a statement', () => {
   it.each([
     [forUpdate('select 1 from a;'), 'select 1 from a for update'],
     [withColumn(`select 'from', b from a where c`, 'v'), `select 'from', b, v from a where c`],
@@ -67,12 +67,12 @@ describe('a statement changed', () => {
     expect(changed).toBe(wanted)
   })
 
-  it('of several statements is none', () => {
+  it('returns undefined for a text with several statements', () => {
     expect(withCondition('update a set b = 1 where c = 1; select 1', 'v')).toBeUndefined()
   })
 })
 
-describe('what a unique key could be over', () => {
+describe('candidate columns for a unique key', () => {
   it.each([
     ['email = $1', ['email']],
     [`("member"."Email" = $1) AND member.team = 'a and b' and n = -1.5`, ['"Email"', 'team', 'n']],

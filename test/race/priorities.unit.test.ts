@@ -6,7 +6,7 @@ import type { Choose } from '../../src/race/scheduler.ts'
 const TASKS = 2
 const STEPS = 4
 
-/** Tasks that never wait, of `STEPS` steps each. */
+/** Returns the schedule that `choose` produces for two tasks that have `STEPS` steps each and never wait. */
 function scheduleOf(choose: Choose): string {
   const left = [STEPS, STEPS]
   let text = ''
@@ -24,7 +24,7 @@ describe('random priorities', () => {
   it.each([
     { depth: 2, race: /^aabbbbaa$/ },
     { depth: 3, race: /^aabbaabb$/ },
-  ])('find a race of depth $depth as often as section 3 of the paper promises', ({ depth, race }) => {
+  ])('find a race of depth $depth as often as section 3 of the PCT paper guarantees', ({ depth, race }) => {
     const random = seeded(5)
     const schedules = 40_000
     let found = 0
@@ -33,16 +33,16 @@ describe('random priorities', () => {
       if (race.test(scheduleOf(choose))) found += 1
     }
     const promised = schedules / (TASKS * (TASKS * STEPS) ** (depth - 1))
-    // Four standard deviations below the mean: the seed is fixed, and this is what another one would give.
+    // Allows four standard deviations below the mean, so that the test would also pass with other seeds.
     expect(found).toBeGreaterThan(promised - 4 * Math.sqrt(promised))
   })
 
-  it('move one task to its end where nothing changes its priority', () => {
+  it('run a task to completion if its priority never changes', () => {
     const choose = byPriority({ tasks: TASKS, steps: 8, depth: 1, random: seeded(1) })
     expect(scheduleOf(choose)).toMatch(/^(aaaabbbb|bbbbaaaa)$/)
   })
 
-  it('say how likely a race of each depth was missed', () => {
+  it('report the probability of missing a race of each depth', () => {
     const search = new PrioritySearch({ tasks: 2, steps: 8 })
     expect(search.bounds()).toEqual([])
     for (let n = 0; n < 21; n += 1) search.ran(search.next())

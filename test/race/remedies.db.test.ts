@@ -1,4 +1,4 @@
-/** Remedies tried on races as people write them: what removes which, and that what does not help is shown not to help. */
+/** Tries remedies on typical races, and checks which are reported as working and which as not working. */
 
 import { sql } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
@@ -47,8 +47,8 @@ const add = (by: number) => async () => {
 
 const CLEAN = { result: 'removes', exhaustive: true }
 
-describe('what removes', () => {
-  it('a lost update without a transaction: one with a lock, a version, or SERIALIZABLE', async () => {
+describe('remedies', () => {
+  it('fix a lost update outside a transaction with a row lock, a version check or SERIALIZABLE', async () => {
     const { of, report } = await look({ alice: add(10), bob: add(20) })
     expect(of('row lock')).toMatchObject({
       ...CLEAN,
@@ -63,7 +63,7 @@ describe('what removes', () => {
     expect(raceHtml([report], { title: 'x' }).match(/<tr class="good">/g)).toHaveLength(3)
   })
 
-  it('a lost update of a read before the transaction: a lock or SERIALIZABLE, if the transaction includes the read', async () => {
+  it('extend the transaction to include a read that came before it', async () => {
     const late = (by: number) => async () => {
       const { rows } = await db.pool.query(READ)
       await inTransaction(db.pool, (on) =>
@@ -80,7 +80,7 @@ describe('what removes', () => {
     )
   })
 
-  it('a lost update in a store of Holdfast, whose BEGIN travels with the first statement', async () => {
+  it('fix a lost update in a Holdfast store, which sends BEGIN together with the first statement', async () => {
     const store = postgres(db.pool)
     const inStore = (by: number) => () =>
       store.transaction(async (tx) => {
@@ -94,7 +94,7 @@ describe('what removes', () => {
     expect(of('serializable')).toMatchObject(CLEAN)
   })
 
-  it('write skew: the rows that were read, or SERIALIZABLE', async () => {
+  it('fix write skew with row locks or SERIALIZABLE', async () => {
     const goHome = (id: string) => () =>
       inTransaction(db.pool, async (on) => {
         const { rows } = await on.query('select id from doctor where on_call')
@@ -106,7 +106,7 @@ describe('what removes', () => {
     expect(of('version check')).toMatchObject({ result: 'not tried' })
   })
 
-  it('a check before an insert: a unique key, and not a lock on a row that is not there', async () => {
+  it('fix check-then-insert with a unique key, but not with a lock on the missing row', async () => {
     const join = async () => {
       const { rows } = await db.pool.query('select id from member where email = $1', ['ann@x'])
       if (rows.length === 0) await db.pool.query('insert into member (email) values ($1)', ['ann@x'])
@@ -119,7 +119,7 @@ describe('what removes', () => {
     expect(rows).toEqual([])
   })
 
-  it('a phantom: the row with the limit, and not a unique key', async () => {
+  it('fix a phantom by locking the row with the limit, but not with a unique key', async () => {
     const book = () =>
       inTransaction(db.pool, async (on) => {
         const { rows: rooms } = await on.query('select seats from room where id = 7')
@@ -132,7 +132,7 @@ describe('what removes', () => {
     expect(of('unique constraint')).toMatchObject({ reason: expect.stringContaining('how many') })
   })
 
-  it('a deadlock: another try, and not SERIALIZABLE; of the order it says which', async () => {
+  it('fix a deadlock with a retry but not with SERIALIZABLE, and suggest a lock order', async () => {
     const transfer = (from: string, to: string) => () =>
       inTransaction(db.pool, async (on) => {
         await on.query('update account set balance = balance - 1 where id = $1', [from])
@@ -146,7 +146,7 @@ describe('what removes', () => {
     })
   })
 
-  it('is not said of statements that cannot be put into one transaction', async () => {
+  it('skip the row lock if the statements cannot share a transaction', async () => {
     const past = (by: number) => async () => {
       const { rows } = await db.pool.query(READ)
       const own = new pg.Client({ connectionString: db.url })
@@ -162,7 +162,7 @@ describe('what removes', () => {
     expect(of('version check')).toMatchObject({ result: 'removes' })
   })
 
-  it('the next number: a unique key on it, and not the advice that no key can help', async () => {
+  it('fix a duplicate max + 1 with a unique key', async () => {
     const bill = async () => {
       const { rows } = await db.pool.query('select coalesce(max(room), 0) + 1 as next from booking')
       await db.pool.query('insert into booking (room) values ($1)', [rows[0].next])
@@ -172,7 +172,7 @@ describe('what removes', () => {
     expect(report.finding?.remedy).toContain('UNIQUE (room) on booking')
   })
 
-  it('a row that is read by its name and updated by its id', async () => {
+  it('add a version check if the read and the update select the row by different columns', async () => {
     const work = (email: string) => async () => {
       const { rows } = await db.pool.query('select seats, id from room where seats = 1')
       await db.pool.query('update room set seats = $1 where id = $2', [
@@ -184,7 +184,7 @@ describe('what removes', () => {
     expect(of('version check')).toMatchObject({ result: 'removes' })
   })
 
-  it('a race behind an HTTP handler that answers 500 to a refusal', async () => {
+  it('fix a race in an HTTP handler that returns 500 after a serialization failure', async () => {
     const handler = (by: number) => async () => {
       try {
         await inTransaction(db.pool, async (on) => {
@@ -200,7 +200,7 @@ describe('what removes', () => {
     expect(of('serializable')).toMatchObject({ result: 'removes' })
   })
 
-  it('nothing that makes the tasks fail: the serial orders have to end as before', async () => {
+  it('are rejected if they change the outcome of a serial order', async () => {
     await db.pool.query(
       'create or replace view balance as select id, max(balance) as balance from account group by id',
     )
@@ -220,7 +220,7 @@ describe('what removes', () => {
 describe('trying remedies', () => {
   const tasks = { alice: add(10), bob: add(20) }
 
-  it('gives the same answers again, out of what the search has left of its schedules', async () => {
+  it('is deterministic, and uses only the remaining schedule budget', async () => {
     const [once, again] = [await look(tasks), await look(tasks)]
     expect(again.report.finding?.remedies).toEqual(once.report.finding?.remedies)
     const few = await look(tasks, { schedules: once.report.coverage.schedules + 30 })
@@ -232,7 +232,7 @@ describe('trying remedies', () => {
     })
   })
 
-  it('is left out when it is not wanted, and of a replay', async () => {
+  it('is skipped with remedies: false and during a replay', async () => {
     const { report } = await look(tasks, { remedies: false })
     expect(report.finding?.remedies).toEqual([])
     const replayed = await look(tasks, { replay: report.finding?.schedule as string })

@@ -1,4 +1,6 @@
-/** A schedule is what happened: replayed, it happens again, waits and deadlocks included; where it cannot, the step is named. */
+/**
+ * A replay must reproduce a schedule, including waits and deadlocks, or name the step at which it diverges.
+ */
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { explore, type RaceDefinition, type RaceOptions, race } from '../../src/race/index.ts'
 import { type FreshPool, freshPool, inTransaction } from '../support/postgres.ts'
@@ -44,7 +46,7 @@ const cases: readonly {
   readonly name: string
   readonly replay: string
   readonly tasks: RaceDefinition['tasks']
-  /** What the finding says. */
+  /** The expected explanation of the finding. */
   readonly why: RegExp
   readonly anomaly: string
   readonly waits: number
@@ -66,7 +68,7 @@ const cases: readonly {
     waits: 2,
   },
   {
-    name: 'a wait that ends well',
+    name: 'a wait that ends without an error',
     replay: 'r1:a2b2a2b',
     tasks: locked,
     why: /invariant/,
@@ -75,15 +77,15 @@ const cases: readonly {
   },
 ]
 
-it.each(cases)('$name replays alike every time', async ({ replay, tasks, why, anomaly, waits }) => {
+it.each(cases)('$name replays identically every time', async ({ replay, tasks, why, anomaly, waits }) => {
   const seen = new Set<string>()
   const isSerial = () => events.join() === 'begins,ends,begins,ends'
   const invariant = why.test('invariant') ? isSerial : undefined
-  // Three cases make the hundred.
+  // The three cases add up to about 100 replays.
   for (let n = 0; n < 34; n += 1) {
     const { finding } = await look(tasks, { replay }, invariant)
     expect(finding?.explanation).toMatch(why)
-    // The row lock makes the second read see the first write: no update is lost where it waited.
+    // With the row lock, the second read waits and sees the first write, so that case is not a lost update.
     expect(finding?.anomaly).toBe(anomaly)
     expect(finding?.schedule.startsWith(replay)).toBe(true)
     expect(finding?.steps.filter(({ waitedFor }) => waitedFor !== undefined)).toHaveLength(waits)
@@ -95,7 +97,7 @@ it.each(cases)('$name replays alike every time', async ({ replay, tasks, why, an
 it.each([
   ['a task that has ended', 'r1:a9', 5],
   ['a task that waits', 'r1:a2b3', 5],
-])('a replay that asks for %s is named at its step', async (_, replay, step) => {
+])('reports the step at which a replay selects %s', async (_, replay, step) => {
   await expect(look(locked, { replay })).rejects.toMatchObject({
     code: 'RACE_SCHEDULE_DIVERGED',
     details: { step },

@@ -1,4 +1,4 @@
-/** Races without a `setup`: the search restores what it found. */
+/** If a race has no `setup`, the search restores the original rows. */
 import LibSql from 'libsql'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
 import { explore, race } from '../../src/race/index.ts'

@@ -1,4 +1,4 @@
-/** `holdfast race` on folders and several races: one database that is left as it was, results for people and for CI servers. */
+/** Tests `holdfast race` with folders and several races: output formats and protection of the database. */
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, beforeEach, expect, it } from 'vitest'
@@ -63,7 +63,7 @@ async function run(
   return { exitCode, text: text.join('\n'), err: errors.join(''), data: data as Data }
 }
 
-it('searches the race files of a folder, and reports those that cannot be searched beside the others', async () => {
+it('searches all race files in a folder, and reports failed searches with the other results', async () => {
   const out = folder.file('races.xml')
   const { exitCode, text, err, data } = await run(['races'], { junit: out }, { GITHUB_ACTIONS: 'true' })
   expect(exitCode).toBe(1)
@@ -81,7 +81,7 @@ it('searches the race files of a folder, and reports those that cannot be search
     /::error file=\S+two\.race\.mjs,line=\d+,title=Ann's deposits%3A lost update::account: /,
   )
 
-  // The next run begins as this one did.
+  // The database is empty again, so the next run does not need --store.
   const { rows } = await db.pool.query(
     'select (select count(*) from account) + (select count(*) from visit) as n',
   )
@@ -89,7 +89,7 @@ it('searches the race files of a folder, and reports those that cannot be search
 })
 
 let copies = 0
-/** A module is loaded once in a process, and its pool ends with the command. */
+/** Writes a new copy of the race file, because modules are cached and each run closes the file's pool. */
 function copy(): string {
   copies += 1
   writeFileSync(folder.file(`${copies}.mjs`), TWO)

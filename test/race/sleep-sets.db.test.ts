@@ -1,4 +1,4 @@
-/** Schedules that are set aside as equivalent show nothing new: the outcomes are the same without them. */
+/** Skipping equivalent schedules must not change the set of outcomes. */
 import type pg from 'pg'
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { diagnose } from '../../src/race/anomaly.ts'
@@ -37,7 +37,7 @@ const setup = (on: RaceDatabase) =>
 type Query = (text: string) => Promise<pg.QueryResult>
 type Seen = { carried: number; readonly read: unknown[] }
 
-/** What a task may do with its connection; what it reads goes into what it writes, so that order shows. */
+/** The statements of generated tasks. Writes depend on earlier reads, so the order affects the outcome. */
 const STATEMENTS: readonly ((query: Query, seen: Seen, id: number) => Promise<unknown>)[] = [
   ...['owner', 'thing'].flatMap((table) => [
     (query: Query, seen: Seen, id: number) => read(query, seen, `select n from ${table} where id = ${id}`),
@@ -58,7 +58,10 @@ async function read(query: Query, seen: Seen, text: string): Promise<void> {
   seen.carried += rows[0]?.n ?? 0
 }
 
-/** Two tasks of up to three statements in a transaction, or three of up to two without one. */
+/**
+ * Generates two tasks with up to three statements, usually in a transaction, or three tasks with up to two
+ * statements and no transaction.
+ */
 function generate(seed: number): RaceDefinition['tasks'] {
   const random = seeded(seed)
   const below = (limit: number): number => Math.floor(random() * limit)
@@ -84,11 +87,11 @@ function generate(seed: number): RaceDefinition['tasks'] {
 
 interface Found {
   readonly schedules: number
-  /** Outcomes, each with the anomaly that its schedule would be named. */
+  /** Each outcome, together with whether its schedule deadlocked. */
   readonly outcomes: ReadonlySet<string>
 }
 
-/** Every schedule of the systematic search. */
+/** Runs every schedule of the systematic search. */
 async function search(tasks: RaceDefinition['tasks'], skipEquivalent: boolean): Promise<Found> {
   const definition = race('generated', { store: db.pool, setup, tasks })
   const ground = await openPgGround(definition, { stallMs: 5_000, seconds: 60 })
@@ -111,7 +114,7 @@ async function search(tasks: RaceDefinition['tasks'], skipEquivalent: boolean): 
   }
 }
 
-/** More with HOLDFAST_SLEEP_SETS=300, for a campaign. */
+/** Set HOLDFAST_SLEEP_SETS=300 for a longer run. */
 const RACES = Number(process.env.HOLDFAST_SLEEP_SETS ?? 12)
 
 it(`${RACES} generated races have the same outcomes without their equivalent schedules`, async () => {
@@ -126,18 +129,18 @@ it(`${RACES} generated races have the same outcomes without their equivalent sch
   expect(fewer).toBeLessThan(0.8 * all)
 }, 600_000)
 
-it('a write is not understood where it cascades to a table with a trigger, nor a sequence among tables', async () => {
+it('treats a statement as opaque if it cascades to a table with a trigger or reads a sequence', async () => {
   const relations = (await readRelations(db.pool)) as Relations
   const kind = (text: string) => meaningOf(text, [], relations).kind
   expect(kind('delete from parent where id = 1')).toBe('opaque')
   expect(kind('delete from child where id = 1')).toBe('opaque')
   expect(kind('select n from owner, part_id_seq')).toBe('opaque')
   expect(kind('select id from parent')).toBe('access')
-  // Of the table that it refers to it locks a row, and no trigger sees that.
+  // The insert only locks the referenced row, which does not fire the trigger.
   expect(kind('insert into page values (1, 1)')).toBe('access')
 })
 
-it('the report says how far it came', async () => {
+it('reports whether the search was exhaustive or skipped equivalent schedules', async () => {
   const tasks = {
     a: () => inTransaction(db.pool, (client) => client.query('update owner set n = 1 where id = 1')),
     b: () => inTransaction(db.pool, (client) => client.query('update thing set n = 1 where id = 1')),

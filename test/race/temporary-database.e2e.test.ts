@@ -1,4 +1,4 @@
-/** `holdfast race FILE` where no database is named: one of its own, from embedded-postgres, gone when the command is. */
+/** Tests how `holdfast race` chooses its database, and the temporary server from embedded-postgres. */
 import { spawn, spawnSync } from 'node:child_process'
 import { chmodSync, existsSync, mkdirSync, readdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -18,7 +18,7 @@ let db: FreshDatabase
 beforeAll(async () => {
   expect(existsSync(main), 'dist is built: npm run build').toBe(true)
   folder = tempFolder('race-database')
-  chmodSync(folder.path, 0o755) // as root the server runs as `nobody`, who has to get through
+  chmodSync(folder.path, 0o755) // Under root, the server runs as the user `nobody`, which needs access.
   db = await freshDatabase()
 })
 afterAll(async () => {
@@ -28,12 +28,12 @@ afterAll(async () => {
 
 interface Project {
   readonly path: string
-  /** Where the command makes its temporary folder. */
+  /** The TMPDIR of the command. */
   readonly temporary: string
   readonly env: NodeJS.ProcessEnv
 }
 
-/** A folder with packages of its own and an environment that names no database. */
+/** Creates a project with the given packages, and an environment that does not name a database. */
 function project(
   name: string,
   packages: readonly string[],
@@ -78,7 +78,7 @@ const esModule = (pool: string, task?: string) =>
   `import { race } from 'holdfast/race'\nimport pg from 'pg'\n${body(pool, task)}\nexport default theRace`
 
 describe('without a database', () => {
-  it('one is started for the run, and gone at its end, whichever pools of the file are still open', () => {
+  it('starts a temporary server and deletes it afterwards, even if a pool is still open', () => {
     const user = project('esm', ['pg', ...EMBEDDED], {
       'race.mjs': esModule(
         'new pg.Pool(), other = new pg.Pool()',
@@ -87,12 +87,12 @@ describe('without a database', () => {
     })
     const { status, stdout, stderr } = run(user, 'race.mjs')
     expect(stdout, stderr).toContain(LOST)
-    expect(stderr).toMatch(/a PostgreSQL of embedded-postgres 18/)
+    expect(stderr).toMatch(/temporary PostgreSQL server from embedded-postgres 18/)
     expect(status).toBe(1)
     expect(readdirSync(user.temporary)).toEqual([])
   })
 
-  it('DATABASE_URL leads there as well, and SIGTERM ends the server too', async () => {
+  it('points DATABASE_URL to the temporary server, and stops the server on SIGTERM', async () => {
     const user = project('killed', ['pg', ...EMBEDDED], {
       'long.cjs': commonJs('new pg.Pool({ connectionString: process.env.DATABASE_URL })', 'forever'),
     })
@@ -122,7 +122,7 @@ describe('without a database', () => {
     expect(stdout, stderr).toContain(LOST)
   })
 
-  it('one sentence where the package is missing', () => {
+  it('prints a one-line error if embedded-postgres is not installed', () => {
     const user = project('missing', ['pg'], { 'race.mjs': esModule('new pg.Pool()') })
     const { status, stderr } = run(user, 'race.mjs')
     expect(stderr).toMatch(
@@ -131,7 +131,7 @@ describe('without a database', () => {
     expect(status).toBe(2)
   })
 
-  it('a file that connects while it is loaded is told how', () => {
+  it('recommends --store embedded-postgres if the file connects while it loads', () => {
     const user = project('early', ['pg', ...EMBEDDED], {
       'race.mjs': esModule(`new pg.Pool(); await pool.query('select 1')`),
     })
@@ -142,30 +142,30 @@ describe('without a database', () => {
 describe('with a database', () => {
   const own = () => `new pg.Pool({ connectionString: ${JSON.stringify(db.url)} })`
 
-  it('a pool of the file that names its own: no server is started', () => {
+  it('does not start a server if the pool has its own address', () => {
     const user = project('own', ['pg', ...EMBEDDED], { 'race.mjs': esModule(own()) })
     const { stdout, stderr } = run(user, 'race.mjs')
     expect(stdout).toContain(LOST)
     expect(stderr).toBe('')
   })
 
-  it('--store leads the pool there', () => {
+  it('connects the pool to the database in --store', () => {
     const user = project('store', ['pg'], { 'race.mjs': esModule('new pg.Pool()') })
     expect(run(user, 'race.mjs', '--store', db.url).stdout).toContain(LOST)
     expect(run(user, 'race.mjs', '--store', 'sqlite:x.db').status).toBe(64)
   })
 
-  it('DATABASE_URL alone leads a pool there that names nothing', () => {
+  it('connects a pool without options to DATABASE_URL', () => {
     const user = project('url', ['pg', ...EMBEDDED], { 'race.mjs': esModule('new pg.Pool()') })
     const { stdout, stderr } = run({ ...user, env: { ...user.env, DATABASE_URL: db.url } }, 'race.mjs')
     expect(stdout, stderr).toContain(LOST)
     expect(stderr).toBe('')
-    // What the driver reads itself has the last word.
+    // PGHOST and PGPORT take precedence over DATABASE_URL.
     const elsewhere = { ...user.env, DATABASE_URL: db.url, PGHOST: '127.0.0.1', PGPORT: '1' }
     expect(run({ ...user, env: elsewhere }, 'race.mjs').stderr).toContain('127.0.0.1:1')
   })
 
-  it('a file .env that names one counts, whoever loads it', () => {
+  it('does not start a server if .env names a database', () => {
     const user = project('dotenv', ['pg', ...EMBEDDED], {
       '.env': `DATABASE_URL=${db.url}\n`,
       'race.mjs': esModule(

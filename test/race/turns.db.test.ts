@@ -1,4 +1,4 @@
-/** Searches that begin at the same time, in one process and in several. */
+/** Tests concurrent searches, in one process and in several processes. */
 import { afterAll, beforeAll, expect, it } from 'vitest'
 import { assertSerializable, explore, race } from '../../src/race/index.ts'
 import { openControl } from '../../src/race/race.ts'
@@ -12,7 +12,7 @@ beforeAll(async () => {
 })
 afterAll(() => db.drop())
 
-/** Both searches use the same row, so each would see what the other one does. */
+/** All of these races use the same row, so concurrent searches would disturb each other. */
 const additions = (name: string, statement: string) => {
   const add = (n: number) => async () => {
     await db.pool.query(statement, [n])
@@ -25,7 +25,7 @@ const additions = (name: string, statement: string) => {
   })
 }
 
-it('takes turns with other searches of the process', async () => {
+it('runs the searches of one process one at a time', async () => {
   const names = ['one', 'two', 'three']
   const reports = await Promise.all(
     names.map((name) => explore(additions(name, 'update shared set n = n + $1'), { remedies: false })),
@@ -33,7 +33,7 @@ it('takes turns with other searches of the process', async () => {
   expect(reports.map(({ name, ok }) => [name, ok])).toEqual(names.map((name) => [name, true]))
 })
 
-it('waits for a search of another process on the same database, and gives up with a reason', async () => {
+it('waits while another process searches the database, and throws RACE_BUSY after the time limit', async () => {
   const control = await openControl(db.pool as unknown as Parameters<typeof openControl>[0])
   await claimDatabase('theirs', control, 1_000)
   const mine = additions('mine', 'update shared set n = n + $1')

@@ -1,4 +1,4 @@
-/** The verdict does not depend on how a statement is spelled, how a column is named, or which version of `pg` sends it. */
+/** The verdict must not depend on the spelling of a statement, on column names, or on the version of `pg`. */
 import { randomBytes, randomUUID } from 'node:crypto'
 import pg from 'pg'
 import { afterAll, beforeAll, beforeEach, describe, expect, it } from 'vitest'
@@ -69,7 +69,7 @@ it('tries remedies on statements with comments', async () => {
   expect(text).toMatch(/decides on what it read.*row lock +removes it.*version check +removes it/s)
 })
 
-it('does not refute a row lock that it could not add to the deciding read', async () => {
+it('reports a row lock as not tried if it cannot be added to the stale read', async () => {
   const tasks = two(async () => {
     await query('select name from member')
     await run('update counter set n = $1', [Number(await read('counter left join member using (id)')) + 1])
@@ -113,9 +113,9 @@ describe('a version of pg without getTransactionStatus', () => {
     return () => void Object.assign(pg.Client.prototype, { getTransactionStatus })
   })
 
-  it('has the commit of a statement as a step', () => expectRace(two(() => run(JOIN))))
+  it('schedules the implicit commit of a statement as a separate step', () => expectRace(two(() => run(JOIN))))
 
-  it('names a transaction through the pool', async () => {
+  it('reports a transaction that is sent through pool.query', async () => {
     const { finding } = await look(
       two(() =>
         run('begin')
@@ -127,7 +127,7 @@ describe('a version of pg without getTransactionStatus', () => {
   })
 })
 
-describe('the comparison sees', () => {
+describe('the comparison detects a race that involves', () => {
   it.each([
     ['the last decimal of a long number', '123456789012.12345678', '0.00000001'],
     ['an amount that resembles a generated id', '1100999000', '1'],
@@ -166,7 +166,7 @@ describe('the comparison sees', () => {
       }),
     ))
 
-  it('tasks that all give up, although one succeeds in each serial order', async () => {
+  it('tasks that all fail, although one task succeeds in each serial order', async () => {
     const report = await look(
       two(async (who) => {
         await run('insert into member (name) values ($1)', [who])
@@ -215,9 +215,9 @@ describe('noise:', () => {
     ['random bytes', () => randomBytes(16)],
     ['a random key', () => ({ [randomUUID()]: new Date() })],
     ['an HTTP date', () => new Date().toUTCString()],
-    ['an instant behind a prefix', () => `INV-${Date.now()}`],
+    ['a timestamp with a prefix', () => `INV-${Date.now()}`],
     ['a duration', (beganMs) => performance.now() - beganMs],
-  ])('%s that each attempt makes again', async (_, make) => {
+  ])('%s that each retry generates again', async (_, make) => {
     const tasks = two(async () => {
       const beganMs = performance.now()
       for (;;) {
@@ -257,7 +257,7 @@ describe('noise:', () => {
     )
   })
 
-  it('a random number of the database still has to be the stored one', () =>
+  it('a random number from the database must still match the stored value', () =>
     expectRace(
       two(async () => {
         const n = await read()
@@ -291,7 +291,7 @@ describe('there is no verdict', () => {
     expect(await look({ ann: add, ben: task })).toMatchObject({ ok: false, failing: [{ task: 'ben' }] })
   })
 
-  it('if the tasks use another database than the store', async () => {
+  it('if the tasks and the store use different databases', async () => {
     const other = await freshPool()
     try {
       await expect(look(two(async () => void (await other.pool.query('select 1'))))).rejects.toThrow(
@@ -302,7 +302,7 @@ describe('there is no verdict', () => {
     }
   })
 
-  it('if the time ends with the serial orders', async () => {
+  it('if the time limit expires during the serial orders', async () => {
     expect(
       await look(
         two(() => run(JOIN)),
@@ -315,7 +315,7 @@ describe('there is no verdict', () => {
   })
 })
 
-describe('sequences are as before after a search', () => {
+describe('a search restores sequences', () => {
   const next = async (table: string) =>
     (await query(`insert into ${table} default values returning id`)).rows[0].id
 

@@ -1,4 +1,4 @@
-/** Ordinary code with a known verdict: races that hide behind time, ids or missing steps, and correct code that resembles one. */
+/** Tests code with a known verdict: races that are easy to miss, and correct code that looks like a race. */
 import { randomBytes, randomUUID } from 'node:crypto'
 import { setTimeout as delay } from 'node:timers/promises'
 import pg from 'pg'
@@ -41,13 +41,13 @@ const races: Record<string, RaceDefinition['tasks']> = {
     const { rows } = await query('select id from job where due <= $1 and runs = 0', [new Date()])
     if (rows.length > 0) await query('update job set runs = runs + 1 where id = $1', [rows[0].id])
   }),
-  'a session that was extended twice lasts for one extension': two(async () => {
+  'one of two extensions of a session is lost': two(async () => {
     const { rows } = await query('select until_ms from session')
     await query('update session set until_ms = $1', [
       Math.max(Number(rows[0].until_ms), Date.now()) + 3_600_000,
     ])
   }),
-  'two tickets get one number, which is not an id': two(async () => {
+  'two tickets get the same number, which is not a generated id': two(async () => {
     const { rows } = await query('select count(*)::int as sold from ticket')
     await query('insert into ticket (code) values ($1)', ['day'])
     return { ticketId: rows[0].sold + 1 }
@@ -70,15 +70,15 @@ const races: Record<string, RaceDefinition['tasks']> = {
   }),
 }
 
-describe('found:', () => {
+describe('finds the race:', () => {
   it.each(Object.entries(races))('%s', async (_, tasks) => {
     const report = await look(tasks)
     expect(report.finding, renderReport(report)).toBeDefined()
   })
 })
 
-describe('a job that the set-up made due is due', () => {
-  it('if the time of the database arrives late', async () => {
+describe('tasks see a job as due when the setup scheduled it for now,', () => {
+  it('even if the query for the database time is slow', async () => {
     const { query: send } = pg.Client.prototype
     onTestFinished(() => void Object.assign(pg.Client.prototype, { query: send }))
     Object.assign(pg.Client.prototype, {
@@ -91,7 +91,7 @@ describe('a job that the set-up made due is due', () => {
     expect(report.finding?.preemptions, renderReport(report)).toBe(1)
   })
 
-  it('in every run, if no row shows a date at the end', async () => {
+  it('in every run, even if the final rows do not contain a date', async () => {
     let dueMs = 0
     let early = 0
     const setup = async (on: RaceDatabase) => {
@@ -121,7 +121,7 @@ const correct: Record<string, RaceDefinition['tasks']> = {
     await query('update ticket set data = $1 where id = $2', [{ self: `/tickets/${id}`, id }, id])
     return `<a href="/tickets/${id}">${who}</a>`
   }),
-  'a lease whose end the process computes and the database compares': two(async (who) => {
+  'a lease whose expiry is computed by the process and checked by the database': two(async (who) => {
     const { rowCount } = await query(
       'update session set owner = $1, until_ms = $2 where until_ms < extract(epoch from now()) * 1000',
       [who, Date.now() + 30_000],
@@ -146,7 +146,7 @@ const correct: Record<string, RaceDefinition['tasks']> = {
   }),
 }
 
-describe('clean:', () => {
+describe('finds no race in', () => {
   it.each(Object.entries(correct))('%s', async (_, tasks) => {
     const report = await look(tasks)
     expect(report.finding && renderReport(report, { full: true })).toBeUndefined()
@@ -154,8 +154,8 @@ describe('clean:', () => {
   })
 })
 
-describe('named:', () => {
-  it('a transaction through the pool', async () => {
+describe('reports', () => {
+  it('a transaction that is sent through pool.query', async () => {
     const { finding } = await look(
       two(async () => {
         await query('begin')
@@ -166,7 +166,7 @@ describe('named:', () => {
     expect(finding).toMatchObject({ anomaly: 'transaction left open', preemptions: 0 })
   })
 
-  it('one client for all requests', async () => {
+  it('a client that all requests share', async () => {
     const client = new pg.Client(db.pool.options)
     await client.connect()
     try {
@@ -194,7 +194,7 @@ describe('named:', () => {
     expect(renderReport(report)).toMatch(/ann was refused in some schedules.*duplicate key/)
   })
 
-  it('tasks that never reach the database, and those that always fail', async () => {
+  it('tasks that never reach the database or always fail', async () => {
     expect(await look(two(async (who) => who))).toMatchObject({
       ok: false,
       finding: undefined,
@@ -211,7 +211,7 @@ describe('named:', () => {
     })
   })
 
-  it('a variable that outlives the set-up, unless its time limit passes', async () => {
+  it('an in-memory cache that outlives the setup, unless the cache expires', async () => {
     let known = false
     const once = async () => {
       if (!known) await query(`insert into ticket (code) values ('first')`)

@@ -1,4 +1,4 @@
-/** The explorer on the README's `withdraw`, with plain `pg`: found, named, replayed, and clean once it is repaired. */
+/** Tests the explorer with plain `pg`, on a withdrawal and other classic races. */
 import { once } from 'node:events'
 import { connect } from 'node:net'
 import pg from 'pg'
@@ -60,7 +60,7 @@ describe('withdraw', () => {
     }
   })
 
-  it('fails a test with the report, by assertion', async () => {
+  it('makes assertSerializable throw with the report', async () => {
     const two = race('two withdrawals', { store: pool, setup, tasks, options: { remedies: false } })
     const failed = (await assertSerializable(two).catch((error: unknown) => error)) as {
       details: { report: RaceReport }
@@ -75,7 +75,7 @@ describe('withdraw', () => {
     expect(page).not.toMatch(/<script|src=|href=/)
   })
 
-  it('is clean with the row lock, explored to the end', async () => {
+  it('is clean with the row lock, in every schedule', async () => {
     const store = postgres(pool)
     const locked = (amount: number) => () =>
       store.transaction(async (tx) => {
@@ -100,7 +100,7 @@ describe('the other classic races', () => {
   it('check-then-insert', async () => {
     expect((await look({ a: book('a'), b: book('b') })).finding?.anomaly).toBe('check-then-insert')
   })
-  it('two equal rows are not one, in the report either', async () => {
+  it('reports two identical rows as a duplicate', async () => {
     const report = await look({ a: book('same'), b: book('same') })
     expect(report.finding?.anomaly).toBe('check-then-insert')
     expect(renderReport(report)).toMatch(/^test: slot: 1 row too many \(.*who 'same'/)
@@ -129,7 +129,7 @@ describe('the other classic races', () => {
       await client.query('update account set balance = balance - 1 where id = $1', [from])
       await client.query('update account set balance = balance + 1 where id = $1', [to])
     })
-  it('deadlock, with who waits for whom', async () => {
+  it('reports a deadlock and which tasks wait for each other', async () => {
     const report = await look({ ab: transfer('a', 'b'), ba: transfer('b', 'a') })
     const { finding } = report
     expect(finding?.anomaly).toBe('deadlock')
@@ -165,8 +165,8 @@ describe('the other classic races', () => {
   })
 })
 
-describe('what is not a statement', () => {
-  it('a pause between two tries is explored, not waited for', async () => {
+describe('timers, pools and other waits', () => {
+  it('schedules a timer without waiting in real time', async () => {
     const slow = async () => {
       await new Promise((resolve) => setTimeout(resolve, 3_000))
       await pool.query('update account set balance = balance - 1 where id = $1', ['a'])
@@ -176,7 +176,7 @@ describe('what is not a statement', () => {
     expect(report.coverage.exhaustive).toBe(true)
   })
 
-  it('a pool that two tasks need twice is a deadlock', async () => {
+  it('reports a deadlock if two tasks each need two connections from a pool of two', async () => {
     const small = new pg.Pool({ connectionString: db.url, max: 2 })
     try {
       const nested = async () => {
@@ -198,7 +198,7 @@ describe('what is not a statement', () => {
     }
   })
 
-  it('a network call fails with where it began', async () => {
+  it('rejects a network call and reports its call site', async () => {
     const { hostname, port } = new URL(db.url)
     const call = async () => {
       const socket = connect(Number(port), hostname)
@@ -210,7 +210,7 @@ describe('what is not a statement', () => {
     })
   })
 
-  it('a lock held by a session outside of the tasks fails, it does not hang', async () => {
+  it('fails instead of hanging if a session outside the tasks holds a lock', async () => {
     const outside = new pg.Client({ connectionString: db.url })
     await outside.connect()
     const blocked = async () => void (await pool.query('select pg_advisory_lock(42)'))
@@ -227,7 +227,7 @@ describe('what is not a statement', () => {
     }
   })
 
-  it('a lock that hides in a function is seen, by whom it is held, and as a deadlock where it is one', async () => {
+  it('detects locks and deadlocks inside stored functions', async () => {
     await pool.query(`
       create function grab(int) returns void language sql as 'select pg_advisory_lock($1)';
       create function let_go(int) returns bool language sql as 'select pg_advisory_unlock($1)'`)
@@ -254,7 +254,7 @@ describe('what is not a statement', () => {
     })
   })
 
-  it('a connection that returns to its pool inside a transaction is named, and does not hold up the next search', async () => {
+  it('reports a connection that is released inside a transaction, and cleans it up for the next search', async () => {
     const careless = async () => {
       const client = await pool.connect()
       try {
@@ -270,7 +270,7 @@ describe('what is not a statement', () => {
     expect((await look({ one: () => withdraw('a', 1), other: () => withdraw('b', 1) })).ok).toBe(true)
   })
 
-  it('a promise that nobody resolves fails, it does not hang', async () => {
+  it('fails instead of hanging if a promise never resolves', async () => {
     await expect(
       look({ never: () => new Promise(() => {}), other: () => withdraw('a', 1) }),
     ).rejects.toMatchObject({

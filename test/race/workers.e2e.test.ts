@@ -1,4 +1,4 @@
-/** `holdfast race FILE --workers N`: one search in several processes. The report is that of one, and no clone is left. */
+/** With `--workers N`, the report must equal that of a single process, and no database clone may remain. */
 import { spawn, spawnSync } from 'node:child_process'
 import { existsSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -37,7 +37,9 @@ afterAll(async () => {
   await db.drop()
 })
 
-/** A race, and its repaired version with a third task, which is more than the budget of the tests. */
+/**
+ * A race and its repaired version. The repaired version has a third task, so it exhausts the schedule limit.
+ */
 const TWO = `
   import pg from 'pg'
   import { race } from 'holdfast/race'
@@ -61,7 +63,7 @@ const TWO = `
     race('locked', { store: pool, setup, tasks: { alice: () => locked(1), bob: () => locked(2), carol: () => locked(3) } }),
   ]`
 
-/** Tells who loads it, and has more schedules than anybody waits for. */
+/** A race with too many schedules to finish. Each process that loads it appends its id to the file $PIDS. */
 const LONG = `
   import { appendFileSync } from 'node:fs'
   import pg from 'pg'
@@ -95,7 +97,7 @@ function run(file: string, args: readonly string[], env = envOf()) {
   return { status, stdout, stderr }
 }
 
-/** The reports without what no two runs have in common. */
+/** Runs the command and returns its reports, with all timings set to 0. */
 function reports(file: string, args: readonly string[], env = envOf()): RaceReport[] {
   const { stdout, stderr } = run(file, [...args, '--json'], env)
   expect(stderr).toBe('')
@@ -129,7 +131,7 @@ describe('the report', () => {
       expect.objectContaining({ remedy: 'row lock', result: 'removes' }),
     )
     expect(one[1]?.coverage).toMatchObject({ schedules: 40, exhaustive: false })
-    // What the set-ups made was made in the clones.
+    // The setup created its table only in the clones.
     const { rows } = await db.pool.query(`select to_regclass('account') as account`)
     expect(rows).toEqual([{ account: null }])
     expect(await clones()).toEqual([])
@@ -138,7 +140,7 @@ describe('the report', () => {
     await db.pool.query('drop table account')
   })
 
-  it('is the same on SQLite, and the file itself is left alone', () => {
+  it('is the same on SQLite, and the original file is unchanged', () => {
     writeFileSync(
       folder.file('sqlite.race.mjs'),
       `import Database from 'libsql'
@@ -198,7 +200,10 @@ describe('the clones', () => {
     expect(await clones()).toEqual([])
   })
 
-  /** A search that goes on until it is stopped, once tasks are connected in each clone, beside `setup` and what keeps it. */
+  /**
+   * Starts an endless search and waits until its tasks run. Each clone then has at least three sessions: one
+   * for a task, one for `setup`, and one that marks the clone as in use.
+   */
   async function start(workers: number) {
     const pids = folder.file(`pids-${Math.random()}`)
     const child = spawn(
@@ -243,7 +248,7 @@ describe('the clones', () => {
     return { child, exited, workerPids }
   }
 
-  it('are gone when a worker was killed, which is an error and not a smaller search', async () => {
+  it('are dropped if a worker is killed, and the search fails', async () => {
     const { exited, workerPids } = await start(2)
     process.kill(workerPids[1] as number, 'SIGKILL')
     expect(await exited).toEqual({
@@ -253,11 +258,11 @@ describe('the clones', () => {
     expect(await clones()).toEqual([])
   })
 
-  it('of a search that was killed are dropped by the next one, of one that runs are kept, and are gone after Ctrl-C', async () => {
+  it('are dropped after Ctrl-C, or by the next search after a kill, but never while in use', async () => {
     const killed = await start(2)
     killed.child.kill('SIGKILL')
     await killed.exited
-    // The workers end by themselves, and the server lets go of the lock of the one that was killed.
+    // The workers exit when their parent is gone, which closes their sessions.
     await until(() => killed.workerPids.every((pid) => !alive(pid)))
     const left = await clones()
     expect(left).toHaveLength(2)
@@ -271,8 +276,8 @@ describe('the clones', () => {
       status: 0,
       stderr: '',
     })
-    expect(await clones(), 'those of the search that runs').toEqual(running)
-    // Ctrl-C, which every process of the terminal gets.
+    expect(await clones(), 'the clones of the running search').toEqual(running)
+    // Simulates Ctrl-C, which reaches every process of the terminal.
     for (const pid of [...workerPids, child.pid as number]) process.kill(pid, 'SIGINT')
     expect(await exited).toEqual({ code: 130, stderr: expect.stringContaining('ended by SIGINT') })
     expect(await clones()).toEqual([])
@@ -288,19 +293,19 @@ function alive(pid: number): boolean {
   }
 }
 
-describe('what cannot be', () => {
+describe('errors', () => {
   it.each([
     [{ workers: '0' }, '--workers must be a whole number from 1 to 64, got "0"'],
     [{ workers: '1.5' }, 'got "1.5"'],
     [{ workers: 'many' }, 'got "many"'],
-    [{ workers: '2', replay: 'r1:ab' }, '--replay runs one schedule: leave --workers out'],
+    [{ workers: '2', replay: 'r1:ab' }, '--replay cannot be combined with --workers'],
   ])('%j is a usage error', async (values, message) => {
     const io = { out: () => {}, err: () => {}, colour: false, env: {} }
     const work = raceCommand.run({ values, positionals: [folder.file('long.race.mjs')], io })
     await expect(work).rejects.toMatchObject({ exitCode: 64, message: expect.stringContaining(message) })
   })
 
-  it('a role without CREATEDB is told which right it lacks and how it gets it', async () => {
+  it('explains how to grant CREATEDB to a role that lacks it', async () => {
     await db.pool.query(
       `do $$ begin create role race_plain login password 'plain'; exception when duplicate_object then end $$`,
     )
@@ -309,24 +314,24 @@ describe('what cannot be', () => {
     Object.assign(url, { username: 'race_plain', password: 'plain' })
     const { status, stderr } = run('long.race.mjs', ['--workers', '2'], envOf(url.href))
     expect(stderr).toContain(
-      'the role "race_plain" lacks the right CREATEDB; run: alter role "race_plain" createdb',
+      'the role "race_plain" lacks the CREATEDB privilege; run: alter role "race_plain" createdb',
     )
     expect(status).toBe(2)
   })
 
-  it('another session in the database is named', async () => {
+  it('names the session that prevents cloning', async () => {
     const other = new pg.Client({ connectionString: db.url, application_name: 'the web shop' })
     await other.connect()
     const { status, stderr } = run('long.race.mjs', ['--workers', '2'])
     await other.end()
     expect(stderr).toMatch(
-      /while other sessions use it: end \d+ \(the web shop, 127\.0\.0\.1\), or leave workers out/,
+      /while other sessions use it: end \d+ \(the web shop, 127\.0\.0\.1\), or run without workers/,
     )
     expect(status).toBe(2)
     expect(await clones()).toEqual([])
   })
 
-  it('a task that goes to another database is refused, since all workers would meet there', () => {
+  it('rejects a connection to another database, which all workers would share', () => {
     writeFileSync(
       folder.file('elsewhere.race.mjs'),
       `import pg from 'pg'
@@ -336,11 +341,11 @@ describe('what cannot be', () => {
        export default race('elsewhere', { store: pool, tasks: { a: task, b: task } })`,
     )
     const { status, stderr } = run('elsewhere.race.mjs', ['--workers', '1'])
-    expect(stderr).toContain('/postgres was refused: with workers everything has to go to the race')
+    expect(stderr).toContain('/postgres was refused: workers can use only the race')
     expect(status).toBe(2)
   })
 
-  it('a task that opens another SQLite file is refused as well', () => {
+  it('rejects a task that opens another SQLite file', () => {
     writeFileSync(
       folder.file('files.race.mjs'),
       `import Database from 'libsql'
@@ -349,12 +354,12 @@ describe('what cannot be', () => {
        export default race('files', { store: 'sqlite:one.db', tasks: { a: task, b: task } })`,
     )
     const { status, stderr } = run('files.race.mjs', ['--workers', '1'])
-    expect(stderr).toContain('other.db was not opened: with workers every file has to be the race')
+    expect(stderr).toContain('other.db was not opened: workers can use only the race')
     expect(status).toBe(2)
     expect(existsSync(folder.file('other.db'))).toBe(false)
   })
 
-  it('a test file, which a thread or a worker cannot load without its runner, is told what to do', () => {
+  it('explains the remedy if a thread or worker cannot load a test file without its runner', () => {
     writeFileSync(
       folder.file('needs-runner.mjs'),
       `import Database from 'libsql'
@@ -374,7 +379,7 @@ describe('what cannot be', () => {
     expect(stdout.match(told)).toHaveLength(2)
   })
 
-  it('a database in memory, or a race of a file that a worker cannot load', () => {
+  it('rejects an in-memory database, and a race that a worker cannot import', () => {
     writeFileSync(
       folder.file('memory.race.mjs'),
       `import Database from 'libsql'

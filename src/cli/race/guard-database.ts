@@ -1,4 +1,4 @@
-/** Keeps the command from changing a database that nobody meant: the set-up of a race deletes rows. */
+/** Prevents a search on the wrong database. This matters because the setup of a race deletes rows. */
 import { resolve } from 'node:path'
 import type { Race } from '../../race/index.ts'
 import type { RawClient } from '../../race/intercept-pg.ts'
@@ -10,7 +10,7 @@ import { EXIT, type Given, textValue } from '../command.ts'
 import { storeAddress } from '../open-store.ts'
 import { poolUnder, type RacePool } from './pool-under.ts'
 
-/** Where a client of `pg` that is not connected would connect. */
+/** The target of a `pg` client. The client has these fields before it connects. */
 interface Address {
   readonly host?: string
   readonly port?: number | string
@@ -18,13 +18,16 @@ interface Address {
 }
 
 export interface GuardedDatabase {
-  /** `"shop" on 127.0.0.1:5432`. */
+  /** For example `"shop" on 127.0.0.1:5432`. */
   readonly name: string
-  /** Deletes what the search left in tables that had no rows before. */
+  /**
+   * Cleans up after the search. Empties a PostgreSQL database that was empty before, or restores a SQLite
+   * file.
+   */
   clear(): Promise<void>
 }
 
-/** Tables of the user's with their number of rows, as far as one tells: extensions and tools for migrations keep their own. */
+/** Lists the application's tables. Excludes the tables of extensions, migration tools and Holdfast. */
 const TABLES = `
   select format('%I.%I', n.nspname, c.relname) as name
   from pg_class c join pg_namespace n on n.oid = c.relnamespace
@@ -34,11 +37,13 @@ const TABLES = `
   order by 1`
 
 /**
- * The databases of these races. One on PostgreSQL that holds rows has to be named by --store, so that nobody's rows are deleted
- * because a variable of the environment, a file .env or a configuration leads there. The rows of an SQLite file are saved and
- * restored; it has to be named only if the environment alone names it.
+ * Checks that the databases of these races may be changed, and returns them.
  *
- * @throws CliError before anything was changed
+ * If a PostgreSQL database has rows, --store must name it. Otherwise a forgotten environment variable or .env
+ * file could cause real rows to be deleted. The rows of a SQLite file are saved and restored, so the file
+ * needs --store only if DATABASE_URL points to it.
+ *
+ * @throws CliError before any row is changed
  */
 export async function guardDatabases(
   races: readonly Race[],
@@ -116,7 +121,7 @@ export function refusal(name: string, tables: readonly string[], store = 'postgr
   return new CliError(
     'DATABASE_NOT_EMPTY',
     EXIT.unreachable,
-    `the database ${name} holds rows${where}, and a search changes and deletes rows: if that is right, name it by --store ${store}; else use an empty one`,
+    `the database ${name} holds rows${where}, and a search changes and deletes rows: use an empty database, or confirm this database with --store ${store}`,
   )
 }
 
@@ -134,7 +139,7 @@ function addressOf(client: unknown): string {
   return `"${database}" on ${host}:${port}`
 }
 
-/** The address of the temporary server or in --store, as the driver of the race reads it. */
+/** Returns the address of the temporary server or of --store, as parsed by the race's driver. */
 function confirmedAddress(
   pool: RacePool | undefined,
   given: Given,

@@ -6,13 +6,14 @@ import { standIn } from '../../race/virtual.ts'
 import { usageError } from '../cli-error.ts'
 import { importModule } from '../import-module.ts'
 
-/** @throws CliError for a file that cannot be imported, or exports no race */
+/** @throws CliError if the file cannot be imported or does not export a race */
 export async function loadRaces(path: string, spinMs?: number): Promise<Race[]> {
-  // What the file takes of timers, clock and chance when it is loaded is governed as well. The process ends with the command.
+  // The file may keep references to timers, clocks or random functions, so they are patched before it loads.
+  // The patches stay until the process exits.
   standIn()
   const races = exportedRaces(await watchLoading(path, () => importModule(path), spinMs))
   if (races.length === 0) {
-    throw usageError(`${path} must export default race(…) of holdfast/race, or an array of them`)
+    throw usageError(`${path} does not export a race: its default export must be race(…) from holdfast/race, or an array of races`)
   }
   return races.map((race) => ({
     ...race,

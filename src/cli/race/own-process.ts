@@ -1,4 +1,4 @@
-/** What a race file may do to the process of the command, and must not decide its exit code by. */
+/** Prevents the code in a race file from choosing the exit code of the command. */
 import { toInspectable } from '../../core/thrown.ts'
 import { CliError } from '../cli-error.ts'
 import { EXIT, type Given, hasFlag } from '../command.ts'
@@ -9,7 +9,7 @@ import { printCommandError } from '../print-error.ts'
 type Exit = (code?: number | string | null) => never
 let exit: Exit = process.exit
 
-/** Ends the process as the command, not as the user's code. */
+/** Calls the real `process.exit`, even while `withExitGuard` has replaced it. */
 export function exitAsCommand(code: number): never {
   over = true
   return exit(code)
@@ -18,9 +18,9 @@ export function exitAsCommand(code: number): never {
 let over = true
 
 /**
- * Runs `work`, during which the process is the command's: `process.exit` by the file or a task, an exception that nobody
- * handles, or an event loop that has nothing left to do end it with 2 and a sentence. 1 says that a race was found, and 0 that
- * none was.
+ * Runs `work`, and turns each early end of the process into an error message and exit code 2. This covers
+ * `process.exit` in the user's code, uncaught exceptions and an empty event loop. Node would exit with 0 or
+ * 1, which mean "no race found" and "race found".
  */
 export async function inOwnProcess<T>(given: Given, work: () => Promise<T>): Promise<T> {
   const end = (error: unknown): never => exitAsCommand(tellEnd(error, given))
@@ -28,14 +28,14 @@ export async function inOwnProcess<T>(given: Given, work: () => Promise<T>): Pro
     if (over) return
     over = true
     const message =
-      'the process would have ended before the search: the file awaits at its top level what nothing will give'
+      'the search could not start: a top-level await in the race file never resolves'
     process.exitCode = tellEnd(new CliError('RACE_ENDED', EXIT.unreachable, message), given)
   }
   exit = process.exit
   over = false
   process.exit = ((code: unknown) => {
     const frames = framesOf(new Error('process.exit'))
-    const message = `process.exit(${code ?? ''}) was called before the search was over, by the file of the race or by a task`
+    const message = `process.exit(${code ?? ''}) was called by the race file or a task before the search finished`
     return end(new CliError('RACE_ENDED', EXIT.unreachable, message, { frames }))
   }) as Exit
   process.on('exit', onExit)
@@ -52,7 +52,7 @@ export async function inOwnProcess<T>(given: Given, work: () => Promise<T>): Pro
   }
 }
 
-/** What the command writes for an error, for a thread that writes it when this one is stuck. */
+/** Formats an error in advance, so that the watchdog thread can print it while the main thread is blocked. */
 export function textsOf(cause: unknown, given: Given): { error: string; output: string } {
   const texts = { error: '', output: '' }
   const io = {
@@ -76,7 +76,7 @@ function tellEnd(error: unknown, given: Given): number {
   })
 }
 
-/** Whatever ended the search: 1 would say that a race was found. */
+/** Changes the exit code of an error from 1 to 2, because 1 means that a race was found. */
 export function asNotExplored(cause: unknown): unknown {
   const { exitCode, code, message } = describeCommandError(cause)
   if (exitCode !== EXIT.problem) return cause

@@ -16,11 +16,11 @@ export interface RacePool {
     readonly prototype: RaceClient
   }
   end(): Promise<void>
-  /** Those that are open, where this version of pg says so. */
+  /** The open clients. This field is private to pg, so some versions may not have it. */
   readonly _clients?: readonly RaceClient[]
 }
 
-/** The pool of a race, also under `postgres(pool)`; undefined where there is none. */
+/** Returns the pg Pool of a race, even if `postgres(pool)` wraps it. Returns undefined for other stores. */
 export function poolUnder({ definition: { store } }: Race): RacePool | undefined {
   const pool = (poolOfStore.get(store as Store) ?? store) as Partial<RacePool> | undefined
   return typeof pool?.Client === 'function' && pool.options !== undefined ? (pool as RacePool) : undefined

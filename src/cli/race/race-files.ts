@@ -2,16 +2,18 @@ import { existsSync, readdirSync, statSync } from 'node:fs'
 import { join, resolve } from 'node:path'
 import { usageError } from '../cli-error.ts'
 
-/** The names of race files, by which a folder is searched for them. */
 const RACE_FILE = /\.races?\.[cm]?[jt]s$/
-/** Folders without sources of the user's. */
+/** Folders that do not contain the user's source files. */
 const SKIPPED = /^(node_modules|dist|build|coverage|\..*)$/
 
-/** Replaces each folder by the race files in it, in the order of their names. @throws CliError */
+/**
+ * Replaces each folder by the race files in it, sorted by name.
+ * @throws CliError if a path does not exist or a folder has no race files
+ */
 export function raceFiles(given: readonly string[]): string[] {
   const files = given.flatMap((path) => {
     const full = resolve(path)
-    if (!existsSync(full)) throw usageError(`there is no file ${full}`)
+    if (!existsSync(full)) throw usageError(`${full} does not exist`)
     if (!statSync(full).isDirectory()) return [full]
     const found = filesIn(full)
     if (found.length === 0)

@@ -1,4 +1,6 @@
-/** `holdfast race --spec FILE.spec`: PostgreSQL's isolation test language, with the tester's own output. */
+/**
+ * `holdfast race --spec FILE.spec` runs a PostgreSQL isolation test, with the output of `isolationtester`.
+ */
 
 import { existsSync, readFileSync } from 'node:fs'
 import { basename, resolve } from 'node:path'
@@ -9,10 +11,10 @@ import { EXIT, type Given, hasFlag, type OptionSpec, type Report, textValue } fr
 import type { Io } from '../io.ts'
 import { loadPg, storeAddress } from '../open-store.ts'
 
-/** What the tester does without PGISOLATIONTIMEOUT. */
+/** The default of `isolationtester` if PGISOLATIONTIMEOUT is not set. */
 const STEP_TIMEOUT_SECONDS = 300
 
-/** What PostgreSQL's regression driver sets, and the expected outputs are written for. */
+/** The settings of PostgreSQL's regression test driver. The expected outputs depend on them. */
 const REGRESSION_SETTINGS = [
   ['PGTZ', 'timezone', 'PST8PDT'],
   ['PGDATESTYLE', 'datestyle', 'Postgres, MDY'],
@@ -25,13 +27,13 @@ export const SPEC_OPTION: OptionSpec = {
   summary: "run a file in PostgreSQL's isolation test language instead, as isolationtester does",
 }
 
-/** Runs the spec and prints while it runs; with `--json` the output is one field. */
+/** Runs the spec and streams its output. With `--json`, the output is collected in one field instead. */
 export async function runSpecCommand(given: Given): Promise<Report> {
   const file = resolve(textValue(given, 'spec') as string)
-  if (!existsSync(file)) throw usageError(`there is no file ${file}`)
+  if (!existsSync(file)) throw usageError(`${file} does not exist`)
   const address = storeAddress(given)
   if (address.kind !== 'postgres')
-    throw usageError('--spec needs a store of PostgreSQL: --store postgres://…')
+    throw usageError('--spec needs PostgreSQL: pass --store postgres://…')
   const { Client } = await loadPg()
   const began = performance.now()
   let output = ''
@@ -58,7 +60,7 @@ export async function runSpecCommand(given: Given): Promise<Report> {
     if (isHoldfastError(error, 'RACE_SPEC_MALFORMED'))
       throw new CliError(error.code, EXIT.data, `${file}: ${error.message}`)
     if (!isHoldfastError(error, 'RACE_SPEC_FAILED')) throw error
-    // Said as the tester says it, since its output is what the user compares.
+    // Printed without a prefix, because users compare this output with that of `isolationtester`.
     err(`${error.message}\n`)
     return answer(EXIT.problem, { reason: error.message })
   }
@@ -69,11 +71,11 @@ export interface SpecFile extends Pick<Io, 'env' | 'out' | 'err'> {
   client(options: { options: string }): SpecClient
 }
 
-/** @throws HoldfastError<'RACE_SPEC_MALFORMED'>, SpecFailedError */
+/** @throws RACE_SPEC_MALFORMED, RACE_SPEC_FAILED */
 export async function runSpecFile({ file, client, env, out, err }: SpecFile): Promise<SpecRun> {
   const seconds = env.PGISOLATIONTIMEOUT ?? `${STEP_TIMEOUT_SECONDS}`
   if (!/^[1-9]\d{0,5}$/.test(seconds))
-    throw usageError(`PGISOLATIONTIMEOUT must be whole seconds, got "${seconds}"`)
+    throw usageError(`PGISOLATIONTIMEOUT must be a whole number of seconds, got "${seconds}"`)
   const spec = parseSpec(readFileSync(file, 'utf8'))
   const options = [
     env.PGOPTIONS ?? REGRESSION_OPTIONS,
@@ -90,7 +92,7 @@ export async function runSpecFile({ file, client, env, out, err }: SpecFile): Pr
   })
 }
 
-/** The server parts the options of a connection at blanks. */
+/** The server splits connection options at spaces. */
 function escapeBlanks(value: string): string {
   return value.replaceAll(/[\\ ]/g, (character) => `\\${character}`)
 }

@@ -1,4 +1,4 @@
-/** The results of one command, for people and for CI servers. */
+/** Formats the results of `holdfast race` as text, GitHub annotations and JUnit XML. */
 import { readFileSync } from 'node:fs'
 import { relative } from 'node:path'
 import { oneLine, printable } from '../../core/printable.ts'
@@ -17,14 +17,14 @@ export interface SearchFailure {
   readonly cause: unknown
 }
 
-/** One race, or one file that could not be loaded. */
+/** The result for one race, or for one file that could not be loaded. */
 export type Searched = { readonly file: string; readonly report: RaceReport } | SearchFailure
 
 export function isFailure(searched: Searched): searched is SearchFailure {
   return 'code' in searched
 }
 
-/** The reports one after the other. `several`: the line that replays a finding has to name its race. */
+/** Renders all reports. If `several` is true, each replay command selects its race with --only. */
 export function searchedText(
   all: readonly Searched[],
   { full, several }: { readonly full: boolean; readonly several: boolean },
@@ -48,12 +48,15 @@ function pathOf(file: string): string {
   return path.startsWith('..') ? file : path
 }
 
-/** As a shell reads it back. */
+/** Quotes the text for a POSIX shell, if necessary. */
 function quoted(text: string): string {
   return /^[\w./@:-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`
 }
 
-/** The lines that GitHub Actions shows next to the code. @see https://docs.github.com/actions/reference/workflow-commands */
+/**
+ * Returns the annotations that GitHub Actions shows next to the code.
+ * @see https://docs.github.com/actions/reference/workflow-commands
+ */
 export function annotations(all: readonly Searched[]): string {
   const escaped = (text: string): string =>
     text.replaceAll('%', '%25').replaceAll('\r', '%0D').replaceAll('\n', '%0A')
@@ -76,7 +79,7 @@ function problemOf(one: Searched): { readonly title: string; readonly text: stri
   return { title: `${name}: ${finding.anomaly}`, text: `${headline(finding, tasks)}\n\n${report}` }
 }
 
-/** The first line that contains the name of the race, or 1. */
+/** Returns the number of the first line that contains the name of the race, or 1. */
 function lineOf(one: Searched): number {
   const name = isFailure(one) ? one.race : one.report.name
   if (name === undefined) return 1
@@ -94,7 +97,7 @@ function lineOf(one: Searched): number {
   }
 }
 
-/** JUnit's XML, as CI servers read it: a suite for each file, a case for each race. */
+/** Returns JUnit XML with one test suite per file and one test case per race. */
 export function junit(all: readonly Searched[]): string {
   const files = [...new Set(all.map(({ file }) => file))]
   const suites = files.map((file) => {

@@ -4,8 +4,9 @@ import { CliError } from '../cli-error.ts'
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 
 /**
- * Where `handles`, the first signal that would end the process aborts `work` instead, which then cleans up; the command ends
- * as the signal would have ended it. A second one does so at once.
+ * Runs `work`. If `handlesSignals` is true, SIGINT, SIGTERM and SIGHUP abort `work` so that it can clean up.
+ * The command then exits with the usual code for that signal. Repeating the signal ends the process
+ * immediately.
  */
 export async function untilSignal(
   handles: boolean,
@@ -16,7 +17,7 @@ export async function untilSignal(
   const listeners = SIGNALS.map((name) => {
     const listener = (): void => {
       const exitCode = 128 + constants.signals[name]
-      controller.abort(new CliError('INTERRUPTED', exitCode, `ended by ${name}; what it had made is gone`))
+      controller.abort(new CliError('INTERRUPTED', exitCode, `ended by ${name}; the database clones were dropped`))
     }
     process.once(name, listener)
     return [name, listener] as const

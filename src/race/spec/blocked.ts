@@ -1,12 +1,12 @@
 import type { SpecClient } from './spec-connection.ts'
 
-/** Whether a session waits for one of the others, by their process ids. */
+/** Resolves with true if the session with this process id is waiting for another session of the spec. */
 export type IsBlocked = (processId: number) => Promise<boolean>
 
 /**
- * Asks the server with the function that it has for its own tester: it counts only waits for the named sessions, so that
- * autovacuum's passing locks are none, and it knows of waits for a safe snapshot. Servers without it have
- * `pg_blocking_pids`, which knows of locks alone.
+ * Uses the server function that `isolationtester` uses. It counts only waits for the given sessions, so it
+ * ignores locks held by autovacuum. It also detects waits for a safe snapshot. If the server lacks that
+ * function, `pg_blocking_pids` is the fallback, which detects only lock waits.
  */
 export async function blockedBy(client: SpecClient, sessions: readonly number[]): Promise<IsBlocked> {
   const { rows } = await client.query(

@@ -3,7 +3,7 @@ import { resolveNames } from './resolve.ts'
 import type { Spec } from './spec.ts'
 import { type Keyword, type Token, tokenize } from './tokens.ts'
 
-/** The file as written: names are not looked up yet. */
+/** The syntax tree of a spec file, before step names are resolved. */
 export interface ParsedSpec {
   readonly setups: readonly string[]
   readonly teardown: string | undefined
@@ -26,8 +26,8 @@ export interface ParsedEntry {
 export type ParsedBlocker = '*' | { readonly name: string; readonly notices: number | undefined }
 
 /**
- * Reads a file in PostgreSQL's isolation test language. Pure.
- * @throws SpecMalformedError with the line, or with the name that leads nowhere
+ * Parses a file in PostgreSQL's isolation test language. Pure.
+ * @throws RACE_SPEC_MALFORMED with the line number or the invalid step name
  * @see PostgreSQL, src/test/isolation/README
  */
 export function parseSpec(text: string): Spec {
@@ -93,7 +93,7 @@ class Parser {
     return this.#skip(keyword) ? this.#take('sql') : undefined
   }
 
-  /** What `read` gives until it finds nothing of its kind. */
+  /** Calls `read` until it returns undefined, and returns the results. */
   #many<T>(read: () => T | undefined): T[] {
     const all: T[] = []
     for (let one = read(); one !== undefined; one = read()) all.push(one)

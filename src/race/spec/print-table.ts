@@ -1,12 +1,12 @@
-/** The rows that one statement gave, as text. */
+/** The rows that one statement returned, as text. */
 export interface ResultTable {
   readonly columns: readonly string[]
   readonly rows: readonly (readonly (string | null)[])[]
 }
 
 /**
- * A table as libpq's `PQprint` writes it with a header, aligned, columns parted by `|`: numbers to the right, widths in
- * bytes, NULL as nothing. Empty for a statement without columns. Pure.
+ * Formats a table like libpq's `PQprint`, with a header and aligned columns separated by `|`. Numbers are
+ * right-aligned, widths are counted in bytes, and NULL is blank. Returns '' if there are no columns. Pure.
  * @see PostgreSQL, src/interfaces/libpq/fe-print.c
  */
 export function printTable({ columns, rows }: ResultTable): string {
@@ -28,7 +28,7 @@ interface Shape {
   readonly numeric: boolean
 }
 
-/** Without any value a column counts as numeric, so its name stands to the right; that shows only where NULLs are wider. */
+/** A column is numeric if all of its non-empty cells look like numbers. */
 function shapeOf(name: string, rows: ResultTable['rows'], at: number): Shape {
   let width = Buffer.byteLength(name)
   let numeric = true
@@ -40,7 +40,7 @@ function shapeOf(name: string, rows: ResultTable['rows'], at: number): Shape {
   return { width, numeric }
 }
 
-/** By libpq's test: only these characters, none of the two E in front, and a digit at the end. */
+/** The same test as in libpq: only these characters, no leading E or e, and a digit at the end. */
 function looksNumeric(cell: string): boolean {
   return /^[0-9.Ee -]*[0-9]$/.test(cell) && !/^[Ee]/.test(cell)
 }

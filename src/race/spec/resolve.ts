@@ -3,8 +3,8 @@ import type { ParsedBlocker, ParsedEntry, ParsedSpec } from './parse.ts'
 import type { Blocker, PermutationStep, Spec, SpecSession, SpecStep } from './spec.ts'
 
 /**
- * Leads the names in permutations to their steps. Pure.
- * @throws SpecMalformedError for a step that is there twice or not at all, or that would wait for its own session
+ * Resolves the step names in permutations. Pure.
+ * @throws RACE_SPEC_MALFORMED if a step is defined twice, is not defined, or waits for its own session
  */
 export function resolveNames(parsed: ParsedSpec): Spec {
   const sessions = parsed.sessions.map(
@@ -59,7 +59,7 @@ function resolveBlocker(blocker: ParsedBlocker, of: SpecStep, steps: ReadonlyMap
       reason: `undefined blocking step "${name}" referenced in permutation step "${of.name}"`,
     })
   }
-  // It would never be reported: a session runs its next step only when the one before is done.
+  // A session runs one step at a time, so a step cannot wait for another step of its session.
   if (step.session === of.session) {
     throw new HoldfastError('RACE_SPEC_MALFORMED', {
       reason: `permutation step "${of.name}" cannot block on its own session`,

@@ -1,3 +1,17 @@
+/**
+ * Runs one permutation of a spec. The output must not depend on timing, although steps block each other.
+ *
+ * A step is sent when the previous step has completed or is waiting, and its own session is idle. The step is
+ * then in one of three states:
+ * - Running: the runner polls until a result arrives or the server reports that the session is blocked.
+ * - Waiting: the session is blocked, or a marker (see `Blocker`) delays the report of the result.
+ * - Completed: the results have been printed.
+ *
+ * Any step may release a lock, so all waiting steps are checked after each step, oldest first. Printing
+ * results as they arrive would not work: two steps that one COMMIT unblocks can finish in either order.
+ *
+ * @see PostgreSQL, src/test/isolation/isolationtester.c
+ */
 import { HoldfastError, systemClock } from '../../core/index.ts'
 import type { IsBlocked } from './blocked.ts'
 import { printTable } from './print-table.ts'
@@ -9,14 +23,14 @@ export interface PermutationRun {
   /** One per session, in the order of the spec. */
   readonly sessions: readonly SpecConnection[]
   readonly isBlocked: IsBlocked
-  /** Cancels what a session runs. */
+  /** Cancels the current statement of a session. */
   cancel(processId: number): Promise<void>
   out(text: string): void
-  /** After so long a step is cancelled; after twice as long the run is given up. */
+  /** A step is cancelled after this time. After twice this time, the run fails. */
   readonly stepTimeoutMs: number
 }
 
-/** How long an answer is waited for before the server is asked, again, whether the session waits for a lock. */
+/** How long to wait for a result before asking the server whether the session is blocked. */
 const POLL_MS = 1
 
 /** A step that was sent and is not yet reported as completed. */
@@ -24,19 +38,15 @@ interface Active {
   readonly of: PermutationStep
   readonly connection: SpecConnection
   readonly sentAtMs: number
-  /** Notices that a session has to have sent in all, per blocker of that kind. */
+  /** For each `notices` marker, the total number of notices that the other session must reach. */
   readonly noticesWanted: ReadonlyMap<Blocker, number>
   cancelled: boolean
 }
 
 /**
- * Runs the steps of one permutation and writes what the tester writes about them.
- *
- * A step is sent when the steps before it in its session are reported as completed and the one before it in the
- * permutation is completed or waits. After each step every waiting one is looked at again, oldest first, since the step
- * may have let it go on.
- * @returns how many steps were seen to wait
- * @throws SpecFailedError when a step does not end in time, or steps wait for each other by their markers
+ * Runs the steps and writes the same output as `isolationtester`.
+ * @returns the number of steps that were reported as waiting
+ * @throws RACE_SPEC_FAILED if a step times out, or if markers make steps wait for each other
  */
 export async function runPermutation(permutation: SpecPermutation, run: PermutationRun): Promise<number> {
   return new PermutationRunner(run).run(permutation)
@@ -44,7 +54,7 @@ export async function runPermutation(permutation: SpecPermutation, run: Permutat
 
 class PermutationRunner {
   readonly #run: PermutationRun
-  /** In the order in which they were sent. */
+  /** The waiting steps, oldest first. */
   #waiting: Active[] = []
   #running: Active | undefined
 
@@ -60,7 +70,7 @@ class PermutationRunner {
       const active = this.#send(of, connection)
       this.#running = active
       const completed = await this.#tryFirst(active)
-      // The ones that waited before come first: the new one joins them afterwards.
+      // Check the older waiting steps before adding the new step to the list.
       await this.#tryWaiting(true)
       this.#running = undefined
       if (completed) continue
@@ -80,7 +90,7 @@ class PermutationRunner {
     return this.#run.sessions[step.session] as SpecConnection
   }
 
-  /** Waits for the step that this session still has under way, and for nothing else to hold it up. */
+  /** Waits until the previous step of this session has been reported as completed. */
   async #untilFree(connection: SpecConnection): Promise<void> {
     const began = systemClock.monotonic()
     for (;;) {
@@ -109,7 +119,7 @@ class PermutationRunner {
     return { of, connection, sentAtMs: systemClock.monotonic(), noticesWanted, cancelled: false }
   }
 
-  /** Whether the step has completed; else it is reported as waiting. */
+  /** Reports a new step as completed or waiting. Returns true if it has completed. */
   async #tryFirst(active: Active): Promise<boolean> {
     const { step, blockers } = active.of
     const forced = blockers.some(({ kind }) => kind === 'once')
@@ -130,8 +140,8 @@ class PermutationRunner {
   }
 
   /**
-   * Looks at all waiting steps, again while that may help: a step that a marker holds back is let go by a completion or a
-   * notice that was read after it was looked at.
+   * Checks all waiting steps. Repeats the check if a step completed or a notice arrived in the meantime,
+   * because either event may satisfy the marker of a step that was already checked.
    */
   async #tryWaiting(mayWait: boolean): Promise<void> {
     for (;;) {
@@ -151,14 +161,14 @@ class PermutationRunner {
     return this.#run.sessions.reduce((sum, { noticesRead }) => sum + noticesRead, 0)
   }
 
-  /** True once a result is there. False where the step may wait and the server says that it does. */
+  /** Returns true when a result has arrived. Returns false if `mayWait` is set and the session is blocked. */
   async #untilResult(active: Active, mayWait: boolean): Promise<boolean> {
     const { connection } = active
     const began = systemClock.monotonic()
     while (connection.isBusy()) {
       if (await connection.untilInput(POLL_MS)) continue
       if (mayWait && (await this.#run.isBlocked(connection.processId))) {
-        // What arrived while the server was asked is read first, notices above all.
+        // A result or a notice may have arrived during the `isBlocked` query.
         return !connection.isBusy()
       }
       await this.#limit(active, systemClock.monotonic() - began)
@@ -186,7 +196,7 @@ class PermutationRunner {
     })
   }
 
-  /** Whether a marker of the step forbids to report it now. */
+  /** Returns true if the step has a marker that is not yet satisfied. */
   #isHeldBack({ of, noticesWanted }: Active): boolean {
     return of.blockers.some((blocker) => {
       if (blocker.kind === 'once') return false

@@ -9,31 +9,32 @@ import type { Spec, SpecPermutation } from './spec.ts'
 import { type SpecClient, SpecConnection } from './spec-connection.ts'
 
 export interface SpecRunOptions {
-  /** Makes a client that is not connected yet: one per session and one of our own. */
+  /** Creates an unconnected client. Called once per session, and once for the control connection. */
   client(): SpecClient
-  /** What `application_name` begins with; specs find their own sessions by it. */
+  /** The prefix of `application_name`, by which specs find their own sessions. */
   readonly applicationName: string
-  /** The output, as the tester writes it. */
+  /** Receives the text that `isolationtester` writes to standard output. */
   out(text: string): void
-  /** What the tester writes to standard error: a teardown that failed, a step that no permutation has. */
+  /** Receives the text that `isolationtester` writes to standard error: failed teardowns and unused steps. */
   err(text: string): void
-  /** After so long a step is cancelled; after twice as long the run is given up. */
+  /** A step is cancelled after this time. After twice this time, the run fails. */
   readonly stepTimeoutMs: number
 }
 
 export interface SpecRun {
   readonly sessions: number
   readonly permutations: number
-  /** Steps that were seen to wait. */
+  /** The number of steps that were reported as waiting. */
   readonly waits: number
 }
 
 /**
- * Runs every permutation of a spec as PostgreSQL's `isolationtester` does and writes the same text.
+ * Runs every permutation of a spec and writes the same text as PostgreSQL's `isolationtester`.
  *
- * Each session has a connection for the whole run; setup, teardown and the questions for lock waits have one more.
- * @throws SpecFailedError when the run has to be given up; what was written until then stands
- * @throws STORE_UNAVAILABLE, nothing was run
+ * Each session keeps one connection for the whole run. A control connection runs the global setup and
+ * teardown, and checks for lock waits.
+ * @throws RACE_SPEC_FAILED if the run cannot continue; the output up to that point is valid
+ * @throws STORE_UNAVAILABLE before any step has run
  */
 export async function runSpec(spec: Spec, options: SpecRunOptions): Promise<SpecRun> {
   const { out, err } = options
@@ -105,7 +106,7 @@ async function prepare({ spec, control, sessions, out }: Stage, permutation: Spe
   }
 }
 
-/** A teardown that fails is said and gone on from: the next setup shows whether it matters. */
+/** A failed teardown is reported, and the run continues. If the failure matters, the next setup fails. */
 async function tearDown({ spec, control, sessions, out, err }: Stage): Promise<void> {
   const jobs = [
     ...spec.sessions.map(({ name, teardown }, at) => ({
@@ -121,7 +122,9 @@ async function tearDown({ spec, control, sessions, out, err }: Stage): Promise<v
   }
 }
 
-/** Runs a block that is no step. Only the rows of its last statement are shown. Returns the text of its error. */
+/**
+ * Runs a setup or teardown block and prints the rows of its last statement. Returns the error text, if any.
+ */
 async function runAside(
   connection: SpecConnection,
   sql: string | undefined,

@@ -5,17 +5,19 @@ export interface ServerMessage {
   readonly detail?: string | undefined
   readonly hint?: string | undefined
   readonly where?: string | undefined
-  /** In characters, from 1. */
+  /** The position of the error in the statement, in characters, starting at 1. */
   readonly position?: string | undefined
 }
 
-/** The severity and the primary text; details may hold ids of transactions, so the tester leaves them out. */
+/**
+ * Returns the severity and the message. `isolationtester` omits details, which may contain transaction ids.
+ */
 export function primaryOf({ severity, message }: ServerMessage): string {
   return `${severity}:  ${message}\n`
 }
 
 /**
- * The whole message as libpq's default verbosity has it, ending with a line end. The context is shown for errors only.
+ * Formats a message like libpq at its default verbosity, with a final newline. Only errors show the context.
  * @see PostgreSQL, src/interfaces/libpq/fe-protocol3.c, pqBuildErrorMessage3
  */
 export function wholeMessage(from: ServerMessage, kind: 'error' | 'notice', sql: string): string {
@@ -29,11 +31,13 @@ export function wholeMessage(from: ServerMessage, kind: 'error' | 'notice', sql:
   ].join('')
 }
 
-/** How many characters of a long line are shown, and how many of them at least to the right of the place. */
+/**
+ * A long line is cut to `SHOWN` characters, with at least `SHOWN_RIGHT` to the right of the error position.
+ */
 const SHOWN = 60
 const SHOWN_RIGHT = 10
 
-/** The line of the statement that a message points into, and a caret below the place. */
+/** Returns the line of `sql` that contains `position`, with a caret below that position. */
 function lineAt(sql: string, position: number): string {
   const characters = [...sql]
   const at = position - 1
@@ -48,7 +52,9 @@ function lineAt(sql: string, position: number): string {
   return `${text}\n${' '.repeat(start.length + column - from)}^\n`
 }
 
-/** Cuts a long line on the right where the place stays well inside, else around it. */
+/**
+ * Returns the part of a line to show. Cuts the end first, and also the start if `column` is too far right.
+ */
 function cut(length: number, column: number): { from: number; to: number } {
   if (length <= SHOWN) return { from: 0, to: length }
   if (SHOWN >= column + SHOWN_RIGHT) return { from: 0, to: SHOWN }

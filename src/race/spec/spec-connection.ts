@@ -2,17 +2,17 @@ import { EventEmitter, once } from 'node:events'
 import type { ResultTable } from './print-table.ts'
 import { type ServerMessage, wholeMessage } from './server-message.ts'
 
-/** The part of pg's Client that a run of a spec calls. The application brings the driver. */
+/** The part of pg's Client that is needed to run a spec. The caller provides the driver. */
 export interface SpecClient {
   connect(): Promise<unknown>
   end(): Promise<void>
-  // biome-ignore lint/suspicious/noExplicitAny: promises of results for texts, and a query object that answers itself
+  // biome-ignore lint/suspicious/noExplicitAny: the return type of pg's query depends on its arguments
   query(...args: any[]): any
-  // biome-ignore lint/suspicious/noExplicitAny: each event has a shape of its own
+  // biome-ignore lint/suspicious/noExplicitAny: each event has different arguments
   on(event: string, listener: (...args: any[]) => void): unknown
 }
 
-/** What one statement gave. A text of libpq's own stands where no server message did. */
+/** The result of one statement. An error's `message` is a string if it does not come from the server. */
 export type SpecStatementResult =
   | { readonly kind: 'done' }
   | { readonly kind: 'rows'; readonly table: ResultTable }
@@ -31,33 +31,35 @@ type Event =
   | { readonly kind: 'result'; readonly result: SpecStatementResult }
   | { readonly kind: 'ready' }
 
-/** What libpq says of a connection that ended in the middle. */
+/** The message of libpq for a connection that was lost during a query. */
 const CLOSED =
   'server closed the connection unexpectedly\n' +
   '\tThis probably means the server terminated abnormally\n\tbefore or while processing the request.\n'
 
 /**
- * One connection as libpq shows it: results of a submission of several statements one by one, with notices between them
- * in the order in which the server sent them. The order is what the tester's output consists of, so what arrives is kept
- * in a queue and taken out only where libpq would read it.
+ * Makes a `pg` client behave like a libpq connection. A query with several statements returns its results one
+ * by one, and notices appear between them in the order in which the server sent them.
+ *
+ * The output of `isolationtester` depends on this order. Incoming messages are therefore queued, and are
+ * taken from the queue only at the points at which libpq would read them.
  */
 export class SpecConnection {
   readonly name: string
   processId = 0
-  /** Notices that were read since the connection was opened. */
+  /** The number of notices read since the connection was opened. */
   noticesRead = 0
   readonly #client: SpecClient
   readonly #onNotice: (text: string) => void
   readonly #events: Event[] = []
   readonly #arrived = new EventEmitter()
   readonly #notifications: Notification[] = []
-  /** The result that is read and not yet taken. */
+  /** A result that was read from the queue, but that `nextResult` has not yet returned. */
   #held: SpecStatementResult | undefined
-  /** Whether a submission runs whose end has not been read. */
+  /** True from sending a query until its `ready` event is read. */
   #running = false
   #sql = ''
   #lost = false
-  /** An error was the answer, and the server is not ready yet. */
+  /** True if the query has failed and the server has not yet sent ReadyForQuery. */
   #failed = false
 
   constructor(name: string, client: SpecClient, onNotice: (text: string) => void) {
@@ -86,12 +88,15 @@ export class SpecConnection {
     this.processId = rows[0].pid
   }
 
-  /** Also where it was lost. */
+  /** Safe to call on a lost connection. */
   async close(): Promise<void> {
     await this.#client.end().catch(() => {})
   }
 
-  /** Sends a submission of any number of statements. Its results come from `nextResult`. False: the connection is gone. */
+  /**
+   * Sends one or more statements, whose results come from `nextResult`. Returns false if the connection is
+   * lost.
+   */
   send(sql: string): boolean {
     if (this.#lost) return false
     this.#sql = sql
@@ -103,13 +108,13 @@ export class SpecConnection {
     return true
   }
 
-  /** Whether no result can be taken yet. Reads what has arrived, up to the first result. */
+  /** Reads queued messages up to the first result. Returns true if the next result has not arrived yet. */
   isBusy(): boolean {
     this.#read()
     return this.#running && this.#held === undefined
   }
 
-  /** The next result of the submission that runs; undefined after its last one. */
+  /** Returns the next result of the current query, or undefined after the last result. */
   async nextResult(): Promise<SpecStatementResult | undefined> {
     while (this.isBusy()) await this.untilInput(undefined)
     const result = this.#held
@@ -117,7 +122,7 @@ export class SpecConnection {
     return result
   }
 
-  /** All results of one submission. */
+  /** Sends a query and returns all of its results. */
   async run(sql: string): Promise<SpecStatementResult[]> {
     if (!this.send(sql)) return [{ kind: 'error', message: CLOSED }]
     const results: SpecStatementResult[] = []
@@ -128,7 +133,9 @@ export class SpecConnection {
     }
   }
 
-  /** Waits until something arrives, for `ms` milliseconds at most; undefined for any time. False when nothing came. */
+  /**
+   * Waits for a message. Returns false if `ms` milliseconds pass first. Without `ms`, there is no time limit.
+   */
   async untilInput(ms: number | undefined): Promise<boolean> {
     if (this.#events.length > 0) return true
     if (ms === undefined) {
@@ -153,7 +160,9 @@ export class SpecConnection {
     return this.#notifications.splice(0)
   }
 
-  /** Notices and notifications are read wherever they are next; a result only while a statement is waited for. */
+  /**
+   * Processes the queue in order. Stops at a result or `ready` event while an earlier result is still held.
+   */
   #read(): void {
     for (let next = this.#events[0]; next !== undefined; next = this.#events[0]) {
       if (next.kind === 'notice') {
@@ -173,8 +182,9 @@ export class SpecConnection {
   }
 
   /**
-   * The server is ready again. A query object is not told so after an error, and the error itself comes too early: the
-   * server sends it before it releases the locks of the transaction, so that others would still be seen to wait.
+   * Ends a failed query when the server is ready again. After an error, `pg` signals this only with `drain`.
+   * The error itself arrives too early: the server sends it before releasing the transaction's locks, so
+   * other sessions would still appear to be blocked.
    */
   #drained(): void {
     if (this.#failed) this.#push({ kind: 'ready' })
@@ -190,7 +200,7 @@ export class SpecConnection {
   }
 }
 
-/** What `pg` calls back with the messages of one simple query. */
+/** A custom query object. `pg` calls its methods with the protocol messages of one simple query. */
 class Submission {
   readonly #sql: string
   readonly #push: (event: Event) => void
@@ -236,9 +246,9 @@ class Submission {
 
   handleCopyData(): void {}
 
-  /** After an error `pg` does not call `handleReadyForQuery`. After a fatal one nothing but the end follows. */
+  /** `pg` does not call `handleReadyForQuery` after an error. After a fatal error, the connection closes. */
   handleError(message: ServerMessage & { readonly severity?: string }): void {
-    // Without a severity it is the driver's own error of a lost connection, which the connection reports.
+    // An error without a severity means that the connection was lost, which `SpecConnection` reports.
     if (message.severity === undefined) return
     this.#result({ kind: 'error', message })
     if (message.severity !== 'FATAL' && message.severity !== 'PANIC') this.#failed()

@@ -1,12 +1,12 @@
-/** What a file in PostgreSQL's isolation test language says, with every name resolved. */
+/** A parsed file in PostgreSQL's isolation test language, with all step names resolved. */
 export interface Spec {
-  /** Each runs as one submission before every permutation. */
+  /** SQL blocks that run before every permutation, each as one query. */
   readonly setups: readonly string[]
   readonly teardown: string | undefined
   readonly sessions: readonly SpecSession[]
-  /** Undefined where the file lists none: every interleaving then. */
+  /** Undefined if the file does not list permutations. Every interleaving is run in that case. */
   readonly permutations: readonly SpecPermutation[] | undefined
-  /** Steps that no listed permutation has; the tester complains of them and goes on. */
+  /** Steps that do not occur in any listed permutation. They only cause a warning. */
   readonly unused: readonly string[]
 }
 
@@ -19,9 +19,9 @@ export interface SpecSession {
 
 export interface SpecStep {
   readonly name: string
-  /** Without the blanks beside its braces; line ends inside are kept. */
+  /** The text between the braces, without leading and trailing spaces. Newlines are kept. */
   readonly sql: string
-  /** Index of its session. */
+  /** The index of the step's session. */
   readonly session: number
 }
 
@@ -32,11 +32,11 @@ export interface PermutationStep {
   readonly blockers: readonly Blocker[]
 }
 
-/** What delays the report that a step has completed. */
+/** A marker in a permutation, which delays the report that a step has completed. */
 export type Blocker =
   /** `(*)`: the step is reported as waiting as soon as it was sent. */
   | { readonly kind: 'once' }
-  /** `(other)`: not before that step has completed. */
+  /** `(other)`: the report waits until the step `other` has completed. */
   | { readonly kind: 'step'; readonly step: SpecStep }
-  /** `(other notices n)`: not before that step's session has sent `count` notices since this one was sent. */
+  /** `(other notices n)`: the report waits until the session of `other` has sent `count` more notices. */
   | { readonly kind: 'notices'; readonly step: SpecStep; readonly count: number }

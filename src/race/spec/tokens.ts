@@ -9,7 +9,7 @@ export type Token =
   | { readonly kind: 'mark'; readonly text: '(' | ')' | ',' | '*'; readonly line: number }
   | { readonly kind: 'end'; readonly text: ''; readonly line: number }
 
-/** In the order in which they are tried. Blanks are those of the language; a line end is none of them. */
+/** The patterns are tried in this order. `blank` matches whitespace and comments. */
 const PATTERNS = [
   ['blank', /[ \t\r\f\n]+|#[^\n\r]*/y],
   ['name', /[A-Za-z_\u0080-\u{10ffff}][A-Za-z0-9_$\u0080-\u{10ffff}]*/uy],
@@ -20,8 +20,8 @@ const PATTERNS = [
 ] as const
 
 /**
- * Cuts the text of a spec into tokens, ending with one of kind `end`. Pure.
- * @throws SpecMalformedError with the line
+ * Splits a spec into tokens. The last token has the kind `end`. Pure.
+ * @throws RACE_SPEC_MALFORMED with the line number
  */
 export function tokenize(text: string): Token[] {
   const tokens: Token[] = []

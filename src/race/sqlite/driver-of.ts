@@ -1,4 +1,4 @@
-/** Which SQLite driver a race file uses: by it alone may this process open the file. */
+/** Detects the SQLite driver of a race file. This process must open the database with the same driver. */
 import { createRequire, isBuiltin } from 'node:module'
 import { fileURLToPath } from 'node:url'
 import { HoldfastError } from '../../core/errors.ts'
@@ -10,17 +10,18 @@ export const DRIVERS = ['better-sqlite3', 'libsql', 'node:sqlite'] as const
 export type DriverName = (typeof DRIVERS)[number]
 export type DatabaseClass = (new (path: string) => SqliteDatabaseLike) & { readonly prototype: object }
 
-/** The class whose instances are handles, as the file of a race would load it. */
+/** Loads the driver's database class, resolved from the race file `module`. */
 export function loadSqliteClass(name: DriverName, module: string): DatabaseClass {
   const loaded = createRequire(fileURLToPath(module))(name)
   return loaded.DatabaseSync ?? loaded
 }
 
 /**
- * The driver that the file of a race has loaded, else the only one that it finds. A second library would not do: the
- * file locks of a process belong to all of its handles, so two libraries in one process do not see each other's.
+ * Returns the driver that the race file has loaded, or else the only installed driver. Using a second driver
+ * would be unsafe: POSIX file locks belong to the process, so two SQLite libraries in one process do not see
+ * each other's locks.
  *
- * @throws CONFIG_INVALID where none is found, or more than one
+ * @throws CONFIG_INVALID unless exactly one driver is found
  */
 export function driverOf(race: string, module: string): DriverName {
   const found = DRIVERS.filter((name) => isInstalled(name, module))
@@ -30,7 +31,7 @@ export function driverOf(race: string, module: string): DriverName {
     throw new HoldfastError('CONFIG_INVALID', {
       subject: `race "${race}"`,
       problems: [
-        'no SQLite driver is found: install better-sqlite3 or libsql, or use Node 22.13 or later, which has its own',
+        'no SQLite driver was found: install better-sqlite3 or libsql, or use Node 22.13 or later, which includes node:sqlite',
       ],
     })
   }
@@ -38,14 +39,14 @@ export function driverOf(race: string, module: string): DriverName {
     throw new HoldfastError('CONFIG_INVALID', {
       subject: `race "${race}"`,
       problems: [
-        `store names a file, which ${[driver, ...others].join(' and ')} can open: give a handle of the one that the tasks use, such as new Database(path)`,
+        `store is a path, and several SQLite drivers are available (${[driver, ...others].join(', ')}): pass a handle from the driver that the tasks use, such as new Database(path)`,
       ],
     })
   }
   return driver
 }
 
-/** The drivers that this process has loaded, as that file sees them. */
+/** Returns the drivers that this process has loaded, resolved from the race file `module`. */
 export function loadedDrivers(module: string): DriverName[] {
   return DRIVERS.filter((name) => isInstalled(name, module) && isLoaded(name, module))
 }
@@ -60,7 +61,9 @@ function isInstalled(name: DriverName, module: string): boolean {
   }
 }
 
-/** Node's list of what it has loaded of its own: there is no other way to ask. */
+/**
+ * The built-in modules that Node has loaded. This list is undocumented, but there is no public API for it.
+ */
 const { moduleLoadList } = process as NodeJS.Process & { readonly moduleLoadList: readonly string[] }
 
 function isLoaded(name: DriverName, module: string): boolean {

@@ -1,4 +1,18 @@
-/** Interception at a synchronous SQLite driver, in the worker of a task: each statement waits for its turn. */
+/**
+ * Intercepts a synchronous SQLite driver in a task's thread, so that the scheduler decides when each
+ * statement runs.
+ *
+ * For each statement, the gate posts `ask` and blocks the thread until one of these signals arrives:
+ * - GO: the gate runs the statement, posts `done`, keeps the result and blocks again. If the file was locked,
+ *   the scheduler sends GO again after another transaction has ended.
+ * - CONTINUE: the gate returns the result to the task, or throws the error.
+ * - GIVE_UP: the schedule is aborted. This statement and all later statements throw, except ROLLBACK.
+ *
+ * GO and CONTINUE are separate so that only one task runs JavaScript at a time. Statements run without a busy
+ * timeout. Otherwise a task could wait inside SQLite for a lock whose holder the scheduler has paused.
+ *
+ * See docs/design/0015-race-on-sqlite.md.
+ */
 
 import { inTransaction, type SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import { reportError } from '../error-report.ts'
@@ -6,14 +20,14 @@ import { currentTask } from '../task.ts'
 import { CONTINUE, type FromSqliteThread, GIVE_UP, GO, isFileLocked, type TaskTreatment } from './protocol.ts'
 import { withShiftedRowids } from './shift-rowids.ts'
 
-// biome-ignore lint/suspicious/noExplicitAny: a driver's methods take many shapes, passed on as they came
+// biome-ignore lint/suspicious/noExplicitAny: the arguments of driver methods are passed on unchanged
 type Any = any
 
 export interface GateParts {
   post(message: FromSqliteThread): void
   /** Blocks the thread until the scheduler signals. */
   wait(): number
-  /** Before the first statement on a handle, of a task or not. @throws where it is on a file that it must not touch */
+  /** Called before the first statement on each handle. Throws if the handle's file must not be used. */
   check?(db: SqliteDatabaseLike): void
 }
 
@@ -21,27 +35,31 @@ const DEFERRED = /^\s*begin(\s+(deferred|transaction))*\s*;?\s*$/i
 const TOUCHES_NOTHING = /^\s*(savepoint|pragma)\b/i
 const SETS_TIMEOUT = /\bpragma\s+(\w+\.)?busy_timeout\s*[=(]/i
 
-/** Rows of an answer that a report shows. */
+/** The maximum number of result rows that a report shows. */
 const ROWS_SHOWN = 5
 
-/** One per worker. Statements outside of the task, such as those that a module runs when it is loaded, pass untouched. */
+/** Each thread has one gate. Statements outside the task, for example during module loading, run directly. */
 export class StatementGate {
   readonly #parts: GateParts
   readonly #treatment: TaskTreatment
-  /** Set while all statements of the task are to stand in one transaction, on the handle of the first one. */
+  /**
+   * Set while a remedy wraps the task in one transaction. `db` is the handle of the task's first statement.
+   */
   #whole: { db: SqliteDatabaseLike | undefined } | undefined
-  /** The text and handle of each statement that was prepared since. */
+  /** The SQL text and the handle of each statement that was prepared after the driver was patched. */
   readonly #prepared = new WeakMap<object, { readonly text: string; readonly db: SqliteDatabaseLike }>()
-  /** Handles of the task in whose transaction it is, as of their last statement. */
+  /** The handles that had an open transaction after their last statement. */
   readonly #open = new Set<SqliteDatabaseLike>()
-  /** Handles whose transaction has read or written: SQLite refuses these at once instead of waiting. */
+  /**
+   * Handles whose transaction has read or written. If the file is locked, SQLite fails them without waiting.
+   */
   readonly #begun = new WeakSet<SqliteDatabaseLike>()
-  /** The driver's own `exec`, for what is not the task's. */
+  /** The original `exec` of each driver, which runs the gate's own statements. */
   readonly #exec = new WeakMap<object, (this: SqliteDatabaseLike, text: string) => unknown>()
   /** Prototypes that are patched. */
   readonly #patched = new WeakSet<object>()
   readonly #checked = new WeakSet<SqliteDatabaseLike>()
-  /** Statements of libsql that failed, with their databases. */
+  /** For each failed libsql statement, a function that runs it again, and its handle. See `reset`. */
   readonly #failed = new Map<() => unknown, SqliteDatabaseLike>()
   #inside = false
   #givenUp = false
@@ -52,7 +70,10 @@ export class StatementGate {
     this.#treatment = treatment
   }
 
-  /** Patches the class of a handle and that of its statements: the first one of a task may be prepared out of sight. */
+  /**
+   * Patches the handle's class and its statement class. The statement class is patched now, because the
+   * driver may create the task's first statement without calling `prepare`.
+   */
   patch(handle: SqliteDatabaseLike): void {
     this.#patchDatabase(holderOf(handle, 'prepare'))
     this.#patchStatements(handle.prepare('select 1'))
@@ -89,7 +110,7 @@ export class StatementGate {
       if (typeof method !== 'function') continue
       statement[name] = function patched(this: Any, ...args: Any[]) {
         const known = gate.#prepared.get(this)
-        // better-sqlite3 prepares the statements of its own transactions out of sight, and tells their text.
+        // better-sqlite3 prepares BEGIN and COMMIT internally. Such statements have `database` and `source`.
         const db = known?.db ?? this.database
         if (db === undefined) return method.apply(this, args)
         const text = known?.text ?? this.source
@@ -97,7 +118,7 @@ export class StatementGate {
           try {
             return method.apply(this, args)
           } catch (error) {
-            // Only libsql has the statement of the engine in `stmt`.
+            // Only libsql statements have the field `stmt`.
             if (this.stmt !== undefined) gate.#failed.set(() => method.apply(this, args), db)
             throw error
           }
@@ -107,13 +128,13 @@ export class StatementGate {
     }
   }
 
-  /** A schedule begins. */
+  /** Prepares the gate for a new schedule. */
   open(shiftsIds: boolean): void {
     this.#shiftsIds = shiftsIds
     this.#givenUp = false
   }
 
-  /** The task with all of its statements in one transaction, begun by the first of them. */
+  /** Runs the task in one transaction, which begins just before the task's first statement. */
   async inOneTransaction(body: () => unknown): Promise<unknown> {
     const one: { db: SqliteDatabaseLike | undefined } = { db: undefined }
     this.#whole = one
@@ -129,12 +150,12 @@ export class StatementGate {
     }
   }
 
-  /** A statement that the task might have made. */
+  /** Schedules an additional statement as if the task had sent it. */
   #order(db: SqliteDatabaseLike, text: string): void {
     this.#pass({ db, text, values: [], perform: () => this.#run(db, text) })
   }
 
-  /** What is done in its place where a remedy is tried. */
+  /** Applies the remedy that is being tried, and returns the call to run. */
   #treat(call: Call): Call {
     const { whole, immediate } = this.#treatment
     const one = this.#whole
@@ -152,8 +173,9 @@ export class StatementGate {
   }
 
   /**
-   * Rolls back what the task left open. A failed statement of libsql keeps the snapshot that it read, and later transactions of
-   * its connection are refused. To run it again resets it; while the connection only reads, that changes nothing.
+   * Rolls back the transactions that the task left open, and resets failed libsql statements. Such a
+   * statement keeps its read snapshot, which makes later transactions on the connection fail. Running the
+   * statement again resets it, and `query_only` prevents it from changing rows.
    */
   reset(): void {
     for (const [again, db] of this.#failed) {
@@ -161,7 +183,7 @@ export class StatementGate {
       try {
         again()
       } catch {
-        // It may not write.
+        // A write is expected to fail under `query_only`.
       } finally {
         this.#run(db, 'pragma query_only = off')
       }
@@ -202,10 +224,10 @@ export class StatementGate {
 
   #leave({ text, perform }: Call): unknown {
     if (/^\s*rollback\b/i.test(text)) return perform()
-    throw new Error('the schedule was given up')
+    throw new Error('the schedule was aborted')
   }
 
-  /** Runs the statement with no busy timeout: the driver's own waiting would keep the thread. */
+  /** Runs the statement without a busy timeout, because waiting inside the driver would block the thread. */
   #attempt(call: Call): Attempt {
     const { db, text } = call
     this.#inside = true
@@ -226,7 +248,7 @@ export class StatementGate {
     }
   }
 
-  /** Asking may need a statement, which is not the task's. */
+  /** `inTransaction` may run a statement itself, which must bypass the scheduler. */
   #isOpen(db: SqliteDatabaseLike): boolean {
     const inside = this.#inside
     this.#inside = true
@@ -241,7 +263,9 @@ export class StatementGate {
     this.#exec.get(holderOf(db, 'exec'))?.call(db, text)
   }
 
-  /** Whether a transaction is open after a statement. Also asked after an error: some end the transaction. */
+  /**
+   * Records and returns whether a transaction is open. Also called after errors, which may cause a rollback.
+   */
   #note({ db, text }: Call, attempt: Attempt): boolean {
     const open = this.#isOpen(db)
     if (!open) {
@@ -269,14 +293,16 @@ export class StatementGate {
     const { value } = attempt
     const changes = (value as { changes?: unknown } | undefined)?.changes
     const written = typeof changes === 'number' || typeof changes === 'bigint'
-    const rows = Array.isArray(value)
-      ? value
-      : value === undefined || written || isIterator(value)
-        ? []
-        : [value]
+    const isSingleRow = value !== undefined && !written && !isIterator(value)
+    let rows: unknown[] = isSingleRow ? [value] : []
+    let rowCount = written ? Number(changes) : undefined
+    if (Array.isArray(value)) {
+      rows = value
+      rowCount ??= value.length
+    }
     return {
       rows: rows.slice(0, ROWS_SHOWN).map(shown),
-      rowCount: written ? Number(changes) : Array.isArray(value) ? value.length : undefined,
+      rowCount,
       error: undefined,
       busy: false,
       open,
@@ -301,7 +327,7 @@ function busyTimeoutMs(db: SqliteDatabaseLike): number {
   return Number(row?.timeout ?? 0)
 }
 
-/** The object of the prototype chain that has this method itself. */
+/** Returns the object in the prototype chain that defines `method`. */
 function holderOf(instance: object, method: string): Any {
   let at: Any = instance
   while (at !== null && !Object.hasOwn(at, method)) at = Object.getPrototypeOf(at)
@@ -312,14 +338,14 @@ function isIterator(value: unknown): boolean {
   return typeof (value as { next?: unknown } | null)?.next === 'function'
 }
 
-/** A row without what libsql adds of its own: how long the statement took. */
+/** Removes `_metadata`, in which libsql reports the duration of the statement. */
 function shown(row: unknown): unknown {
   if (typeof row !== 'object' || row === null) return plain(row)
   const { _metadata, ...rest } = row as Record<string, unknown>
   return plain(rest)
 }
 
-/** As it may cross to another thread. */
+/** Returns a copy that can be posted to another thread, or a string if the value cannot be cloned. */
 function plain(value: unknown): unknown {
   try {
     return structuredClone(value)

@@ -1,9 +1,11 @@
-/** Generated ids of SQLite in the columns that the schema declares. `id-places.ts` learns all other places. */
+/**
+ * Marks generated ids in SQLite's primary and foreign key columns. `id-places.ts` finds ids in other places.
+ */
 import type { Marked } from '../backend.ts'
 import { markId } from '../id-places.ts'
 import type { SnapshotRow } from '../outcome.ts'
 
-/** A table with the columns that the database fills by itself, and those that refer to such a column elsewhere. */
+/** A table's generated id columns (`own`), and its foreign keys to tables with generated ids (`refs`). */
 export interface TableIds {
   readonly name: string
   readonly hasRowid: boolean
@@ -11,7 +13,7 @@ export interface TableIds {
   readonly refs: readonly { readonly column: string; readonly table: string }[]
 }
 
-/** Marks the ids of rows that are not among those `before` the tasks ran. */
+/** Marks the ids of the rows that the tasks created: rows that are in `after` but not in `before`. */
 export function markIds(
   tables: readonly TableIds[],
   before: readonly SnapshotRow[],

@@ -9,11 +9,11 @@ import { driverOf, loadSqliteClass } from './driver-of.ts'
 
 export interface SqliteHandle {
   readonly handle: SqliteDatabaseLike
-  /** Closes it where it was opened here; what the race names stays open. */
+  /** Closes the handle if `open` created it. A handle that the user passed as `store` stays open. */
   close(): void
 }
 
-/** Undefined where the race is on another kind of store. Opens nothing until `open` is called. */
+/** Returns an object that opens the race's SQLite database, or undefined if the store is not SQLite. */
 export function sqliteOf(race: Race): { open(): SqliteHandle } | undefined {
   const { store } = race.definition
   if (typeof store === 'string') {
@@ -42,13 +42,16 @@ function opening(open: () => SqliteDatabaseLike): { open(): SqliteHandle } {
   }
 }
 
-/** The path of the database; undefined where it is in memory, or elsewhere. */
+/** Returns the path of the database file, or undefined for an in-memory or remote database. */
 export function fileOf(handle: SqliteDatabaseLike): string | undefined {
   const [main] = handle.prepare('pragma database_list').all() as { file?: string | null }[]
   return main?.file || undefined
 }
 
-/** The address of the file that exports the race. @throws CONFIG_INVALID where it is not known */
+/**
+ * Returns the URL of the file that exports the race.
+ * @throws CONFIG_INVALID if the race has no `module`
+ */
 export function moduleOf({ name, definition: { module } }: Race, why = EACH_TASK): string {
   if (module === undefined) {
     throw new HoldfastError('CONFIG_INVALID', {
@@ -60,4 +63,4 @@ export function moduleOf({ name, definition: { module } }: Race, why = EACH_TASK
   return text.startsWith('file:') ? text : pathToFileURL(text).href
 }
 
-const EACH_TASK = 'on SQLite each task runs in a thread that loads it'
+const EACH_TASK = 'on SQLite, each task runs in a thread that loads this file'

@@ -14,14 +14,14 @@ import { factsOf, type TaskFacts } from '../remedy/task-facts.ts'
 
 const BUSY = 'SQLITE_BUSY'
 
-/** Each remedy of the field as SQLite has it. Pure. */
+/** Proposes the SQLite form of each standard remedy, or the reason why it does not apply. Pure. */
 export function proposeSqlite(finding: FindingToRemedy, tasks: readonly string[]): Proposal[] {
   const facts = tasks.map((task) => factsOf(task, finding.steps))
   return [
     immediate(finding, facts),
     {
       remedy: 'version check',
-      reason: 'SQLite has no hidden version of a row to compare: the code has to compare a column of its own',
+      reason: 'SQLite has no built-in row version: add a version column and compare it in your code',
     },
     serializable(facts),
     uniqueConstraint(finding),
@@ -30,19 +30,19 @@ export function proposeSqlite(finding: FindingToRemedy, tasks: readonly string[]
   ]
 }
 
-/** What takes the place of a row lock: the file is taken before the first read. */
+/** SQLite has no row locks. BEGIN IMMEDIATE locks the whole file before the first read instead. */
 function immediate({ deadlock }: FindingToRemedy, facts: readonly TaskFacts[]): Proposal {
   const remedy = 'immediate transaction'
   if (deadlock !== undefined)
     return {
       remedy,
-      reason: 'each transaction of the circle has its file already: what is wrong is their order',
+      reason: 'each deadlocked transaction already locks its file: the problem is the order of the locks',
     }
   const several = facts.find(({ transactions }) => transactions > 1)?.task
   if (several !== undefined)
     return {
       remedy,
-      reason: `${several} has several transactions: what it decides by has to be read in the one that writes`,
+      reason: `${several} has several transactions: move the read into the transaction that writes`,
     }
   const wrapped = withoutTransactions(facts)
   return {
@@ -58,11 +58,11 @@ function immediate({ deadlock }: FindingToRemedy, facts: readonly TaskFacts[]): 
   }
 }
 
-/** Every transaction of SQLite is: what is to be tried is one where there is none. */
+/** SQLite transactions are always serializable, so this remedy only wraps tasks that have no transaction. */
 function serializable(facts: readonly TaskFacts[]): Proposal {
   const remedy = 'serializable'
   const wrapped = withoutTransactions(facts)
-  if (wrapped.length === 0) return { remedy, reason: 'every transaction of SQLite is' }
+  if (wrapped.length === 0) return { remedy, reason: 'SQLite transactions are already serializable' }
   const again = [...new Set([...wrapped, ...restartable(facts)])]
   return {
     remedy,
@@ -82,6 +82,6 @@ function orderedLocking({ deadlock }: FindingToRemedy): Proposal {
   const reason =
     deadlock === undefined
       ? NO_DEADLOCK
-      : 'the code has to be changed: let every task begin its transactions on the files in the same order'
+      : 'change the code so that every task locks the files in the same order'
   return { remedy: 'ordered locking', reason }
 }

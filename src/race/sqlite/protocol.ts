@@ -1,46 +1,46 @@
-/** What a task's worker and the scheduler tell each other. One word at a time: a worker waits for each answer. */
+/** The messages and signals between the scheduler and a task's thread. `gate.ts` describes their order. */
 
 import type { ErrorReport } from '../error-report.ts'
 import type { SqliteRedirect } from '../workers/redirect-sqlite.ts'
 
-/** What of a remedy is put in between a task and its driver. */
+/** The changes that a remedy makes to one task. */
 export interface TaskTreatment {
-  /** All of its statements stand in one transaction, begun so. */
+  /** If set, the whole task runs in one transaction, which starts with this BEGIN statement. */
   readonly whole?: string
-  /** Every transaction is begun IMMEDIATE. */
+  /** If true, every transaction starts with BEGIN IMMEDIATE. */
   readonly immediate: boolean
-  /** It is run again when SQLite refuses it. */
+  /** If true, the task is retried after SQLITE_BUSY or SQLITE_BUSY_SNAPSHOT. */
   readonly again: boolean
 }
 
-/** Given with the worker. */
+/** The `workerData` of a task's thread. */
 export interface SqliteThreadStart {
   readonly module: string
   readonly race: string
   readonly task: string
   readonly index: number
   readonly treatment: TaskTreatment
-  /** The file of a worker of the search, in place of the race's own. */
+  /** With `--workers`, redirects the race's database file to the copy of this worker process. */
   readonly redirect?: SqliteRedirect | undefined
-  /** `[0]` is the signal that the worker waits for inside of a statement. */
+  /** Shared memory. `signal[0]` is GO, CONTINUE or GIVE_UP, or 0 while the thread must wait. */
   readonly signal: Int32Array
-  /** The task's virtual time, and what its clock shows. */
+  /** Shared memory with the task's `virtualMs` and `clockMs`. */
   readonly times: Float64Array
 }
 
-/** Values of `WorkerStart.signal`; zero is none. */
+/** Signals the thread to run the pending statement. */
 export const GO = 1
-/** The answer is the task's. */
+/** Signals the thread to return the statement's result to the task. */
 export const CONTINUE = 2
-/** The schedule is given up: every statement but ROLLBACK fails. */
+/** Signals that the schedule is aborted. Every statement except ROLLBACK then fails. */
 export const GIVE_UP = 3
 
-/** From the scheduler while the worker is in no statement. */
+/** Messages from the scheduler. The thread can receive them only while it is not blocked in a statement. */
 export type ToSqliteThread =
   | { readonly kind: 'run'; readonly seed: number; readonly shiftsIds: boolean }
-  /** The timer at this place of the last report fires. */
+  /** Fires the timer at index `at` of the last `idle` message. */
   | { readonly kind: 'fire'; readonly at: number }
-  /** Rolls back what the task left open. */
+  /** Rolls back the transactions that the task left open. */
   | { readonly kind: 'reset' }
 
 export interface TimerReport {
@@ -58,17 +58,19 @@ export type FromSqliteThread =
       readonly rows: readonly unknown[]
       readonly rowCount: number | undefined
       readonly error: ErrorReport | undefined
-      /** The database is busy, and SQLite would have waited as long as the busy timeout says. */
+      /** True if the file is locked and SQLite would normally have waited for the lock. */
       readonly busy: boolean
       /** A transaction is open on the handle of the statement. */
       readonly open: boolean
-      /** One is open on some handle of the task. */
+      /** A transaction is open on at least one handle of the task. */
       readonly holds: boolean
     }
   | {
       readonly kind: 'idle'
       readonly timers: readonly TimerReport[]
-      /** `Task.lasting`. */
+      /**
+       * The last event source that the task started and the scheduler cannot control, such as a file watcher.
+       */
       readonly lasting: ErrorReport | undefined
     }
   | { readonly kind: 'ended'; readonly value: unknown }
@@ -76,13 +78,15 @@ export type FromSqliteThread =
   | { readonly kind: 'uncontrolled'; readonly error: ErrorReport }
   | { readonly kind: 'reset' }
 
-/** SQLite refused the transaction, and another try may pass. */
+/**
+ * Returns true for SQLITE_BUSY and SQLITE_BUSY_SNAPSHOT, after which a retry of the transaction may succeed.
+ */
 export function isRefused(error: unknown): boolean {
   const { code, errcode } = error as { code?: unknown; errcode?: unknown }
   return isFileLocked(error) || code === 'SQLITE_BUSY_SNAPSHOT' || errcode === 517
 }
 
-/** SQLITE_BUSY itself: the file is locked. SQLITE_BUSY_SNAPSHOT is another thing, which no waiting cures. */
+/** Returns true for plain SQLITE_BUSY. Excludes SQLITE_BUSY_SNAPSHOT, which waiting cannot fix. */
 export function isFileLocked(error: unknown): boolean {
   const { code, errcode } = error as { code?: unknown; errcode?: unknown }
   return code === 'SQLITE_BUSY' || errcode === 5

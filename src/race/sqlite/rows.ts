@@ -8,7 +8,7 @@ interface Column {
   readonly pk: number
 }
 
-/** Reads the schema: ordinary tables, and which of their columns the database fills by itself. */
+/** Lists the ordinary tables with their generated id columns and foreign keys. */
 export function findSqliteTables(db: SqliteDatabaseLike): Tables {
   const names = (
     db
@@ -40,7 +40,9 @@ export function findSqliteTables(db: SqliteDatabaseLike): Tables {
   }
 }
 
-/** The alias of the rowid. Random defaults are learned as noise. */
+/**
+ * Returns the column that is an alias of the rowid, if any. `noise.ts` handles columns with random defaults.
+ */
 function ownOf(columns: readonly Column[]): string[] {
   const keys = columns.filter(({ pk }) => pk > 0)
   return keys.filter(({ type }) => keys.length === 1 && /^integer$/i.test(type)).map(({ name }) => name)
@@ -81,7 +83,7 @@ export function quoteSqliteName(name: string): string {
   return `"${name.replaceAll('"', '""')}"`
 }
 
-/** As JSON carries it. */
+/** Converts bigints and blobs to values that JSON can represent. */
 function comparable(value: unknown): unknown {
   if (typeof value === 'bigint') return Number.isSafeInteger(Number(value)) ? Number(value) : `${value}`
   return value instanceof Uint8Array ? Buffer.from(value).toString('hex') : value

@@ -1,15 +1,17 @@
 /**
- * Makes SQLite generate rowids that no other number resembles, for the runs that show where ids are copied to.
+ * Makes SQLite generate very high rowids. The explorer can then distinguish ids from other numbers, and learn
+ * where the application copies them.
  *
- * SQLite uses the largest rowid plus one. So a placeholder row with a high rowid is inserted before a statement and deleted
- * after it. All three happen in one savepoint: no other statement sees the placeholder, and a crash cannot leave it in the file.
+ * SQLite uses the largest rowid plus one, so a placeholder row with a high rowid is inserted before a
+ * statement and deleted after it. All three statements run in one savepoint. No other statement sees the
+ * placeholder, and a crash cannot leave it in the file.
  */
 import { inTransaction, type SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import { SHIFTED_MIN } from '../id-places.ts'
 import { covered } from '../remedy/plain-select.ts'
 import { quoteSqliteName } from './rows.ts'
 
-/** Between the first rowids of two tables. */
+/** The distance between the rowid ranges of two tables. */
 const SPACE = 1_000_000
 const WRITES = /(^|;)\s*(with\b[\s\S]*\b)?(insert|replace|update|delete)\b/i
 const CONTROLS_TRANSACTION = /(^|;)\s*(begin|commit|end|rollback|savepoint|release)\b/i
@@ -35,7 +37,10 @@ export function withShiftedRowids(db: SqliteDatabaseLike, text: string, perform:
   }
 }
 
-/** Returns one for each table that the statement or a trigger inserts into, unless its rowids are high already. */
+/**
+ * Returns a placeholder for each table that the statement or a trigger inserts into. Skips tables that
+ * already have high rowids.
+ */
 function placeholdersFor(db: SqliteDatabaseLike, text: string): Placeholder[] {
   const triggers = all(db, `select sql from main.sqlite_master where type = 'trigger'`)
   const targets = [text, ...triggers.map(({ sql }) => String(sql))].flatMap((sql) =>
@@ -88,7 +93,10 @@ function release(db: SqliteDatabaseLike, inserted: readonly Placeholder[]): void
   }
 }
 
-/** Runs `text` without the table's triggers, checks and foreign keys, and keeps `last_insert_rowid()` and `changes()`. */
+/**
+ * Runs `text` with the table's triggers, checks and foreign keys disabled. Preserves `last_insert_rowid()`
+ * and `changes()`.
+ */
 function runUnnoticed(db: SqliteDatabaseLike, table: string, text: string): void {
   const [last] = all(db, 'select cast(last_insert_rowid() as text) as id, changes() as changes')
   const triggers = all(
@@ -106,7 +114,7 @@ function runUnnoticed(db: SqliteDatabaseLike, table: string, text: string): void
   } finally {
     for (const name of pragmas) db.exec(`pragma ${name} = off`)
     for (const { sql } of triggers) db.exec(String(sql))
-    // Only a write sets the two values.
+    // Only a write can restore `last_insert_rowid()` and `changes()`, so write to a temporary table.
     db.exec(`create temp table if not exists holdfast_last (id integer primary key);
       replace into holdfast_last values (${last?.id});
       with recursive copies (id) as (select ${last?.id} union all select id from copies limit ${last?.changes})

@@ -21,15 +21,15 @@ import { TaskWorker } from './task-worker.ts'
 
 export interface SqliteGroundOptions {
   readonly stallMs: number
-  /** A remedy that is tried. */
+  /** The remedy to apply to the tasks, if any. */
   readonly trial: Trial | undefined
 }
 
 /**
- * SQLite: a call of its drivers is synchronous and cannot be suspended, so each task runs in a thread of its own, which loads
- * the file that exports the race.
+ * Opens the SQLite backend. Calls to SQLite drivers are synchronous and cannot be suspended, so each task
+ * runs in its own thread, which loads the race file.
  *
- * @throws CONFIG_INVALID where that file is not known, or the database is not one that threads can share
+ * @throws CONFIG_INVALID if the race has no `module`, or if the database is not a file
  */
 export async function openSqliteGround(
   race: Race,
@@ -52,19 +52,19 @@ export async function openSqliteGround(
   }
   try {
     checkFile(race, handle)
-    dropIndex() // of a process that was killed
+    dropIndex() // A killed search may have left the index of a remedy.
     for (const [index, task] of names.entries()) {
       const treatment = treatmentOf(task, trial)
       const worker = new TaskWorker({ module, race: race.name, task, index, treatment, redirect: ledTo() })
       workers.push(worker)
-      // One after another, since what the file does when it is loaded may write.
+      // Threads start one at a time, because the race file may write to the database while it loads.
       await worker.ready()
     }
   } catch (error) {
     await end()
     throw error
   }
-  /** What the set-up leaves: its ids are the same each time. */
+  /** The rows after `setup`. They are read only once, because their ids are the same in every run. */
   let before: readonly SnapshotRow[] | undefined
   let readCreated: (() => CreatedIds) | undefined
   let restoreSequences: (() => void) | undefined
@@ -105,12 +105,15 @@ function checkFile({ name }: Race, handle: SqliteDatabaseLike): void {
   if (fileOf(handle) === undefined) {
     throw new HoldfastError('CONFIG_INVALID', {
       subject: `race "${name}"`,
-      problems: ['store must be a SQLite database in a file: each thread opens it for itself'],
+      problems: ['store must be a SQLite database in a file, because each task opens it in its own thread'],
     })
   }
 }
 
-/** The handle as `setup` and `invariant` see it. Text of several statements, or one that gives no rows, is executed whole. */
+/**
+ * Wraps the handle for `setup` and `invariant`. SQL without parameters or result rows runs through `exec`, so
+ * it may contain several statements.
+ */
 function database(handle: SqliteDatabaseLike): RaceDatabase {
   return {
     async query(text, values = []) {

@@ -1,6 +1,8 @@
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 
-/** Saves the counters of AUTOINCREMENT. The returned function restores them, so that each run generates the same ids. */
+/**
+ * Saves the AUTOINCREMENT counters. The returned function restores them, so each run generates the same ids.
+ */
 export function saveSequences(db: SqliteDatabaseLike): () => void {
   const saved = readSequences(db)
   return () => {

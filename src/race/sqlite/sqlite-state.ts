@@ -3,10 +3,12 @@ import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import { quoteSqliteName } from './rows.ts'
 
 interface SavedTable {
-  /** Quoted, with its database. */
+  /** The quoted table name, prefixed with `main.`. */
   readonly name: string
   readonly copy: string
-  /** Quoted, generated ones excepted. The rowid is the first if the table has one that no column shows. */
+  /**
+   * The quoted column list, without generated columns. Starts with `rowid` if the rowid has no alias column.
+   */
   readonly columns: string
 }
 
@@ -21,7 +23,7 @@ export class SqliteState {
     this.#saved = saved
   }
 
-  /** The first call saves all rows, later ones bring them back. */
+  /** The first call saves all rows. Later calls restore them. */
   restore(): void {
     if (this.#tables === undefined) {
       this.#tables = this.#save()
@@ -47,7 +49,7 @@ export class SqliteState {
   }
 
   #save(): SavedTable[] {
-    // An empty name is a temporary file that SQLite deletes.
+    // With an empty name, SQLite creates a temporary file and deletes it on detach.
     this.#db.exec(`attach '' as ${this.#saved}`)
     const names = this.#all(
       `select name from main.sqlite_master where type = 'table' and sql not like 'create virtual%'
@@ -84,7 +86,7 @@ export class SqliteState {
     return Number(row?.changed) === 1
   }
 
-  /** Without foreign keys and triggers, so that the order of the tables does not matter. */
+  /** Rewrites the tables with foreign keys and triggers disabled, so that their order does not matter. */
   #write(tables: readonly SavedTable[]): void {
     const [keys] = this.#all('pragma foreign_keys')
     const triggers = this.#all(`select name, sql from main.sqlite_master where type = 'trigger'`)
@@ -111,7 +113,7 @@ export class SqliteState {
   }
 }
 
-/** A copy has the rowid as an ordinary column. */
+/** Returns the column list for the saved copy, in which the rowid is an ordinary column. */
 function saved(columns: string): string {
   return columns.replace(/^rowid\b/, '"rowid"')
 }

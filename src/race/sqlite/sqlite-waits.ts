@@ -12,15 +12,15 @@ export interface SqliteWaitsParts {
 }
 
 /**
- * Waits on SQLite: a statement that finds the file locked is one that waits, and is tried again when a transaction has
- * ended. Nothing is asked: SQLite answers at once.
+ * Detects lock waits on SQLite. A statement that finds the file locked counts as blocked, and is retried
+ * after a transaction has ended. No polling is needed, because SQLite returns SQLITE_BUSY immediately.
  */
 export class SqliteWaits implements Waits {
   readonly #parts: SqliteWaitsParts
   readonly #taskOf = new Map<Op, Task>()
-  /** How many statements left no transaction open, and so may have let somebody go. */
+  /** Counts the statements that left no transaction open, and so may have released a lock. */
   #ends = 0
-  /** Statements that were refused, and `#ends` at that time. */
+  /** For each blocked statement, the value of `#releases` at its last attempt. */
   readonly #busyAt = new WeakMap<Op, number>()
 
   constructor(parts: SqliteWaitsParts) {
@@ -65,14 +65,14 @@ export class SqliteWaits implements Waits {
     const holders = inTransaction.length > 0 ? inTransaction : others((worker) => worker.running)
     if (holders.length === 0) {
       throw new HoldfastError('RACE_UNCONTROLLED_AWAIT', {
-        reason: `"${op.text}" finds the file locked, and by no other task: this one has it by another connection, another process has it, or a driver keeps the lock of a read (libsql does after get, where the journal is not WAL)`,
+        reason: `"${op.text}" found the database file locked, but no other task holds the lock. Possible holders are a second connection of this task, another process, or an unfinished read (libsql keeps its read lock after get() unless the journal mode is WAL)`,
       })
     }
     if (sentAt > 0) this.#parts.blockedAfterMs.push(realNow() - sentAt)
     return holders
   }
 
-  /** The busy timeout passes: the task gets the SQLITE_BUSY that its thread has kept. */
+  /** Simulates the expiry of the busy timeout: the blocked statement fails with SQLITE_BUSY. */
   async breakDeadlock(op: Op): Promise<void> {
     const task = this.#taskOf.get(op)
     if (task !== undefined) this.#workerOf(task).deadlocked = true
@@ -81,7 +81,7 @@ export class SqliteWaits implements Waits {
     }
   }
 
-  /** A thread that waits in a statement is let go when its op is rejected. */
+  /** Does nothing, because rejecting an operation already wakes the thread that waits for it. */
   async cancel(): Promise<void> {}
 
   #workerOf(task: Task): TaskWorker {

@@ -13,20 +13,20 @@ import {
 
 type Done = Extract<FromSqliteThread, { kind: 'done' }>
 
-/** What a statement that the file was too busy for gives in place of an answer. */
+/** The result of a statement that must wait because the file is locked. */
 export const BUSY: unique symbol = Symbol('busy')
 
-/** The scheduler's side of one task's thread: what the thread asks for are ops of its task here. */
+/** Controls one task's thread, and turns its statements and timers into operations for the scheduler. */
 export class TaskWorker {
   /** A transaction of the task is open on one of its handles, as of its last statement. */
   inTransaction = false
-  /** Its last statement left no transaction open on its handle, and so may have let somebody go. */
+  /** True if the last statement left no transaction open on its handle, and so may have released a lock. */
   letGo = false
-  /** The task was told that the file is locked, and nobody has let it go since. */
+  /** True if the task found the file locked, and no lock has been released since. */
   refused = false
-  /** The task has begun and not ended: some drivers hold a read lock until a statement is run again. */
+  /** True until the task ends. Some drivers keep a read lock during that time, even without a transaction. */
   running = false
-  /** Its wait was one of a circle, and ended with the SQLITE_BUSY that comes when the busy timeout has passed. */
+  /** True if the scheduler broke a deadlock by failing this task's statement with SQLITE_BUSY. */
   deadlocked = false
   readonly #worker: Worker
   readonly #signal: Int32Array
@@ -64,12 +64,12 @@ export class TaskWorker {
     this.#ready.catch(() => {})
   }
 
-  /** The file is loaded. @throws what loading it throws */
+  /** Resolves when the thread has loaded the race file. Rejects with the error if loading fails. */
   ready(): Promise<void> {
     return this.#ready
   }
 
-  /** Runs the task in its thread, as the current task of this one. */
+  /** Runs the task in its thread, and attributes its operations to the caller's `currentTask`. */
   run(seed: number, shiftsIds: boolean): Promise<unknown> {
     if (this.#failed !== undefined) throw this.#failed
     const task = currentTask.getStore() as Task
@@ -85,7 +85,7 @@ export class TaskWorker {
     return ended
   }
 
-  /** Rolls back what the task left open, and resets statements that failed. */
+  /** Rolls back the transactions that the task left open, and resets failed statements. */
   async reset(): Promise<void> {
     if ((!this.inTransaction && !this.#hadError) || this.#failed !== undefined) return
     this.inTransaction = false
@@ -148,7 +148,7 @@ export class TaskWorker {
       })
     task
       .ask({ kind: 'statement', text, values, enabled: () => true, send: go })
-      // Its own error the thread has kept; it only has to go on.
+      // The thread keeps the original error, so a failed statement also needs only the CONTINUE signal.
       .then(
         () => this.#goOn(task),
         () => (task.closed ? this.#signalTo(task, GIVE_UP) : this.#goOn(task)),
@@ -156,7 +156,8 @@ export class TaskWorker {
   }
 
   #arm(task: Task, timers: Extract<FromSqliteThread, { kind: 'idle' }>['timers']): void {
-    // Code that pauses in order to try again could only be refused once more: it waits as SQLite itself would.
+    // A task may sleep and retry after SQLITE_BUSY. Each retry would fail until a lock is released, so the
+    // task's timers are postponed until then.
     const isRefused = (): boolean => this.refused
     const ops = timers.map(
       ({ text, dueMs, again }, at): Op => ({

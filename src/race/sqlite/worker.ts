@@ -1,4 +1,4 @@
-/** The thread of one task: loads the user's file, runs the task in each schedule, and stops at each statement. */
+/** The entry point of a task's thread. Loads the race file and runs the task once per schedule. */
 import { parentPort, workerData } from 'node:worker_threads'
 import { toInspectable } from '../../core/thrown.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
@@ -18,12 +18,12 @@ import { type FromSqliteThread, isRefused, type SqliteThreadStart, type ToSqlite
 const start = workerData as SqliteThreadStart
 const post = (message: FromSqliteThread): void => parentPort?.postMessage(message)
 
-/** Turns of the event loop without anything under way, after which the task waits for a timer or for ever. */
+/** After this many event loop turns without pending work, the task is reported as idle. */
 const IDLE_TURNS = 8
 
-/** Each ends the one before. */
+/** Counts the calls of `report`. A new call stops the previous call. */
 let reports = 0
-/** How often the thread has stopped for a word of the scheduler's, who waits for one of its own after that. */
+/** Counts the waits for a signal. After each wait, the scheduler expects a new message from this thread. */
 let stops = 0
 
 let task = new Task(start.task, start.index, Math.random, Date.now())
@@ -53,7 +53,7 @@ async function serve(): Promise<void> {
   virtualise()
   const race = await loadRace(module, start.race)
   const body = race.definition.tasks[start.task] as () => unknown
-  // A driver of another name that has the same shape.
+  // The store may come from a compatible driver that is not in `DRIVERS`.
   if (typeof race.definition.store === 'object') {
     const sqlite = sqliteOf(race)?.open()
     if (sqlite !== undefined) {
@@ -64,7 +64,7 @@ async function serve(): Promise<void> {
   }
   const whole = treatment.whole === undefined ? body : () => gate.inOneTransaction(body)
   const treated = treatment.again ? runAgain(whole, isRefused) : whole
-  // As in the scheduler: it fails by what it lets go of.
+  // An unhandled rejection fails the task, as it does on the main thread.
   process.on('unhandledRejection', (error) => {
     task.escaped ??= { error: toInspectable(error) }
   })
@@ -89,8 +89,8 @@ async function serve(): Promise<void> {
 }
 
 /**
- * The drivers that the file may load are patched before it prepares statements. Without the warning that node:sqlite is
- * experimental, which who uses it has seen.
+ * Patches all installed drivers before the race file prepares statements. Suppresses the warning that
+ * node:sqlite is experimental: if the application uses that driver, the main thread has already printed it.
  */
 function patchDrivers(gate: StatementGate, module: string): void {
   const { emitWarning } = process
@@ -101,15 +101,15 @@ function patchDrivers(gate: StatementGate, module: string): void {
       gate.patch(handle)
       handle.close()
     } catch {
-      // Not installed, or not made for this Node.
+      // The driver is not installed, or does not support this version of Node.
     }
   }
   process.emitWarning = emitWarning
 }
 
 /**
- * Lets the task's code run until it ends or waits, and says which. A statement stops the thread meanwhile. One that waits and has
- * set no timer may still go on by itself, so it is watched until the thread is told something else.
+ * Waits until the task has ended or is idle, and reports that to the scheduler. An idle task without timers
+ * may still continue by itself, so the loop keeps watching it until the next call of `report`.
  */
 async function report(): Promise<void> {
   reports += 1
@@ -139,7 +139,7 @@ async function report(): Promise<void> {
   }
 }
 
-/** What cannot cross as it is crosses in the form in which it is compared. */
+/** A value that cannot be cloned is sent in the plain form that is used to compare outcomes. */
 function endedWith(value: unknown): FromSqliteThread {
   try {
     return { kind: 'ended', value: isResponse(value) ? plain(value) : structuredClone(value) }

@@ -1,4 +1,6 @@
-/** A worker of the search: loads the race on its own database and runs the units that it is sent, one after another. */
+/**
+ * The entry point of a worker process. Loads the race on a database clone and runs schedules one at a time.
+ */
 import { HoldfastError } from '../../core/index.ts'
 import type { RaceBackend } from '../backend.ts'
 import { reportError } from '../error-report.ts'
@@ -23,13 +25,13 @@ interface Open {
   readonly runner: ScheduleRunner
 }
 
-// The parent recognizes the signal and tells the error.
+// If a task blocks the event loop, this process kills itself. The parent reports that as RACE_SPINNING.
 endWhereItSpins(({ message }) => ({ error: `holdfast: ${message}\n`, output: '' }))
 
 let open: Open | undefined
 let failed: unknown
 
-// Ctrl-C reaches every process of the terminal; the one that was started ends the others when it has cleaned up.
+// Ctrl-C reaches every process of the terminal. Workers ignore it, because the parent stops them.
 for (const signal of ['SIGINT', 'SIGHUP'] as const) process.on(signal, () => {})
 process.on('disconnect', () => process.exit(0))
 
@@ -67,16 +69,16 @@ async function handle(message: ToWorker): Promise<FromWorker | undefined> {
 }
 
 async function begin({ module, race: name, options: given, redirect }: WorkerStart): Promise<Open> {
-  // As the command does, for what the file takes of timers, clock and chance when it is loaded.
+  // The file may keep references to timers, clocks or random functions, so they are patched before it loads.
   standIn()
   if (redirect.kind === 'pg') redirectPgOf(module, redirect)
-  // It throws where the set-up opens the file; what a task opens, it opens in its thread.
+  // No callback is needed: a refused file makes `setup` throw, and tasks open files in their own threads.
   else redirectSqlite(redirect, module, () => {})
   const race = led(await watchLoading(module, () => loadRace(module, name), given.spinMs), module, redirect)
   const options = resolveRaceOptions({ ...race.definition.options, ...given })
   const ground = await unlessRefused(openGround(race, options))
   const runner = new ScheduleRunner(race, options, ground)
-  // Connections are opened and statements prepared, so that later runs take the same steps.
+  // A warm-up run opens connections and prepares statements, so that all later runs take the same steps.
   await unlessRefused(
     runner.run({
       kind: 'serial',
@@ -87,7 +89,10 @@ async function begin({ module, race: name, options: given, redirect }: WorkerSta
   return { race, options, ground, runner }
 }
 
-/** A task may take a refused connection for an answer, in every order alike: that is no clean race. */
+/**
+ * Throws if a connection was refused during `work`. A task may catch that error in every schedule, and the
+ * search would then pass without testing anything.
+ */
 async function unlessRefused<T>(work: Promise<T>): Promise<T> {
   const ended = await work.then(
     (value) => ({ value }),
@@ -99,7 +104,10 @@ async function unlessRefused<T>(work: Promise<T>): Promise<T> {
   return ended.value
 }
 
-/** The race on the worker's own database. @throws RaceCloneError where it is not */
+/**
+ * Returns the race with its store redirected to this worker's clone.
+ * @throws RACE_CLONE_FAILED if the store cannot be redirected
+ */
 function led(race: Race, module: string, redirect: Redirect): Race {
   const here = { ...race, definition: { ...race.definition, module } }
   if (redirect.kind === 'pg') {
@@ -121,7 +129,10 @@ function led(race: Race, module: string, redirect: Redirect): Race {
   return copied
 }
 
-/** Code that tells databases apart, by their names for example, would show races that are none. */
+/**
+ * Checks that a serial order has the expected outcome on this clone. Code that depends on the clone, for
+ * example on the database name, would cause false findings.
+ */
 async function compare(
   runner: ScheduleRunner,
   { noise, serial: [first] }: Known,
@@ -133,11 +144,14 @@ async function compare(
   if (unexplained === undefined) return
   throw new HoldfastError('RACE_SCHEDULE_DIVERGED', {
     step: 0,
-    reason: `a serial order ends otherwise in another clone of the database (${unexplained}): the tasks or setup depend on more than what the database holds`,
+    reason: `the same serial order has different outcomes on two clones of the database (${unexplained}): the tasks or setup depend on something other than the rows`,
   })
 }
 
-/** Rows may hold what only this process knows, such as the values of a type parser. Who asked may be gone. */
+/**
+ * Sends a reply to the parent. Falls back to JSON if a value cannot be cloned, such as the result of a custom
+ * type parser. Ignores delivery errors, because the parent may have exited.
+ */
 function tell(answer: FromWorker): void {
   try {
     process.send?.(answer, () => {})

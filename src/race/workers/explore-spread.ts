@@ -9,17 +9,19 @@ import { cloneSqlite } from './sqlite-clones.ts'
 import { WorkerPool } from './worker-pool.ts'
 
 /**
- * Explores a race in `count` other processes, each with a clone of the database. Nothing of it runs here, so nothing is
- * patched. Clones and processes are gone when it settles.
+ * Explores a race in `count` worker processes, each with a clone of the database. No task runs in this
+ * process, so nothing is patched here. The workers are stopped and the clones dropped before the promise
+ * settles. See docs/design/0017-race-workers.md.
  *
- * @throws HoldfastError<'RACE_CLONE_FAILED'>, RaceModuleError: nothing was run; HoldfastError<'RACE_WORKER_LOST'>; the reason of `signal`; what `explore` throws
+ * @throws RACE_CLONE_FAILED, RACE_MODULE_UNLOADABLE, RACE_WORKER_LOST, `signal.reason`, or any error of
+ *   `explore`
  */
 export async function exploreSpread(
   race: Race,
   options: ResolvedOptions,
   count: number,
 ): Promise<RaceReport> {
-  const module = moduleOf(race, 'each worker is a process that loads it')
+  const module = moduleOf(race, 'each worker process loads this file')
   options.signal?.throwIfAborted()
   const clones = await cloneStore(race, module, count)
   const pool = new WorkerPool(count)
@@ -27,11 +29,11 @@ export async function exploreSpread(
   try {
     options.signal?.throwIfAborted()
     const { redirects } = clones
-    // At once: a schedule that is under way ends with its process.
+    // An abort does not wait for running schedules. They end when their processes stop.
     report = await orAbort(search(race, options, pool, { module, redirects }), options.signal)
   } catch (error) {
     await pool.end()
-    // What ended the search is what matters; clones that are left are dropped by the next one.
+    // Keep the original error. The next search drops any leftover clones.
     await clones.drop().catch(() => {})
     throw error
   }

@@ -10,24 +10,27 @@ import { type PgClientClass, type PgRedirect, pgAddressOf } from './redirect-pg.
 /** One database for each worker, until `drop`. */
 export interface Clones<Redirect> {
   readonly redirects: readonly Redirect[]
-  /** Ends them, whoever is still connected. */
+  /** Drops the clones, even if sessions are still connected. */
   drop(): Promise<void>
 }
 
-/** Held while clones are made or swept: one that nobody is connected to yet would look as if its run were dead. */
+/**
+ * The advisory lock that a search holds while it creates clones or drops abandoned clones. A new clone has no
+ * session yet, so without the lock another search would consider it abandoned.
+ */
 const MAKING = 0x52414345
-/** How long another run may take to make its clones, and how often it is looked whether it has. */
+/** How long to wait for another search to release `CLONE_LOCK`. */
 const MAKING_MS = 60_000
 const LOOK_MS = 200
 
 type Pool = PoolLike & { readonly options: object }
 
 /**
- * Makes the first clone of the database that the pool leads to, and the others of that one, so that the database has to be
- * without sessions for a moment only. Idle connections of the pool are closed for it. A session in each clone says that its
- * run is alive.
+ * Creates `count` clones of the pool's database. A template must not have other sessions, so the pool's idle
+ * connections are closed first. Only the first clone is copied from the original, and the others from that
+ * clone. One session stays open in each clone to mark it as in use.
  *
- * @throws RaceCloneError with what is missing: a right, or that other sessions leave
+ * @throws RACE_CLONE_FAILED if the role lacks a privilege or other sessions use the database
  */
 export async function clonePg(pool: Pool, count: number): Promise<Clones<PgRedirect>> {
   await closeIdle(pool)
@@ -61,7 +64,7 @@ export async function clonePg(pool: Pool, count: number): Promise<Clones<PgRedir
   return { redirects: made.map((to) => ({ from, to })), drop }
 }
 
-/** A short session in the database itself: while it is there, nobody else can clone. */
+/** Runs `work` in a session on the original database. Other searches cannot clone it during that time. */
 async function within(pool: Pool, work: (server: RawClient) => Promise<void>): Promise<void> {
   const server = await openControl(pool)
   try {
@@ -71,13 +74,16 @@ async function within(pool: Pool, work: (server: RawClient) => Promise<void>): P
   }
 }
 
-/** `work` while no other run makes clones. Whoever waited in a session would be one too many for the other's template. */
+/**
+ * Runs `work` while holding `CLONE_LOCK`. Polls with short sessions, because a session that waited for the
+ * lock would prevent the holder from using the database as a template.
+ */
 async function alone(pool: Pool, work: (server: RawClient) => Promise<void>): Promise<void> {
   const began = realNow()
   for (let done = false; !done; ) {
     if (realNow() - began > MAKING_MS) {
       throw new HoldfastError('RACE_CLONE_FAILED', {
-        reason: 'another search is making its clones of the same database, and does not end',
+        reason: 'timed out waiting for another search to finish cloning the same database',
       })
     }
     await within(pool, async (server) => {
@@ -91,12 +97,12 @@ async function alone(pool: Pool, work: (server: RawClient) => Promise<void>): Pr
 
 async function keep(pool: Pool, name: string): Promise<RawClient> {
   const keeper = await openControl(pool, { database: name })
-  // Its server may be stopped before it: then there is nothing left to drop.
+  // The server may stop before this connection is closed, which must not crash the process.
   ;(keeper as unknown as NodeJS.EventEmitter).on('error', () => {})
   return keeper
 }
 
-/** By the pool's own means: a client that is released with an error is closed. */
+/** Closes the pool's idle connections. `release(true)` makes pg destroy the client. */
 async function closeIdle(pool: Pool): Promise<void> {
   const one = pool as unknown as {
     readonly idleCount: number
@@ -105,7 +111,7 @@ async function closeIdle(pool: Pool): Promise<void> {
   while (one.idleCount > 0) (await one.connect()).release(true)
 }
 
-/** No parameters in DDL: both names are quoted. The server itself waits 5 s for sessions that are about to leave. */
+/** DDL cannot have parameters, so both names are quoted. The server waits 5 s for other sessions to end. */
 async function create(server: RawClient, name: string, template: string): Promise<void> {
   try {
     await server.query(`create database ${quoted(name)} template ${quoted(template)}`)
@@ -125,7 +131,7 @@ async function whyNot(
   template: string,
   { code, message }: Error & { code?: string },
 ): Promise<string> {
-  const tried = `no clone of the database "${template}" can be made for a worker`
+  const tried = `cannot clone the database "${template}" for a worker`
   if (code === '42501') {
     const { rows } = await server.query(
       'select rolname as role, rolcreatedb or rolsuper as creates from pg_catalog.pg_roles where rolname = current_user',
@@ -133,20 +139,22 @@ async function whyNot(
     const { role, creates } = rows[0]
     return creates
       ? `${tried}: the role "${role}" is not its owner; run: alter database ${quoted(template)} owner to ${quoted(role)}`
-      : `${tried}: the role "${role}" lacks the right CREATEDB; run: alter role ${quoted(role)} createdb (or leave workers out)`
+      : `${tried}: the role "${role}" lacks the CREATEDB privilege; run: alter role ${quoted(role)} createdb (or run without workers)`
   }
   if (code === '55006') {
-    // What is known of each session without being its owner.
+    // Lists the other sessions, so that the user can end them.
     const { rows } = await server.query(`
       select pid, coalesce(nullif(application_name, ''), 'without a name') as name, coalesce(host(client_addr), 'local') as host
       from pg_catalog.pg_stat_activity where datname = current_database() and pid <> pg_backend_pid() order by pid limit 5`)
     const sessions = rows.map(({ pid, name, host }) => `${pid} (${name}, ${host})`).join(', ')
-    return `${tried} while other sessions use it: end ${sessions === '' ? 'them' : sessions}, or leave workers out`
+    return `${tried} while other sessions use it: end ${sessions === '' ? 'them' : sessions}, or run without workers`
   }
   return `${tried}: ${message}`
 }
 
-/** What CREATE DATABASE leaves behind: the settings of ALTER DATABASE … SET and ALTER ROLE … IN DATABASE … SET. */
+/**
+ * Copies the settings from ALTER DATABASE and ALTER ROLE … IN DATABASE, which CREATE DATABASE does not copy.
+ */
 async function copySettings(server: RawClient, name: string): Promise<void> {
   const { rows } = await server.query(`
     select r.rolname as role, unnest(s.setconfig) as setting
@@ -157,7 +165,7 @@ async function copySettings(server: RawClient, name: string): Promise<void> {
     const [parameter, value] = [setting.slice(0, at), setting.slice(at + 1)]
     const whose =
       role === null ? `database ${quoted(name)}` : `role ${quoted(role)} in database ${quoted(name)}`
-    // Lists are kept as identifiers that are quoted already; quoted once more they would be one.
+    // The elements of a list are already quoted. Quoting the whole list would turn it into one element.
     const text = LISTS.has(parameter) ? value : `'${value.replaceAll("'", "''")}'`
     await server.query(`alter ${whose} set ${parameter} to ${text}`)
   }
@@ -173,18 +181,18 @@ const LISTS = new Set([
   'unix_socket_directories',
 ])
 
-/** Drops the clones of runs that were killed: nobody is connected to them. */
+/** Drops the clones that have no session. They were left by searches that were killed. */
 async function sweep(server: RawClient, prefix: string): Promise<void> {
   const { rows } = await server.query(
     `select datname as name from pg_catalog.pg_database d where starts_with(datname, $1)
        and not exists (select from pg_catalog.pg_stat_activity a where a.datid = d.oid)`,
     [prefix],
   )
-  // Those of another role cannot be dropped, and do no harm.
+  // A clone that belongs to another role cannot be dropped, and is harmless.
   for (const { name } of rows as { name: string }[]) await dropAll(server, [name]).catch(() => {})
 }
 
-/** Sessions that are left in a clone are a killed worker's. FORCE is of PostgreSQL 13. */
+/** FORCE ends the sessions that a killed worker left behind. It requires PostgreSQL 13. */
 async function dropAll(server: RawClient, names: readonly string[]): Promise<void> {
   for (const name of names) await server.query(`drop database if exists ${quoted(name)} with (force)`)
 }

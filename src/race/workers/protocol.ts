@@ -1,4 +1,4 @@
-/** What the search and a worker tell each other. */
+/** The messages between the parent process and a worker process. */
 import type { ErrorReport } from '../error-report.ts'
 import type { RaceOptions } from '../race.ts'
 import type { RemedyResult } from '../remedy/remedy.ts'
@@ -11,10 +11,10 @@ export type Redirect = ({ readonly kind: 'pg' } & PgRedirect) | ({ readonly kind
 
 /** The first message to a worker. */
 export interface WorkerStart {
-  /** The address of the file that exports the race. */
+  /** The URL of the file that exports the race. */
   readonly module: string
   readonly race: string
-  /** Those of a race that is explored without workers. */
+  /** The search options, without `workers` and `signal`. */
   readonly options: RaceOptions
   readonly redirect: Redirect
 }
@@ -25,7 +25,7 @@ export type ToWorker =
   | { readonly kind: 'know'; readonly known: Known }
   | { readonly kind: 'remedies'; readonly report: RaceReport }
 
-/** Each message but `know` is answered, in order. */
+/** A worker replies to every message except `know`, in the order of the messages. */
 export type FromWorker =
   | { readonly kind: 'ready' }
   | { readonly kind: 'ran'; readonly ran: Ran }

@@ -1,11 +1,13 @@
-/** In a worker: every connection of `pg` that names the race's database is made to the worker's clone, any other is refused. */
+/**
+ * Redirects a worker's `pg` connections from the race's database to its clone, and refuses other databases.
+ */
 
 import { createRequire } from 'node:module'
 import { fileURLToPath } from 'node:url'
 import { HoldfastError } from '../../core/index.ts'
 import { leadTo } from '../race.ts'
 
-// biome-ignore lint/suspicious/noExplicitAny: a driver's methods take many shapes, passed on as they came
+// biome-ignore lint/suspicious/noExplicitAny: the arguments of driver methods are passed on unchanged
 type Any = any
 
 export interface PgAddress {
@@ -20,7 +22,7 @@ export interface PgRedirect {
   readonly to: string
 }
 
-/** A class of clients; an instance that is not connected tells where it would connect. */
+/** The Client class of `pg`. An instance exposes its target before it connects. */
 export interface PgClientClass {
   new (options: object): { readonly host: string; readonly port: number; readonly database: string }
   readonly prototype: object
@@ -34,23 +36,23 @@ export function pgAddressOf(Client: PgClientClass, options: object): PgAddress {
 const redirected = new WeakSet<object>()
 let refused: HoldfastError<'RACE_CLONE_FAILED'> | undefined
 
-/** The first connection that was refused, if one was. */
+/** Returns the error of the first refused connection, if any. */
 export function refusedConnection(): HoldfastError<'RACE_CLONE_FAILED'> | undefined {
   return refused
 }
 
-/** For the copy of `pg` that this file would load, before it does. */
+/** Redirects the copy of `pg` that the race file `module` resolves. Call this before loading that file. */
 export function redirectPgOf(module: string, redirect: PgRedirect): void {
   let driver: { readonly Client: PgClientClass }
   try {
     driver = createRequire(fileURLToPath(module))('pg')
   } catch {
-    return // The file has its pool from elsewhere: `redirectPg` follows once it is known.
+    return // The file gets its pool from another package. `redirectPg` patches that copy after loading.
   }
   redirectPg(driver.Client, redirect)
 }
 
-/** For the life of this process. A client of this class that is connected already gets no query through. */
+/** Patches the class for the life of the process. Queries fail on clients that connected before the patch. */
 export function redirectPg({ prototype }: PgClientClass, { from, to }: PgRedirect): void {
   const client = prototype as Any
   if (redirected.has(client)) return
@@ -69,7 +71,7 @@ export function redirectPg({ prototype }: PgClientClass, { from, to }: PgRedirec
       const target = `${host}:${port}/${database}`
       return refuse(
         new HoldfastError('RACE_CLONE_FAILED', {
-          reason: `a connection to ${target} was refused: with workers everything has to go to the race's own database (${from.host}:${from.port}/${from.database}), of which each has a clone`,
+          reason: `a connection to ${target} was refused: workers can use only the race's database (${from.host}:${from.port}/${from.database}), because other databases are not cloned`,
         }),
         callback,
       )
@@ -81,7 +83,7 @@ export function redirectPg({ prototype }: PgClientClass, { from, to }: PgRedirec
     const last = args.at(-1)
     return refuse(
       new HoldfastError('RACE_CLONE_FAILED', {
-        reason: `a connection to ${from.database} was made while the file of the race was loaded, by a copy of pg that it does not import itself: workers cannot lead it to their clones`,
+        reason: `cannot redirect a connection to ${from.database} to the worker's clone: another copy of pg opened it while the race file was loading. Connect in setup instead`,
       }),
       typeof last === 'function' ? last : args[0]?.callback,
     )

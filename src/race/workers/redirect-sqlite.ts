@@ -1,4 +1,4 @@
-/** In a worker: a handle on the race's file is opened on the worker's copy, any other file is refused. */
+/** Redirects a worker's SQLite handles from the race's database file to its copy, and refuses other files. */
 
 import { realpathSync } from 'node:fs'
 import Module, { createRequire, syncBuiltinESMExports } from 'node:module'
@@ -9,24 +9,27 @@ import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import type { DriverName } from '../sqlite/driver-of.ts'
 import { fileOf } from '../sqlite/handle.ts'
 
-// biome-ignore lint/suspicious/noExplicitAny: a driver's class takes many shapes, passed on as they came
+// biome-ignore lint/suspicious/noExplicitAny: the arguments of driver classes are passed on unchanged
 type Any = any
 
 export interface SqliteRedirect {
   readonly from: string
   readonly to: string
-  /** Those that the race's file loads. */
+  /** The drivers that the race file loads. */
   readonly drivers: readonly DriverName[]
 }
 
 let led: SqliteRedirect | undefined
 
-/** Where this process was led to. */
+/** Returns the redirect that `redirectSqlite` installed in this thread, if any. */
 export function ledTo(): SqliteRedirect | undefined {
   return led
 }
 
-/** For the life of this thread, and before anything has loaded the driver. `refused` is told of a file that was not opened. */
+/**
+ * Patches the drivers for the life of this thread. Call this before any driver is loaded. `refused` receives
+ * the error if the application tries to open another file.
+ */
 export function redirectSqlite(
   redirect: SqliteRedirect,
   module: string,
@@ -46,7 +49,10 @@ export function redirectSqlite(
   }
 }
 
-/** What a CommonJS module exports is taken down for `import` as soon as it has run, so it is changed at that moment. */
+/**
+ * Replaces the exports of a CommonJS module while it loads. A later change would not affect `import`, because
+ * Node takes a snapshot of the exports right after loading.
+ */
 function exporting(file: string, change: (exports: Any) => Any, load: () => void): void {
   const { _extensions: extensions } = Module as unknown as {
     readonly _extensions: Record<string, (module: Any, path: string) => void>
@@ -69,12 +75,12 @@ function leadingTo(
   refused: (error: HoldfastError<'RACE_CLONE_FAILED'>) => void,
 ): Any {
   const copy = (path: unknown): unknown => {
-    const led = copyOf(path, redirect)
-    if (isHoldfastError(led, 'RACE_CLONE_FAILED')) {
-      refused(led)
-      throw led
+    const target = copyOf(path, redirect)
+    if (isHoldfastError(target, 'RACE_CLONE_FAILED')) {
+      refused(target)
+      throw target
     }
-    return led
+    return target
   }
   const proxy: Any = new Proxy(Database, {
     construct: (target, [path, ...rest], self) => Reflect.construct(target, [copy(path), ...rest], self),
@@ -95,7 +101,7 @@ function copyOf(given: unknown, { from, to }: SqliteRedirect): unknown {
   if (samePath(path, from)) return `${scheme}${to}${query}`
   if (samePath(path, to)) return given
   return new HoldfastError('RACE_CLONE_FAILED', {
-    reason: `${text} was not opened: with workers every file has to be the race's own (${from}), of which each has a copy`,
+    reason: `${text} was not opened: workers can use only the race's database file (${from}), because other files are not copied`,
   })
 }
 
@@ -110,11 +116,14 @@ function samePath(one: string, other: string): boolean {
   return real(one) === real(other)
 }
 
-/** @throws RaceCloneError where a handle is on another file: its driver was not led. One in memory is nobody else's. */
+/**
+ * Checks that a handle uses the worker's copy or an in-memory database, which other workers cannot see.
+ * @throws RACE_CLONE_FAILED if the handle uses another file
+ */
 export function checkLed(handle: SqliteDatabaseLike, { from, to }: SqliteRedirect): void {
   const file = fileOf(handle)
   if (file === undefined || samePath(file, to)) return
   throw new HoldfastError('RACE_CLONE_FAILED', {
-    reason: `a worker has ${file} open, and not its own copy of ${from}: the driver of that handle cannot be led there`,
+    reason: `a worker opened ${file} instead of its copy of ${from}: this SQLite driver cannot be redirected, so run without workers`,
   })
 }

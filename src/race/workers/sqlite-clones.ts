@@ -11,16 +11,16 @@ import { fileOf, type SqliteHandle } from '../sqlite/handle.ts'
 import type { Clones } from './pg-clones.ts'
 import type { SqliteRedirect } from './redirect-sqlite.ts'
 
-/** The file, and what is not yet in it. Reads the source and the targets as JSON. */
+/** A script that copies the database file and its write-ahead log. It reads the paths from stdin as JSON. */
 const COPY = `
   const { copyFileSync, existsSync, readFileSync } = require('node:fs')
   const { from, targets } = JSON.parse(readFileSync(0, 'utf8'))
   for (const to of targets) for (const end of ['', '-wal']) if (existsSync(from + end)) copyFileSync(from + end, to + end)`
 
 /**
- * Copies the file of this handle while no one writes to it.
+ * Makes `count` copies of the handle's database file while holding the write lock.
  *
- * @throws RaceCloneError for a database that is in no file, or that somebody is writing to
+ * @throws RACE_CLONE_FAILED if the database is not a file, or if another connection is writing to it
  */
 export function cloneSqlite(
   { handle, close }: SqliteHandle,
@@ -34,7 +34,7 @@ export function cloneSqlite(
     if (from === undefined) {
       throw new HoldfastError('RACE_CLONE_FAILED', {
         reason:
-          'no copy of the database can be made for a worker: it is in memory or on a server, and not in a file',
+          'cannot copy the database for a worker: it is in memory or on a server, and not in a file',
       })
     }
     const targets = Array.from({ length: count }, (_, at) => {
@@ -53,8 +53,10 @@ export function cloneSqlite(
 }
 
 /**
- * With the write lock held nobody appends to the log or starts it anew; a checkpoint meanwhile writes into the file only
- * what the copy of the log holds too. Another process copies: closing the file would give up this one's locks on it.
+ * The write lock prevents other connections from appending to the log or restarting it. A concurrent
+ * checkpoint is harmless, because the copied log also contains the pages that it writes.
+ *
+ * A child process makes the copies, because closing the file here would release this process's locks on it.
  * @see https://www.sqlite.org/howtocorrupt.html, section 2.2
  */
 function copy(handle: SqliteDatabaseLike, from: string, targets: readonly string[]): void {
@@ -64,7 +66,7 @@ function copy(handle: SqliteDatabaseLike, from: string, targets: readonly string
     throw new HoldfastError(
       'RACE_CLONE_FAILED',
       {
-        reason: `no copy of ${from} can be made for a worker while somebody writes to it (${(cause as Error).message})`,
+        reason: `could not copy ${from} for a worker, because another connection is writing to it (${(cause as Error).message})`,
       },
       { cause },
     )

@@ -4,9 +4,11 @@ import type { Known, Ran, Unit, UnitRunner } from '../unit.ts'
 import type { FromWorker, WorkerStart } from './protocol.ts'
 import { Worker } from './worker.ts'
 
-/** Units that a worker has at hand: the next one is there when one is done. */
+/**
+ * Each worker is sent up to two schedules, so that it can start the second without waiting for the parent.
+ */
 const AT_HAND = 2
-/** Units under way for each worker, so that a slow one does not leave the others without. */
+/** Schedules in flight per worker. The surplus keeps the other workers busy while one schedule is slow. */
 const AHEAD = 4
 
 interface Job {
@@ -15,7 +17,7 @@ interface Job {
   reject(error: unknown): void
 }
 
-/** Runs units in several processes. */
+/** Distributes schedules over several worker processes. */
 export class WorkerPool implements UnitRunner {
   readonly width: number
   readonly #workers: readonly Worker[]
@@ -26,7 +28,7 @@ export class WorkerPool implements UnitRunner {
     this.width = AHEAD * count
   }
 
-  /** Loads the race in each process. @throws what the first one that fails does */
+  /** Loads the race in each process. Rejects with the error of the first worker that fails. */
   async start(starts: readonly WorkerStart[]): Promise<void> {
     await Promise.all(this.#workers.map((worker, index) => worker.start(starts[index] as WorkerStart)))
   }
@@ -52,12 +54,15 @@ export class WorkerPool implements UnitRunner {
   }
 
   know({ noise: { kinds, constants }, serial, idPlaces }: Known): void {
-    // Plain data: private fields do not cross.
+    // Send plain data, because private fields are lost in serialization.
     for (const worker of this.#workers)
       worker.tell({ kind: 'know', known: { noise: { kinds, constants }, serial, idPlaces } })
   }
 
-  /** By one worker, which depends on what is left of the budget; the others have nothing left to do. */
+  /**
+   * Tries the remedies in one worker and stops the other workers. Trials cannot run in parallel, because each
+   * gets the budget that the previous trials left.
+   */
   async remedies(report: RaceReport): Promise<readonly RemedyResult[]> {
     const [first, ...others] = this.#workers as [Worker, ...Worker[]]
     const ended = Promise.all(others.map((worker) => worker.end()))
@@ -69,7 +74,7 @@ export class WorkerPool implements UnitRunner {
     return answer.remedies
   }
 
-  /** Twice is fine. */
+  /** Stops all workers. Safe to call twice. */
   async end(): Promise<void> {
     await Promise.all(this.#workers.map((worker) => worker.end()))
   }

@@ -5,9 +5,9 @@ import { errorOf } from '../error-report.ts'
 import { SPIN_SIGNAL } from '../spin-cells.ts'
 import type { FromWorker, ToWorker, WorkerStart } from './protocol.ts'
 
-/** Flags of Node that a process needs in order to load the same files. */
+/** The Node flags that a worker inherits, so that it can load the same files as the parent. */
 const KEPT_FLAGS = /^--(experimental-|no-experimental-|conditions=|import=|require=)/
-/** How long a process gets to end by itself. */
+/** How long a worker may take to exit before it is killed. */
 const END_MS = 2_000
 
 interface Waiting {
@@ -15,10 +15,10 @@ interface Waiting {
   reject(error: Error): void
 }
 
-/** The search's side of one process. */
+/** The parent's handle to one worker process. */
 export class Worker {
   readonly #child: ChildProcess
-  /** In the order of what was asked. */
+  /** The requests that await a reply, oldest first. */
   readonly #waiting: Waiting[] = []
   readonly #exited: Promise<void>
   #lost: Error | undefined
@@ -29,7 +29,7 @@ export class Worker {
     this.#child = fork(fileURLToPath(new URL(file, import.meta.url)), [], {
       execArgv: process.execArgv.filter((flag) => KEPT_FLAGS.test(flag)),
       serialization: 'advanced',
-      // What the user's code prints is not part of the report.
+      // Output from the user's code goes to stderr, so that it does not mix with the report.
       stdio: ['ignore', 2, 2, 'ipc'],
     })
     this.#exited = new Promise((resolve) => {
@@ -37,10 +37,10 @@ export class Worker {
         this.#lose(
           how === SPIN_SIGNAL
             ? new HoldfastError('RACE_SPINNING', {
-                reason: `worker ${index + 1} of the search was ended, since its event loop was stuck: standard error names the task`,
+                reason: `worker ${index + 1} of the search was killed because its event loop was blocked: see standard error for the task's name`,
               })
             : new HoldfastError('RACE_WORKER_LOST', {
-                reason: `worker ${index + 1} of the search ended (${how}) before it had answered`,
+                reason: `worker ${index + 1} of the search ended (${how}) before it replied`,
               }),
         )
         resolve()
@@ -48,7 +48,7 @@ export class Worker {
       this.#child.once('error', (error) => end(error.message))
       this.#child.once('exit', (code, signal) => {
         const ended = (): void => end(signal ?? `exit code ${code}`)
-        // What it said last is heard before.
+        // Process the worker's last messages before reporting its exit.
         if (this.#child.connected) this.#child.once('disconnect', ended)
         else ended()
       })
@@ -60,7 +60,7 @@ export class Worker {
     })
   }
 
-  /** How many questions are not answered. */
+  /** The number of requests that await a reply. */
   get load(): number {
     return this.#waiting.length
   }
@@ -69,7 +69,7 @@ export class Worker {
     return this.ask({ kind: 'start', start })
   }
 
-  /** @throws RaceWorkerLostError when the process has ended; what the worker failed with */
+  /** Sends a request. Rejects with the worker's error, or with RACE_WORKER_LOST if the process has exited. */
   ask(message: ToWorker): Promise<FromWorker> {
     if (this.#lost !== undefined) return Promise.reject(this.#lost)
     return new Promise((resolve, reject) => {
@@ -78,7 +78,7 @@ export class Worker {
     })
   }
 
-  /** What is not answered. */
+  /** Sends a message without waiting for a reply. */
   tell(message: ToWorker): void {
     if (this.#lost !== undefined) return
     this.#child.send(message, (error) => {
@@ -92,7 +92,7 @@ export class Worker {
     for (const { reject } of this.#waiting.splice(0)) reject(error)
   }
 
-  /** Twice is fine. */
+  /** Stops the process. Safe to call twice. */
   async end(): Promise<void> {
     this.#ending = true
     if (this.#child.connected) this.#child.disconnect()

@@ -1,4 +1,4 @@
-/** `holdfast race --spec` against a real PostgreSQL, with an expected output of our own. */
+/** Tests `holdfast race --spec` against a real PostgreSQL server. */
 import { readFileSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, expect, it } from 'vitest'
@@ -28,7 +28,7 @@ function file(text: string): string {
 const run = (spec: string, env: Record<string, string> = {}, ...more: string[]) =>
   holdfast(['race', '--spec', spec, '--store', db.url, ...more], env)
 
-it('prints what isolationtester prints: waits, markers, notices, NOTIFY, errors, a deadlock, a cancel', async () => {
+it('matches isolationtester for waits, markers, notices, NOTIFY, errors, deadlocks and cancellations', async () => {
   const { code, out, err } = await run(path('transfers.spec'))
   expect(out).toBe(readFileSync(path('transfers.out'), 'utf8'))
   expect(err).toBe('unused step name: b_unused\n')
@@ -44,7 +44,7 @@ it('--json has the output as one field, with counts', async () => {
   )
 })
 
-it('cancels a step that nothing lets go on, and gives up where that does not help', async () => {
+it('cancels a blocked step after the timeout and continues', async () => {
   const stuck = file(`
     session s step hold { select pg_advisory_lock(4711); } step free { select pg_advisory_unlock(4711); }
     session t step wait { select pg_advisory_xact_lock(4711); } step more { select 2 as two; }
@@ -57,7 +57,7 @@ it('cancels a step that nothing lets go on, and gives up where that does not hel
   expect(code).toBe(0)
 })
 
-it('a failed setup ends the run with 1, and steps that hold each other back do too', async () => {
+it('exits with 1 if the setup fails or steps wait for each other', async () => {
   const failed = await run(file('setup { select nothing; } session s step a { }'))
   expect(failed).toMatchObject({ code: 1 })
   expect(failed.err).toBe(
@@ -68,14 +68,14 @@ it('a failed setup ends the run with 1, and steps that hold each other back do t
   expect(mutual.err).toBe('failed to complete permutation due to mutually-blocking steps\n')
 })
 
-it('a teardown that fails is said, and the run goes on', async () => {
+it('reports a failed teardown and continues', async () => {
   const { code, out, err } = await run(file('teardown { select nothing; } session s step a { } step b { }'))
   expect(code).toBe(0)
   expect(err).toContain('teardown failed: ERROR:  column "nothing" does not exist\n')
   expect(out).toContain('step b: \n')
 })
 
-it('a connection that is lost is reported like libpq reports it', async () => {
+it('reports a lost connection with the message of libpq', async () => {
   const spec = file('session s step a { select pg_terminate_backend(pg_backend_pid()); } step b { }')
   const { code, out } = await run(spec)
   expect(out).toContain(
@@ -85,7 +85,7 @@ it('a connection that is lost is reported like libpq reports it', async () => {
   expect(code).toBe(1)
 })
 
-it('a file that is malformed ends with 65, wrong use with 64, no server with 2', async () => {
+it('exits with 65 for a malformed file, 64 for a usage error and 2 for an unreachable server', async () => {
   expect(await run(file('session'))).toMatchObject({ code: 65, out: '' })
   expect(await run(folder.file('none'))).toMatchObject({ code: 64 })
   expect(await run(file('session s step a { }'), { PGISOLATIONTIMEOUT: 'x' })).toMatchObject({ code: 64 })

@@ -1,4 +1,4 @@
-/** PostgreSQL's isolation test language, on specs of our own. */
+/** Tests the parser for PostgreSQL's isolation test language. */
 import { describe, expect, it } from 'vitest'
 import { parseSpec } from '../../../src/race/spec/index.ts'
 import { permutationsOf } from '../../../src/race/spec/permutations.ts'
@@ -21,7 +21,7 @@ step c	{
 	select 2;   }
 `
 
-it('reads the parts of a file, with SQL as it stands between its braces', () => {
+it('parses all sections and preserves the SQL between braces', () => {
   const spec = parseSpec(TWO)
   expect(spec.setups).toEqual(['create table t (a int);', 'vacuum t;'])
   expect(spec.teardown).toBe('\n  drop table t;\n')
@@ -46,7 +46,7 @@ it('reads the parts of a file, with SQL as it stands between its braces', () => 
   ])
 })
 
-it('reads files with the line ends of Windows and without a last line end', () => {
+it('accepts Windows line endings and a missing final newline', () => {
   const { sessions } = parseSpec('session s\r\nstep a { select 1; }\r\nstep b { }'.replaceAll('\n', '\r\n'))
   expect(sessions[0]?.steps.map(({ sql }) => sql)).toEqual(['select 1;', ''])
 })
@@ -65,13 +65,13 @@ it('reads the markers of a permutation', () => {
   expect(spec.unused).toEqual([])
 })
 
-it('without permutations runs every interleaving, the first session first', () => {
+it('yields every interleaving if the spec does not list permutations', () => {
   const spec = parseSpec('session s step a { } step b { } session t step c { }')
   const names = [...permutationsOf(spec)].map((steps) => steps.map(({ step }) => step.name).join(''))
   expect(names).toEqual(['abc', 'acb', 'cab'])
 })
 
-it('names the steps that no permutation has, in the order of the alphabet', () => {
+it('lists unused steps in sorted order', () => {
   const spec = parseSpec('session s step z { } step B { } step a { } session t step c { } permutation c c')
   expect(spec.unused).toEqual(['B', 'a', 'z'])
 })

@@ -1,4 +1,4 @@
-# Transfers between accounts: what a run of a spec can meet, in one file.
+# Transfers between accounts. This file covers the features of the spec runner.
 
 setup
 {
@@ -32,16 +32,16 @@ step c_wait   { SELECT 1 AS done; }
 step c_cancel { SELECT pg_cancel_backend(pid) FROM pg_stat_activity WHERE application_name = 'isolation/transfers/b'; }
 step c_noop   { }
 
-# The second debit waits, and then finds too little.
+# The second debit waits, and then fails because the balance is too low.
 permutation a_read a_debit b_debit a_commit b_commit
-# It comes first.
+# Session b debits first, so the debit of session a fails.
 permutation b_debit b_commit a_read a_debit a_commit
-# Each holds what the other one wants.
+# A deadlock: each session locks the row that the other session needs.
 permutation a_debit b_other a_credit b_debit(a_credit) b_commit a_commit
-# A wait with a limit, and one that somebody ends.
+# A wait that times out, and a wait that another session cancels.
 permutation a_debit b_short b_debit(*) b_commit a_commit
 permutation a_debit b_debit c_cancel(b_debit) c_noop b_commit a_commit
-# Several results, notices, and NOTIFY at the next statement of the one that listens.
+# Several results, notices, and a NOTIFY that appears at the listener's next step.
 permutation b_listen b_two a_say a_commit b_two
-# Markers: reported as waiting though it does not; after the other's notices; after the other step.
+# Markers: (*) reports a step as waiting, and "notices" delays a step until another session has sent notices.
 permutation a_read(*) c_wait(a_say notices 2) a_say a_commit b_commit

@@ -1,6 +1,6 @@
 /**
- * The five well-known races on SQLite, each found and its repaired version clean, with each driver: a folder as a user has
- * it, and a race whose store is the path of a file. node:sqlite runs under a Node that has it.
+ * Tests five well-known races and their repaired versions with each SQLite driver, in a temporary project.
+ * The node:sqlite cases run under Node versions that include that module.
  */
 import { spawnSync } from 'node:child_process'
 import { copyFileSync, existsSync, mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
@@ -22,12 +22,12 @@ const SEARCH_MS = 600_000
 interface Driver {
   readonly name: string
   readonly node: string
-  /** Where its packages lie. */
+  /** The folder whose node_modules contains the driver. */
   readonly packages?: string
   readonly exported: string
-  /** The races of the file to run, as a pattern of their names. */
+  /** A regular expression that selects races by name. */
   readonly only: string
-  /** More arguments of the command. */
+  /** Additional command-line arguments. */
   readonly args?: readonly string[]
 }
 
@@ -54,7 +54,7 @@ function explore({ name, node, packages, exported, only, args = [] }: Driver, ra
     symlinkSync(join(packages, 'node_modules', name), folder.file(`node_modules/${name}`))
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
   writeFileSync(folder.file('driver.mjs'), `export { ${exported} as Database } from '${name}'\n`)
-  // As TypeScript too, which each thread has to be able to load.
+  // One driver uses a .ts file, to check that the threads can load TypeScript.
   const file = name === 'libsql' ? `${races}.race.ts` : `${races}.race.mjs`
   if (file.endsWith('.ts')) symlinkSync(join(root, 'node_modules/tsx'), folder.file('node_modules/tsx'))
   copyFileSync(new URL(`${races}.race.mjs`, import.meta.url), folder.file(file))
@@ -74,7 +74,7 @@ describe.each(all)('$name on Node $node', (driver) => {
     reports = explore(driver)
   }, INSTALL_MS + SEARCH_MS)
 
-  it('each race is found within 50 schedules, and named', () => {
+  it('finds and classifies each race within 50 schedules', () => {
     const broken = reports.filter(({ name }) => !name.includes(','))
     expect(broken.map(({ finding }) => finding?.anomaly)).toEqual(
       broken.map(({ name }) => name.replace('holdfast: ', '')),
@@ -83,12 +83,12 @@ describe.each(all)('$name on Node $node', (driver) => {
     expect(broken.length).toBeGreaterThan(0)
   })
 
-  it('and is clean once repaired, in every schedule', () => {
+  it('finds no race in the repaired versions', () => {
     const repaired = reports.filter(({ name }) => name.includes(','))
     expect(repaired.length).toBeGreaterThanOrEqual(reports.length / 2)
     for (const { name, finding, coverage } of repaired) {
       expect(finding?.explanation, name).toBeUndefined()
-      // Two transactions a task have more schedules than a test has time for.
+      // With two transactions per task, there are too many schedules to run them all.
       if (!name.includes('updateVersioned')) expect(coverage.exhaustive, name).toBe(true)
       expect(coverage.outcomes, name).toBeGreaterThan(name.startsWith('deadlock') ? 0 : 1)
     }
@@ -96,7 +96,7 @@ describe.each(all)('$name on Node $node', (driver) => {
 })
 
 it.each(all.map((driver) => ({ ...driver, args: driver.args ? ['--workers', '2'] : [] })))(
-  'tells generated ids from other numbers, whatever their names: $name on Node $node $args',
+  'distinguishes generated ids from other numbers, whatever the column names: $name on Node $node $args',
   (driver) => {
     const reports = explore(driver, 'ids')
     expect(reports).toHaveLength(13)

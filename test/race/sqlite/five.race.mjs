@@ -1,4 +1,4 @@
-// Five well-known races as a user writes them, each with its repaired version. ./driver.mjs says which driver it is.
+// Five well-known races and their repaired versions. The test writes ./driver.mjs to select the driver.
 import { sql } from 'holdfast'
 import { race } from 'holdfast/race'
 import { sqlite } from 'holdfast/sqlite'
@@ -78,14 +78,14 @@ function bookAtOnce(room) {
   return Number(changes) === 1 ? 'booked' : 'full'
 }
 
-/** Two files, written in one transaction each. */
+/** Locks two database files in the given order. */
 function transfer(first, second) {
   within(first, 'begin immediate', () => within(second, 'begin immediate', () => {}))
 }
 
 const store = sqlite({ open: () => new Database(file) })
 
-/** Two transactions of the store, with the decision between them. */
+/** Reads and writes in two separate transactions. */
 async function withdrawInTwo(amount) {
   const [{ balance }] = await store.read(sql`select balance from account where id = 'acct'`)
   if (balance < amount) throw new Error('not enough money')
@@ -108,7 +108,7 @@ async function withdrawVersioned(amount) {
   )
 }
 
-// Under --store a race may leave its store out.
+// With --store, a race may omit its `store`.
 const path = process.env.DATABASE_URL === undefined ? 'sqlite:bank.db' : undefined
 const two = (name, alice, bob, on = path) =>
   race(name, {
@@ -129,7 +129,7 @@ const both = (name, task, on) =>
 const all = [
   both('lost update', withdraw),
   both('lost update, repaired', (amount) => within(db, 'begin immediate', () => withdraw(amount))),
-  // Its BEGIN is the first statement of the task, and prepared out of sight.
+  // The task's first statement is a BEGIN that the driver prepares internally.
   ...(db.transaction === undefined
     ? []
     : [
@@ -142,7 +142,7 @@ const all = [
     () => goHome('ann'),
     () => goHome('ben'),
   ),
-  // Deferred: SQLite refuses the one whose snapshot is old.
+  // With deferred transactions, SQLite rejects the writer whose snapshot is stale.
   two(
     'write skew, repaired',
     () => within(db, 'begin', () => goHome('ann')),

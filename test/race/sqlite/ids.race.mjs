@@ -1,4 +1,4 @@
-// Generated ids at places whose names say nothing, and other numbers at places that are named like ids.
+// Stores generated ids in columns with unrelated names, and other numbers in columns that are named like ids.
 import { race } from 'holdfast/race'
 import { Database } from './driver.mjs'
 

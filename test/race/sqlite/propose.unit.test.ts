@@ -16,7 +16,7 @@ function proposed(all: Step[], more: object = {}): Record<string, string | undef
   )
 }
 
-it('a task without a transaction gets one, IMMEDIATE or run again', () => {
+it('wraps a task without a transaction in an IMMEDIATE or a retried transaction', () => {
   const given = proposed(
     steps(
       ['a', 'select x from t'],
@@ -30,14 +30,14 @@ it('a task without a transaction gets one, IMMEDIATE or run again', () => {
   expect(given.serializable).toBe('a in one transaction; a, b run again on SQLITE_BUSY')
 })
 
-it('two transactions of one task are not made one', () => {
+it('does not merge two transactions of one task', () => {
   const two = ['begin', 'select x from t', 'commit', 'begin', 'update t set x = 1', 'commit']
   const given = proposed(steps(...two.map((text) => ['a', text] as const)))
   expect(given['immediate transaction']).toMatch(/^no: a has several transactions/)
-  expect(given.serializable).toBe('no: every transaction of SQLite is')
+  expect(given.serializable).toBe('no: SQLite transactions are already serializable')
 })
 
-it('a deadlock over two files is a matter of order, or of another try', () => {
+it('proposes ordered locking or a retry for a deadlock on two files', () => {
   const given = proposed(
     steps(['a', 'begin immediate'], ['b', 'begin immediate'], ['a', 'begin immediate']),
     {

@@ -1,4 +1,4 @@
-/** Tasks on SQLite, each in its thread: a race file run as a user runs it. */
+/** Tests `holdfast race` end to end on SQLite, with each task in its own thread. */
 import { spawnSync } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { afterAll, beforeAll, describe, expect, it } from 'vitest'
@@ -30,7 +30,7 @@ describe('withdraw', () => {
     reports = new Map(run('').map((report) => [report.name, report]))
   })
 
-  it('loses an update, named with its statements', () => {
+  it('finds the lost update and the statements that cause it', () => {
     const { finding } = reports.get('lost update') as RaceReport
     expect(finding).toMatchObject({ anomaly: 'lost update', preemptions: 1, responsible: [1, 3, 4] })
     expect(finding?.steps[0]).toMatchObject({ values: ['acct'], result: { rows: [{ balance: 100 }] } })
@@ -44,7 +44,7 @@ describe('withdraw', () => {
     },
   )
 
-  it('rejections that nobody handles are errors of their tasks', () => {
+  it('treats unhandled rejections as errors of their tasks', () => {
     const report = reports.get('rejections that nobody handles')
     expect(report?.failing.map(({ error }) => error)).toEqual(['Error: gone: 80', 'Error: gone: 50'])
   })
@@ -52,18 +52,18 @@ describe('withdraw', () => {
   it('a second BEGIN IMMEDIATE waits, and a transaction that read before is refused', () => {
     expect(reports.get('immediate')?.coverage).toMatchObject({ outcomes: 2 })
     expect(reports.get('immediate')?.coverage.blockedP50Ms).toBeGreaterThan(0)
-    // The two serial orders, and the one that left alone.
+    // In addition to the two serial outcomes, one task may be refused while the other commits.
     expect(reports.get('deferred')?.coverage.outcomes).toBeGreaterThan(2)
   })
 
-  it('a BEGIN IMMEDIATE waits also after an error of SQLite has ended the transaction before', () => {
+  it('blocks BEGIN IMMEDIATE even after an error rolled back the previous transaction', () => {
     expect(reports.get('rolled back by a conflict')?.coverage).toMatchObject({
       exhaustive: true,
       outcomes: 1,
     })
   })
 
-  it('its remedies are tried in the threads', () => {
+  it('tries the remedies in the task threads', () => {
     const { finding } = reports.get('lost update') as RaceReport
     expect(finding?.remedies.map(({ remedy, result }) => [remedy, result])).toEqual([
       ['immediate transaction', 'removes'],
@@ -78,7 +78,7 @@ describe('withdraw', () => {
     })
   })
 
-  it('a unique index removes check-then-insert, and is gone afterwards', () => {
+  it('fixes check-then-insert with a unique index, and drops the index afterwards', () => {
     const { finding } = reports.get('check-then-insert') as RaceReport
     const unique = finding?.remedies.find(({ remedy }) => remedy === 'unique constraint')
     expect(unique).toMatchObject({ result: 'removes', how: 'UNIQUE (account) on slip' })
@@ -89,7 +89,7 @@ describe('withdraw', () => {
     db.close()
   })
 
-  it('replays alike', () => {
+  it('replays a schedule identically', () => {
     const { finding } = reports.get('lost update') as RaceReport
     const [again] = run('lost update', '--replay', finding?.schedule as string)
     expect(again?.finding?.steps).toEqual(finding?.steps)
@@ -97,7 +97,7 @@ describe('withdraw', () => {
   })
 })
 
-it('a database in memory, and a race whose file is not known, are refused', async () => {
+it('rejects an in-memory database and a race without a module', async () => {
   const store = openSqlite(':memory:')
   const tasks = { a: () => {}, b: () => {} }
   const look = (more: object) => explore(race('refused', { store, tasks, ...more }))

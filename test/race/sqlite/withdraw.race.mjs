@@ -1,4 +1,4 @@
-// A race file as a user writes it: each thread opens RACE_SQLITE_FILE for itself when it loads this file.
+// A typical race file. Each task's thread loads it and opens its own connection to RACE_SQLITE_FILE.
 import { race } from 'holdfast/race'
 import Database from 'libsql'
 
@@ -18,7 +18,6 @@ function withdraw(id, amount) {
   update.run(balance - amount, id)
 }
 
-/** `begin` says how; SQLite decides the rest. */
 function inTransaction(begin, work) {
   db.exec(begin)
   try {
@@ -48,7 +47,7 @@ const all = [
     return changes
   }),
   two('deferred', (amount) => inTransaction('begin', () => withdraw('acct', amount))),
-  // SQLite itself rolls the first transaction back, and the next one begins afresh: it waits.
+  // SQLite itself rolls back the first transaction. The second BEGIN must still wait for the lock.
   two('rolled back by a conflict', () => {
     const again = db.prepare("insert or rollback into account values ('b', 0)")
     try {
