@@ -7,14 +7,15 @@
  * tried.
  */
 import { headline } from '../race/difference-text.ts'
+import type { CachedPairResult } from './cache.ts'
 import { usesIssued } from './credentials.ts'
+import type { DatabaseState } from './database-state.ts'
 import { type Host, withHost } from './host.ts'
 import type { Project } from './launch.ts'
-import type { RememberedResult } from './memory.ts'
 import {
   type Action,
   digest,
-  type Meeting,
+  type HuntScenario,
   type RecordedCall,
   requestShape,
   type StopCondition,
@@ -23,7 +24,6 @@ import {
 import { type Pair, type Variant, writtenTables } from './predict.ts'
 import { writeRaceFile } from './race-file.ts'
 import type { HuntRecording } from './record.ts'
-import type { State } from './state.ts'
 
 export interface ConfirmPairOptions {
   readonly seconds: number
@@ -32,7 +32,7 @@ export interface ConfirmPairOptions {
   readonly out: string
   readonly signal: AbortSignal
   /** Results of earlier runs. */
-  readonly known: ReadonlyMap<Pair, RememberedResult | undefined>
+  readonly known: ReadonlyMap<Pair, CachedPairResult | undefined>
   progress(text: string): void
 }
 
@@ -42,10 +42,10 @@ interface Job {
   readonly score: number
   /** The entries that are left to try. Empty once the result is final. */
   entries: readonly StopCondition[]
-  result: RememberedResult
+  result: CachedPairResult
 }
 
-const UNTRIED: RememberedResult = {
+const UNTRIED: CachedPairResult = {
   kind: 'untried',
   reason: 'the time expired; run the command again, or raise --seconds',
 }
@@ -104,14 +104,14 @@ export class Confirmation {
   }
 
   /** Combines the results of a pair's variants. The pair is clean only if every variant has a verdict. */
-  resultOf(pair: Pair): RememberedResult {
+  resultOf(pair: Pair): CachedPairResult {
     const results = this.#jobs.filter((job) => job.pair === pair).map(({ result }) => result)
     const [worst] = ['race', 'unknown', 'untried'].flatMap((kind) =>
       results.filter((one) => one.kind === kind),
     )
     const runs = results.reduce((sum, one) => sum + (one.kind === 'clean' ? one.runs : 0), 0)
     if (worst?.kind === 'untried') return { ...worst, variants: results }
-    return worst ?? (runs > 0 ? { kind: 'clean', runs } : (results[0] as RememberedResult))
+    return worst ?? (runs > 0 ? { kind: 'clean', runs } : (results[0] as CachedPairResult))
   }
 
   async #useHost(host: Host, entry: StopCondition): Promise<void> {
@@ -123,10 +123,10 @@ export class Confirmation {
       if (seconds <= 0 || (hasStarted && !host.isAlive)) break
       const rest = job.entries.filter((one) => digest(one) !== digest(entry))
       const isOwn = rest.length < job.entries.length
-      if (!isOwn && (rest.length === 0 || job.result !== UNTRIED || !fits(job.variant, entry))) continue
-      const meeting = meetingOf(job.variant, this.#recording.calls)
+      if (!isOwn && (rest.length === 0 || job.result !== UNTRIED || !canRunAt(job.variant, entry))) continue
+      const scenario = scenarioOf(job.variant, this.#recording.calls)
       const verdict = await host.search({
-        meeting,
+        scenario,
         stopsEarly: true,
         options: { seconds, remedies: false, ...(schedules !== undefined && { schedules }) },
         expected: isOwn ? undefined : job.variant[0].statements.map(statementShape),
@@ -139,14 +139,16 @@ export class Confirmation {
       const { finding, tasks, name, coverage, untested } = verdict.report
       if (finding === undefined) {
         const [reason] =
-          coverage.unrepeated > 0 ? ['one run did not match any serial order, but a replay did not reproduce it'] : untested
+          coverage.unrepeated > 0
+            ? ['one run did not match any serial order, but a replay did not reproduce it']
+            : untested
         if (!verdict.isComplete) job.result = UNTRIED
         else
           job.result =
             reason === undefined ? { kind: 'clean', runs: coverage.schedules } : { kind: 'unknown', reason }
         continue
       }
-      const file = writeRaceFile(this.#project, out, job.pair.id, { entry, ...meeting })
+      const file = writeRaceFile(this.#project, out, job.pair.id, { entry, ...scenario })
       job.result = {
         kind: 'race',
         difference: headline(finding, tasks),
@@ -171,7 +173,7 @@ export class Confirmation {
 }
 
 /** An operation is a closure, so only the process of its own script can run it. */
-function fits(variant: Variant, { script }: StopCondition): boolean {
+function canRunAt(variant: Variant, { script }: StopCondition): boolean {
   return variant.every((call) => call.operation === undefined || call.script === script)
 }
 
@@ -194,11 +196,11 @@ function entriesOf(variant: Variant, { calls, exitCode }: HuntRecording): StopCo
   return [...[...shapes].map((request) => ({ script, operations, request })), ...(listens ? [listening] : [])]
 }
 
-function meetingOf([first, second]: Variant, calls: readonly RecordedCall[]): Meeting {
+function scenarioOf([first, second]: Variant, calls: readonly RecordedCall[]): HuntScenario {
   return {
     actions: [actionOf(first, calls), actionOf(second, calls)],
     atMs: first.atMs,
-    state: first.state as State,
+    state: first.state as DatabaseState,
   }
 }
 
@@ -210,7 +212,7 @@ function actionOf(
   const login = issuer?.request && {
     request: issuer.request,
     issued: issuer.issued ?? {},
-    state: (issuer.state ?? state) as State,
+    state: (issuer.state ?? state) as DatabaseState,
   }
   return { name, request, operation, status, writes: writtenTables(statements), login }
 }

@@ -1,5 +1,5 @@
 /** Finds the credentials in requests and responses. Pure. */
-import type { HttpRequest, Issued } from './model.ts'
+import type { HttpRequest, IssuedCredentials } from './model.ts'
 
 const IDENTIFYING = /cookie|auth|token|csrf|xsrf|session|api-?key|user|customer/
 /** Requires 8 characters, because a shorter value could match a header by accident. */
@@ -14,13 +14,13 @@ export function credentialHeaders(request: HttpRequest | undefined): Record<stri
 }
 
 /** Returns a copy of `request` with the credentials of `other`. */
-export function sentAs(request: HttpRequest, other: HttpRequest): HttpRequest {
+export function withCredentialsOf(request: HttpRequest, other: HttpRequest): HttpRequest {
   const own = credentialHeaders(request)
   const rest = Object.entries(request.headers).filter(([name]) => !(name in own))
   return { ...request, headers: { ...Object.fromEntries(rest), ...credentialHeaders(other) } }
 }
 
-export function issuedBy(headers: Readonly<Record<string, unknown>>, body: string): Issued {
+export function issuedBy(headers: Readonly<Record<string, unknown>>, body: string): IssuedCredentials {
   const cookies = [headers['set-cookie'] ?? []].flat().map((line) => /^([^=]+)=([^;]*)/.exec(String(line)))
   const fields = [...body.matchAll(/"(\w*(?:token|jwt|session|key|csrf)\w*)"\s*:\s*"([^"]+)"/gi)]
   const all = [
@@ -31,13 +31,17 @@ export function issuedBy(headers: Readonly<Record<string, unknown>>, body: strin
   return Object.fromEntries(all.filter(([, value]) => typeof value === 'string' && TOKEN.test(value)))
 }
 
-export function usesIssued(request: HttpRequest | undefined, issued: Issued = {}): boolean {
+export function usesIssued(request: HttpRequest | undefined, issued: IssuedCredentials = {}): boolean {
   const identity = Object.values(credentialHeaders(request)).join('\n')
   return Object.values(issued).some((token) => identity.includes(token))
 }
 
 /** Replaces the credentials from the recorded login with the credentials from a new login. */
-export function renewed(request: HttpRequest, before: Issued, now: Issued): HttpRequest {
+export function withRenewedCredentials(
+  request: HttpRequest,
+  before: IssuedCredentials,
+  now: IssuedCredentials,
+): HttpRequest {
   const renew = (text: string): string =>
     Object.entries(before).reduce(
       (result, [place, token]) => result.replaceAll(token, now[place] ?? token),

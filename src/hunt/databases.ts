@@ -7,17 +7,17 @@ import { HoldfastError } from '../core/index.ts'
 import { messageOf } from '../core/thrown.ts'
 import type { RawClient } from '../race/intercept-pg.ts'
 import { dropIndex } from '../race/remedy/unique-index.ts'
-import type { Memory } from './memory.ts'
-import { type DatabaseAddress, databaseName, digest } from './model.ts'
+import type { HuntCache } from './cache.ts'
 import {
+  type DatabaseState,
   filledTables,
   readDatabaseState,
-  type State,
   scriptOf,
   type TableCache,
   type TableState,
   writeDatabaseState,
-} from './state.ts'
+} from './database-state.ts'
+import { type DatabaseAddress, databaseName, digest } from './model.ts'
 import { WriteGuard } from './write-guard.ts'
 
 type Client = RawClient & EventEmitter & DatabaseAddress
@@ -25,7 +25,7 @@ type ClientClass = new (options: object) => Client
 
 export interface DatabaseRules {
   readonly root: string
-  readonly memory: Memory
+  readonly cache: HuntCache
   /** The URL of the database that may hold rows. */
   readonly named: string | undefined
   /** True if the named database exists only for this command. */
@@ -38,7 +38,7 @@ export interface DatabaseRules {
 const IDLE_MS = 200
 const READ_ATTEMPTS = 4
 /** Errors that a retry may fix: a table was locked, or the application dropped it during the read. */
-const PASSING = ['55P03', '40P01', '42P01', 'XX000']
+const TRANSIENT = ['55P03', '40P01', '42P01', 'XX000']
 /** Errors that mean that the database or its server does not exist yet or was removed. */
 const ABSENT = ['3D000', 'ECONNREFUSED', '57P03', 'ENOENT']
 
@@ -86,10 +86,10 @@ export class Databases {
   }
 
   async #admit(name: string, address: DatabaseAddress, folders: readonly string[]): Promise<void> {
-    const { root, memory, named, isTemporary, refusal } = this.#rules
+    const { root, cache, named, isTemporary, refusal } = this.#rules
     const Client = driverOf([root, ...folders, import.meta.url])
     if (Client === undefined) throw failure('the package pg cannot be found: run "npm install --save-dev pg"')
-    const backup = memory.path(`restore-${digest(name).slice(0, 8)}.sql`)
+    const backup = cache.path(`restore-${digest(name).slice(0, 8)}.sql`)
     if (existsSync(backup))
       throw failure(
         `another search is running on the database ${name}, or was killed. If it was killed, run ${backup} with psql to restore the rows, then delete that file`,
@@ -98,14 +98,14 @@ export class Databases {
     const database = new Database(() => new Client(address), backup, isNamed && isTemporary)
     const state = await database.read()
     const filled = filledTables(state)
-    database.wasEmpty = filled.length === 0 || memory.rowsLeft(name) === rowsDigest(state)
+    database.wasEmpty = filled.length === 0 || cache.rowsLeft(name) === rowsDigest(state)
     if (!isNamed && !database.wasEmpty) throw refusal(name, filled)
     await database.checkRights()
     this.#known.set(name, database)
     if (this.#saves || database.isTemporary) await database.save()
   }
 
-  async read(name: string): Promise<State | undefined> {
+  async read(name: string): Promise<DatabaseState | undefined> {
     return this.#known.get(name)?.read()
   }
 
@@ -119,7 +119,7 @@ export class Databases {
       }
       try {
         const state = await database.save()
-        if (database.wasEmpty) this.#rules.memory.leaveRows(name, rowsDigest(state))
+        if (database.wasEmpty) this.#rules.cache.leaveRows(name, rowsDigest(state))
       } catch (error) {
         if (!hasCode(error, ABSENT)) throw error
         this.#known.delete(name)
@@ -189,7 +189,7 @@ class Database {
   wasEmpty = false
   readonly #create: () => Client
   readonly #cache: TableCache = new Map()
-  #saved: { readonly state: State; readonly objects: readonly string[] } | undefined
+  #saved: { readonly state: DatabaseState; readonly objects: readonly string[] } | undefined
   #client: Client | undefined
   #idle: NodeJS.Timeout | undefined
   #last: Promise<unknown> = Promise.resolve()
@@ -201,12 +201,12 @@ class Database {
     this.isTemporary = isTemporary
   }
 
-  async read(): Promise<State> {
+  async read(): Promise<DatabaseState> {
     for (let attempt = 1; ; attempt += 1) {
       try {
         return await this.#use((client) => readDatabaseState(client, this.#cache))
       } catch (error) {
-        if (attempt === READ_ATTEMPTS || !hasCode(error, PASSING)) throw error
+        if (attempt === READ_ATTEMPTS || !hasCode(error, TRANSIENT)) throw error
       }
     }
   }
@@ -224,7 +224,7 @@ class Database {
     }
   }
 
-  async save(): Promise<State> {
+  async save(): Promise<DatabaseState> {
     // An empty database is guarded only after start-up, so that any program can seed it.
     if (!this.wasEmpty) await this.guard.start()
     const state = await this.read()
@@ -232,7 +232,7 @@ class Database {
     return state
   }
 
-  #keep(state: State, objects: readonly string[]): void {
+  #keep(state: DatabaseState, objects: readonly string[]): void {
     if (filledTables(state).length > 0)
       writeFileSync(this.backup, scriptOf(state), { mode: 0o600, flush: true })
     this.#saved = { state, objects }
@@ -252,7 +252,7 @@ class Database {
       {
         ...now,
         tables: { ...state.tables, ...Object.fromEntries(migrated) },
-        sequences: furthest(state, now),
+        sequences: highestSequences(state, now),
       },
       objects,
     )
@@ -315,7 +315,7 @@ function hasTables(objects: readonly string[]): boolean {
   return objects.some((text) => text.startsWith('drop table'))
 }
 
-function furthest(before: State, now: State): State['sequences'] {
+function highestSequences(before: DatabaseState, now: DatabaseState): DatabaseState['sequences'] {
   const ahead = Object.entries(before.sequences).filter(
     ([name, [value, isCalled]]) => isCalled && BigInt(value) >= BigInt(now.sequences[name]?.[0] ?? value),
   )
@@ -323,7 +323,7 @@ function furthest(before: State, now: State): State['sequences'] {
 }
 
 /** Ignores the order of rows, which restoring may change. */
-function rowsDigest({ tables }: State): string {
+function rowsDigest({ tables }: DatabaseState): string {
   return digest(
     Object.entries(tables).map(([name, { rows }]) => [name, rows.map((row) => JSON.stringify(row)).sort()]),
   )

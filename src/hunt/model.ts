@@ -2,7 +2,7 @@
 import { createHash } from 'node:crypto'
 import type { RaceOptions, RaceReport } from '../race/index.ts'
 import type { StepStatement } from '../race/interruptions.ts'
-import type { State } from './state.ts'
+import type { DatabaseState } from './database-state.ts'
 
 /** The environment variable that holds the `AgentSettings`. */
 export const SETTINGS = 'HOLDFAST_HUNT'
@@ -53,14 +53,14 @@ export interface Action {
 
 export interface Login {
   readonly request: HttpRequest
-  readonly issued: Issued
-  readonly state: State
+  readonly issued: IssuedCredentials
+  readonly state: DatabaseState
 }
 
 /** Possible credentials in a response, keyed by the cookie, JSON field or header that contains them. */
-export type Issued = Readonly<Record<string, string>>
+export type IssuedCredentials = Readonly<Record<string, string>>
 
-export interface Begun {
+export interface CallStart {
   /** The test file or main script, relative to the project. */
   readonly script: string
   readonly isTest: boolean
@@ -72,11 +72,11 @@ export interface Begun {
 }
 
 export interface CallEnd extends Pick<Action, 'name' | 'request' | 'status'> {
-  readonly issued?: Issued | undefined
+  readonly issued?: IssuedCredentials | undefined
 }
 
 /** One recorded request or operation. */
-export interface RecordedCall extends Begun, CallEnd {
+export interface RecordedCall extends CallStart, CallEnd {
   readonly id: number
   readonly atMs: number
   readonly statements: readonly StepStatement[]
@@ -86,7 +86,7 @@ export interface RecordedCall extends Begun, CallEnd {
   readonly obstacles: ReadonlySet<string>
   readonly database: string | undefined
   /** The rows before the call. */
-  readonly state: State | undefined
+  readonly state: DatabaseState | undefined
 }
 
 /**
@@ -104,14 +104,14 @@ export interface StopCondition {
 }
 
 /** Two actions to interleave, with the time and the database state just before the first action. */
-export interface Meeting {
+export interface HuntScenario {
   readonly actions: readonly [Action, Action]
   readonly atMs: number
-  readonly state: State
+  readonly state: DatabaseState
 }
 
 export interface Search {
-  readonly meeting: Meeting
+  readonly scenario: HuntScenario
   readonly options: RaceOptions
   /** If true, the search stops at the first race that affects rows or errors. */
   readonly stopsEarly?: boolean

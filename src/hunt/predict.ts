@@ -11,7 +11,7 @@
  */
 import { accessesOf, meet, type StepStatement, type TableAccess } from '../race/interruptions.ts'
 import { PURE_FUNCTIONS } from '../race/sql-words.ts'
-import { credentialHeaders, sentAs } from './credentials.ts'
+import { credentialHeaders, withCredentialsOf } from './credentials.ts'
 import { digest, type RecordedCall, requestShape, statementShape } from './model.ts'
 
 /** Two calls to interleave. The search starts from the rows that were recorded before the first call. */
@@ -118,7 +118,7 @@ function withOtherUser(call: RecordedCall, calls: readonly RecordedCall[]): Vari
     )
     .sort((a, b) => distance(a, call) - distance(b, call))
   if (call.request === undefined || other?.request === undefined || userOf(call) === '') return []
-  return [[call, { ...call, request: sentAs(call.request, other.request) }]]
+  return [[call, { ...call, request: withCredentialsOf(call.request, other.request) }]]
 }
 
 function suspicion(a: Profile, b: Profile): Suspicion {

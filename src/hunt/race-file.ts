@@ -2,9 +2,9 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join, relative, resolve } from 'node:path'
 import type { Project } from './launch.ts'
-import { digest, type Meeting, type StopCondition } from './model.ts'
+import { digest, type HuntScenario, type StopCondition } from './model.ts'
 
-export interface RecordedRace extends Meeting {
+export interface RecordedRace extends HuntScenario {
   readonly command: readonly string[]
   /** The folder of the command, relative to the file. */
   readonly root: string
@@ -28,7 +28,7 @@ export function writeRaceFile(
   { command, root, allow, env }: Project,
   out: string,
   id: string,
-  race: Meeting & { readonly entry: StopCondition },
+  race: HuntScenario & { readonly entry: StopCondition },
 ): string {
   const folder = resolve(root, out)
   const words =

@@ -4,9 +4,9 @@
  */
 import { messageOf } from '../core/thrown.ts'
 import type { StepStatement } from '../race/interruptions.ts'
+import type { DatabaseState } from './database-state.ts'
 import { launch, orUndefinedAfter, type Project } from './launch.ts'
-import type { Begun, CallEnd, RecordedCall } from './model.ts'
-import type { State } from './state.ts'
+import type { CallEnd, CallStart, RecordedCall } from './model.ts'
 
 export interface HuntRecording {
   readonly calls: readonly RecordedCall[]
@@ -27,9 +27,9 @@ export interface CallUpdate {
 }
 
 interface Open {
-  readonly begun: Begun
+  readonly begun: CallStart
   readonly atMs: number
-  readonly states: Map<string, State | undefined>
+  readonly states: Map<string, DatabaseState | undefined>
   readonly notes: CallUpdate[]
   ended?: CallEnd
   problem?: string
@@ -54,7 +54,7 @@ export async function recordRun(project: Project, signal: AbortSignal): Promise<
     }
   }
   const launched = await launch(project, undefined, () => ({
-    async begin(begun: Begun) {
+    async begin(begun: CallStart) {
       const call: Open = { begun, atMs: Date.now(), states: new Map(), notes: [] }
       const id = open.push(call) - 1
       const released = new Promise((resolve) => {

@@ -1,10 +1,10 @@
 /** Formats the results of a hunt as text and as JUnit XML. Pure. */
 import { oneLine } from '../core/printable.ts'
 import { escapeText } from '../history/report/svg-text.ts'
-import type { RememberedResult } from './memory.ts'
+import type { CachedPairResult } from './cache.ts'
 import { SECRETS_WARNING } from './race-file.ts'
 
-export type PairResult = RememberedResult & {
+export type PairResult = CachedPairResult & {
   readonly pair: readonly [string, string]
   readonly isRemembered: boolean
 }
@@ -81,7 +81,7 @@ export function junitOf({ results, problems }: HuntReport): string {
   const element = (tag: string, message: string, text = ''): string =>
     `<${tag} message="${escapeText(oneLine(message))}">${escapeText(text)}</${tag}>`
   const apart = results.every(({ kind }) => kind === 'apart') ? 'error' : 'skipped'
-  const bodyOf = (result: RememberedResult): string => {
+  const bodyOf = (result: CachedPairResult): string => {
     if (result.kind === 'clean') return ''
     if (result.kind !== 'race') return element(result.kind === 'apart' ? apart : 'error', result.reason)
     return element(

@@ -14,7 +14,7 @@ import type { EventEmitter } from 'node:events'
 import { HoldfastError } from '../core/index.ts'
 import { messageOf } from '../core/thrown.ts'
 import type { RawClient } from '../race/intercept-pg.ts'
-import { OWN_RELATIONS } from './state.ts'
+import { OWN_RELATIONS } from './database-state.ts'
 
 type Client = RawClient & EventEmitter
 
@@ -33,7 +33,7 @@ const OPEN = `
   end $$`
 
 /** CREATE TRIGGER waits for uncommitted writes. Committing after each table avoids a deadlock with them. */
-const COVER = `
+const CREATE_TRIGGERS = `
   do $$ declare target text; begin
     for target in select name from (${OWN_RELATIONS}) own where relkind <> 'S' and not exists (
       select from pg_trigger where tgrelid = own.oid and tgfoid = 'pg_temp.holdfast_hunt()'::regprocedure)
@@ -65,7 +65,7 @@ export class WriteGuard {
     const client = this.#client ?? (await this.#connect())
     try {
       if (!isOpen) await client.query(OPEN)
-      await client.query(COVER)
+      await client.query(CREATE_TRIGGERS)
     } catch (cause) {
       await this.stop()
       const reason = `could not keep other clients from writing during the search (${messageOf(cause)}): end their transactions, and connect as the owner of the tables`

@@ -12,7 +12,7 @@ import { proposeSqlite } from './sqlite/propose-sqlite.ts'
 import { inTurn } from './turns.ts'
 import type { SerialOutcome } from './unit.ts'
 import { realNow } from './virtual.ts'
-import { exploreSpread } from './workers/explore-spread.ts'
+import { exploreWithWorkers } from './workers/explore-with-workers.ts'
 
 /**
  * Explores one race, and tries what removes a finding. The search goes on for a moment after a finding, since a worse one may
@@ -30,7 +30,7 @@ export async function exploreWithin(
   remedySeconds?: number,
 ): Promise<RaceReport> {
   const began = realNow()
-  if (options.workers !== undefined) return exploreSpread(race, options, options.workers)
+  if (options.workers !== undefined) return exploreWithWorkers(race, options, options.workers)
   const { report, serial } = await exploreOnce(race, options)
   if (!wantsRemedies(report, options)) return report
   if (remedySeconds === undefined)

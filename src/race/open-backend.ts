@@ -3,12 +3,12 @@ import { openPgGround } from './pg-backend.ts'
 import type { Race, ResolvedOptions } from './race.ts'
 import type { Trial } from './remedy/propose.ts'
 import { sqliteOf } from './sqlite/handle.ts'
-import { openSqliteGround } from './sqlite/sqlite-backend.ts'
+import { openSqliteBackend } from './sqlite/sqlite-backend.ts'
 
 /** Where this race runs: its database, whose driver is intercepted until the ground ends. */
 export async function openGround(race: Race, options: ResolvedOptions, trial?: Trial): Promise<RaceBackend> {
   const sqlite = sqliteOf(race)
   return sqlite === undefined
     ? openPgGround(race, options, trial?.treatment)
-    : openSqliteGround(race, sqlite.open(), { ...options, trial })
+    : openSqliteBackend(race, sqlite.open(), { ...options, trial })
 }

@@ -137,7 +137,7 @@ const apps: Record<string, (lock: boolean) => Promise<Post>> = {
 }
 
 describe.each(Object.entries(apps))('%s', (name, open) => {
-  const look = async (lock: boolean) => {
+  const runSearch = async (lock: boolean) => {
     const post = await open(lock)
     return explore(
       race(name, {
@@ -150,7 +150,7 @@ describe.each(Object.entries(apps))('%s', (name, open) => {
   }
 
   it('finds the lost update and attributes each statement to its caller', async () => {
-    const { finding } = await look(false)
+    const { finding } = await runSearch(false)
     expect(finding?.anomaly).toBe('lost update')
     expect(finding?.preemptions).toBe(1)
     const updates = finding?.steps.filter(({ text }) => text.startsWith('update'))
@@ -161,7 +161,7 @@ describe.each(Object.entries(apps))('%s', (name, open) => {
   })
 
   it('is clean with the row lock, in every schedule', async () => {
-    const { finding, coverage } = await look(true)
+    const { finding, coverage } = await runSearch(true)
     expect(finding?.explanation).toBeUndefined()
     expect(coverage.exhaustive).toBe(true)
   })

@@ -61,7 +61,7 @@ const libraries: Record<string, () => Withdraw> = {
 }
 
 describe.each(Object.keys(libraries))('%s', (name) => {
-  const look = (lock: boolean) => {
+  const runSearch = (lock: boolean) => {
     const withdraw = (libraries[name] as () => Withdraw)()
     return explore(
       race(name, {
@@ -77,14 +77,14 @@ describe.each(Object.keys(libraries))('%s', (name) => {
   }
 
   it('loses an update, which the row lock removes', async () => {
-    const { finding, coverage } = await look(false)
+    const { finding, coverage } = await runSearch(false)
     expect(finding).toMatchObject({ anomaly: 'lost update', preemptions: 1 })
     expect(coverage.schedules).toBeLessThanOrEqual(50)
     expect(finding?.remedies[0]).toMatchObject({ remedy: 'row lock', result: 'removes', exhaustive: true })
   })
 
   it('is clean with the row lock, in every schedule', async () => {
-    const { finding, coverage } = await look(true)
+    const { finding, coverage } = await runSearch(true)
     expect(finding).toBeUndefined()
     expect(coverage.exhaustive).toBe(true)
   })

@@ -67,7 +67,7 @@ beforeAll(async () => {
   for (const row of [READY, PARKED]) Object.assign(row, run)
 })
 
-interface Promised {
+interface Guarantee {
   readonly tasks: (store: Store) => RaceDefinition['tasks']
   readonly invariant?: RaceDefinition['invariant']
   /** The change to the SQL that removes the safeguard. */
@@ -76,12 +76,12 @@ interface Promised {
 }
 
 /** Returns an invariant that holds if the query returns exactly one row. */
-const thereIs = (text: string) => async (on: { query(text: string): Promise<{ rows: unknown[] }> }) =>
+const hasOneRow = (text: string) => async (on: { query(text: string): Promise<{ rows: unknown[] }> }) =>
   (await on.query(text)).rows.length === 1
 
 const FOR_UPDATE = { find: / for update( skip locked)?( \/\* replan \*\/)?$/, put: '' }
 
-const promises: Record<string, Promised> = {
+const guarantees: Record<string, Guarantee> = {
   'a row lock holds a row until COMMIT': {
     tasks: (store) => {
       const add = (by: number) => () =>
@@ -138,7 +138,7 @@ const promises: Record<string, Promised> = {
         })
       return { stale: write(1n, 'a'), current: write(2n, 'b') }
     },
-    invariant: thereIs('select from resource where token = 2'),
+    invariant: hasOneRow('select from resource where token = 2'),
     without: { find: /(insert into "holdfast_fence" [\s\S]*)\s+where [\s\S]*$/, put: '$1' },
     breaks: 'invariant violated',
   },
@@ -191,7 +191,7 @@ const promises: Record<string, Promised> = {
       park: () => park(store, AT, { failures: [], behind: [READY] }),
       retry: () => storeRetry(store, AT, { lanes: ['key/k'], stored: [PARKED], failures: [] }),
     }),
-    invariant: thereIs('select from holdfast_outbox_parked join holdfast_outbox_lane using (lane)'),
+    invariant: hasOneRow('select from holdfast_outbox_parked join holdfast_outbox_lane using (lane)'),
     without: FOR_UPDATE,
     breaks: 'write skew',
   },
@@ -203,7 +203,7 @@ const promises: Record<string, Promised> = {
         (await createLocks(store, { owner }).tryAcquire('job', { ttlMs: 60_000 })) !== undefined
       return { ann: ask('ann'), ben: ask('ben') }
     },
-    invariant: thereIs(`select from holdfast_lock where name = 'job' and jsonb_array_length(entries) = 1
+    invariant: hasOneRow(`select from holdfast_lock where name = 'job' and jsonb_array_length(entries) = 1
       and token - (entries -> 0 ->> 'behind')::bigint = ${AHEAD + 1n}`),
     without: { find: /(update "holdfast_lock"[\s\S]*) and entries = '\[\]'( returning)/, put: '$1$2' },
     breaks: 'invariant violated',
@@ -219,14 +219,16 @@ const promises: Record<string, Promised> = {
           )
         ).kind,
     }),
-    invariant: thereIs(`select from holdfast_lock where name = 'held' and entries @> '[{"holder": "dan"}]'`),
+    invariant: hasOneRow(
+      `select from holdfast_lock where name = 'held' and entries @> '[{"holder": "dan"}]'`,
+    ),
     without: { find: /(update "holdfast_lock" [\s\S]*) and entries -> 1 is null/, put: '$1' },
     breaks: 'invariant violated',
   },
 }
 
-describe.each(Object.entries(promises))('%s', (name, { tasks, invariant, without, breaks }) => {
-  const look = (store: Store) =>
+describe.each(Object.entries(guarantees))('%s', (name, { tasks, invariant, without, breaks }) => {
+  const runSearch = (store: Store) =>
     explore(
       race(name, {
         store: db.pool,
@@ -238,14 +240,14 @@ describe.each(Object.entries(promises))('%s', (name, { tasks, invariant, without
     )
 
   it('holds in every schedule', async () => {
-    const report = await look(postgres(db.pool))
+    const report = await runSearch(postgres(db.pool))
     expect(report.finding && renderReport(report)).toBeUndefined()
     expect(report.coverage.exhaustive).toBe(true)
   })
 
   it('breaks without its safeguard, and the explorer finds the race', async () => {
     altered.use(without)
-    const { finding } = await look(postgres(altered.pool))
+    const { finding } = await runSearch(postgres(altered.pool))
     expect(altered.count, `statements that match ${without.find}`).toBeGreaterThan(0)
     expect(finding?.anomaly).toBe(breaks)
   })
@@ -270,7 +272,7 @@ it('does not time out a COMMIT that waits for an unawaited publish', async () =>
     void outbox.publish(client, { id: 'm', topic: 't', key: 'k', payload: 1 })
     await client.query('commit').finally(() => client.release())
   }
-  const invariant = thereIs("select from holdfast_outbox where topic = 't' having count(*) = 2")
+  const invariant = hasOneRow("select from holdfast_outbox where topic = 't' having count(*) = 2")
   const tasks = { ann: publish, ben: publish }
   const report = await explore(
     race('publish', { store: db.pool, setup: (on) => on.query(SETUP), tasks, invariant }),
@@ -286,19 +288,19 @@ it.each([1, 2])('explores urgent statements while transactions fill a pool of %i
   await small.pool.query('create table counter (id int primary key, n int)')
   const store = postgres(small.pool)
   const urgently = (statement: Sql) => store.autocommit<{ n: number }>(statement, { urgent: true })
-  function look(add: () => Promise<unknown>) {
+  function runSearch(add: () => Promise<unknown>) {
     const task = () => store.transaction(async () => void (await add()))
     const definition = race('urgent', {
       store: small.pool,
       setup: (on) => on.query('delete from counter; insert into counter values (1, 0)'),
       tasks: { ann: task, ben: task },
-      invariant: thereIs('select from counter where n = 2'),
+      invariant: hasOneRow('select from counter where n = 2'),
     })
     return explore(definition, { schedules: 60, remedies: false })
   }
-  const atomic = await look(() => urgently(sql`update counter set n = n + 1`))
+  const atomic = await runSearch(() => urgently(sql`update counter set n = n + 1`))
   expect(atomic.finding && renderReport(atomic)).toBeUndefined()
-  const { finding } = await look(async () => {
+  const { finding } = await runSearch(async () => {
     const [row] = await urgently(sql`select n from counter`)
     await urgently(sql`update counter set n = ${Number(row?.n) + 1}`)
   })

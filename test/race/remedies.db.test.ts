@@ -32,7 +32,7 @@ const SETUP = `delete from account; delete from doctor; delete from member; dele
   insert into account values ('a', 100), ('b', 100); insert into doctor values ('ann', true), ('ben', true);
   insert into room values (7, 1)`
 
-async function look(tasks: RaceDefinition['tasks'], options: RaceOptions = {}) {
+async function runSearch(tasks: RaceDefinition['tasks'], options: RaceOptions = {}) {
   const definition: RaceDefinition = { store: db.pool, setup: (on) => on.query(SETUP), tasks }
   const report = await explore(race('test', definition), options)
   const remedies = new Map(report.finding?.remedies.map((tried) => [tried.remedy, tried]))
@@ -49,7 +49,7 @@ const CLEAN = { result: 'removes', exhaustive: true }
 
 describe('remedies', () => {
   it('fix a lost update outside a transaction with a row lock, a version check or SERIALIZABLE', async () => {
-    const { of, report } = await look({ alice: add(10), bob: add(20) })
+    const { of, report } = await runSearch({ alice: add(10), bob: add(20) })
     expect(of('row lock')).toMatchObject({
       ...CLEAN,
       how: 'FOR UPDATE at steps 1 and 2; alice, bob in one transaction each',
@@ -70,7 +70,7 @@ describe('remedies', () => {
         on.query(`update account set balance = $1 where id = 'a'`, [rows[0].balance + by]),
       )
     }
-    const { of, report } = await look({ alice: late(10), bob: late(20) }, { schedules: 200 })
+    const { of, report } = await runSearch({ alice: late(10), bob: late(20) }, { schedules: 200 })
     const how = expect.stringContaining('alice, bob in one transaction each')
     expect(of('row lock')).toMatchObject({ result: 'removes', how })
     expect(of('serializable')).toMatchObject({ result: 'removes', how })
@@ -87,7 +87,7 @@ describe('remedies', () => {
         const [row] = await tx.query<{ balance: number }>(sql`select balance from account where id = ${'a'}`)
         await tx.execute(sql`update account set balance = ${(row?.balance ?? 0) + by} where id = ${'a'}`)
       })
-    const { of, report } = await look({ alice: inStore(10), bob: inStore(20) })
+    const { of, report } = await runSearch({ alice: inStore(10), bob: inStore(20) })
     expect(renderReport(report)).toContain('begin; select balance')
     expect(of('row lock')).toMatchObject({ ...CLEAN, how: 'FOR UPDATE at steps 1 and 2' })
     expect(of('version check')).toMatchObject(CLEAN)
@@ -100,7 +100,7 @@ describe('remedies', () => {
         const { rows } = await on.query('select id from doctor where on_call')
         if (rows.length > 1) await on.query('update doctor set on_call = false where id = $1', [id])
       })
-    const { of } = await look({ ann: goHome('ann'), ben: goHome('ben') })
+    const { of } = await runSearch({ ann: goHome('ann'), ben: goHome('ben') })
     expect(of('row lock')).toMatchObject(CLEAN)
     expect(of('serializable')).toMatchObject(CLEAN)
     expect(of('version check')).toMatchObject({ result: 'not tried' })
@@ -111,7 +111,7 @@ describe('remedies', () => {
       const { rows } = await db.pool.query('select id from member where email = $1', ['ann@x'])
       if (rows.length === 0) await db.pool.query('insert into member (email) values ($1)', ['ann@x'])
     }
-    const { of } = await look({ first: join, second: join })
+    const { of } = await runSearch({ first: join, second: join })
     expect(of('row lock')).toMatchObject({ result: 'does not remove', anomaly: 'check-then-insert' })
     expect(of('unique constraint')).toMatchObject({ ...CLEAN, how: 'UNIQUE (email) on member' })
     expect(of('serializable')).toMatchObject(CLEAN)
@@ -126,7 +126,7 @@ describe('remedies', () => {
         const { rows } = await on.query('select count(*)::int as taken from booking where room = 7')
         if (rows[0].taken < rooms[0].seats) await on.query('insert into booking (room) values (7)')
       })
-    const { of } = await look({ first: book, second: book })
+    const { of } = await runSearch({ first: book, second: book })
     expect(of('row lock')).toMatchObject({ ...CLEAN, how: 'FOR UPDATE at steps 2 and 5' })
     expect(of('serializable')).toMatchObject({ result: 'removes' })
     expect(of('unique constraint')).toMatchObject({ reason: expect.stringContaining('how many') })
@@ -138,7 +138,7 @@ describe('remedies', () => {
         await on.query('update account set balance = balance - 1 where id = $1', [from])
         await on.query('update account set balance = balance + 1 where id = $1', [to])
       })
-    const { of } = await look({ ab: transfer('a', 'b'), ba: transfer('b', 'a') })
+    const { of } = await runSearch({ ab: transfer('a', 'b'), ba: transfer('b', 'a') })
     expect(of('retry')).toMatchObject(CLEAN)
     expect(of('serializable')).toMatchObject({ result: 'does not remove', anomaly: 'deadlock' })
     expect(of('ordered locking')).toMatchObject({
@@ -157,7 +157,7 @@ describe('remedies', () => {
         await own.end()
       }
     }
-    const { of } = await look({ alice: past(10), bob: past(20) })
+    const { of } = await runSearch({ alice: past(10), bob: past(20) })
     expect(of('row lock')).toMatchObject({ reason: expect.stringContaining('past the pool') })
     expect(of('version check')).toMatchObject({ result: 'removes' })
   })
@@ -167,7 +167,7 @@ describe('remedies', () => {
       const { rows } = await db.pool.query('select coalesce(max(room), 0) + 1 as next from booking')
       await db.pool.query('insert into booking (room) values ($1)', [rows[0].next])
     }
-    const { of, report } = await look({ first: bill, second: bill })
+    const { of, report } = await runSearch({ first: bill, second: bill })
     expect(of('unique constraint')).toMatchObject({ result: 'removes', how: 'UNIQUE (room) on booking' })
     expect(report.finding?.remedy).toContain('UNIQUE (room) on booking')
   })
@@ -180,7 +180,7 @@ describe('remedies', () => {
         rows[0].id,
       ])
     }
-    const { of } = await look({ first: work('a'), second: work('bb') })
+    const { of } = await runSearch({ first: work('a'), second: work('bb') })
     expect(of('version check')).toMatchObject({ result: 'removes' })
   })
 
@@ -196,7 +196,7 @@ describe('remedies', () => {
         return 500
       }
     }
-    const { of } = await look({ alice: handler(10), bob: handler(20) })
+    const { of } = await runSearch({ alice: handler(10), bob: handler(20) })
     expect(of('serializable')).toMatchObject({ result: 'removes' })
   })
 
@@ -208,7 +208,7 @@ describe('remedies', () => {
       const { rows } = await db.pool.query(`select balance from balance where id = 'a'`)
       await db.pool.query(`update account set balance = $1 where id = 'a'`, [rows[0].balance + by])
     }
-    const { of } = await look({ alice: viewed(10), bob: viewed(20) })
+    const { of } = await runSearch({ alice: viewed(10), bob: viewed(20) })
     expect(of('row lock')).toMatchObject({
       result: 'does not remove',
       anomaly: undefined,
@@ -221,9 +221,9 @@ describe('trying remedies', () => {
   const tasks = { alice: add(10), bob: add(20) }
 
   it('is deterministic, and uses only the remaining schedule budget', async () => {
-    const [once, again] = [await look(tasks), await look(tasks)]
+    const [once, again] = [await runSearch(tasks), await runSearch(tasks)]
     expect(again.report.finding?.remedies).toEqual(once.report.finding?.remedies)
-    const few = await look(tasks, { schedules: once.report.coverage.schedules + 30 })
+    const few = await runSearch(tasks, { schedules: once.report.coverage.schedules + 30 })
     expect(few.of('row lock')).toMatchObject({ result: 'removes', schedules: 30, exhaustive: false })
     expect(few.of('serializable')).toEqual({
       remedy: 'serializable',
@@ -233,9 +233,9 @@ describe('trying remedies', () => {
   })
 
   it('is skipped with remedies: false and during a replay', async () => {
-    const { report } = await look(tasks, { remedies: false })
+    const { report } = await runSearch(tasks, { remedies: false })
     expect(report.finding?.remedies).toEqual([])
-    const replayed = await look(tasks, { replay: report.finding?.schedule as string })
+    const replayed = await runSearch(tasks, { replay: report.finding?.schedule as string })
     expect(replayed.report.finding?.remedies).toEqual([])
   })
 })

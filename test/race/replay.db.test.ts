@@ -12,7 +12,7 @@ beforeAll(async () => {
 })
 afterAll(() => db.drop())
 
-function look(tasks: RaceDefinition['tasks'], options: RaceOptions, invariant?: () => boolean) {
+function runSearch(tasks: RaceDefinition['tasks'], options: RaceOptions, invariant?: () => boolean) {
   const setup: RaceDefinition['setup'] = (on) => {
     events.length = 0
     return on.query(`delete from account; insert into account values ('a', 100), ('b', 100)`)
@@ -83,7 +83,7 @@ it.each(cases)('$name replays identically every time', async ({ replay, tasks, w
   const invariant = why.test('invariant') ? isSerial : undefined
   // The three cases add up to about 100 replays.
   for (let n = 0; n < 34; n += 1) {
-    const { finding } = await look(tasks, { replay }, invariant)
+    const { finding } = await runSearch(tasks, { replay }, invariant)
     expect(finding?.explanation).toMatch(why)
     // With the row lock, the second read waits and sees the first write, so that case is not a lost update.
     expect(finding?.anomaly).toBe(anomaly)
@@ -98,7 +98,7 @@ it.each([
   ['a task that has ended', 'r1:a9', 5],
   ['a task that waits', 'r1:a2b3', 5],
 ])('reports the step at which a replay selects %s', async (_, replay, step) => {
-  await expect(look(locked, { replay })).rejects.toMatchObject({
+  await expect(runSearch(locked, { replay })).rejects.toMatchObject({
     code: 'RACE_SCHEDULE_DIVERGED',
     details: { step },
   })

@@ -76,12 +76,12 @@ describe('on PostgreSQL', () => {
       const { rows } = await db.pool.query('select min(id) as id from country where id > 100')
       await db.pool.query('delete from country where id = $1', [rows[0].id])
     }
-    const look = async (tasks: Record<string, () => unknown>) =>
+    const runSearch = async (tasks: Record<string, () => unknown>) =>
       (await explore(race('large', { store: db.pool, tasks }), { remedies: false })).finding?.anomaly
-    expect(await look({ a: rename('a'), b: rename('b') })).toBe('lost update')
-    expect(await look({ a: remove, b: remove })).toBeDefined()
+    expect(await runSearch({ a: rename('a'), b: rename('b') })).toBe('lost update')
+    expect(await runSearch({ a: remove, b: remove })).toBeDefined()
     const add = () => db.pool.query(`update country set name = name || 'x' where id = 7`).then(() => {})
-    expect(await look({ a: add, b: add })).toBeUndefined()
+    expect(await runSearch({ a: add, b: add })).toBeUndefined()
   })
 })
 

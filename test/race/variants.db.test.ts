@@ -28,19 +28,19 @@ beforeEach(() =>
 afterAll(() => db.drop())
 
 type Tasks = RaceDefinition['tasks']
-const look = (tasks: Tasks, options: RaceOptions = {}) =>
+const runSearch = (tasks: Tasks, options: RaceOptions = {}) =>
   explore(race('verdict', { store: db.pool, tasks }), { schedules: 60, remedies: false, ...options })
 const two = (task: (who: string) => Promise<unknown>) => ({ ann: () => task('ann'), ben: () => task('ben') })
 const read = async (table = 'counter') => (await query(`select n from ${table}`)).rows[0].n
 const add = () => run('update counter set n = n + 1')
 
 async function expectRace(tasks: Tasks): Promise<void> {
-  const report = await look(tasks)
+  const report = await runSearch(tasks)
   expect(report.finding?.preemptions ?? 0, renderReport(report)).toBeGreaterThan(0)
 }
 
 async function expectClean(tasks: Tasks): Promise<void> {
-  const report = await look(tasks)
+  const report = await runSearch(tasks)
   expect(report.ok, renderReport(report)).toBe(true)
 }
 
@@ -65,7 +65,7 @@ it('tries remedies on statements with comments', async () => {
     const { rows } = await query('/* read */ select n from counter where id = 1 -- by id')
     await run('-- write\nupdate counter set n = $1 where id = 1', [Number(rows[0].n) + 1])
   })
-  const text = renderReport(await look(tasks, { remedies: true, schedules: 120 }))
+  const text = renderReport(await runSearch(tasks, { remedies: true, schedules: 120 }))
   expect(text).toMatch(/decides on what it read.*row lock +removes it.*version check +removes it/s)
 })
 
@@ -74,7 +74,7 @@ it('reports a row lock as not tried if it cannot be added to the stale read', as
     await query('select name from member')
     await run('update counter set n = $1', [Number(await read('counter left join member using (id)')) + 1])
   })
-  const { finding } = await look(tasks, { remedies: true })
+  const { finding } = await runSearch(tasks, { remedies: true })
   expect(finding?.remedies[0]).toMatchObject({
     remedy: 'row lock',
     result: 'not tried',
@@ -102,7 +102,7 @@ it.each([
   ],
 ])('tries the unique index %s', async (key, task) => {
   await run('insert into point values (8, 1)')
-  const { finding } = await look(two(task), { remedies: true, schedules: 120 })
+  const { finding } = await runSearch(two(task), { remedies: true, schedules: 120 })
   expect(finding?.remedy).toContain(`UNIQUE ${key}`)
 })
 
@@ -113,10 +113,11 @@ describe('a version of pg without getTransactionStatus', () => {
     return () => void Object.assign(pg.Client.prototype, { getTransactionStatus })
   })
 
-  it('schedules the implicit commit of a statement as a separate step', () => expectRace(two(() => run(JOIN))))
+  it('schedules the implicit commit of a statement as a separate step', () =>
+    expectRace(two(() => run(JOIN))))
 
   it('reports a transaction that is sent through pool.query', async () => {
-    const { finding } = await look(
+    const { finding } = await runSearch(
       two(() =>
         run('begin')
           .then(add)
@@ -167,7 +168,7 @@ describe('the comparison detects a race that involves', () => {
     ))
 
   it('tasks that all fail, although one task succeeds in each serial order', async () => {
-    const report = await look(
+    const report = await runSearch(
       two(async (who) => {
         await run('insert into member (name) values ($1)', [who])
         if ((await query('select from member')).rowCount === 1) return
@@ -183,7 +184,9 @@ describe('the comparison detects a race that involves', () => {
 describe('rows without an order', () => {
   it('keep their columns and their stored lists', async () => {
     const text = `select 'z', json_agg(list), 'a', '[2, 1]'::json from counter`
-    const { activity } = await look(two(async () => (await db.pool.query({ text, rowMode: 'array' })).rows))
+    const { activity } = await runSearch(
+      two(async () => (await db.pool.query({ text, rowMode: 'array' })).rows),
+    )
     expect(activity[0]?.returned).toBe('[["z",[[3,1,2]],"a",[2,1]]]')
   })
 
@@ -194,7 +197,7 @@ describe('rows without an order', () => {
     'select name, (select n from counter order by id limit 1) from member',
   ])('do not depend on their place in the table: %s', async (text) => {
     await run(`insert into member (name) values ('b'), ('a')`)
-    const { activity } = await look(two(async () => (await query(text)).rows.map(({ name }) => name)))
+    const { activity } = await runSearch(two(async () => (await query(text)).rows.map(({ name }) => name)))
     expect(activity[0]?.returned).toBe('["a","b"]')
   })
 })
@@ -227,7 +230,7 @@ describe('noise:', () => {
         await new Promise((resolve) => setTimeout(resolve, 1_000))
       }
     })
-    const report = await look(tasks, { schedules: 15 })
+    const report = await runSearch(tasks, { schedules: 15 })
     expect(report.ok, renderReport(report)).toBe(true)
   })
 
@@ -274,7 +277,7 @@ describe('there is no verdict', () => {
       await read()
       await run('update counter set n = n + $1', [++calls > 12 ? 0 : 1])
     })
-    await expect(look(limited)).rejects.toThrow(/outlives setup/)
+    await expect(runSearch(limited)).rejects.toThrow(/outlives setup/)
   })
 
   it.each([
@@ -288,13 +291,13 @@ describe('there is no verdict', () => {
     ['returns status 500', () => read().then(() => ({ status: 500 }))],
     ['returns status 401', () => read().then(() => new Response(null, { status: 401 }))],
   ])('if a task always %s', async (_, task) => {
-    expect(await look({ ann: add, ben: task })).toMatchObject({ ok: false, failing: [{ task: 'ben' }] })
+    expect(await runSearch({ ann: add, ben: task })).toMatchObject({ ok: false, failing: [{ task: 'ben' }] })
   })
 
   it('if the tasks and the store use different databases', async () => {
     const other = await freshPool()
     try {
-      await expect(look(two(async () => void (await other.pool.query('select 1'))))).rejects.toThrow(
+      await expect(runSearch(two(async () => void (await other.pool.query('select 1'))))).rejects.toThrow(
         /but the tasks use/,
       )
     } finally {
@@ -304,7 +307,7 @@ describe('there is no verdict', () => {
 
   it('if the time limit expires during the serial orders', async () => {
     expect(
-      await look(
+      await runSearch(
         two(() => run(JOIN)),
         { seconds: 0.001 },
       ),
@@ -320,13 +323,13 @@ describe('a search restores sequences', () => {
     (await query(`insert into ${table} default values returning id`)).rows[0].id
 
   it('if no task used them', async () => {
-    await look(two(add))
+    await runSearch(two(add))
     expect(await next('unused')).toBe(1)
   })
 
   it('if they were restarted at a number', async () => {
     await run('alter sequence member_id_seq restart with 500')
-    await look(two(() => run(JOIN)))
+    await runSearch(two(() => run(JOIN)))
     expect(await next('member')).toBe(500)
   })
 })

@@ -30,7 +30,7 @@ const SETUP = `delete from job; delete from session; delete from event; delete f
   insert into job (due, runs) values (now(), 0); insert into session values (1, null, 0);
   insert into purse values (1, 9007199254740993, '{"points": 9007199254740993}'); insert into seat values (1, null, null)`
 
-const look = (tasks: RaceDefinition['tasks']) => {
+const runSearch = (tasks: RaceDefinition['tasks']) => {
   const setup = (on: RaceDatabase) => on.query(SETUP)
   return explore(race('verdict', { store: db.pool, setup, tasks }), { schedules: 60, remedies: false })
 }
@@ -72,7 +72,7 @@ const races: Record<string, RaceDefinition['tasks']> = {
 
 describe('finds the race:', () => {
   it.each(Object.entries(races))('%s', async (_, tasks) => {
-    const report = await look(tasks)
+    const report = await runSearch(tasks)
     expect(report.finding, renderReport(report)).toBeDefined()
   })
 })
@@ -87,7 +87,7 @@ describe('tasks see a job as due when the setup scheduled it for now,', () => {
         return /clock_timestamp/.test(String(args[0])) ? reply.finally(() => delay(300)) : reply
       },
     })
-    const report = await look(races['a job that is due at this moment runs twice'] ?? {})
+    const report = await runSearch(races['a job that is due at this moment runs twice'] ?? {})
     expect(report.finding?.preemptions, renderReport(report)).toBe(1)
   })
 
@@ -148,7 +148,7 @@ const correct: Record<string, RaceDefinition['tasks']> = {
 
 describe('finds no race in', () => {
   it.each(Object.entries(correct))('%s', async (_, tasks) => {
-    const report = await look(tasks)
+    const report = await runSearch(tasks)
     expect(report.finding && renderReport(report, { full: true })).toBeUndefined()
     expect(report.ok, renderReport(report)).toBe(true)
   })
@@ -156,7 +156,7 @@ describe('finds no race in', () => {
 
 describe('reports', () => {
   it('a transaction that is sent through pool.query', async () => {
-    const { finding } = await look(
+    const { finding } = await runSearch(
       two(async () => {
         await query('begin')
         await query('update session set owner = $1', ['x'])
@@ -175,7 +175,7 @@ describe('reports', () => {
         await client.query(`insert into ticket (code) values ('x')`)
         await client.query(end)
       }
-      const { finding } = await look({ paid: order('commit'), cancelled: order('rollback') })
+      const { finding } = await runSearch({ paid: order('commit'), cancelled: order('rollback') })
       expect(finding?.anomaly).toBe('shared connection')
       expect(finding?.remedy).toContain('share one connection')
     } finally {
@@ -188,14 +188,14 @@ describe('reports', () => {
       const { rows } = await query('select from seat where id = 7')
       if (rows.length === 0) await query('insert into seat values (7)')
     }
-    const report = await look({ ann: visit, ben: visit })
+    const report = await runSearch({ ann: visit, ben: visit })
     expect(report).toMatchObject({ ok: true, finding: undefined })
     expect(report.refused.map(({ task }) => task).sort()).toEqual(['ann', 'ben'])
     expect(renderReport(report)).toMatch(/ann was refused in some schedules.*duplicate key/)
   })
 
   it('tasks that never reach the database or always fail', async () => {
-    expect(await look(two(async (who) => who))).toMatchObject({
+    expect(await runSearch(two(async (who) => who))).toMatchObject({
       ok: false,
       finding: undefined,
       untested: [
@@ -203,7 +203,7 @@ describe('reports', () => {
         expect.stringContaining('ben reached neither'),
       ],
     })
-    const report = await look(two(() => query('update nothing set n = 1')))
+    const report = await runSearch(two(() => query('update nothing set n = 1')))
     expect(report).toMatchObject({
       ok: false,
       finding: undefined,
@@ -218,7 +218,7 @@ describe('reports', () => {
       known = true
       await query('select from ticket')
     }
-    expect((await look({ ann: once, ben: once })).finding).toMatchObject({
+    expect((await runSearch({ ann: once, ben: once })).finding).toMatchObject({
       anomaly: 'state outlives setup',
       explanation: expect.stringContaining('ticket has 1 row, then 0 rows'),
     })
@@ -229,7 +229,7 @@ describe('reports', () => {
       if (rows.length === 0) await query(`insert into ticket (code) values ('first')`)
       knownUntil = Date.now() + 60_000
     }
-    expect((await look({ ann: forAMinute, ben: forAMinute })).finding?.anomaly).toBe('check-then-insert')
+    expect((await runSearch({ ann: forAMinute, ben: forAMinute })).finding?.anomaly).toBe('check-then-insert')
   })
 
   it('an invariant that fails without concurrency', async () => {

@@ -44,7 +44,7 @@ async function withdraw(account: string, amount: number): Promise<void> {
 const inTransaction = <T>(work: (client: pg.PoolClient) => Promise<T>, begin?: string): Promise<T> =>
   inTransactionOn(pool, work, begin)
 
-function look(tasks: Record<string, () => unknown>, options: RaceOptions = {}) {
+function runSearch(tasks: Record<string, () => unknown>, options: RaceOptions = {}) {
   return explore(race('test', { store: pool, setup, tasks, options: { remedies: false, ...options } }))
 }
 
@@ -53,7 +53,7 @@ describe('withdraw', () => {
 
   it('loses an update within 50 schedules for 20 of 20 seeds, with no assertion', async () => {
     for (let seed = 1; seed <= 20; seed += 1) {
-      const { finding, coverage } = await look(tasks, { seed })
+      const { finding, coverage } = await runSearch(tasks, { seed })
       expect(finding?.anomaly).toBe('lost update')
       expect(finding?.preemptions).toBe(1)
       expect(coverage.schedules).toBeLessThanOrEqual(50)
@@ -98,10 +98,10 @@ describe('the other classic races', () => {
     if (rows.length === 0) await pool.query(`insert into slot (room, who) values ('blue', $1)`, [who])
   }
   it('check-then-insert', async () => {
-    expect((await look({ a: book('a'), b: book('b') })).finding?.anomaly).toBe('check-then-insert')
+    expect((await runSearch({ a: book('a'), b: book('b') })).finding?.anomaly).toBe('check-then-insert')
   })
   it('reports two identical rows as a duplicate', async () => {
-    const report = await look({ a: book('same'), b: book('same') })
+    const report = await runSearch({ a: book('same'), b: book('same') })
     expect(report.finding?.anomaly).toBe('check-then-insert')
     expect(renderReport(report)).toMatch(/^test: slot: 1 row too many \(.*who 'same'/)
   })
@@ -113,13 +113,13 @@ describe('the other classic races', () => {
     }, begin)
   it('write skew, at REPEATABLE READ', async () => {
     const begin = 'begin isolation level repeatable read'
-    expect((await look({ ann: leave('ann', begin), ben: leave('ben', begin) })).finding?.anomaly).toBe(
+    expect((await runSearch({ ann: leave('ann', begin), ben: leave('ben', begin) })).finding?.anomaly).toBe(
       'write skew',
     )
   })
   it('no write skew at SERIALIZABLE: a refused task leaves no effect', async () => {
     const begin = 'begin isolation level serializable'
-    const report = await look({ ann: leave('ann', begin), ben: leave('ben', begin) })
+    const report = await runSearch({ ann: leave('ann', begin), ben: leave('ben', begin) })
     expect(report.finding).toBeUndefined()
     expect(report.coverage.exhaustive).toBe(true)
   })
@@ -130,7 +130,7 @@ describe('the other classic races', () => {
       await client.query('update account set balance = balance + 1 where id = $1', [to])
     })
   it('reports a deadlock and which tasks wait for each other', async () => {
-    const report = await look({ ab: transfer('a', 'b'), ba: transfer('b', 'a') })
+    const report = await runSearch({ ab: transfer('a', 'b'), ba: transfer('b', 'a') })
     const { finding } = report
     expect(finding?.anomaly).toBe('deadlock')
     expect(finding?.deadlock).toMatchObject([
@@ -143,7 +143,7 @@ describe('the other classic races', () => {
     expect(page).toMatch(/rowspan="\d+">(?:(?!<td)[\s\S])*waits for ab until step \d+/)
   })
   it('no deadlock when both lock in one order', async () => {
-    const report = await look({ one: transfer('a', 'b'), two: transfer('a', 'b') })
+    const report = await runSearch({ one: transfer('a', 'b'), two: transfer('a', 'b') })
     expect(report.finding).toBeUndefined()
     expect(report.coverage.exhaustive).toBe(true)
   })
@@ -156,10 +156,10 @@ describe('the other classic races', () => {
     }, begin)
   const add = () => pool.query(`insert into slot (room) values ('red')`).then(() => {})
   it('phantom', async () => {
-    expect((await look({ count: count('begin'), add })).finding?.anomaly).toBe('phantom')
+    expect((await runSearch({ count: count('begin'), add })).finding?.anomaly).toBe('phantom')
   })
   it('no phantom at REPEATABLE READ', async () => {
-    const report = await look({ count: count('begin isolation level repeatable read'), add })
+    const report = await runSearch({ count: count('begin isolation level repeatable read'), add })
     expect(report.finding).toBeUndefined()
     expect(report.coverage.exhaustive).toBe(true)
   })
@@ -171,7 +171,7 @@ describe('timers, pools and other waits', () => {
       await new Promise((resolve) => setTimeout(resolve, 3_000))
       await pool.query('update account set balance = balance - 1 where id = $1', ['a'])
     }
-    const report = await look({ slow, quick: () => withdraw('b', 1) })
+    const report = await runSearch({ slow, quick: () => withdraw('b', 1) })
     expect(report.finding).toBeUndefined()
     expect(report.coverage.exhaustive).toBe(true)
   })
@@ -204,7 +204,7 @@ describe('timers, pools and other waits', () => {
       const socket = connect(Number(port), hostname)
       await once(socket, 'close')
     }
-    await expect(look({ call, other: () => withdraw('a', 1) })).rejects.toMatchObject({
+    await expect(runSearch({ call, other: () => withdraw('a', 1) })).rejects.toMatchObject({
       code: 'RACE_UNCONTROLLED_AWAIT',
       cause: { stack: expect.stringContaining('withdraw.db.test.ts') },
     })
@@ -216,7 +216,7 @@ describe('timers, pools and other waits', () => {
     const blocked = async () => void (await pool.query('select pg_advisory_lock(42)'))
     await outside.query('select pg_advisory_lock(42)')
     try {
-      const search = look({ blocked, other: () => withdraw('a', 1) }, { stallMs: 300 })
+      const search = runSearch({ blocked, other: () => withdraw('a', 1) }, { stallMs: 300 })
       await expect(search).rejects.toMatchObject({
         code: 'RACE_UNCONTROLLED_AWAIT',
         message: expect.stringContaining('pg_advisory_lock'),
@@ -242,9 +242,9 @@ describe('timers, pools and other waits', () => {
       }
     }
     const options = { stallMs: 3_000, schedules: 40, remedies: false }
-    const ordered = await look({ one: both(1, 2), two: both(1, 2) }, options)
+    const ordered = await runSearch({ one: both(1, 2), two: both(1, 2) }, options)
     expect(ordered.finding).toBeUndefined()
-    const crossed = await look({ one: both(1, 2), two: both(2, 1) }, options)
+    const crossed = await runSearch({ one: both(1, 2), two: both(2, 1) }, options)
     expect(crossed.finding).toMatchObject({
       anomaly: 'deadlock',
       deadlock: [
@@ -265,14 +265,14 @@ describe('timers, pools and other waits', () => {
         client.release()
       }
     }
-    const { finding } = await look({ careless, other: () => withdraw('b', 1) })
+    const { finding } = await runSearch({ careless, other: () => withdraw('b', 1) })
     expect(finding).toMatchObject({ anomaly: 'transaction left open', preemptions: 0, responsible: [1] })
-    expect((await look({ one: () => withdraw('a', 1), other: () => withdraw('b', 1) })).ok).toBe(true)
+    expect((await runSearch({ one: () => withdraw('a', 1), other: () => withdraw('b', 1) })).ok).toBe(true)
   })
 
   it('fails instead of hanging if a promise never resolves', async () => {
     await expect(
-      look({ never: () => new Promise(() => {}), other: () => withdraw('a', 1) }),
+      runSearch({ never: () => new Promise(() => {}), other: () => withdraw('a', 1) }),
     ).rejects.toMatchObject({
       code: 'RACE_UNCONTROLLED_AWAIT',
     })

@@ -1,5 +1,5 @@
+import type { CachedPairResult } from '../../hunt/cache.ts'
 import { Confirmation, type ConfirmPairOptions } from '../../hunt/confirm.ts'
-import type { RememberedResult } from '../../hunt/memory.ts'
 import { predict } from '../../hunt/predict.ts'
 import { type HuntRecording, recordRun } from '../../hunt/record.ts'
 import {
@@ -95,7 +95,7 @@ export const huntCommand: Command = {
 }
 
 async function hunt(
-  { project, memory, signal, untilCtrlC }: HuntSession,
+  { project, cache, signal, untilCtrlC }: HuntSession,
   options: Omit<ConfirmPairOptions, 'signal' | 'known'> & { readonly fresh: boolean },
 ): Promise<HuntReport> {
   const { progress, schedules, remedies, out, fresh, seconds } = options
@@ -103,9 +103,9 @@ async function hunt(
   const recording = await untilCtrlC((stop) => recordRun(project, stop))
   signal.throwIfAborted()
   const pairs = predict(recording.calls)
-  memory.attribute(recording.calls)
+  cache.attribute(recording.calls)
   const settings = [project.command, project.allow, schedules, remedies, out]
-  const known = new Map(pairs.map((pair) => [pair, fresh ? undefined : memory.recall(pair, settings)]))
+  const known = new Map(pairs.map((pair) => [pair, fresh ? undefined : cache.recall(pair, settings)]))
   const open = pairs.filter((pair) => (known.get(pair)?.kind ?? 'untried') === 'untried')
   await project.databases.save()
   if (open.length > 0)
@@ -114,12 +114,12 @@ async function hunt(
     )
   const confirmation = new Confirmation(project, recording, open, { ...options, signal, known })
   await confirmation.run()
-  for (const pair of open) memory.remember(pair, settings, confirmation.resultOf(pair))
+  for (const pair of open) cache.remember(pair, settings, confirmation.resultOf(pair))
   return {
     requests: recording.calls.length,
     problems: problemsOf(recording),
     results: pairs.map((pair) => ({
-      ...(open.includes(pair) ? confirmation.resultOf(pair) : (known.get(pair) as RememberedResult)),
+      ...(open.includes(pair) ? confirmation.resultOf(pair) : (known.get(pair) as CachedPairResult)),
       pair: pair.names,
       isRemembered: !open.includes(pair),
     })),

@@ -8,21 +8,21 @@ import { type Command, EXIT, type Given, hasFlag, type OptionSpec, textValue } f
 import { describeCommandError } from '../describe-error.ts'
 import { searchRecorded } from '../hunt/search-recorded.ts'
 import { STORE_OPTIONS, storeAddress } from '../open-store.ts'
-import { guardDatabases } from '../race/guard-database.ts'
-import { loadRaces } from '../race/load-races.ts'
-import { inOwnProcess, textsOf } from '../race/own-process.ts'
-import { poolUnder, type RacePool } from '../race/pool-under.ts'
-import { EMBEDDED, prepareDatabase } from '../race/race-database.ts'
-import { raceFiles } from '../race/race-files.ts'
-import { runSpecCommand, SPEC_OPTION } from '../race/run-spec.ts'
+import { formatSearchFailure, withExitGuard } from '../race/exit-guard.ts'
 import {
   annotations,
   isFailure,
   junit,
-  type Searched,
+  type RaceFileResult,
+  renderRaceResults,
   type SearchFailure,
-  searchedText,
-} from '../race/searched.ts'
+} from '../race/format-results.ts'
+import { guardDatabases } from '../race/guard-database.ts'
+import { loadRaces } from '../race/load-races.ts'
+import { EMBEDDED, prepareDatabase } from '../race/race-database.ts'
+import { raceFiles } from '../race/race-files.ts'
+import { findRacePool, type RacePool } from '../race/race-pool.ts'
+import { runSpecCommand, SPEC_OPTION } from '../race/run-spec.ts'
 import { untilSignal } from '../race/until-signal.ts'
 import { linesOf } from '../terminal-text.ts'
 import { wholeNumber } from '../whole-number.ts'
@@ -47,8 +47,7 @@ export const raceCommand: Command = {
     'spin-seconds': {
       type: 'string',
       value: 'N',
-      summary:
-        'exit if a task blocks the event loop for this many seconds; default 30',
+      summary: 'exit if a task blocks the event loop for this many seconds; default 30',
     },
     replay: { type: 'string', value: 'SCHEDULE', summary: 'run only this schedule, copied from a report' },
     'skip-equivalent': {
@@ -88,8 +87,8 @@ export const raceCommand: Command = {
     }
     if (given.positionals.length === 0) throw usageError('FILE is missing: run "holdfast race --help"')
     const files = raceFiles(given.positionals)
-    endWhereItSpins((error) => textsOf(error, given))
-    const { searched, databases } = await inOwnProcess(given, () => searchAll(files, given))
+    endWhereItSpins((error) => formatSearchFailure(error, given))
+    const { searched, databases } = await withExitGuard(given, () => searchAll(files, given))
     const reports = searched.flatMap((one) => (isFailure(one) ? [] : one.report))
     const failures = searched.filter(isFailure)
     // A single failure is reported as the error of the command.
@@ -102,7 +101,7 @@ export const raceCommand: Command = {
     return {
       exitCode: found ? EXIT.problem : isClean ? EXIT.ok : EXIT.unreachable,
       text: [
-        ...linesOf(searchedText(searched, { full: hasFlag(given, 'full'), several })),
+        ...linesOf(renderRaceResults(searched, { full: hasFlag(given, 'full'), several })),
         ...databases.flatMap((name) => ['', `database: ${name}`]),
         ...written.flatMap((path) => ['', `written to ${path}`]),
       ],
@@ -117,7 +116,7 @@ export const raceCommand: Command = {
 }
 
 /** Writes the files for --html and --junit, and returns their paths. */
-function writeOutputs(given: Given, searched: readonly Searched[]): string[] {
+function writeOutputs(given: Given, searched: readonly RaceFileResult[]): string[] {
   const [html, xml] = [textValue(given, 'html'), textValue(given, 'junit')]
   const reports = searched.flatMap((one) => (isFailure(one) ? [] : one.report))
   const title = given.positionals.map((path) => basename(path)).join(', ')
@@ -131,12 +130,12 @@ const END_MS = 1_000
 
 /** `pool.end()` waits for clients that a task never released, so these are closed directly after `END_MS`. */
 async function endPools(pools: readonly RacePool[]): Promise<void> {
-  const soon = (ends: readonly unknown[]) => Promise.race([Promise.allSettled(ends), delay(END_MS)])
-  await soon(pools.map((pool) => pool.end()))
-  await soon(pools.flatMap((pool) => pool._clients ?? []).map((client) => client.end()))
+  const waitBriefly = (ends: readonly unknown[]) => Promise.race([Promise.allSettled(ends), delay(END_MS)])
+  await waitBriefly(pools.map((pool) => pool.end()))
+  await waitBriefly(pools.flatMap((pool) => pool._clients ?? []).map((client) => client.end()))
 }
 
-function optionsOf(given: Given): RaceOptions {
+function raceOptionsFromFlags(given: Given): RaceOptions {
   const options: Record<string, number | string | boolean> = {
     remedies: !hasFlag(given, 'no-remedies'),
     // Without the flag, the option in the race's definition applies.
@@ -160,7 +159,7 @@ function optionsOf(given: Given): RaceOptions {
 /**
  * If the race has no store and `--store` names a SQLite file, returns the race with that file as its store.
  */
-function onSqlite(race: Race, given: Given): Race {
+function withSqliteStore(race: Race, given: Given): Race {
   if (race.definition.store !== undefined || textValue(given, 'store') === undefined) return race
   const address = storeAddress(given)
   if (address.kind !== 'sqlite') return race
@@ -171,8 +170,8 @@ function onSqlite(race: Race, given: Given): Race {
 async function searchAll(files: readonly string[], given: Given): ReturnType<typeof searchFiles> {
   const recorded = files.filter(isRecordedRace)
   if (recorded.length === 0) return searchFiles(files, given)
-  const [options, only] = [optionsOf(given), textValue(given, 'only')]
-  const searched: Searched[] = []
+  const [options, only] = [raceOptionsFromFlags(given), textValue(given, 'only')]
+  const searched: RaceFileResult[] = []
   const databases: string[] = []
   for (const file of recorded) {
     try {
@@ -195,7 +194,7 @@ async function searchAll(files: readonly string[], given: Given): ReturnType<typ
   return { searched, databases: [...new Set(databases)] }
 }
 
-interface Loaded {
+interface LoadedRace {
   readonly file: string
   readonly race: Race
 }
@@ -207,16 +206,16 @@ interface Loaded {
 async function searchFiles(
   files: readonly string[],
   given: Given,
-): Promise<{ readonly searched: readonly Searched[]; readonly databases: readonly string[] }> {
-  const options = optionsOf(given)
+): Promise<{ readonly searched: readonly RaceFileResult[]; readonly databases: readonly string[] }> {
+  const options = raceOptionsFromFlags(given)
   const database = await prepareDatabase(files[0] as string, given)
   const failures: SearchFailure[] = []
-  const loaded: Loaded[] = []
+  const loaded: LoadedRace[] = []
   try {
     for (const file of files) {
       try {
         const races = await loadRaces(file, options.spinMs)
-        loaded.push(...races.map((race) => ({ file, race: onSqlite(race, given) })))
+        loaded.push(...races.map((race) => ({ file, race: withSqliteStore(race, given) })))
       } catch (error) {
         failures.push(failureOf(file, undefined, database.explain(error)))
       }
@@ -228,7 +227,7 @@ async function searchFiles(
       // With workers each search has clones, and the database itself is not changed.
       const guarded =
         options.workers === undefined ? await guardDatabases(races, given, database.temporaryUrl) : []
-      const searched: Searched[] = [...failures]
+      const searched: RaceFileResult[] = [...failures]
       await untilSignal(options.workers !== undefined, async (signal) => {
         for (const { file, race } of chosen) {
           try {
@@ -243,7 +242,7 @@ async function searchFiles(
       return { searched, databases: guarded.map(({ name }) => name) }
     } finally {
       // A pool that a file opened would keep the process running.
-      await endPools(loaded.flatMap(({ race }) => poolUnder(race) ?? []))
+      await endPools(loaded.flatMap(({ race }) => findRacePool(race) ?? []))
     }
   } finally {
     await database.stop()
@@ -255,10 +254,10 @@ async function searchFiles(
  * @throws CliError if the selection is empty or ambiguous
  */
 function chooseRaces(
-  loaded: readonly Loaded[],
+  loaded: readonly LoadedRace[],
   failures: readonly SearchFailure[],
   given: Given,
-): readonly Loaded[] {
+): readonly LoadedRace[] {
   const [only, replay] = [textValue(given, 'only'), textValue(given, 'replay')]
   const named = loaded.filter(({ race }) => only === undefined || race.name === only)
   if (only !== undefined && named.length === 0) {

@@ -18,8 +18,8 @@ export async function searchRecorded(
   given: Given,
 ): Promise<{ readonly report: RaceReport; readonly databases: readonly string[] } | undefined> {
   const { recordedByHunt } = (await importModule(file)) as { recordedByHunt: RecordedRace }
-  const { command, root, allow, entry, ...meeting } = recordedByHunt
-  const name = meeting.actions.map((action) => action.name).join(' × ')
+  const { command, root, allow, entry, ...scenario } = recordedByHunt
+  const name = scenario.actions.map((action) => action.name).join(' × ')
   if ((textValue(given, 'only') ?? name) !== name) return undefined
   if (options.workers !== undefined)
     throw usageError('--workers is not supported for race files that holdfast hunt wrote')
@@ -32,7 +32,7 @@ export async function searchRecorded(
         `holdfast: starting ${command[0]} for ${entry.script}; this repeats its start-up, with any calls to other services\n`,
       )
       const verdict = await withHost(project, { entry, startMs: START_MS, signal }, (host) =>
-        host.search({ meeting, options: { schedules: SCHEDULES, ...options } }),
+        host.search({ scenario, options: { schedules: SCHEDULES, ...options } }),
       )
       signal.throwIfAborted()
       if (verdict.kind !== 'searched') throw new HoldfastError('HUNT_FAILED', { reason: verdict.reason })

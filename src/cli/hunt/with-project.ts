@@ -1,17 +1,17 @@
 import { constants } from 'node:os'
 import { join } from 'node:path'
+import { HuntCache } from '../../hunt/cache.ts'
 import { Databases } from '../../hunt/databases.ts'
 import type { Project } from '../../hunt/launch.ts'
-import { Memory } from '../../hunt/memory.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { type Given, textValue } from '../command.ts'
-import { refusal } from '../race/guard-database.ts'
-import { asNotExplored } from '../race/own-process.ts'
+import { asSearchFailure } from '../race/exit-guard.ts'
+import { databaseNotEmptyError } from '../race/guard-database.ts'
 import { prepareDatabase } from '../race/race-database.ts'
 
 export interface HuntSession {
   readonly project: Project
-  readonly memory: Memory
+  readonly cache: HuntCache
   /** Aborts when the process receives a signal to exit. */
   readonly signal: AbortSignal
   /** Runs `work`, during which Ctrl-C aborts only the signal that `work` gets. */
@@ -20,7 +20,7 @@ export interface HuntSession {
 
 const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
 /** npm forwards Ctrl-C to its child, so one key press may arrive twice within this time. */
-const ECHO_MS = 1_000
+const DUPLICATE_SIGINT_MS = 1_000
 
 /**
  * Prepares the database for the user's command, calls `use`, and restores the rows. SIGINT, SIGTERM and
@@ -34,23 +34,23 @@ export async function withProject<T>(
   const store = textValue(given, 'store')
   if (store?.startsWith('sqlite:')) throw usageError('hunt needs PostgreSQL: for SQLite, write a race file')
   if (process.platform === 'win32') throw usageError('hunt needs process groups: on Windows, run it in WSL')
-  const whole = new AbortController()
-  let part: AbortController | undefined
+  const session = new AbortController()
+  let recording: AbortController | undefined
   let pressedMs = Number.NEGATIVE_INFINITY
   const onSignal = (name: (typeof SIGNALS)[number]): void => {
-    part?.abort()
-    if (name === 'SIGINT' && part !== undefined) pressedMs = performance.now()
-    if (name === 'SIGINT' && performance.now() - pressedMs < ECHO_MS) return
+    recording?.abort()
+    if (name === 'SIGINT' && recording !== undefined) pressedMs = performance.now()
+    if (name === 'SIGINT' && performance.now() - pressedMs < DUPLICATE_SIGINT_MS) return
     given.io.err('holdfast: stopping, and restoring the database\n')
-    whole.abort(new CliError('INTERRUPTED', 128 + constants.signals[name], `ended by ${name}`))
+    session.abort(new CliError('INTERRUPTED', 128 + constants.signals[name], `ended by ${name}`))
   }
   const untilCtrlC: HuntSession['untilCtrlC'] = async (work) => {
-    whole.signal.throwIfAborted()
-    part = new AbortController()
+    session.signal.throwIfAborted()
+    recording = new AbortController()
     try {
-      return await work(part.signal)
+      return await work(recording.signal)
     } finally {
-      part = undefined
+      recording = undefined
     }
   }
   const { root } = base
@@ -58,12 +58,12 @@ export async function withProject<T>(
   for (const name of SIGNALS) process.on(name, onSignal)
   try {
     await server.start?.()
-    const memory = new Memory(root)
+    const cache = new HuntCache(root)
     const { temporaryUrl } = server
     const databases = new Databases({
       root,
-      memory,
-      refusal,
+      cache,
+      refusal: databaseNotEmptyError,
       named: temporaryUrl ?? store,
       isTemporary: temporaryUrl !== undefined,
     })
@@ -71,15 +71,15 @@ export async function withProject<T>(
       await databases.admitUrl(process.env.DATABASE_URL)
       return await use({
         project: { ...base, env: process.env, databases },
-        memory,
-        signal: whole.signal,
+        cache,
+        signal: session.signal,
         untilCtrlC,
       })
     } finally {
       await databases.restore(true)
     }
   } catch (error) {
-    throw asNotExplored(error)
+    throw asSearchFailure(error)
   } finally {
     await server.stop()
     for (const name of SIGNALS) process.off(name, onSignal)

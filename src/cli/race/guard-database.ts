@@ -8,7 +8,7 @@ import { SqliteState } from '../../race/sqlite/sqlite-state.ts'
 import { CliError } from '../cli-error.ts'
 import { EXIT, type Given, textValue } from '../command.ts'
 import { storeAddress } from '../open-store.ts'
-import { poolUnder, type RacePool } from './pool-under.ts'
+import { findRacePool, type RacePool } from './race-pool.ts'
 
 /** The target of a `pg` client. The client has these fields before it connects. */
 interface Address {
@@ -52,7 +52,7 @@ export async function guardDatabases(
 ): Promise<GuardedDatabase[]> {
   const pools = new Map<string, RacePool>()
   for (const race of races) {
-    const pool = sqliteOf(race) === undefined ? poolUnder(race) : undefined
+    const pool = sqliteOf(race) === undefined ? findRacePool(race) : undefined
     if (pool !== undefined) pools.set(addressOf(new pool.Client(pool.options)), pool)
   }
   const confirmed = confirmedAddress([...pools.values()][0], given, temporaryUrl)
@@ -79,7 +79,7 @@ function guardFile(file: string, { handle, close }: SqliteHandle, given: Given):
   if (isImplied && textValue(given, 'store') === undefined && state.hadRows) {
     state.end()
     close()
-    throw refusal(file, [], 'sqlite:PATH')
+    throw databaseNotEmptyError(file, [], 'sqlite:PATH')
   }
   return {
     name: file,
@@ -92,7 +92,7 @@ function guardFile(file: string, { handle, close }: SqliteHandle, given: Given):
 
 async function guard(name: string, pool: RacePool, isConfirmed: boolean): Promise<GuardedDatabase> {
   const full = await withClient(pool, filledTables)
-  if (full.length > 0 && !isConfirmed) throw refusal(name, full)
+  if (full.length > 0 && !isConfirmed) throw databaseNotEmptyError(name, full)
   return {
     name,
     async clear() {
@@ -114,7 +114,11 @@ async function filledTables(client: RawClient): Promise<readonly string[]> {
   return names.filter((_, at) => row[`t${at}`] === true)
 }
 
-export function refusal(name: string, tables: readonly string[], store = 'postgres://…'): CliError {
+export function databaseNotEmptyError(
+  name: string,
+  tables: readonly string[],
+  store = 'postgres://…',
+): CliError {
   const shown = tables.slice(0, 3).map((table) => table.replace(/^public\./, ''))
   const rest = tables.length > shown.length ? ` and ${tables.length - shown.length} more tables` : ''
   const where = tables.length === 0 ? '' : ` (${shown.join(', ')}${rest})`

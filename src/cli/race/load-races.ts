@@ -13,7 +13,9 @@ export async function loadRaces(path: string, spinMs?: number): Promise<Race[]> 
   standIn()
   const races = exportedRaces(await watchLoading(path, () => importModule(path), spinMs))
   if (races.length === 0) {
-    throw usageError(`${path} does not export a race: its default export must be race(…) from holdfast/race, or an array of races`)
+    throw usageError(
+      `${path} does not export a race: its default export must be race(…) from holdfast/race, or an array of races`,
+    )
   }
   return races.map((race) => ({
     ...race,

@@ -6,7 +6,7 @@ import type { Race } from '../../race/index.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { EXIT, type Given, textValue } from '../command.ts'
 import { storeAddress } from '../open-store.ts'
-import { poolUnder, type RacePool } from './pool-under.ts'
+import { findRacePool, type RacePool } from './race-pool.ts'
 import {
   findPostgres,
   type InstalledPostgres,
@@ -53,12 +53,13 @@ export async function prepareDatabase(
     const address = storeAddress(given)
     return address.kind === 'sqlite'
       ? sqliteFile(address.path)
-      : named(setEnvironment(environmentOf(address.url)))
+      : existingDatabase(setEnvironment(environmentOf(address.url)))
   }
-  if (store === undefined && isNamed(given.io.env)) return named(setEnvironment(impliedBy(given.io.env)))
+  if (store === undefined && isNamed(given.io.env))
+    return existingDatabase(setEnvironment(pgVariablesFromUrl(given.io.env)))
   const installed = findPostgres(file)
   if (installed === undefined) {
-    if (store === EMBEDDED) throw missing()
+    if (store === EMBEDDED) throw databaseMissingError()
     return withoutServer()
   }
   const temporary = await reserve(installed, given, options)
@@ -66,16 +67,16 @@ export async function prepareDatabase(
   return temporary
 }
 
-function named(restore: () => void): RaceFileDatabase {
+function existingDatabase(restore: () => void): RaceFileDatabase {
   return { ready: async () => {}, explain: (error) => error, stop: async () => restore() }
 }
 
 /** Rejects races that use a pg Pool, because the pool would silently ignore `--store sqlite:PATH`. */
 function sqliteFile(path: string): RaceFileDatabase {
   return {
-    ...named(setEnvironment({ DATABASE_URL: path })),
+    ...existingDatabase(setEnvironment({ DATABASE_URL: path })),
     async ready(races) {
-      const onPg = races.find((race) => poolUnder(race) !== undefined)
+      const onPg = races.find((race) => findRacePool(race) !== undefined)
       if (onPg === undefined) return
       throw usageError(
         `race "${onPg.name}" uses a pg Pool, but --store names a SQLite file: pass --store postgres://… or omit --store`,
@@ -88,9 +89,9 @@ function sqliteFile(path: string): RaceFileDatabase {
 function withoutServer(): RaceFileDatabase {
   return {
     async ready(races) {
-      if (races.some((race) => namesNothing(poolUnder(race)?.options))) throw missing()
+      if (races.some((race) => hasNoAddress(findRacePool(race)?.options))) throw databaseMissingError()
     },
-    explain: (error) => (isRefused(error) ? missing(error) : error),
+    explain: (error) => (isRefused(error) ? databaseMissingError(error) : error),
     stop: async () => {},
   }
 }
@@ -132,14 +133,14 @@ async function reserve(
     start,
     temporaryUrl,
     async ready(races) {
-      const pools = races.flatMap((race) => poolUnder(race) ?? [])
+      const pools = races.flatMap((race) => findRacePool(race) ?? [])
       for (const { Client } of pools) drivers.add(Client)
-      if (pools.some((pool) => leadsTo(pool, address.port))) await start()
+      if (pools.some((pool) => connectsToPort(pool, address.port))) await start()
     },
-    explain: (error) => (early ? tooEarly(error) : error),
+    explain: (error) => (early ? connectedTooEarlyError(error) : error),
     async stop() {
       await close(holder)
-      for (const driver of drivers) silence(driver, address.port)
+      for (const driver of drivers) suppressClientErrors(driver, address.port)
       await server?.stop()
       restore()
     },
@@ -151,7 +152,7 @@ function close(holder: Server): Promise<void> {
 }
 
 /** Creates a client without connecting it, so that pg itself resolves the pool's options to a port. */
-function leadsTo({ Client, options }: RacePool, port: number): boolean {
+function connectsToPort({ Client, options }: RacePool, port: number): boolean {
   return Number(new Client(options).port) === port
 }
 
@@ -159,21 +160,21 @@ function leadsTo({ Client, options }: RacePool, port: number): boolean {
  * Suppresses the `error` events of clients of the temporary server, which is about to stop. If the race file
  * left a pool open without an error listener, the event would crash the process before it prints the report.
  */
-function silence({ prototype }: RacePool['Client'], port: number): void {
+function suppressClientErrors({ prototype }: RacePool['Client'], port: number): void {
   const { emit } = prototype
   prototype.emit = function emitUnlessStopped(event, ...args) {
     return event === 'error' && Number(this.port) === port ? false : emit.call(this, event, ...args)
   }
 }
 
-function namesNothing(options: Readonly<Record<string, unknown>> | undefined): boolean {
+function hasNoAddress(options: Readonly<Record<string, unknown>> | undefined): boolean {
   if (options === undefined) return false
   return ['connectionString', 'host', 'port', 'database', 'user'].every((name) => options[name] === undefined)
 }
 
 /** Also checks .env in the current folder, because the race file may load it. */
 function isNamed(env: Given['io']['env']): boolean {
-  if (names(env, NAMES)) return true
+  if (isAnySet(env, NAMES)) return true
   const pattern = new RegExp(`^\\s*(?:export\\s+)?(?:${NAMES.join('|')})\\s*=\\s*\\S`, 'm')
   return existsSync('.env') && pattern.test(readFileSync('.env', 'utf8'))
 }
@@ -181,13 +182,13 @@ function isNamed(env: Given['io']['env']): boolean {
 /**
  * `new pg.Pool()` ignores DATABASE_URL. If only that variable is set, returns the equivalent PG* variables.
  */
-function impliedBy(env: Given['io']['env']): Readonly<Record<string, string>> {
+function pgVariablesFromUrl(env: Given['io']['env']): Readonly<Record<string, string>> {
   const url = env.DATABASE_URL ?? ''
-  if (!/^postgres(ql)?:\/\//.test(url) || !URL.canParse(url) || names(env, PG_NAMES)) return {}
+  if (!/^postgres(ql)?:\/\//.test(url) || !URL.canParse(url) || isAnySet(env, PG_NAMES)) return {}
   return environmentOf(url)
 }
 
-function names(env: Given['io']['env'], variables: readonly string[]): boolean {
+function isAnySet(env: Given['io']['env'], variables: readonly string[]): boolean {
   return variables.some((name) => (env[name] ?? '') !== '')
 }
 
@@ -196,7 +197,9 @@ function environmentOf(url: string): Readonly<Record<string, string>> {
   try {
     parsed = new URL(url)
   } catch (cause) {
-    throw usageError('--store is not a valid URL: percent-encode special characters in the password', { cause })
+    throw usageError('--store is not a valid URL: percent-encode special characters in the password', {
+      cause,
+    })
   }
   const parts = {
     PGHOST: parsed.hostname,
@@ -228,7 +231,7 @@ function isRefused(error: unknown): boolean {
   return code === 'ECONNREFUSED' || cause?.code === 'ECONNREFUSED'
 }
 
-function missing(cause?: unknown): CliError {
+function databaseMissingError(cause?: unknown): CliError {
   return new CliError(
     'DATABASE_MISSING',
     EXIT.unreachable,
@@ -237,7 +240,7 @@ function missing(cause?: unknown): CliError {
   )
 }
 
-function tooEarly(cause: unknown): CliError {
+function connectedTooEarlyError(cause: unknown): CliError {
   return new CliError(
     'DATABASE_MISSING',
     EXIT.unreachable,

@@ -32,8 +32,7 @@ export async function runSpecCommand(given: Given): Promise<Report> {
   const file = resolve(textValue(given, 'spec') as string)
   if (!existsSync(file)) throw usageError(`${file} does not exist`)
   const address = storeAddress(given)
-  if (address.kind !== 'postgres')
-    throw usageError('--spec needs PostgreSQL: pass --store postgres://…')
+  if (address.kind !== 'postgres') throw usageError('--spec needs PostgreSQL: pass --store postgres://…')
   const { Client } = await loadPg()
   const began = performance.now()
   let output = ''
@@ -43,7 +42,7 @@ export async function runSpecCommand(given: Given): Promise<Report> {
     else print(text)
   }
   const err = to(given.io.err)
-  const answer = (exitCode: number, found: object): Report => {
+  const report = (exitCode: number, found: object): Report => {
     const seconds = (performance.now() - began) / 1000
     return { exitCode, text: [], data: { ok: exitCode === EXIT.ok, ...found, seconds, output } }
   }
@@ -55,14 +54,14 @@ export async function runSpecCommand(given: Given): Promise<Report> {
       out: to(given.io.out),
       err,
     })
-    return answer(EXIT.ok, run)
+    return report(EXIT.ok, run)
   } catch (error) {
     if (isHoldfastError(error, 'RACE_SPEC_MALFORMED'))
       throw new CliError(error.code, EXIT.data, `${file}: ${error.message}`)
     if (!isHoldfastError(error, 'RACE_SPEC_FAILED')) throw error
     // Printed without a prefix, because users compare this output with that of `isolationtester`.
     err(`${error.message}\n`)
-    return answer(EXIT.problem, { reason: error.message })
+    return report(EXIT.problem, { reason: error.message })
   }
 }
 

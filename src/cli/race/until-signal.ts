@@ -9,15 +9,17 @@ const SIGNALS = ['SIGINT', 'SIGTERM', 'SIGHUP'] as const
  * immediately.
  */
 export async function untilSignal(
-  handles: boolean,
+  handlesSignals: boolean,
   work: (options: { readonly signal?: AbortSignal }) => Promise<void>,
 ): Promise<void> {
-  if (!handles) return work({})
+  if (!handlesSignals) return work({})
   const controller = new AbortController()
   const listeners = SIGNALS.map((name) => {
     const listener = (): void => {
       const exitCode = 128 + constants.signals[name]
-      controller.abort(new CliError('INTERRUPTED', exitCode, `ended by ${name}; the database clones were dropped`))
+      controller.abort(
+        new CliError('INTERRUPTED', exitCode, `ended by ${name}; the database clones were dropped`),
+      )
     }
     process.once(name, listener)
     return [name, listener] as const

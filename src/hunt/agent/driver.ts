@@ -6,7 +6,7 @@ import { AsyncResource } from 'node:async_hooks'
 import { EventEmitter } from 'node:events'
 import { type DatabaseAddress, databaseName } from '../model.ts'
 import { type Agent, type Any, wrap } from './agent.ts'
-import { exempt } from './outside.ts'
+import { exempt } from './outside-services.ts'
 
 export interface DriverHooks {
   /** Runs before a client connects to an admitted database. */

@@ -20,16 +20,16 @@ export async function exploreUntilFound(race: Race, options: ResolvedOptions): P
       return ran
     }
   }
-  const ground = await openPgGround(race, options)
+  const backend = await openPgGround(race, options)
   try {
     return await new Explorer(
       race.name,
       names,
       limits,
-      new StoppingRunner(race, options, ground),
+      new StoppingRunner(race, options, backend),
       race.windows,
     ).run()
   } finally {
-    await ground.end()
+    await backend.end()
   }
 }

@@ -29,13 +29,13 @@ if (text !== undefined && isMainThread) {
     isTest: () => (testFile() ?? process.env.NODE_TEST_CONTEXT ?? process.env.JEST_WORKER_ID) !== undefined,
   }
   agent.channel.notify('hello', process.pid)
-  passOn(text)
+  injectIntoChildren(text)
   if (settings.entry === undefined) (await import('./recorder.ts')).startRecorder(agent)
   else (await import('./second-run.ts')).awaitEntry(agent, settings.entry)
 }
 
 /** Adds the agent to each child process, because a test may start its server with a different environment. */
-function passOn(settings: string): void {
+function injectIntoChildren(settings: string): void {
   const option = `--import=${import.meta.url}`
   wrap(ChildProcess.prototype, 'spawn', (spawn, _, [options]) => {
     const pairs: string[] = options.envPairs ?? []

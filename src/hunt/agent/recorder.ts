@@ -5,13 +5,13 @@ import { fileURLToPath } from 'node:url'
 import { PIPELINED_CONTROL } from '../../core/pipelined-control.ts'
 import { withoutComments } from '../../race/statement.ts'
 import { issuedBy } from '../credentials.ts'
-import { type Begun, type CallEnd, databaseName, type HttpRequest } from '../model.ts'
+import { type CallEnd, type CallStart, databaseName, type HttpRequest } from '../model.ts'
 import { hooks, OPERATION } from '../operation.ts'
 import type { CallUpdate } from '../record.ts'
 import { type Agent, wrap } from './agent.ts'
 import { Driver } from './driver.ts'
 import { remoteDriverIn, watchNativeDrivers } from './other-drivers.ts'
-import { watchOutside } from './outside.ts'
+import { watchOutside } from './outside-services.ts'
 import { routeNameOf, watchExpress, watchFastify } from './routes.ts'
 import { type Arrival, handleWith, operationKeys, servers, watchServers } from './servers.ts'
 
@@ -55,14 +55,14 @@ export function startRecorder(agent: Agent): void {
       return send()
     },
   })
-  const begin = (given: Pick<Begun, 'operation' | 'server'>): Promise<number> => {
+  const begin = (given: Pick<CallStart, 'operation' | 'server'>): Promise<number> => {
     const databases = [...driver.databases.keys()].slice(-DATABASES_MAX)
     return channel.call('begin', {
       ...given,
       script: agent.script(),
       isTest: agent.isTest(),
       databases,
-    } satisfies Begun)
+    } satisfies CallStart)
   }
   const nativeDriver = watchNativeDrivers()
   const end = (id: number, ended: CallEnd): void => {

@@ -24,25 +24,25 @@ import type { Run } from '../../race/scheduler.ts'
 import { serially } from '../../race/search.ts'
 import type { Step } from '../../race/task.ts'
 import { realNow, wallClock } from '../../race/virtual.ts'
-import { issuedBy, renewed } from '../credentials.ts'
+import { issuedBy, withRenewedCredentials } from '../credentials.ts'
+import { type DatabaseState, type TableCache, writeDatabaseState } from '../database-state.ts'
 import {
   type Action,
   digest,
-  type Issued,
-  type Meeting,
+  type HuntScenario,
+  type IssuedCredentials,
   type PairVerdict,
   type Search,
   statementShape,
 } from '../model.ts'
 import { writtenTables } from '../predict.ts'
-import { type State, type TableCache, writeDatabaseState } from '../state.ts'
 import { windowsOf } from '../windows.ts'
 import { exploreUntilFound } from './explore-until-found.ts'
 import { type Send, senderFor } from './send.ts'
 
 export interface RecordedOperation {
   readonly run: () => unknown
-  readonly state: State
+  readonly state: DatabaseState
 }
 
 export interface Application {
@@ -78,7 +78,7 @@ const UNAUTHORIZED = 401
 const UPDATED_AT = /updated_?at$/i
 
 interface Found extends Exploration {
-  readonly meeting: Meeting
+  readonly scenario: HuntScenario
   readonly setting: Setting
   readonly schedules: number
 }
@@ -105,7 +105,7 @@ export class Searcher {
     let apart: PairVerdict | undefined
     blocked.clear()
     for (const setting of new Set([this.#setting, ...SETTINGS])) {
-      if (setting === 'new login' && search.meeting.actions.every(({ login }) => login === undefined))
+      if (setting === 'new login' && search.scenario.actions.every(({ login }) => login === undefined))
         continue
       let isFinal = false
       const verdict = await this.#attempt(search, setting, endMs).catch((error): Attempt => {
@@ -126,11 +126,11 @@ export class Searcher {
 
   /** Tries remedies until one removes the race. */
   async remedy(name: string, seconds: number): Promise<string | undefined> {
-    const { meeting, setting, report, serial, schedules } = this.#found.get(name) as Found
+    const { scenario, setting, report, serial, schedules } = this.#found.get(name) as Found
     const { finding, tasks, coverage } = report
     if (finding === undefined) return undefined
     const endMs = realNow() + seconds * 1_000
-    const race = await this.#prepare(meeting, setting)
+    const race = await this.#prepare(scenario, setting)
     const results: RemedyResult[] = []
     for (const proposal of propose(finding, tasks)) {
       const limits = {
@@ -149,8 +149,8 @@ export class Searcher {
   }
 
   async #attempt(search: Search, setting: Setting, endMs: number): Promise<Attempt> {
-    const { meeting } = search
-    const race = await this.#prepare(meeting, setting)
+    const { scenario } = search
+    const race = await this.#prepare(scenario, setting)
     const needed = await rehearse(race, search, setting === 'no cache')
     if (typeof needed !== 'number') return needed
     const options = resolveRaceOptions({
@@ -166,7 +166,7 @@ export class Searcher {
     const afterwards = await rehearse(race, search, false)
     if (typeof afterwards !== 'number') return unknown(`after the search, ${afterwards.reason}`)
     if (finding !== undefined)
-      this.#found.set(race.name, { meeting, setting, report, serial, schedules: options.schedules })
+      this.#found.set(race.name, { scenario, setting, report, serial, schedules: options.schedules })
     const remedies = wantsRemedies(report, options) ? await remediesOf(race, report, serial, options) : []
     // Error responses do not count as failures here: the rehearsal has shown that they match the recording.
     const ok = finding === undefined && report.untested.length === 0
@@ -182,7 +182,7 @@ export class Searcher {
    * Loads the recorded rows and builds the race. It has no `setup`, so the explorer restores the rows each
    * run.
    */
-  async #prepare({ actions: recorded, state, atMs }: Meeting, setting: Setting): Promise<Race> {
+  async #prepare({ actions: recorded, state, atMs }: HuntScenario, setting: Setting): Promise<Race> {
     const { store, operations } = this.#application
     const actions = setting === 'new login' ? await this.#logIn(recorded) : recorded
     const [first, second] = recorded
@@ -218,7 +218,7 @@ export class Searcher {
   }
 
   async #logIn(actions: readonly Action[]): Promise<Action[]> {
-    const sessions = new Map<string, Issued>()
+    const sessions = new Map<string, IssuedCredentials>()
     for (const { login } of actions) {
       if (login === undefined || this.#send === undefined || sessions.has(digest(login.issued))) continue
       await this.#load(login.state)
@@ -228,11 +228,13 @@ export class Searcher {
     return actions.map(({ request, login, ...action }) => ({
       ...action,
       request:
-        request && login ? renewed(request, login.issued, sessions.get(digest(login.issued)) ?? {}) : request,
+        request && login
+          ? withRenewedCredentials(request, login.issued, sessions.get(digest(login.issued)) ?? {})
+          : request,
     }))
   }
 
-  async #load(state: State): Promise<void> {
+  async #load(state: DatabaseState): Promise<void> {
     const control = await openControl(this.#application.store)
     try {
       await writeDatabaseState(control, state, this.#cache)
@@ -252,22 +254,23 @@ function unknown(reason: string): Declined {
 /** Runs the actions serially. If both behave as recorded, returns how many runs the search needs. */
 async function rehearse(
   race: Race,
-  { meeting, expected = [] }: Search,
+  { scenario, expected = [] }: Search,
   twice: boolean,
 ): Promise<number | Declined> {
   const options = resolveRaceOptions({ stallMs: STALL_MS })
   const names = Object.keys(race.definition.tasks)
   const stepsOf = (run: Run, task: number): Step[] => run.steps.filter((step) => step.task === names[task])
   const deviation = (run: Run, task: 0 | 1): string | undefined =>
-    deviationOf(meeting.actions[task], run.results[task], stepsOf(run, task))
-  const ground = await openPgGround(race, options)
+    deviationOf(scenario.actions[task], run.results[task], stepsOf(run, task))
+  const backend = await openPgGround(race, options)
   try {
-    const execution = new Execution(race, options, ground)
+    const execution = new Execution(race, options, backend)
     const { run } = await execution.run(serially([0, 1]))
     const reason = deviation(run, 0)
     if (reason !== undefined) return unknown(reason)
     const sent = new Set(stepsOf(run, 0).map(statementShape))
-    if (!expected.every((shape) => sent.has(shape))) return unknown('this process did not send the recorded statements')
+    if (!expected.every((shape) => sent.has(shape)))
+      return unknown('this process did not send the recorded statements')
     if (twice && (await execution.run(serially([0, 1]))).run.steps.length !== run.steps.length)
       return unknown('two serial runs sent different statements')
     const runsFor = (second: Run): number =>
@@ -280,14 +283,14 @@ async function rehearse(
     const other = deviation(reversed, 1)
     if (other === undefined) return runsFor(reversed)
     // The same action has just worked on the same rows, so the cause is in the memory of the process.
-    if (digest(meeting.actions[0]) === digest(meeting.actions[1])) return unknown(other)
+    if (digest(scenario.actions[0]) === digest(scenario.actions[1])) return unknown(other)
     return {
       kind: 'apart',
       reason: other,
-      isUnauthorized: statusOf(meeting.actions[1], reversed.results[1]) === UNAUTHORIZED,
+      isUnauthorized: statusOf(scenario.actions[1], reversed.results[1]) === UNAUTHORIZED,
     }
   } finally {
-    await ground.end()
+    await backend.end()
   }
 }
 

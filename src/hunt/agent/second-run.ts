@@ -18,12 +18,12 @@ import timers from 'node:timers'
 import promises from 'node:timers/promises'
 import { currentTask } from '../../race/task.ts'
 import { standIn } from '../../race/virtual.ts'
+import type { DatabaseState } from '../database-state.ts'
 import { databaseName, OWN_SESSION, requestShape, type Search, type StopCondition } from '../model.ts'
 import { hooks, OPERATION } from '../operation.ts'
-import type { State } from '../state.ts'
 import { type Agent, type Any, forever, wrap } from './agent.ts'
 import { Driver, databaseAddressOf } from './driver.ts'
-import { watchOutside } from './outside.ts'
+import { watchOutside } from './outside-services.ts'
 import type { RecordedOperation, Searcher } from './searcher.ts'
 import { handleWith, operationKeys, servers, watchServers } from './servers.ts'
 
@@ -164,7 +164,7 @@ export function awaitEntry(agent: Agent, entry: StopCondition): void {
       // `run` is a closure over ids from this run, so it needs the current rows, not the recorded rows.
       operations.set(key, {
         run,
-        state: await channel.call<State>('state', databaseName(await findClient())),
+        state: await channel.call<DatabaseState>('state', databaseName(await findClient())),
       })
     }
     return continues() ? context.run('call', run) : forever()

@@ -10,10 +10,10 @@ export function* permutationsOf({ permutations, sessions }: Spec): Generator<Spe
 }
 
 /** Yields every merge of the sessions' step lists, starting with the merges that favor the first session. */
-function* interleavings(piles: readonly (readonly SpecStep[])[]): Generator<SpecPermutation> {
-  if (piles.every((pile) => pile.length === 0)) yield []
-  for (const [index, [step, ...rest]] of piles.entries()) {
+function* interleavings(sessions: readonly (readonly SpecStep[])[]): Generator<SpecPermutation> {
+  if (sessions.every((steps) => steps.length === 0)) yield []
+  for (const [index, [step, ...rest]] of sessions.entries()) {
     if (step === undefined) continue
-    for (const after of interleavings(piles.with(index, rest))) yield [{ step, blockers: [] }, ...after]
+    for (const after of interleavings(sessions.with(index, rest))) yield [{ step, blockers: [] }, ...after]
   }
 }

@@ -54,13 +54,13 @@ export async function runSpec(spec: Spec, options: SpecRunOptions): Promise<Spec
     const cancel = async (processId: number) => {
       await watcher.query('select pg_catalog.pg_cancel_backend($1)', [processId])
     }
-    const stage = { spec, control, sessions, out, err }
+    const context = { spec, control, sessions, out, err }
     let permutations = 0
     let waits = 0
     for (const permutation of permutationsOf(spec)) {
-      await prepare(stage, permutation)
+      await prepare(context, permutation)
       waits += await runPermutation(permutation, { ...options, out, sessions, isBlocked, cancel })
-      await tearDown(stage)
+      await tearDown(context)
       permutations += 1
     }
     return { sessions: sessions.length, permutations, waits }
@@ -81,7 +81,7 @@ async function connect(connections: readonly SpecConnection[], applicationName: 
   }
 }
 
-interface Stage {
+interface RunContext {
   readonly spec: Spec
   readonly control: SpecConnection
   readonly sessions: readonly SpecConnection[]
@@ -89,43 +89,46 @@ interface Stage {
   err(text: string): void
 }
 
-async function prepare({ spec, control, sessions, out }: Stage, permutation: SpecPermutation): Promise<void> {
+async function prepare(
+  { spec, control, sessions, out }: RunContext,
+  permutation: SpecPermutation,
+): Promise<void> {
   out(`\nstarting permutation:${permutation.map(({ step }) => ` ${step.name}`).join('')}\n`)
   const jobs = [
-    ...spec.setups.map((sql) => ({ connection: control, sql, what: 'setup' })),
+    ...spec.setups.map((sql) => ({ connection: control, sql, label: 'setup' })),
     ...spec.sessions.map(({ name, setup }, at) => ({
       connection: sessions[at] as SpecConnection,
       sql: setup,
-      what: `setup of session ${name}`,
+      label: `setup of session ${name}`,
     })),
   ]
-  for (const { connection, sql, what } of jobs) {
-    const failure = await runAside(connection, sql, out)
+  for (const { connection, sql, label } of jobs) {
+    const failure = await runBlock(connection, sql, out)
     if (failure !== undefined)
-      throw new HoldfastError('RACE_SPEC_FAILED', { reason: `${what} failed: ${failure}` })
+      throw new HoldfastError('RACE_SPEC_FAILED', { reason: `${label} failed: ${failure}` })
   }
 }
 
 /** A failed teardown is reported, and the run continues. If the failure matters, the next setup fails. */
-async function tearDown({ spec, control, sessions, out, err }: Stage): Promise<void> {
+async function tearDown({ spec, control, sessions, out, err }: RunContext): Promise<void> {
   const jobs = [
     ...spec.sessions.map(({ name, teardown }, at) => ({
       connection: sessions[at] as SpecConnection,
       sql: teardown,
-      what: `teardown of session ${name}`,
+      label: `teardown of session ${name}`,
     })),
-    { connection: control, sql: spec.teardown, what: 'teardown' },
+    { connection: control, sql: spec.teardown, label: 'teardown' },
   ]
-  for (const { connection, sql, what } of jobs) {
-    const failure = await runAside(connection, sql, out)
-    if (failure !== undefined) err(`${what} failed: ${failure}`)
+  for (const { connection, sql, label } of jobs) {
+    const failure = await runBlock(connection, sql, out)
+    if (failure !== undefined) err(`${label} failed: ${failure}`)
   }
 }
 
 /**
  * Runs a setup or teardown block and prints the rows of its last statement. Returns the error text, if any.
  */
-async function runAside(
+async function runBlock(
   connection: SpecConnection,
   sql: string | undefined,
   out: (text: string) => void,

@@ -6,7 +6,7 @@
  * - GO: the gate runs the statement, posts `done`, keeps the result and blocks again. If the file was locked,
  *   the scheduler sends GO again after another transaction has ended.
  * - CONTINUE: the gate returns the result to the task, or throws the error.
- * - GIVE_UP: the schedule is aborted. This statement and all later statements throw, except ROLLBACK.
+ * - ABORT: the schedule is aborted. This statement and all later statements throw, except ROLLBACK.
  *
  * GO and CONTINUE are separate so that only one task runs JavaScript at a time. Statements run without a busy
  * timeout. Otherwise a task could wait inside SQLite for a lock whose holder the scheduler has paused.
@@ -17,7 +17,7 @@
 import { inTransaction, type SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import { reportError } from '../error-report.ts'
 import { currentTask } from '../task.ts'
-import { CONTINUE, type FromSqliteThread, GIVE_UP, GO, isFileLocked, type TaskTreatment } from './protocol.ts'
+import { ABORT, CONTINUE, type FromSqliteThread, GO, isFileLocked, type TaskTreatment } from './protocol.ts'
 import { withShiftedRowids } from './shift-rowids.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the arguments of driver methods are passed on unchanged
@@ -45,7 +45,7 @@ export class StatementGate {
   /**
    * Set while a remedy wraps the task in one transaction. `db` is the handle of the task's first statement.
    */
-  #whole: { db: SqliteDatabaseLike | undefined } | undefined
+  #wrapper: { db: SqliteDatabaseLike | undefined } | undefined
   /** The SQL text and the handle of each statement that was prepared after the driver was patched. */
   readonly #prepared = new WeakMap<object, { readonly text: string; readonly db: SqliteDatabaseLike }>()
   /** The handles that had an open transaction after their last statement. */
@@ -61,8 +61,8 @@ export class StatementGate {
   readonly #checked = new WeakSet<SqliteDatabaseLike>()
   /** For each failed libsql statement, a function that runs it again, and its handle. See `reset`. */
   readonly #failed = new Map<() => unknown, SqliteDatabaseLike>()
-  #inside = false
-  #givenUp = false
+  #bypassing = false
+  #aborted = false
   #shiftsIds = false
 
   constructor(parts: GateParts, treatment: TaskTreatment) {
@@ -86,13 +86,13 @@ export class StatementGate {
     this.#exec.set(database, exec)
     const gate = this
     database.prepare = function patchedPrepare(this: Any, text: string, ...rest: Any[]) {
-      const made = prepare.call(this, text, ...rest)
-      gate.#patchStatements(made)
-      gate.#prepared.set(made, { text, db: this })
-      return made
+      const instance = prepare.call(this, text, ...rest)
+      gate.#patchStatements(instance)
+      gate.#prepared.set(instance, { text, db: this })
+      return instance
     }
     database.exec = function patchedExec(this: Any, text: string) {
-      return gate.#pass({ db: this, text, values: [], perform: () => exec.call(this, text) })
+      return gate.#intercept({ db: this, text, values: [], perform: () => exec.call(this, text) })
     }
     database.close = function patchedClose(this: Any, ...args: Any[]) {
       gate.#open.delete(this)
@@ -100,8 +100,8 @@ export class StatementGate {
     }
   }
 
-  #patchStatements(made: Any): void {
-    const statement = holderOf(made, 'all')
+  #patchStatements(instance: Any): void {
+    const statement = holderOf(instance, 'all')
     if (statement === null || this.#patched.has(statement)) return
     this.#patched.add(statement)
     const gate = this
@@ -123,7 +123,7 @@ export class StatementGate {
             throw error
           }
         }
-        return gate.#pass({ db, text, values: args.flat(), perform })
+        return gate.#intercept({ db, text, values: args.flat(), perform })
       }
     }
   }
@@ -131,38 +131,38 @@ export class StatementGate {
   /** Prepares the gate for a new schedule. */
   open(shiftsIds: boolean): void {
     this.#shiftsIds = shiftsIds
-    this.#givenUp = false
+    this.#aborted = false
   }
 
   /** Runs the task in one transaction, which begins just before the task's first statement. */
   async inOneTransaction(body: () => unknown): Promise<unknown> {
-    const one: { db: SqliteDatabaseLike | undefined } = { db: undefined }
-    this.#whole = one
+    const wrapper: { db: SqliteDatabaseLike | undefined } = { db: undefined }
+    this.#wrapper = wrapper
     try {
       const value = await body()
-      if (one.db !== undefined) this.#order(one.db, 'commit')
+      if (wrapper.db !== undefined) this.#inject(wrapper.db, 'commit')
       return value
     } catch (error) {
-      if (one.db !== undefined && this.#isOpen(one.db)) this.#order(one.db, 'rollback')
+      if (wrapper.db !== undefined && this.#isOpen(wrapper.db)) this.#inject(wrapper.db, 'rollback')
       throw error
     } finally {
-      this.#whole = undefined
+      this.#wrapper = undefined
     }
   }
 
   /** Schedules an additional statement as if the task had sent it. */
-  #order(db: SqliteDatabaseLike, text: string): void {
-    this.#pass({ db, text, values: [], perform: () => this.#run(db, text) })
+  #inject(db: SqliteDatabaseLike, text: string): void {
+    this.#intercept({ db, text, values: [], perform: () => this.#run(db, text) })
   }
 
   /** Applies the remedy that is being tried, and returns the call to run. */
-  #treat(call: Call): Call {
+  #applyRemedy(call: Call): Call {
     const { whole, immediate } = this.#treatment
-    const one = this.#whole
-    if (whole !== undefined && one !== undefined && one.db === undefined) {
-      one.db = call.db
-      this.#order(call.db, whole)
-    } else if (one?.db !== undefined && one.db !== call.db) {
+    const wrapper = this.#wrapper
+    if (whole !== undefined && wrapper !== undefined && wrapper.db === undefined) {
+      wrapper.db = call.db
+      this.#inject(call.db, whole)
+    } else if (wrapper?.db !== undefined && wrapper.db !== call.db) {
       const error = new Error('statements on a second handle cannot be put into one transaction')
       this.#parts.post({ kind: 'uncontrolled', error: reportError(error) })
       throw error
@@ -196,33 +196,33 @@ export class StatementGate {
     this.#open.clear()
   }
 
-  #pass(given: Call): unknown {
+  #intercept(given: Call): unknown {
     if (this.#parts.check !== undefined && !this.#checked.has(given.db)) {
       this.#checked.add(given.db)
       this.#parts.check(given.db)
     }
-    if (this.#inside || currentTask.getStore() === undefined) return given.perform()
-    const call = this.#treat(given)
-    if (this.#givenUp) return this.#leave(call)
+    if (this.#bypassing || currentTask.getStore() === undefined) return given.perform()
+    const call = this.#applyRemedy(given)
+    if (this.#aborted) return this.#runAfterAbort(call)
     const { post, wait } = this.#parts
-    post({ kind: 'ask', text: call.text.trim(), values: call.values.map(plain) })
+    post({ kind: 'ask', text: call.text.trim(), values: call.values.map(cloneable) })
     let last: Attempt | undefined
     for (;;) {
       const signal = wait()
       if (signal === GO) {
         last = this.#attempt(call)
-        post({ kind: 'done', ...this.#told(call, last) })
+        post({ kind: 'done', ...this.#describeResult(call, last) })
       } else if (signal === CONTINUE && last !== undefined) {
         if ('error' in last) throw last.error
         return last.value
-      } else if (signal === GIVE_UP) {
-        this.#givenUp = true
-        return this.#leave(call)
+      } else if (signal === ABORT) {
+        this.#aborted = true
+        return this.#runAfterAbort(call)
       }
     }
   }
 
-  #leave({ text, perform }: Call): unknown {
+  #runAfterAbort({ text, perform }: Call): unknown {
     if (/^\s*rollback\b/i.test(text)) return perform()
     throw new Error('the schedule was aborted')
   }
@@ -230,7 +230,7 @@ export class StatementGate {
   /** Runs the statement without a busy timeout, because waiting inside the driver would block the thread. */
   #attempt(call: Call): Attempt {
     const { db, text } = call
-    this.#inside = true
+    this.#bypassing = true
     try {
       const timeoutMs = busyTimeoutMs(db)
       if (timeoutMs > 0) this.#run(db, 'pragma busy_timeout = 0')
@@ -244,18 +244,18 @@ export class StatementGate {
         if (timeoutMs > 0 && !SETS_TIMEOUT.test(text)) this.#run(db, `pragma busy_timeout = ${timeoutMs}`)
       }
     } finally {
-      this.#inside = false
+      this.#bypassing = false
     }
   }
 
   /** `inTransaction` may run a statement itself, which must bypass the scheduler. */
   #isOpen(db: SqliteDatabaseLike): boolean {
-    const inside = this.#inside
-    this.#inside = true
+    const wasBypassing = this.#bypassing
+    this.#bypassing = true
     try {
       return inTransaction(db)
     } finally {
-      this.#inside = inside
+      this.#bypassing = wasBypassing
     }
   }
 
@@ -266,7 +266,7 @@ export class StatementGate {
   /**
    * Records and returns whether a transaction is open. Also called after errors, which may cause a rollback.
    */
-  #note({ db, text }: Call, attempt: Attempt): boolean {
+  #trackTransaction({ db, text }: Call, attempt: Attempt): boolean {
     const open = this.#isOpen(db)
     if (!open) {
       this.#open.delete(db)
@@ -278,8 +278,8 @@ export class StatementGate {
     return true
   }
 
-  #told(call: Call, attempt: Attempt): Omit<Extract<FromSqliteThread, { kind: 'done' }>, 'kind'> {
-    const open = this.#note(call, attempt)
+  #describeResult(call: Call, attempt: Attempt): Omit<Extract<FromSqliteThread, { kind: 'done' }>, 'kind'> {
+    const open = this.#trackTransaction(call, attempt)
     const holds = this.#open.size > 0
     if ('error' in attempt)
       return {
@@ -301,7 +301,7 @@ export class StatementGate {
       rowCount ??= value.length
     }
     return {
-      rows: rows.slice(0, ROWS_SHOWN).map(shown),
+      rows: rows.slice(0, ROWS_SHOWN).map(withoutMetadata),
       rowCount,
       error: undefined,
       busy: false,
@@ -339,14 +339,14 @@ function isIterator(value: unknown): boolean {
 }
 
 /** Removes `_metadata`, in which libsql reports the duration of the statement. */
-function shown(row: unknown): unknown {
-  if (typeof row !== 'object' || row === null) return plain(row)
+function withoutMetadata(row: unknown): unknown {
+  if (typeof row !== 'object' || row === null) return cloneable(row)
   const { _metadata, ...rest } = row as Record<string, unknown>
-  return plain(rest)
+  return cloneable(rest)
 }
 
 /** Returns a copy that can be posted to another thread, or a string if the value cannot be cloned. */
-function plain(value: unknown): unknown {
+function cloneable(value: unknown): unknown {
   try {
     return structuredClone(value)
   } catch {

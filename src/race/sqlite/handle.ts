@@ -5,7 +5,7 @@ import { poolOfStore } from '../../store/pool-of.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
 import type { Store } from '../../store/store.ts'
 import type { Race } from '../race.ts'
-import { driverOf, loadSqliteClass } from './driver-of.ts'
+import { driverOf, loadSqliteClass } from './detect-driver.ts'
 
 export interface SqliteHandle {
   readonly handle: SqliteDatabaseLike

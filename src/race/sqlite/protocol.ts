@@ -22,7 +22,7 @@ export interface SqliteThreadStart {
   readonly treatment: TaskTreatment
   /** With `--workers`, redirects the race's database file to the copy of this worker process. */
   readonly redirect?: SqliteRedirect | undefined
-  /** Shared memory. `signal[0]` is GO, CONTINUE or GIVE_UP, or 0 while the thread must wait. */
+  /** Shared memory. `signal[0]` is GO, CONTINUE or ABORT, or 0 while the thread must wait. */
   readonly signal: Int32Array
   /** Shared memory with the task's `virtualMs` and `clockMs`. */
   readonly times: Float64Array
@@ -33,7 +33,7 @@ export const GO = 1
 /** Signals the thread to return the statement's result to the task. */
 export const CONTINUE = 2
 /** Signals that the schedule is aborted. Every statement except ROLLBACK then fails. */
-export const GIVE_UP = 3
+export const ABORT = 3
 
 /** Messages from the scheduler. The thread can receive them only while it is not blocked in a statement. */
 export type ToSqliteThread =

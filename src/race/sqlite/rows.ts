@@ -21,7 +21,7 @@ export function findSqliteTables(db: SqliteDatabaseLike): Tables {
   const columns = new Map(
     names.map((name) => [name, db.prepare('select * from pragma_table_info(?)').all(name) as Column[]]),
   )
-  const own = new Map([...columns].map(([name, all]) => [name, ownOf(all)]))
+  const own = new Map([...columns].map(([name, all]) => [name, rowidAliasOf(all)]))
   const generating = names.filter((name) => (own.get(name)?.length ?? 0) > 0)
   return {
     statement: names.join('\n'),
@@ -43,7 +43,7 @@ export function findSqliteTables(db: SqliteDatabaseLike): Tables {
 /**
  * Returns the column that is an alias of the rowid, if any. `noise.ts` handles columns with random defaults.
  */
-function ownOf(columns: readonly Column[]): string[] {
+function rowidAliasOf(columns: readonly Column[]): string[] {
   const keys = columns.filter(({ pk }) => pk > 0)
   return keys.filter(({ type }) => keys.length === 1 && /^integer$/i.test(type)).map(({ name }) => name)
 }

@@ -71,7 +71,7 @@ function tryInsert(db: SqliteDatabaseLike, { table, rowid }: Placeholder): boole
       rowid,
       ...columns.map(({ type }) => (/^blob$/i.test(String(type)) ? `cast(${rowid} as blob)` : rowid)),
     ]
-    runUnnoticed(
+    runWithoutSideEffects(
       db,
       table,
       `insert or abort into main.${quoteSqliteName(table)} (${names.join()}) values (${values.join()})`,
@@ -85,7 +85,7 @@ function tryInsert(db: SqliteDatabaseLike, { table, rowid }: Placeholder): boole
 function release(db: SqliteDatabaseLike, inserted: readonly Placeholder[]): void {
   try {
     for (const { table, rowid } of inserted)
-      runUnnoticed(db, table, `delete from main.${quoteSqliteName(table)} where _rowid_ = ${rowid}`)
+      runWithoutSideEffects(db, table, `delete from main.${quoteSqliteName(table)} where _rowid_ = ${rowid}`)
     db.exec('release holdfast_shift')
   } catch (error) {
     db.exec('rollback')
@@ -97,7 +97,7 @@ function release(db: SqliteDatabaseLike, inserted: readonly Placeholder[]): void
  * Runs `text` with the table's triggers, checks and foreign keys disabled. Preserves `last_insert_rowid()`
  * and `changes()`.
  */
-function runUnnoticed(db: SqliteDatabaseLike, table: string, text: string): void {
+function runWithoutSideEffects(db: SqliteDatabaseLike, table: string, text: string): void {
   const [last] = all(db, 'select cast(last_insert_rowid() as text) as id, changes() as changes')
   const triggers = all(
     db,

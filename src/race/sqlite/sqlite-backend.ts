@@ -8,7 +8,7 @@ import type { Race, RaceDatabase } from '../race.ts'
 import type { Trial } from '../remedy/propose.ts'
 import { INDEX } from '../remedy/unique-index.ts'
 import { wallClock } from '../virtual.ts'
-import { ledTo } from '../workers/redirect-sqlite.ts'
+import { currentSqliteRedirect } from '../workers/redirect-sqlite.ts'
 import { markIds } from './generated-ids.ts'
 import { fileOf, moduleOf, type SqliteHandle } from './handle.ts'
 import type { TaskTreatment } from './protocol.ts'
@@ -19,7 +19,7 @@ import { SqliteState } from './sqlite-state.ts'
 import { SqliteWaits } from './sqlite-waits.ts'
 import { TaskWorker } from './task-worker.ts'
 
-export interface SqliteGroundOptions {
+export interface SqliteBackendOptions {
   readonly stallMs: number
   /** The remedy to apply to the tasks, if any. */
   readonly trial: Trial | undefined
@@ -31,10 +31,10 @@ export interface SqliteGroundOptions {
  *
  * @throws CONFIG_INVALID if the race has no `module`, or if the database is not a file
  */
-export async function openSqliteGround(
+export async function openSqliteBackend(
   race: Race,
   { handle, close }: SqliteHandle,
-  { stallMs, trial }: SqliteGroundOptions,
+  { stallMs, trial }: SqliteBackendOptions,
 ): Promise<RaceBackend> {
   const module = moduleOf(race)
   const names = Object.keys(race.definition.tasks)
@@ -55,7 +55,14 @@ export async function openSqliteGround(
     dropIndex() // A killed search may have left the index of a remedy.
     for (const [index, task] of names.entries()) {
       const treatment = treatmentOf(task, trial)
-      const worker = new TaskWorker({ module, race: race.name, task, index, treatment, redirect: ledTo() })
+      const worker = new TaskWorker({
+        module,
+        race: race.name,
+        task,
+        index,
+        treatment,
+        redirect: currentSqliteRedirect(),
+      })
       workers.push(worker)
       // Threads start one at a time, because the race file may write to the database while it loads.
       await worker.ready()

@@ -19,7 +19,7 @@ export class SqliteWaits implements Waits {
   readonly #parts: SqliteWaitsParts
   readonly #taskOf = new Map<Op, Task>()
   /** Counts the statements that left no transaction open, and so may have released a lock. */
-  #ends = 0
+  #releases = 0
   /** For each blocked statement, the value of `#releases` at its last attempt. */
   readonly #busyAt = new WeakMap<Op, number>()
 
@@ -36,14 +36,14 @@ export class SqliteWaits implements Waits {
   answered(op: Op): void {
     const task = this.#taskOf.get(op)
     this.#taskOf.delete(op)
-    if (task === undefined || op.kind !== 'statement' || !this.#workerOf(task).letGo) return
-    this.#ends += 1
+    if (task === undefined || op.kind !== 'statement' || !this.#workerOf(task).mayHaveReleasedLock) return
+    this.#releases += 1
     for (const worker of this.#parts.workers) worker.refused = false
   }
 
   async untilAnsweredOrBlocked(op: Op, sentAt: number): Promise<readonly string[] | undefined> {
     if (op.answer === undefined && sentAt === 0) {
-      if (this.#busyAt.get(op) === this.#ends) return op.step?.waitedFor ?? []
+      if (this.#busyAt.get(op) === this.#releases) return op.step?.waitedFor ?? []
       op.settled = op.send(op.step as Step).then(
         (value) => {
           op.answer = { value }
@@ -57,7 +57,7 @@ export class SqliteWaits implements Waits {
     if (!(await settledWithin(op, stallMs))) throw unanswered(op, stallMs)
     if (op.answer === undefined || !('value' in op.answer) || op.answer.value !== BUSY) return undefined
     delete op.answer
-    this.#busyAt.set(op, this.#ends)
+    this.#busyAt.set(op, this.#releases)
     const task = this.#taskOf.get(op)
     const others = (holds: (worker: TaskWorker) => boolean): string[] =>
       names.filter((name, index) => name !== task?.name && holds(workers[index] as TaskWorker))

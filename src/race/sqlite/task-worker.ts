@@ -2,9 +2,9 @@ import { Worker } from 'node:worker_threads'
 import { type ErrorReport, errorOf } from '../error-report.ts'
 import { currentTask, type Op, type Task } from '../task.ts'
 import {
+  ABORT,
   CONTINUE,
   type FromSqliteThread,
-  GIVE_UP,
   GO,
   isFileLocked,
   type SqliteThreadStart,
@@ -21,7 +21,7 @@ export class TaskWorker {
   /** A transaction of the task is open on one of its handles, as of its last statement. */
   inTransaction = false
   /** True if the last statement left no transaction open on its handle, and so may have released a lock. */
-  letGo = false
+  mayHaveReleasedLock = false
   /** True if the task found the file locked, and no lock has been released since. */
   refused = false
   /** True until the task ends. Some drivers keep a read lock during that time, even without a transaction. */
@@ -56,7 +56,7 @@ export class TaskWorker {
       this.#worker.on('message', (message: FromSqliteThread) => {
         if (message.kind === 'ready') resolve()
         else if (message.kind === 'failed') fail(errorOf(message.error))
-        else this.#hear(message)
+        else this.#onMessage(message)
       })
       this.#worker.on('error', fail)
       this.#worker.on('exit', () => fail(new Error(`the thread of task ${start.task} has ended`)))
@@ -81,7 +81,7 @@ export class TaskWorker {
     const ended = new Promise((resolve, reject) => {
       this.#end = { resolve, reject }
     })
-    this.#tell(task, { kind: 'run', seed, shiftsIds })
+    this.#sendMessage(task, { kind: 'run', seed, shiftsIds })
     return ended
   }
 
@@ -101,14 +101,14 @@ export class TaskWorker {
     await this.#worker.terminate()
   }
 
-  #hear(message: Exclude<FromSqliteThread, { kind: 'ready' | 'failed' }>): void {
+  #onMessage(message: Exclude<FromSqliteThread, { kind: 'ready' | 'failed' }>): void {
     const task = this.#task
     if (message.kind === 'reset') this.#reset?.()
     if (message.kind === 'done') {
       this.inTransaction = message.holds
       this.#hadError ||= message.error !== undefined
       const busy = message.busy || (message.error !== undefined && isFileLocked(message.error.fields))
-      this.letGo = !message.open && !busy
+      this.mayHaveReleasedLock = !message.open && !busy
       if (busy) this.refused = true
       this.#done?.(message)
     }
@@ -121,7 +121,7 @@ export class TaskWorker {
     else if (message.kind === 'uncontrolled') task.uncontrolled = errorOf(message.error)
     else {
       task.lasting = message.lasting && errorOf(message.lasting)
-      this.#arm(task, message.timers)
+      this.#registerTimers(task, message.timers)
     }
   }
 
@@ -150,12 +150,12 @@ export class TaskWorker {
       .ask({ kind: 'statement', text, values, enabled: () => true, send: go })
       // The thread keeps the original error, so a failed statement also needs only the CONTINUE signal.
       .then(
-        () => this.#goOn(task),
-        () => (task.closed ? this.#signalTo(task, GIVE_UP) : this.#goOn(task)),
+        () => this.#resume(task),
+        () => (task.closed ? this.#signalTo(task, ABORT) : this.#resume(task)),
       )
   }
 
-  #arm(task: Task, timers: Extract<FromSqliteThread, { kind: 'idle' }>['timers']): void {
+  #registerTimers(task: Task, timers: Extract<FromSqliteThread, { kind: 'idle' }>['timers']): void {
     // A task may sleep and retry after SQLITE_BUSY. Each retry would fail until a lock is released, so the
     // task's timers are postponed until then.
     const isRefused = (): boolean => this.refused
@@ -171,7 +171,7 @@ export class TaskWorker {
         enabled: () => true,
         send: async () => {},
         resolve: () => {
-          this.#tell(task, { kind: 'fire', at })
+          this.#sendMessage(task, { kind: 'fire', at })
           task.pause(Math.max(0, dueMs - task.virtualMs))
           task.pending.splice(0)
         },
@@ -181,12 +181,12 @@ export class TaskWorker {
     task.pending.splice(0, task.pending.length, ...ops)
   }
 
-  #goOn(task: Task): void {
+  #resume(task: Task): void {
     task.driverWork = 1
     this.#signalTo(task, CONTINUE)
   }
 
-  #tell(task: Task, message: ToSqliteThread): void {
+  #sendMessage(task: Task, message: ToSqliteThread): void {
     task.driverWork = 1
     this.#times.set([task.virtualMs, task.clockMs])
     this.#post(message)

@@ -9,8 +9,8 @@ import { runAgain } from '../remedy/one-transaction.ts'
 import { isResponse, plain, withBody } from '../returned.ts'
 import { Task } from '../task.ts'
 import { turn, virtualise } from '../virtual.ts'
-import { checkLed, redirectSqlite } from '../workers/redirect-sqlite.ts'
-import { DRIVERS, loadSqliteClass } from './driver-of.ts'
+import { checkRedirected, redirectSqlite } from '../workers/redirect-sqlite.ts'
+import { DRIVERS, loadSqliteClass } from './detect-driver.ts'
 import { StatementGate } from './gate.ts'
 import { sqliteOf } from './handle.ts'
 import { type FromSqliteThread, isRefused, type SqliteThreadStart, type ToSqliteThread } from './protocol.ts'
@@ -42,7 +42,7 @@ async function serve(): Promise<void> {
     redirect &&
     ((db: SqliteDatabaseLike): void => {
       try {
-        checkLed(db, redirect)
+        checkRedirected(db, redirect)
       } catch (error) {
         refuse(error)
         throw error
@@ -114,7 +114,7 @@ function patchDrivers(gate: StatementGate, module: string): void {
 async function report(): Promise<void> {
   reports += 1
   const mine = reports
-  let saidAfter: number | undefined
+  let reportedAtStop: number | undefined
   for (let idle = 0; ; idle += 1) {
     await turn()
     if (reports !== mine) return
@@ -127,8 +127,8 @@ async function report(): Promise<void> {
       return
     }
     if (task.working() !== undefined) idle = 0
-    else if (pending.length > 0 || (idle > IDLE_TURNS && saidAfter !== stops)) {
-      saidAfter = stops
+    else if (pending.length > 0 || (idle > IDLE_TURNS && reportedAtStop !== stops)) {
+      reportedAtStop = stops
       post({
         kind: 'idle',
         timers: pending.map(({ text, dueMs = 0, again = false }) => ({ text, dueMs, again })),

@@ -16,12 +16,12 @@ import type { Known } from '../unit.ts'
 import { standIn } from '../virtual.ts'
 import type { FromWorker, Redirect, ToWorker, WorkerStart } from './protocol.ts'
 import { type PgClientClass, redirectPg, redirectPgOf, refusedConnection } from './redirect-pg.ts'
-import { checkLed, redirectSqlite } from './redirect-sqlite.ts'
+import { checkRedirected, redirectSqlite } from './redirect-sqlite.ts'
 
 interface Open {
   readonly race: Race
   readonly options: ResolvedOptions
-  readonly ground: RaceBackend
+  readonly backend: RaceBackend
   readonly runner: ScheduleRunner
 }
 
@@ -42,7 +42,7 @@ process.on('message', (message: ToWorker) => {
       failed ??= error
       return { kind: 'failed', error: reportError(error) }
     })
-    if (answer !== undefined) tell(answer)
+    if (answer !== undefined) reply(answer)
   })
 })
 
@@ -52,18 +52,20 @@ async function handle(message: ToWorker): Promise<FromWorker | undefined> {
     return { kind: 'ready' }
   }
   if (open === undefined || failed !== undefined) throw failed
-  const { race, options, ground, runner } = open
+  const { race, options, backend, runner } = open
   switch (message.kind) {
     case 'run':
       return { kind: 'ran', ran: await unlessRefused(runner.run(message.unit)) }
     case 'know':
       runner.know(message.known)
-      await compare(runner, message.known, Object.keys(race.definition.tasks)).catch((error: unknown) => {
-        failed = error
-      })
+      await checkSerialOutcome(runner, message.known, Object.keys(race.definition.tasks)).catch(
+        (error: unknown) => {
+          failed = error
+        },
+      )
       return undefined
     case 'remedies':
-      await ground.end()
+      await backend.end()
       return { kind: 'remedies', remedies: await remediesOf(race, message.report, runner.serial, options) }
   }
 }
@@ -74,10 +76,14 @@ async function begin({ module, race: name, options: given, redirect }: WorkerSta
   if (redirect.kind === 'pg') redirectPgOf(module, redirect)
   // No callback is needed: a refused file makes `setup` throw, and tasks open files in their own threads.
   else redirectSqlite(redirect, module, () => {})
-  const race = led(await watchLoading(module, () => loadRace(module, name), given.spinMs), module, redirect)
+  const race = withClonedStore(
+    await watchLoading(module, () => loadRace(module, name), given.spinMs),
+    module,
+    redirect,
+  )
   const options = resolveRaceOptions({ ...race.definition.options, ...given })
-  const ground = await unlessRefused(openGround(race, options))
-  const runner = new ScheduleRunner(race, options, ground)
+  const backend = await unlessRefused(openGround(race, options))
+  const runner = new ScheduleRunner(race, options, backend)
   // A warm-up run opens connections and prepares statements, so that all later runs take the same steps.
   await unlessRefused(
     runner.run({
@@ -86,7 +92,7 @@ async function begin({ module, race: name, options: given, redirect }: WorkerSta
       draw: 0,
     }),
   )
-  return { race, options, ground, runner }
+  return { race, options, backend, runner }
 }
 
 /**
@@ -108,7 +114,7 @@ async function unlessRefused<T>(work: Promise<T>): Promise<T> {
  * Returns the race with its store redirected to this worker's clone.
  * @throws RACE_CLONE_FAILED if the store cannot be redirected
  */
-function led(race: Race, module: string, redirect: Redirect): Race {
+function withClonedStore(race: Race, module: string, redirect: Redirect): Race {
   const here = { ...race, definition: { ...race.definition, module } }
   if (redirect.kind === 'pg') {
     redirectPg(poolOf(here).Client as unknown as PgClientClass, redirect)
@@ -122,7 +128,7 @@ function led(race: Race, module: string, redirect: Redirect): Race {
   const sqlite = sqliteOf(copied)?.open()
   if (sqlite === undefined) return copied
   try {
-    checkLed(sqlite.handle, redirect)
+    checkRedirected(sqlite.handle, redirect)
   } finally {
     sqlite.close()
   }
@@ -133,7 +139,7 @@ function led(race: Race, module: string, redirect: Redirect): Race {
  * Checks that a serial order has the expected outcome on this clone. Code that depends on the clone, for
  * example on the database name, would cause false findings.
  */
-async function compare(
+async function checkSerialOutcome(
   runner: ScheduleRunner,
   { noise, serial: [first] }: Known,
   names: readonly string[],
@@ -152,7 +158,7 @@ async function compare(
  * Sends a reply to the parent. Falls back to JSON if a value cannot be cloned, such as the result of a custom
  * type parser. Ignores delivery errors, because the parent may have exited.
  */
-function tell(answer: FromWorker): void {
+function reply(answer: FromWorker): void {
   try {
     process.send?.(answer, () => {})
   } catch {

@@ -18,10 +18,10 @@ export interface Clones<Redirect> {
  * The advisory lock that a search holds while it creates clones or drops abandoned clones. A new clone has no
  * session yet, so without the lock another search would consider it abandoned.
  */
-const MAKING = 0x52414345
+const CLONE_LOCK = 0x52414345
 /** How long to wait for another search to release `CLONE_LOCK`. */
-const MAKING_MS = 60_000
-const LOOK_MS = 200
+const CLONE_LOCK_WAIT_MS = 60_000
+const POLL_MS = 200
 
 type Pool = PoolLike & { readonly options: object }
 
@@ -35,37 +35,37 @@ type Pool = PoolLike & { readonly options: object }
 export async function clonePg(pool: Pool, count: number): Promise<Clones<PgRedirect>> {
   await closeIdle(pool)
   const from = pgAddressOf(pool.Client as unknown as PgClientClass, pool.options)
-  const made: string[] = []
+  const created: string[] = []
   const keepers: RawClient[] = []
   const drop = async (): Promise<void> => {
     await Promise.allSettled(keepers.map((keeper) => keeper.end()))
-    if (made.length > 0) await within(pool, (server) => dropAll(server, made))
+    if (created.length > 0) await withSession(pool, (server) => dropAll(server, created))
   }
   try {
-    await alone(pool, async (server) => {
+    await withCloneLock(pool, async (server) => {
       const { rows } = await server.query(
         'select oid::bigint::text as oid from pg_catalog.pg_database where datname = current_database()',
       )
       const prefix = `holdfast_race_${rows[0].oid}_`
-      await sweep(server, prefix)
+      await dropAbandoned(server, prefix)
       const run = randomBytes(4).toString('hex')
       for (let at = 0; at < count; at += 1) {
         const name = `${prefix}${run}_${at}`
-        await create(server, name, made[0] ?? from.database)
-        made.push(name)
+        await create(server, name, created[0] ?? from.database)
+        created.push(name)
         await copySettings(server, name)
       }
-      for (const name of made) keepers.push(await keep(pool, name))
+      for (const name of created) keepers.push(await markInUse(pool, name))
     })
   } catch (error) {
     await drop().catch(() => {})
     throw error
   }
-  return { redirects: made.map((to) => ({ from, to })), drop }
+  return { redirects: created.map((to) => ({ from, to })), drop }
 }
 
 /** Runs `work` in a session on the original database. Other searches cannot clone it during that time. */
-async function within(pool: Pool, work: (server: RawClient) => Promise<void>): Promise<void> {
+async function withSession(pool: Pool, work: (server: RawClient) => Promise<void>): Promise<void> {
   const server = await openControl(pool)
   try {
     await work(server)
@@ -78,24 +78,24 @@ async function within(pool: Pool, work: (server: RawClient) => Promise<void>): P
  * Runs `work` while holding `CLONE_LOCK`. Polls with short sessions, because a session that waited for the
  * lock would prevent the holder from using the database as a template.
  */
-async function alone(pool: Pool, work: (server: RawClient) => Promise<void>): Promise<void> {
+async function withCloneLock(pool: Pool, work: (server: RawClient) => Promise<void>): Promise<void> {
   const began = realNow()
   for (let done = false; !done; ) {
-    if (realNow() - began > MAKING_MS) {
+    if (realNow() - began > CLONE_LOCK_WAIT_MS) {
       throw new HoldfastError('RACE_CLONE_FAILED', {
         reason: 'timed out waiting for another search to finish cloning the same database',
       })
     }
-    await within(pool, async (server) => {
-      const { rows } = await server.query('select pg_try_advisory_lock($1) as mine', [MAKING])
+    await withSession(pool, async (server) => {
+      const { rows } = await server.query('select pg_try_advisory_lock($1) as mine', [CLONE_LOCK])
       done = rows[0].mine
       if (done) await work(server)
     })
-    if (!done) await new Promise((resolve) => setTimeout(resolve, LOOK_MS))
+    if (!done) await new Promise((resolve) => setTimeout(resolve, POLL_MS))
   }
 }
 
-async function keep(pool: Pool, name: string): Promise<RawClient> {
+async function markInUse(pool: Pool, name: string): Promise<RawClient> {
   const keeper = await openControl(pool, { database: name })
   // The server may stop before this connection is closed, which must not crash the process.
   ;(keeper as unknown as NodeJS.EventEmitter).on('error', () => {})
@@ -118,7 +118,7 @@ async function create(server: RawClient, name: string, template: string): Promis
   } catch (error) {
     throw new HoldfastError(
       'RACE_CLONE_FAILED',
-      { reason: await whyNot(server, template, error as Error & { code?: string }) },
+      { reason: await describeCloneFailure(server, template, error as Error & { code?: string }) },
       {
         cause: error,
       },
@@ -126,20 +126,20 @@ async function create(server: RawClient, name: string, template: string): Promis
   }
 }
 
-async function whyNot(
+async function describeCloneFailure(
   server: RawClient,
   template: string,
   { code, message }: Error & { code?: string },
 ): Promise<string> {
-  const tried = `cannot clone the database "${template}" for a worker`
+  const prefix = `cannot clone the database "${template}" for a worker`
   if (code === '42501') {
     const { rows } = await server.query(
       'select rolname as role, rolcreatedb or rolsuper as creates from pg_catalog.pg_roles where rolname = current_user',
     )
     const { role, creates } = rows[0]
     return creates
-      ? `${tried}: the role "${role}" is not its owner; run: alter database ${quoted(template)} owner to ${quoted(role)}`
-      : `${tried}: the role "${role}" lacks the CREATEDB privilege; run: alter role ${quoted(role)} createdb (or run without workers)`
+      ? `${prefix}: the role "${role}" is not its owner; run: alter database ${quoted(template)} owner to ${quoted(role)}`
+      : `${prefix}: the role "${role}" lacks the CREATEDB privilege; run: alter role ${quoted(role)} createdb (or run without workers)`
   }
   if (code === '55006') {
     // Lists the other sessions, so that the user can end them.
@@ -147,9 +147,9 @@ async function whyNot(
       select pid, coalesce(nullif(application_name, ''), 'without a name') as name, coalesce(host(client_addr), 'local') as host
       from pg_catalog.pg_stat_activity where datname = current_database() and pid <> pg_backend_pid() order by pid limit 5`)
     const sessions = rows.map(({ pid, name, host }) => `${pid} (${name}, ${host})`).join(', ')
-    return `${tried} while other sessions use it: end ${sessions === '' ? 'them' : sessions}, or run without workers`
+    return `${prefix} while other sessions use it: end ${sessions === '' ? 'them' : sessions}, or run without workers`
   }
-  return `${tried}: ${message}`
+  return `${prefix}: ${message}`
 }
 
 /**
@@ -163,11 +163,11 @@ async function copySettings(server: RawClient, name: string): Promise<void> {
   for (const { role, setting } of rows as { role: string | null; setting: string }[]) {
     const at = setting.indexOf('=')
     const [parameter, value] = [setting.slice(0, at), setting.slice(at + 1)]
-    const whose =
+    const target =
       role === null ? `database ${quoted(name)}` : `role ${quoted(role)} in database ${quoted(name)}`
     // The elements of a list are already quoted. Quoting the whole list would turn it into one element.
     const text = LISTS.has(parameter) ? value : `'${value.replaceAll("'", "''")}'`
-    await server.query(`alter ${whose} set ${parameter} to ${text}`)
+    await server.query(`alter ${target} set ${parameter} to ${text}`)
   }
 }
 
@@ -182,7 +182,7 @@ const LISTS = new Set([
 ])
 
 /** Drops the clones that have no session. They were left by searches that were killed. */
-async function sweep(server: RawClient, prefix: string): Promise<void> {
+async function dropAbandoned(server: RawClient, prefix: string): Promise<void> {
   const { rows } = await server.query(
     `select datname as name from pg_catalog.pg_database d where starts_with(datname, $1)
        and not exists (select from pg_catalog.pg_stat_activity a where a.datid = d.oid)`,

@@ -6,7 +6,7 @@ import { resolve } from 'node:path'
 import { fileURLToPath } from 'node:url'
 import { HoldfastError, isHoldfastError } from '../../core/index.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
-import type { DriverName } from '../sqlite/driver-of.ts'
+import type { DriverName } from '../sqlite/detect-driver.ts'
 import { fileOf } from '../sqlite/handle.ts'
 
 // biome-ignore lint/suspicious/noExplicitAny: the arguments of driver classes are passed on unchanged
@@ -19,11 +19,11 @@ export interface SqliteRedirect {
   readonly drivers: readonly DriverName[]
 }
 
-let led: SqliteRedirect | undefined
+let installed: SqliteRedirect | undefined
 
 /** Returns the redirect that `redirectSqlite` installed in this thread, if any. */
-export function ledTo(): SqliteRedirect | undefined {
-  return led
+export function currentSqliteRedirect(): SqliteRedirect | undefined {
+  return installed
 }
 
 /**
@@ -35,16 +35,16 @@ export function redirectSqlite(
   module: string,
   refused: (error: HoldfastError<'RACE_CLONE_FAILED'>) => void,
 ): void {
-  led = redirect
-  const leading = (Database: Any): Any => leadingTo(redirect, Database, refused)
+  installed = redirect
+  const redirected = (Database: Any): Any => redirectClass(redirect, Database, refused)
   const require = createRequire(fileURLToPath(module))
   for (const name of redirect.drivers) {
     if (name === 'node:sqlite') {
       const loaded = require(name)
-      loaded.DatabaseSync = leading(loaded.DatabaseSync)
+      loaded.DatabaseSync = redirected(loaded.DatabaseSync)
       syncBuiltinESMExports()
     } else {
-      exporting(require.resolve(name), leading, () => require(name))
+      replaceExports(require.resolve(name), redirected, () => require(name))
     }
   }
 }
@@ -53,7 +53,7 @@ export function redirectSqlite(
  * Replaces the exports of a CommonJS module while it loads. A later change would not affect `import`, because
  * Node takes a snapshot of the exports right after loading.
  */
-function exporting(file: string, change: (exports: Any) => Any, load: () => void): void {
+function replaceExports(file: string, change: (exports: Any) => Any, load: () => void): void {
   const { _extensions: extensions } = Module as unknown as {
     readonly _extensions: Record<string, (module: Any, path: string) => void>
   }
@@ -69,7 +69,7 @@ function exporting(file: string, change: (exports: Any) => Any, load: () => void
   }
 }
 
-function leadingTo(
+function redirectClass(
   redirect: SqliteRedirect,
   Database: Any,
   refused: (error: HoldfastError<'RACE_CLONE_FAILED'>) => void,
@@ -120,7 +120,7 @@ function samePath(one: string, other: string): boolean {
  * Checks that a handle uses the worker's copy or an in-memory database, which other workers cannot see.
  * @throws RACE_CLONE_FAILED if the handle uses another file
  */
-export function checkLed(handle: SqliteDatabaseLike, { from, to }: SqliteRedirect): void {
+export function checkRedirected(handle: SqliteDatabaseLike, { from, to }: SqliteRedirect): void {
   const file = fileOf(handle)
   if (file === undefined || samePath(file, to)) return
   throw new HoldfastError('RACE_CLONE_FAILED', {

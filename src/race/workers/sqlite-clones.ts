@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os'
 import { basename, join } from 'node:path'
 import { HoldfastError } from '../../core/index.ts'
 import type { SqliteDatabaseLike } from '../../store/sqlite/sqlite-client.ts'
-import { loadedDrivers } from '../sqlite/driver-of.ts'
+import { loadedDrivers } from '../sqlite/detect-driver.ts'
 import { fileOf, type SqliteHandle } from '../sqlite/handle.ts'
 import type { Clones } from './pg-clones.ts'
 import type { SqliteRedirect } from './redirect-sqlite.ts'
@@ -33,8 +33,7 @@ export function cloneSqlite(
     const from = fileOf(handle)
     if (from === undefined) {
       throw new HoldfastError('RACE_CLONE_FAILED', {
-        reason:
-          'cannot copy the database for a worker: it is in memory or on a server, and not in a file',
+        reason: 'cannot copy the database for a worker: it is in memory or on a server, and not in a file',
       })
     }
     const targets = Array.from({ length: count }, (_, at) => {

@@ -7,9 +7,9 @@ import { Worker } from './worker.ts'
 /**
  * Each worker is sent up to two schedules, so that it can start the second without waiting for the parent.
  */
-const AT_HAND = 2
+const SENT_PER_WORKER = 2
 /** Schedules in flight per worker. The surplus keeps the other workers busy while one schedule is slow. */
-const AHEAD = 4
+const IN_FLIGHT_PER_WORKER = 4
 
 interface Job {
   readonly unit: Unit
@@ -25,7 +25,7 @@ export class WorkerPool implements UnitRunner {
 
   constructor(count: number) {
     this.#workers = Array.from({ length: count }, (_, index) => new Worker(index))
-    this.width = AHEAD * count
+    this.width = IN_FLIGHT_PER_WORKER * count
   }
 
   /** Loads the race in each process. Rejects with the error of the first worker that fails. */
@@ -43,12 +43,12 @@ export class WorkerPool implements UnitRunner {
   #dispatch(): void {
     for (;;) {
       const idlest = this.#workers.reduce((least, other) => (other.load < least.load ? other : least))
-      if (idlest.load >= AT_HAND) return
+      if (idlest.load >= SENT_PER_WORKER) return
       const job = this.#queue.shift()
       if (job === undefined) return
       idlest
-        .ask({ kind: 'run', unit: job.unit })
-        .then((answer) => job.resolve((answer as Extract<FromWorker, { kind: 'ran' }>).ran), job.reject)
+        .request({ kind: 'run', unit: job.unit })
+        .then((reply) => job.resolve((reply as Extract<FromWorker, { kind: 'ran' }>).ran), job.reject)
         .finally(() => this.#dispatch())
     }
   }
@@ -56,7 +56,7 @@ export class WorkerPool implements UnitRunner {
   know({ noise: { kinds, constants }, serial, idPlaces }: Known): void {
     // Send plain data, because private fields are lost in serialization.
     for (const worker of this.#workers)
-      worker.tell({ kind: 'know', known: { noise: { kinds, constants }, serial, idPlaces } })
+      worker.send({ kind: 'know', known: { noise: { kinds, constants }, serial, idPlaces } })
   }
 
   /**
@@ -66,12 +66,12 @@ export class WorkerPool implements UnitRunner {
   async remedies(report: RaceReport): Promise<readonly RemedyResult[]> {
     const [first, ...others] = this.#workers as [Worker, ...Worker[]]
     const ended = Promise.all(others.map((worker) => worker.end()))
-    const answer = (await first.ask({ kind: 'remedies', report })) as Extract<
+    const reply = (await first.request({ kind: 'remedies', report })) as Extract<
       FromWorker,
       { kind: 'remedies' }
     >
     await ended
-    return answer.remedies
+    return reply.remedies
   }
 
   /** Stops all workers. Safe to call twice. */

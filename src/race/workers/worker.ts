@@ -11,7 +11,7 @@ const KEPT_FLAGS = /^--(experimental-|no-experimental-|conditions=|import=|requi
 const END_MS = 2_000
 
 interface Waiting {
-  resolve(answer: FromWorker): void
+  resolve(reply: FromWorker): void
   reject(error: Error): void
 }
 
@@ -53,10 +53,10 @@ export class Worker {
         else ended()
       })
     })
-    this.#child.on('message', (answer: FromWorker) => {
+    this.#child.on('message', (reply: FromWorker) => {
       const waiting = this.#waiting.shift()
-      if (answer.kind === 'failed') waiting?.reject(errorOf(answer.error))
-      else waiting?.resolve(answer)
+      if (reply.kind === 'failed') waiting?.reject(errorOf(reply.error))
+      else waiting?.resolve(reply)
     })
   }
 
@@ -66,20 +66,20 @@ export class Worker {
   }
 
   start(start: WorkerStart): Promise<FromWorker> {
-    return this.ask({ kind: 'start', start })
+    return this.request({ kind: 'start', start })
   }
 
   /** Sends a request. Rejects with the worker's error, or with RACE_WORKER_LOST if the process has exited. */
-  ask(message: ToWorker): Promise<FromWorker> {
+  request(message: ToWorker): Promise<FromWorker> {
     if (this.#lost !== undefined) return Promise.reject(this.#lost)
     return new Promise((resolve, reject) => {
       this.#waiting.push({ resolve, reject })
-      this.tell(message)
+      this.send(message)
     })
   }
 
   /** Sends a message without waiting for a reply. */
-  tell(message: ToWorker): void {
+  send(message: ToWorker): void {
     if (this.#lost !== undefined) return
     this.#child.send(message, (error) => {
       if (error !== null) this.#child.kill('SIGKILL')

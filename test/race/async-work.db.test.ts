@@ -42,7 +42,7 @@ afterAll(() => db.drop())
 
 const setup = (on: RaceDatabase) => on.query('delete from account; insert into account values (100)')
 
-function look(tasks: RaceDefinition['tasks'], schedules = 25, options: RaceOptions = {}) {
+function runSearch(tasks: RaceDefinition['tasks'], schedules = 25, options: RaceOptions = {}) {
   return explore(race('governed', { store: db.pool, setup, tasks }), {
     schedules,
     remedies: false,
@@ -90,7 +90,7 @@ describe('finds no race if a transaction with a row lock is surrounded by', () =
       await take(amount)
       await work()
     }
-    const { ok, coverage } = await look({ alice: task(1), bob: task(2) })
+    const { ok, coverage } = await runSearch({ alice: task(1), bob: task(2) })
     expect({ ok, outcomes: coverage.outcomes }).toEqual({ ok: true, outcomes: 1 })
   })
 })
@@ -104,7 +104,7 @@ it('repeats random numbers and durations in every schedule, except in one run of
     drawn.add(text)
     return [text, process.hrtime()[0], String(process.hrtime.bigint())]
   }
-  expect((await look({ alice: draw, bob: draw }, 10)).ok).toBe(true)
+  expect((await runSearch({ alice: draw, bob: draw }, 10)).ok).toBe(true)
   expect(drawn.size).toBe(4) // Per task: the usual values, and different values in the runs that detect noise.
 })
 
@@ -116,13 +116,13 @@ it('explores a task that opens and closes its own connection', async () => {
     await client.query('update account set balance = $1', [rows[0].balance - amount])
     await client.end()
   }
-  expect((await look({ alice: own(1), bob: own(2) })).finding?.anomaly).toBe('lost update')
+  expect((await runSearch({ alice: own(1), bob: own(2) })).finding?.anomaly).toBe('lost update')
 })
 
 it('reports the call site of a setTimeout reference that was saved before the search', async () => {
   const taken = setTimeout
   const wait = () => new Promise((resolve) => taken(resolve, 60_000))
-  await expect(look({ alice: wait, bob: wait })).rejects.toThrow(
+  await expect(runSearch({ alice: wait, bob: wait })).rejects.toThrow(
     /a timer taken before the search, begun by task \w+, at .*governed\.db\.test\.ts:\d+/,
   )
 })
@@ -136,7 +136,7 @@ const unseen = () => {
 }
 
 it('does not mistake an invisible wait under a row lock for a deadlock', async () => {
-  const { ok, coverage } = await look({ alice: () => take(1, unseen), bob: () => take(2, unseen) })
+  const { ok, coverage } = await runSearch({ alice: () => take(1, unseen), bob: () => take(2, unseen) })
   expect({ ok, exhaustive: coverage.exhaustive, outcomes: coverage.outcomes }).toEqual({
     ok: true,
     exhaustive: true,
@@ -155,7 +155,7 @@ it('reports a deadlock between a row lock and an in-memory mutex, with both wait
     alice: () => take(1, () => alone(async () => {})),
     bob: () => alone(() => take(2)),
   }
-  const { finding } = await look(tasks, 25, { stallMs: 200 })
+  const { finding } = await runSearch(tasks, 25, { stallMs: 200 })
   expect(finding?.deadlock).toEqual([
     { task: 'bob', waitsFor: ['alice'], statement: 'select balance from account for update' },
     { task: 'alice', waitsFor: ['bob'], statement: expect.stringMatching(/^no statement: .* in memory/) },
@@ -175,7 +175,7 @@ it.each<[string, () => unknown]>([
     },
     bob: () => take(2),
   }
-  await expect(look(tasks, 25, { stallMs: 200 })).rejects.toThrow(
+  await expect(runSearch(tasks, 25, { stallMs: 200 })).rejects.toThrow(
     new RegExp(`${what} begun by task alice, at .*governed\\.db\\.test\\.ts:\\d+`),
   )
 })
@@ -210,10 +210,10 @@ it('compares returned values that JSON cannot represent', async () => {
     await take(1)
     return [circular, 1n, Number.NaN, new Map([[1, new Set([2])]]), Symbol('s'), new Error('e'), last]
   }
-  expect((await look({ alice: odd(undefined), bob: odd(() => {}) })).ok).toBe(true)
+  expect((await runSearch({ alice: odd(undefined), bob: odd(() => {}) })).ok).toBe(true)
   let calls = 0
   const differs = async () => new Map([['calls', calls++]])
-  await expect(look({ alice: differs, bob: differs })).rejects.toMatchObject({
+  await expect(runSearch({ alice: differs, bob: differs })).rejects.toMatchObject({
     code: 'RACE_SCHEDULE_DIVERGED',
   })
 })
@@ -224,7 +224,7 @@ it('treats an unhandled rejection as a task error, and as a race if no serial or
     return take(1)
   }
   // Alice fails in every order. This is not a race, but her task was not tested.
-  expect(await look({ alice: floating, bob: () => take(2) })).toMatchObject({
+  expect(await runSearch({ alice: floating, bob: () => take(2) })).toMatchObject({
     ok: false,
     finding: undefined,
     failing: [{ task: 'alice' }],
@@ -236,7 +236,7 @@ it('treats an unhandled rejection as a task error, and as a race if no serial or
       if (again.rows[0].balance !== rows[0].balance) throw new Error('it changed')
     })
   }
-  expect((await look({ alice: late, bob: () => take(2) })).finding?.explanation).toContain(
+  expect((await runSearch({ alice: late, bob: () => take(2) })).finding?.explanation).toContain(
     'Error: it changed',
   )
 })
@@ -249,7 +249,7 @@ it('treats an exception in a timer callback as an error of its task', async () =
     }, 1)
     await sleep(5)
   }
-  expect(await look({ alice: throws, bob: () => take(2) })).toMatchObject({
+  expect(await runSearch({ alice: throws, bob: () => take(2) })).toMatchObject({
     finding: undefined,
     failing: [{ task: 'alice', error: 'Error: in a timer' }],
   })
@@ -265,12 +265,12 @@ it('reports a dirty read between two writes, unless the writes share a transacti
       for (const balance of [0, 100]) await client.query(write(balance))
     })
   const read = async () => (await db.pool.query('select balance from account')).rows
-  expect((await look({ alice: apart, bob: read })).finding).toMatchObject({
+  expect((await runSearch({ alice: apart, bob: read })).finding).toMatchObject({
     anomaly: 'dirty read',
     // Step 2 is the COMMIT of the first write.
     responsible: [1, 3, 4],
   })
-  expect((await look({ alice: whole, bob: read }, 100)).ok).toBe(true)
+  expect((await runSearch({ alice: whole, bob: read }, 100)).ok).toBe(true)
 })
 
 it('without a setup, the rows are restored before each schedule and at the end', async () => {

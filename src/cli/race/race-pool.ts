@@ -21,7 +21,7 @@ export interface RacePool {
 }
 
 /** Returns the pg Pool of a race, even if `postgres(pool)` wraps it. Returns undefined for other stores. */
-export function poolUnder({ definition: { store } }: Race): RacePool | undefined {
+export function findRacePool({ definition: { store } }: Race): RacePool | undefined {
   const pool = (poolOfStore.get(store as Store) ?? store) as Partial<RacePool> | undefined
   return typeof pool?.Client === 'function' && pool.options !== undefined ? (pool as RacePool) : undefined
 }

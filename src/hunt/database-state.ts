@@ -12,7 +12,7 @@ export interface TableState {
 }
 
 /** A snapshot of a database. Table, column and sequence names are already quoted for SQL. */
-export interface State {
+export interface DatabaseState {
   readonly tables: Readonly<Record<string, TableState>>
   readonly sequences: Readonly<Record<string, readonly [value: string, isCalled: boolean]>>
   /** A hash of columns, indexes, constraints, triggers, functions and the default isolation level. */
@@ -68,7 +68,7 @@ set local standard_conforming_strings = on; set local jit = off`
  * Reads one snapshot. The lock timeout is shorter than `deadlock_timeout`, so a deadlock aborts this read and
  * not the application's transaction.
  */
-export async function readDatabaseState(client: RawClient, cache: TableCache): Promise<State> {
+export async function readDatabaseState(client: RawClient, cache: TableCache): Promise<DatabaseState> {
   await client.query(
     `begin isolation level repeatable read read only; set local lock_timeout = 500; ${EXACT}`,
   )
@@ -110,7 +110,11 @@ export async function readDatabaseState(client: RawClient, cache: TableCache): P
 }
 
 /** Rewrites the tables that differ from `state`, in one transaction. Ignores tables that `state` lacks. */
-export async function writeDatabaseState(client: RawClient, state: State, cache: TableCache): Promise<void> {
+export async function writeDatabaseState(
+  client: RawClient,
+  state: DatabaseState,
+  cache: TableCache,
+): Promise<void> {
   const present = await readDatabaseState(client, cache)
   try {
     await client.query(scriptOf(state, present))
@@ -123,7 +127,7 @@ export async function writeDatabaseState(client: RawClient, state: State, cache:
 /**
  * Returns the SQL that changes the database from `present` to `state`. New columns get their defaults. Pure.
  */
-export function scriptOf(state: State, present?: State): string {
+export function scriptOf(state: DatabaseState, present?: DatabaseState): string {
   const tables = Object.entries(state.tables).flatMap(([name, table]) => {
     const target = (present ?? state).tables[name]
     const rows = JSON.stringify(table.rows)
@@ -144,7 +148,7 @@ export function scriptOf(state: State, present?: State): string {
   return `${[begin, ...tables, ...sequences, 'commit'].join(';\n')};\n`
 }
 
-export function filledTables({ tables }: State): string[] {
+export function filledTables({ tables }: DatabaseState): string[] {
   return Object.keys(tables).filter((name) => tables[name]?.rows.length)
 }
 

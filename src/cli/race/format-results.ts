@@ -18,23 +18,26 @@ export interface SearchFailure {
 }
 
 /** The result for one race, or for one file that could not be loaded. */
-export type Searched = { readonly file: string; readonly report: RaceReport } | SearchFailure
+export type RaceFileResult = { readonly file: string; readonly report: RaceReport } | SearchFailure
 
-export function isFailure(searched: Searched): searched is SearchFailure {
+export function isFailure(searched: RaceFileResult): searched is SearchFailure {
   return 'code' in searched
 }
 
 /** Renders all reports. If `several` is true, each replay command selects its race with --only. */
-export function searchedText(
-  all: readonly Searched[],
+export function renderRaceResults(
+  all: readonly RaceFileResult[],
   { full, several }: { readonly full: boolean; readonly several: boolean },
 ): string {
   return all
-    .map((one) => {
-      if (isFailure(one)) return `${titleOf(one)}: NOT SEARCHED\n  ${printable(one.message)}\n`
-      const { name } = one.report
-      const only = several ? ` --only ${quoted(name)}` : ''
-      return renderReport(one.report, { full, command: `holdfast race ${quoted(pathOf(one.file))}${only}` })
+    .map((result) => {
+      if (isFailure(result)) return `${titleOf(result)}: NOT SEARCHED\n  ${printable(result.message)}\n`
+      const { name } = result.report
+      const only = several ? ` --only ${shellQuote(name)}` : ''
+      return renderReport(result.report, {
+        full,
+        command: `holdfast race ${shellQuote(pathOf(result.file))}${only}`,
+      })
     })
     .join('\n')
 }
@@ -49,7 +52,7 @@ function pathOf(file: string): string {
 }
 
 /** Quotes the text for a POSIX shell, if necessary. */
-function quoted(text: string): string {
+function shellQuote(text: string): string {
   return /^[\w./@:-]+$/.test(text) ? text : `'${text.replaceAll("'", `'\\''`)}'`
 }
 
@@ -57,37 +60,37 @@ function quoted(text: string): string {
  * Returns the annotations that GitHub Actions shows next to the code.
  * @see https://docs.github.com/actions/reference/workflow-commands
  */
-export function annotations(all: readonly Searched[]): string {
+export function annotations(all: readonly RaceFileResult[]): string {
   const escaped = (text: string): string =>
     text.replaceAll('%', '%25').replaceAll('\r', '%0D').replaceAll('\n', '%0A')
   const property = (text: string): string => escaped(text).replaceAll(':', '%3A').replaceAll(',', '%2C')
   return all
-    .flatMap((one) => {
-      const told = problemOf(one)
-      if (told === undefined) return []
-      const place = `file=${property(pathOf(one.file))},line=${lineOf(one)}`
-      return [`::error ${place},title=${property(told.title)}::${escaped(told.text)}\n`]
+    .flatMap((result) => {
+      const problem = problemOf(result)
+      if (problem === undefined) return []
+      const place = `file=${property(pathOf(result.file))},line=${lineOf(result)}`
+      return [`::error ${place},title=${property(problem.title)}::${escaped(problem.text)}\n`]
     })
     .join('')
 }
 
-function problemOf(one: Searched): { readonly title: string; readonly text: string } | undefined {
-  if (isFailure(one)) return { title: `${titleOf(one)}: not searched`, text: one.message }
-  const { finding, name, tasks, ok } = one.report
-  const report = renderReport(one.report)
+function problemOf(result: RaceFileResult): { readonly title: string; readonly text: string } | undefined {
+  if (isFailure(result)) return { title: `${titleOf(result)}: not searched`, text: result.message }
+  const { finding, name, tasks, ok } = result.report
+  const report = renderReport(result.report)
   if (finding === undefined) return ok ? undefined : { title: `${name}: no verdict`, text: report }
   return { title: `${name}: ${finding.anomaly}`, text: `${headline(finding, tasks)}\n\n${report}` }
 }
 
 /** Returns the number of the first line that contains the name of the race, or 1. */
-function lineOf(one: Searched): number {
-  const name = isFailure(one) ? one.race : one.report.name
+function lineOf(result: RaceFileResult): number {
+  const name = isFailure(result) ? result.race : result.report.name
   if (name === undefined) return 1
   try {
     return (
       Math.max(
         0,
-        readFileSync(one.file, 'utf8')
+        readFileSync(result.file, 'utf8')
           .split('\n')
           .findIndex((line) => line.includes(name)),
       ) + 1
@@ -98,30 +101,32 @@ function lineOf(one: Searched): number {
 }
 
 /** Returns JUnit XML with one test suite per file and one test case per race. */
-export function junit(all: readonly Searched[]): string {
+export function junit(all: readonly RaceFileResult[]): string {
   const files = [...new Set(all.map(({ file }) => file))]
   const suites = files.map((file) => {
-    const cases = all.filter((one) => one.file === file)
-    const failures = cases.filter((one) => !isFailure(one) && one.report.finding !== undefined).length
-    const errors = cases.filter((one) => isFailure(one) || isUntested(one.report)).length
-    const seconds = cases.reduce((sum, one) => sum + secondsOf(one), 0)
+    const cases = all.filter((result) => result.file === file)
+    const failures = cases.filter(
+      (result) => !isFailure(result) && result.report.finding !== undefined,
+    ).length
+    const errors = cases.filter((result) => isFailure(result) || isUntested(result.report)).length
+    const seconds = cases.reduce((sum, result) => sum + secondsOf(result), 0)
     return `  <testsuite name="${escapeText(pathOf(file))}" tests="${cases.length}" failures="${failures}" errors="${errors}" time="${seconds.toFixed(3)}">
-${cases.map((one) => caseOf(one)).join('\n')}
+${cases.map((result) => caseOf(result)).join('\n')}
   </testsuite>`
   })
   return `<?xml version="1.0" encoding="UTF-8"?>\n<testsuites name="holdfast race">\n${suites.join('\n')}\n</testsuites>\n`
 }
 
-function caseOf(one: Searched): string {
-  const name = isFailure(one) ? titleOf(one) : one.report.name
-  const begin = `    <testcase classname="${escapeText(pathOf(one.file))}" name="${escapeText(name)}" time="${secondsOf(one).toFixed(3)}"`
-  if (isFailure(one))
-    return `${begin}><error type="${escapeText(one.code)}" message="${escapeText(oneLine(one.message))}"/></testcase>`
-  const { finding, tasks } = one.report
-  if (isUntested(one.report))
-    return `${begin}><error type="RACE_UNTESTED" message="no verdict">${escapeText(renderReport(one.report))}</error></testcase>`
+function caseOf(result: RaceFileResult): string {
+  const name = isFailure(result) ? titleOf(result) : result.report.name
+  const begin = `    <testcase classname="${escapeText(pathOf(result.file))}" name="${escapeText(name)}" time="${secondsOf(result).toFixed(3)}"`
+  if (isFailure(result))
+    return `${begin}><error type="${escapeText(result.code)}" message="${escapeText(oneLine(result.message))}"/></testcase>`
+  const { finding, tasks } = result.report
+  if (isUntested(result.report))
+    return `${begin}><error type="RACE_UNTESTED" message="no verdict">${escapeText(renderReport(result.report))}</error></testcase>`
   if (finding === undefined) return `${begin}/>`
-  const text = escapeText(renderReport(one.report))
+  const text = escapeText(renderReport(result.report))
   return `${begin}><failure type="${escapeText(finding.anomaly)}" message="${escapeText(headline(finding, tasks))}">${text}</failure></testcase>`
 }
 
@@ -129,6 +134,6 @@ function isUntested({ finding, ok }: RaceReport): boolean {
   return finding === undefined && !ok
 }
 
-function secondsOf(one: Searched): number {
-  return isFailure(one) ? 0 : one.report.coverage.seconds
+function secondsOf(result: RaceFileResult): number {
+  return isFailure(result) ? 0 : result.report.coverage.seconds
 }

@@ -16,7 +16,7 @@ import { WorkerPool } from './worker-pool.ts'
  * @throws RACE_CLONE_FAILED, RACE_MODULE_UNLOADABLE, RACE_WORKER_LOST, `signal.reason`, or any error of
  *   `explore`
  */
-export async function exploreSpread(
+export async function exploreWithWorkers(
   race: Race,
   options: ResolvedOptions,
   count: number,

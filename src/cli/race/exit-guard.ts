@@ -11,28 +11,27 @@ let exit: Exit = process.exit
 
 /** Calls the real `process.exit`, even while `withExitGuard` has replaced it. */
 export function exitAsCommand(code: number): never {
-  over = true
+  isFinished = true
   return exit(code)
 }
 
-let over = true
+let isFinished = true
 
 /**
  * Runs `work`, and turns each early end of the process into an error message and exit code 2. This covers
  * `process.exit` in the user's code, uncaught exceptions and an empty event loop. Node would exit with 0 or
  * 1, which mean "no race found" and "race found".
  */
-export async function inOwnProcess<T>(given: Given, work: () => Promise<T>): Promise<T> {
-  const end = (error: unknown): never => exitAsCommand(tellEnd(error, given))
+export async function withExitGuard<T>(given: Given, work: () => Promise<T>): Promise<T> {
+  const end = (error: unknown): never => exitAsCommand(printFailure(error, given))
   const onExit = (): void => {
-    if (over) return
-    over = true
-    const message =
-      'the search could not start: a top-level await in the race file never resolves'
-    process.exitCode = tellEnd(new CliError('RACE_ENDED', EXIT.unreachable, message), given)
+    if (isFinished) return
+    isFinished = true
+    const message = 'the search could not start: a top-level await in the race file never resolves'
+    process.exitCode = printFailure(new CliError('RACE_ENDED', EXIT.unreachable, message), given)
   }
   exit = process.exit
-  over = false
+  isFinished = false
   process.exit = ((code: unknown) => {
     const frames = framesOf(new Error('process.exit'))
     const message = `process.exit(${code ?? ''}) was called by the race file or a task before the search finished`
@@ -43,9 +42,9 @@ export async function inOwnProcess<T>(given: Given, work: () => Promise<T>): Pro
   try {
     return await work()
   } catch (error) {
-    throw asNotExplored(toInspectable(error))
+    throw asSearchFailure(toInspectable(error))
   } finally {
-    over = true
+    isFinished = true
     process.exit = exit
     process.off('exit', onExit)
     process.off('uncaughtException', end)
@@ -53,7 +52,7 @@ export async function inOwnProcess<T>(given: Given, work: () => Promise<T>): Pro
 }
 
 /** Formats an error in advance, so that the watchdog thread can print it while the main thread is blocked. */
-export function textsOf(cause: unknown, given: Given): { error: string; output: string } {
+export function formatSearchFailure(cause: unknown, given: Given): { error: string; output: string } {
   const texts = { error: '', output: '' }
   const io = {
     ...given.io,
@@ -64,12 +63,12 @@ export function textsOf(cause: unknown, given: Given): { error: string; output: 
       texts.output += text
     },
   }
-  tellEnd(cause, { ...given, io })
+  printFailure(cause, { ...given, io })
   return texts
 }
 
-function tellEnd(error: unknown, given: Given): number {
-  return printCommandError(asNotExplored(toInspectable(error)), {
+function printFailure(error: unknown, given: Given): number {
+  return printCommandError(asSearchFailure(toInspectable(error)), {
     io: given.io,
     json: hasFlag(given, 'json'),
     verbose: hasFlag(given, 'verbose'),
@@ -77,7 +76,7 @@ function tellEnd(error: unknown, given: Given): number {
 }
 
 /** Changes the exit code of an error from 1 to 2, because 1 means that a race was found. */
-export function asNotExplored(cause: unknown): unknown {
+export function asSearchFailure(cause: unknown): unknown {
   const { exitCode, code, message } = describeCommandError(cause)
   if (exitCode !== EXIT.problem) return cause
   return new CliError(code, EXIT.unreachable, message, { cause, frames: framesOf(cause) })

@@ -4,16 +4,16 @@ import { join, resolve } from 'node:path'
 import { digest, type RecordedCall, statementShape } from './model.ts'
 import type { Pair } from './predict.ts'
 
-export type RememberedResult =
+export type CachedPairResult =
   | { readonly kind: 'race'; readonly difference: string; readonly remedy: string; readonly file: string }
   | { readonly kind: 'clean'; readonly runs: number }
   | { readonly kind: 'apart' | 'unknown'; readonly reason: string }
   /** `variants`: the result of each variant so far. */
-  | { readonly kind: 'untried'; readonly reason: string; readonly variants?: readonly RememberedResult[] }
+  | { readonly kind: 'untried'; readonly reason: string; readonly variants?: readonly CachedPairResult[] }
 
 interface Stored {
   /** The cached results, keyed by pair id. */
-  readonly pairs: Record<string, { readonly key: string; readonly result: RememberedResult }>
+  readonly pairs: Record<string, { readonly key: string; readonly result: CachedPairResult }>
   /** For each database that was empty at first, a digest of the rows that the recorded run left in it. */
   readonly rows: Record<string, string>
 }
@@ -21,7 +21,7 @@ interface Stored {
 const SOURCE =
   /(?<!\.race)\.([cm]?[jt]sx?|sql|prisma)$|^(\.env(\..+)?|package(-lock)?\.json|yarn\.lock|pnpm-lock\.yaml)$/
 
-export class Memory {
+export class HuntCache {
   readonly #root: string
   readonly #stored: Stored = { pairs: {}, rows: {} }
   readonly #digests = new Map<string, string>()
@@ -61,13 +61,13 @@ export class Memory {
   /**
    * Returns the cached result if it is still valid. `settings` are the options on which the result depends.
    */
-  recall(pair: Pair, settings: unknown): RememberedResult | undefined {
+  recall(pair: Pair, settings: unknown): CachedPairResult | undefined {
     const { key, result } = this.#stored.pairs[pair.id] ?? {}
     if (result === undefined || key !== this.#keyOf(pair, result, settings)) return undefined
     return result.kind !== 'race' || existsSync(resolve(this.#root, result.file)) ? result : undefined
   }
 
-  remember(pair: Pair, settings: unknown, result: RememberedResult): void {
+  remember(pair: Pair, settings: unknown, result: CachedPairResult): void {
     if (result.kind === 'unknown') delete this.#stored.pairs[pair.id]
     else this.#stored.pairs[pair.id] = { key: this.#keyOf(pair, result, settings), result }
     this.#write()
@@ -77,7 +77,7 @@ export class Memory {
    * Returns the cache key. For a race, the key covers all source files, because the fix may be in any file.
    * For other results, it omits files that sent statements only for other calls.
    */
-  #keyOf({ variants }: Pair, { kind }: RememberedResult, settings: unknown): string {
+  #keyOf({ variants }: Pair, { kind }: CachedPairResult, settings: unknown): string {
     const calls = variants.flat()
     const needsAll = kind === 'race' || calls.some((call) => call.files.size === 0)
     this.#sources ??= sourcesIn(this.#root)

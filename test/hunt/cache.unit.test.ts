@@ -1,6 +1,6 @@
 import { writeFileSync } from 'node:fs'
 import { expect, it, onTestFinished } from 'vitest'
-import { Memory } from '../../src/hunt/memory.ts'
+import { HuntCache } from '../../src/hunt/cache.ts'
 import type { RecordedCall } from '../../src/hunt/model.ts'
 import type { Pair } from '../../src/hunt/predict.ts'
 import { tempFolder } from '../support/files.ts'
@@ -18,12 +18,12 @@ it.each([
     ({ files: new Set([folder.file(file)]), statements: [], obstacles: new Set() }) as unknown as RecordedCall
   const own = callIn('own-route.js')
   const pair: Pair = { id: 'a × a', names: ['a', 'a'], score: 1, variants: [[own, own]] }
-  const memoryWith = (text: string) => {
+  const cacheWith = (text: string) => {
     writeFileSync(folder.file(name), text)
-    const memory = new Memory(folder.path)
-    memory.attribute([own, callIn('other-route.js')])
-    return memory
+    const cache = new HuntCache(folder.path)
+    cache.attribute([own, callIn('other-route.js')])
+    return cache
   }
-  memoryWith('before').remember(pair, [], { kind: 'clean', runs: 1 })
-  expect(memoryWith('after').recall(pair, [])?.kind).toBe(kind)
+  cacheWith('before').remember(pair, [], { kind: 'clean', runs: 1 })
+  expect(cacheWith('after').recall(pair, [])?.kind).toBe(kind)
 })

@@ -1,5 +1,5 @@
 /**
- * Whatever a race file does, exit code 1 must mean "race found" and exit code 0 must mean "no race found".
+ * For any race file, exit code 1 must mean "race found" and exit code 0 must mean "no race found".
  */
 import { mkdirSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
