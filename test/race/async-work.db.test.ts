@@ -123,7 +123,7 @@ it('reports the call site of a setTimeout reference that was saved before the se
   const taken = setTimeout
   const wait = () => new Promise((resolve) => taken(resolve, 60_000))
   await expect(runSearch({ alice: wait, bob: wait })).rejects.toThrow(
-    /a timer taken before the search, begun by task \w+, at .*governed\.db\.test\.ts:\d+/,
+    /a timer taken before the search, begun by task \w+, at .*async-work\.db\.test\.ts:\d+/,
   )
 })
 
@@ -176,7 +176,7 @@ it.each<[string, () => unknown]>([
     bob: () => take(2),
   }
   await expect(runSearch(tasks, 25, { stallMs: 200 })).rejects.toThrow(
-    new RegExp(`${what} begun by task alice, at .*governed\\.db\\.test\\.ts:\\d+`),
+    new RegExp(`${what} begun by task alice, at .*async-work\\.db\\.test\\.ts:\\d+`),
   )
 })
 
