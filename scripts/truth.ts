@@ -1,7 +1,8 @@
 /**
- * Compares verdicts with histories that others wrote and judged. `npm run truth [FOLDER]`; without FOLDER the sets are
- * looked for in `../shared/histories`. Prints agreed/total and the time of each set, every disagreement, and ends with
- * 1 when there is one. A set that is not there is said to be missing.
+ * Compares our verdicts with the known verdicts of histories from other projects.
+ * Usage: `npm run truth [FOLDER]` (default folder: `../shared/histories`).
+ * Prints the agreement and the duration of each data set, and lists missing sets. Exits with status 1 if any
+ * verdict differs.
  */
 import { existsSync } from 'node:fs'
 import { join, resolve } from 'node:path'
@@ -12,13 +13,13 @@ import { transactionSets } from './truth/transactions.ts'
 export interface TruthCase {
   readonly name: string
   readonly expected: 'valid' | 'invalid'
-  /** The verdict, with the reason where it is `unknown`. */
+  /** Returns our verdict. An `unknown` includes its reason. */
   actual(): string
 }
 
 export interface TruthSet {
   readonly name: string
-  /** Folder under the shared one. */
+  /** The folder of the data set, relative to FOLDER. */
   readonly folder: string
   cases(): Iterable<TruthCase>
 }

@@ -3,7 +3,7 @@ import { join } from 'node:path'
 import { checkHistory } from '../../src/history/index.ts'
 import type { TruthCase, TruthSet } from '../truth.ts'
 
-/** Porcupine's logs: the etcd logs of Jepsen, one register each, and key-value logs of up to 50 clients. */
+/** Porcupine's test data: Jepsen's etcd logs (one register each) and key-value logs of up to 50 clients. */
 export function linearizabilitySets(shared: string): TruthSet[] {
   return [
     porcupine(shared, 'porcupine, etcd logs', 'jepsen-etcd', 'cas-register'),

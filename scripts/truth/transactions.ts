@@ -1,4 +1,4 @@
-/** Sets of transactions: AWDIT's session histories by the folder they lie in, IsoVista's vectors and found bugs. */
+/** Data sets from AWDIT and IsoVista. AWDIT's folder names are the strongest level that holds. */
 import { readdirSync, readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import {
@@ -8,7 +8,7 @@ import {
   parseText,
   type TransactionHistory,
   TransactionHistoryBuilder,
-} from '../../src/history/transactions/index.ts'
+} from '../../src/history/index.ts'
 import type { TruthSet } from '../truth.ts'
 
 const LADDER = ['none', 'read-committed', 'read-atomic', 'causal'] as const
@@ -104,7 +104,7 @@ function verdict(history: TransactionHistory, level: Level): string {
   return verdict === 'unknown' ? `unknown (${reason})` : verdict
 }
 
-/** In the vectors the initial value is the one that is never written. */
+/** In IsoVista's test vectors, a value that is never written represents the initial state. */
 function ofVector(vector: Vector): TransactionHistory {
   const written = new Set(
     vector.sessions.flat(2).map(([f, key, value]) => (f === 'w' ? `${key} ${value}` : '')),

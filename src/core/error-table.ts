@@ -572,6 +572,28 @@ const replicas = {
   },
 } as const satisfies Record<string, ErrorKind>
 
+const histories = {
+  HISTORY_MALFORMED: {
+    outcome: 'not-applied',
+    message: (d: { readonly line: number; readonly unit: string; readonly problem: string }) =>
+      `malformed history, ${d.unit} ${d.line}: ${d.problem}`,
+    cause: 'A history cannot be parsed. `line` and `problem` show the place and the reason.',
+    remedy: 'Correct the line, or specify the format with `--format`.',
+  },
+  HISTORY_OPERATION: {
+    outcome: 'not-applied',
+    message: (d: {
+      readonly line: number
+      readonly operation: string
+      readonly model: string
+      readonly known: readonly string[]
+    }) =>
+      `line ${d.line}: the model ${d.model} has no operation "${d.operation}" (it has ${d.known.join(', ')}); choose another model with --model`,
+    cause: 'The history contains an operation that the model does not define.',
+    remedy: 'Choose another model.',
+  },
+} satisfies Record<string, ErrorKind>
+
 const causality = {
   CLOCK_DRIFT: {
     outcome: 'not-applied',
@@ -808,6 +830,7 @@ export const ERROR_SECTIONS = {
   'Outbox, inbox, brokers': messages,
   Ids: ids,
   Replicas: replicas,
+  Histories: histories,
   'Values that merge': causality,
   Sagas: sagas,
   Participants: participants,
@@ -825,6 +848,7 @@ export const ERRORS = {
   ...messages,
   ...ids,
   ...replicas,
+  ...histories,
   ...causality,
   ...sagas,
   ...participants,

@@ -1,15 +1,10 @@
-import {
-  type Check,
-  checkArguments,
-  checkOptions,
-  isBoolean,
-  isCount,
-  isObject,
-  isOneOf,
-  show,
-} from '../core/arguments.ts'
+import * as v from 'valibot'
+import { type Check, checkArguments, isObject } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
+import { type EntriesOf, flag, oneOf, resolveOptions } from '../core/option-schemas.ts'
 import { checkDelivery } from './delivery/check-delivery.ts'
+import { malformedHistory } from './errors.ts'
+import { type HistoryEvent, isClient } from './event.ts'
 import { detectFormat, FORMATS, type Format } from './formats/detect.ts'
 import { parseEdnHistory } from './formats/edn-history.ts'
 import { beginsArray } from './formats/json-array.ts'
@@ -20,25 +15,22 @@ import { checkLinearizable } from './linearizability/check.ts'
 import type { Model } from './linearizability/model.ts'
 import { LINEARIZABLE_MODELS, type LinearizableModel } from './linearizability/models.ts'
 import { looksIndependent, pairOperations } from './linearizability/operation.ts'
-import { type HistoryEvent, isClient } from './operation.ts'
+import { configurationsMaxOption, expiredOption, modelOption, totalOption } from './options.ts'
 import { checkTally, TALLY_MODELS, type TallyModel } from './tallies/check-tally.ts'
 import {
-  type CobraLog,
   checkTransactions,
-  LEVELS,
-  type Level,
-  MalformedHistoryError,
-  parseCobra,
-  parseDbcop,
-  parseText,
   TRANSACTION_MODELS,
-  type TransactionHistory,
   type TransactionModel,
-  transactionsFromJsonLines,
-} from './transactions/index.ts'
+} from './transactions/check-transactions.ts'
+import { transactionsFromJsonLines } from './transactions/formats/from-json-lines.ts'
+import { type CobraLog, parseCobra } from './transactions/formats/parse-cobra.ts'
+import { parseDbcop } from './transactions/formats/parse-dbcop.ts'
+import { parseText } from './transactions/formats/parse-text.ts'
+import type { TransactionHistory } from './transactions/history.ts'
+import { LEVELS, type Level } from './transactions/levels.ts'
 import type { Verdict } from './verdict.ts'
 
-/** Every model by name. `set` is the object with linearizability, or transactions over sets where a level is given. */
+/** The names of all models. `set` checks linearizability or, if a level is given, transactions on sets. */
 export const MODELS = [
   ...LINEARIZABLE_MODELS,
   ...TRANSACTION_MODELS.filter((name) => name !== 'set'),
@@ -49,74 +41,59 @@ export type ModelName = (typeof MODELS)[number]
 
 export interface CheckHistoryOptions {
   readonly model: ModelName | Model
-  /** For models of transactions, and to ask for sets as transactions. */
+  /** The isolation level, for transactional models. With `set`, it selects the transactional check. */
   readonly level?: Level
-  /** Default: guessed from the content. */
+  /** Default: detected from the content. */
   readonly format?: Format
-  /** Values are pairs `[key, value]`, as jepsen.independent writes them. Default: whether the history tells so. */
+  /** Whether values are pairs `[key, value]`, as jepsen.independent writes them. Default: detected. */
   readonly independent?: boolean
-  /** What an object holds that nobody wrote, for registers and `kv`. Default: null, or what the format says. */
+  /** The initial value, for registers and `kv`. Default: null, unless the format defines another value. */
   readonly initial?: unknown
-  /** What a bank's accounts add up to. Default: what the first read says. */
+  /** For `bank`: the expected sum of all balances. Default: the sum of the first read. */
   readonly total?: number
   readonly negativeBalances?: boolean
-  /** For `delivery`. */
+  /** For `delivery`: allows a message to be delivered more than once. */
   readonly allowDuplicates?: boolean
   readonly expired?: () => boolean
   readonly configurationsMax?: number
 }
 
-/** Where a history comes from: the content of a file, or the logs of a folder, or operations at hand. */
+/** The input of a check: the content of a file, a folder of Cobra logs, or events in memory. */
 export type HistorySource =
   | { readonly bytes: Uint8Array }
-  /** `head` is where it begins; a chunk need stay as it is only until the next one is asked for. */
+  /** `head` has the first bytes of the file. The iterator may reuse one buffer for all chunks. */
   | { readonly chunks: Iterable<Uint8Array>; readonly head: Uint8Array }
   | { readonly logs: readonly CobraLog[] }
   | { readonly events: readonly HistoryEvent[] }
 
 /**
- * Reads a history and checks it against a model. The answer is proved, shown, or `unknown` with the reason.
- * @throws MalformedHistoryError with the line; CONFIG_INVALID when model, level and format do not go together
+ * Parses a history and checks it against a model. `valid` is proved, `invalid` comes with an anomaly, and
+ * `unknown` comes with a reason.
+ * @throws HISTORY_MALFORMED with the line
+ * @throws CONFIG_INVALID if the model, level and format are incompatible
  */
 export function checkHistory(source: HistorySource, options: CheckHistoryOptions): Verdict {
-  checkArguments('checkHistory', isObject('source', source), isObject('options', options))
-  checkOptions('checkHistory', options, OPTION_NAMES, [
-    isModel(options.model),
-    isSource(source),
-    options.level === undefined || isOneOf('level', options.level, LEVELS),
-    options.format === undefined || isOneOf('format', options.format, FORMATS),
-    options.independent === undefined || isBoolean('independent', options.independent),
-    options.total === undefined || Number.isFinite(options.total) || 'total must be a number',
-    options.configurationsMax === undefined ||
-      isCount('configurationsMax', options.configurationsMax, 1, Number.MAX_SAFE_INTEGER),
-  ])
+  checkArguments('checkHistory', isObject('source', source))
+  resolveOptions('checkHistory', Options, options)
+  checkArguments('checkHistory', isSource(source))
   const started = performance.now()
   const format = formatOf(source, options)
   const verdict = check(source, format, options)
   return { ...verdict, seconds: (performance.now() - started) / 1000 }
 }
 
-const OPTION_NAMES = [
-  'model',
-  'level',
-  'format',
-  'independent',
-  'initial',
-  'total',
-  'negativeBalances',
-  'allowDuplicates',
-  'expired',
-  'configurationsMax',
-]
-
-function isModel(model: ModelName | Model): Check {
-  const known = MODELS.some((name) => name === model)
-  return (
-    known ||
-    (typeof model === 'object' && typeof model?.step === 'function') ||
-    `model must be one of ${MODELS.join(', ')}, or a model of your own, got ${show(model)}`
-  )
-}
+const Options = v.object({
+  model: modelOption(MODELS),
+  level: v.optional(oneOf(...LEVELS)),
+  format: v.optional(oneOf(...FORMATS)),
+  independent: v.optional(flag),
+  initial: v.optional(v.unknown()),
+  total: totalOption,
+  negativeBalances: v.optional(flag),
+  allowDuplicates: v.optional(flag),
+  expired: expiredOption,
+  configurationsMax: configurationsMaxOption,
+} satisfies EntriesOf<CheckHistoryOptions>)
 
 function isSource(source: HistorySource): Check {
   const { bytes, chunks, head, logs, events } = source as Partial<Record<string, unknown>>
@@ -135,15 +112,15 @@ function check(
   options: CheckHistoryOptions,
 ): Omit<Verdict, 'seconds'> {
   const { model, level, expired } = options
-  const problems = OF_SOME_MODELS.flatMap(({ option, what, models }) =>
+  const problems = MODEL_SPECIFIC_OPTIONS.flatMap(({ option, label, models }) =>
     (options[option] ?? false) === false || models.includes(model)
       ? []
-      : [`${what} is for ${models.join(', ')}, not for ${nameOf(model)}`],
+      : [`${label} is for ${models.join(', ')}, not for ${nameOf(model)}`],
   )
-  if (problems.length > 0) throw new HoldfastError('CONFIG_INVALID', { subject: 'check', problems: problems })
+  checkArguments('check', ...problems)
   const transactional = transactionModel(model, level)
   if (transactional !== undefined) {
-    const input = transactions(source, format, transactional)
+    const input = readTransactions(source, format, transactional)
     const verdict = checkTransactions(input, {
       model: transactional,
       ...(level === undefined ? {} : { level }),
@@ -151,15 +128,15 @@ function check(
       ...(options.negativeBalances === undefined ? {} : { negativeBalances: options.negativeBalances }),
       ...(expired === undefined ? {} : { expired }),
     })
-    return Array.isArray(input) ? withEvidence(verdict, input) : verdict
+    return Array.isArray(input) ? withCaveats(verdict, input) : verdict
   }
   if (level !== undefined) {
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'check',
-      problems: [`level ${level} is for models of transactions, not for ${nameOf(model)}`],
+      problems: [`level ${level} is for transactional models, not for ${nameOf(model)}`],
     })
   }
-  const { events, initial } = operations(source, format, nameOf(model))
+  const { events, initial } = readEvents(source, format, nameOf(model))
   if (model === 'set' && events.some((event) => event.f === 'txn')) {
     return check({ events }, 'events', { ...options, level: 'serializable' })
   }
@@ -184,23 +161,23 @@ function check(
             ? {}
             : { configurationsMax: options.configurationsMax }),
         })
-  return withEvidence(verdict, events)
+  return withCaveats(verdict, events)
 }
 
-/** Nothing is proved by operations without an answer, and little by lines in another order than they claim. */
-function withEvidence(
+/** Changes `valid` to `unknown` if no operation succeeded. Adds a note if `time` ever decreases. */
+function withCaveats(
   verdict: Omit<Verdict, 'seconds'>,
   events: readonly HistoryEvent[],
 ): Omit<Verdict, 'seconds'> {
-  const isAnswered = events.some(({ type, process }) => type === 'ok' && isClient(process))
-  if (verdict.verdict === 'valid' && events.length > 0 && !isAnswered)
-    return { ...verdict, verdict: 'unknown', reason: 'no operation was answered, so nothing was checked' }
+  const hasSuccess = events.some(({ type, process }) => type === 'ok' && isClient(process))
+  if (verdict.verdict === 'valid' && events.length > 0 && !hasSuccess)
+    return { ...verdict, verdict: 'unknown', reason: 'no operation succeeded, so nothing was checked' }
   let last: HistoryEvent | undefined
   for (const event of events) {
     if (event.time === undefined) continue
     if (last?.time !== undefined && event.time < last.time) {
       const place = event.line === undefined ? 'an event' : `line ${event.line}`
-      const note = `the order of the lines counts, but \`time\` runs back at ${place}, from ${last.time} to ${event.time}: sort the history by \`time\` if that is the order in which things happened`
+      const note = `the check uses the order of the lines, but \`time\` decreases at ${place}, from ${last.time} to ${event.time}; if \`time\` shows the real order, sort the history by it`
       return { ...verdict, note }
     }
     last = event
@@ -208,20 +185,20 @@ function withEvidence(
   return verdict
 }
 
-/** Options that say nothing to other models. Taken in silence they would seem to have been kept. */
-const OF_SOME_MODELS: readonly {
+/** Other models reject these options. If they ignored them, users would assume that they had an effect. */
+const MODEL_SPECIFIC_OPTIONS: readonly {
   readonly option: 'initial' | 'total' | 'negativeBalances' | 'allowDuplicates'
-  readonly what: string
+  readonly label: string
   readonly models: readonly (ModelName | Model)[]
 }[] = [
   {
     option: 'initial',
-    what: 'an initial value',
+    label: 'an initial value',
     models: ['register', 'cas-register', 'multi-register', 'kv'],
   },
-  { option: 'total', what: 'a total', models: ['bank'] },
-  { option: 'negativeBalances', what: 'leave for negative balances', models: ['bank'] },
-  { option: 'allowDuplicates', what: 'leave for duplicates', models: ['delivery'] },
+  { option: 'total', label: 'a total', models: ['bank'] },
+  { option: 'negativeBalances', label: 'allowing negative balances', models: ['bank'] },
+  { option: 'allowDuplicates', label: 'allowing duplicates', models: ['delivery'] },
 ]
 
 function nameOf(model: ModelName | Model): string {
@@ -240,27 +217,25 @@ function formatOf(source: HistorySource, options: CheckHistoryOptions): Format |
   if ('logs' in source) return 'cobra'
   const head = headOf(source)
   if ((head[0] === 0xff && head[1] === 0xfe) || (head[0] === 0xfe && head[1] === 0xff)) {
-    throw new MalformedHistoryError(1, 'this is text in UTF-16; a history is in UTF-8')
+    throw malformedHistory(1, 'the file is encoded in UTF-16; convert it to UTF-8')
   }
   const guessed = detectFormat(head)
   const { model, level } = options
   const transactional = transactionModel(model, level) !== undefined || model === 'set'
-  if (guessed !== undefined && (transactional || !OF_TRANSACTIONS.includes(guessed))) return guessed
-  // What only looks like sessions is told with its line where operations are wanted.
+  if (guessed !== undefined && (transactional || !TRANSACTION_FORMATS.includes(guessed))) return guessed
+  // If the model needs operations, parse JSON of any shape as `jsonl`, so that the error has a line number.
   if (/^\s*[{[]/.test(new TextDecoder().decode(head))) return 'jsonl'
-  throw new MalformedHistoryError(
+  if (new TextDecoder().decode(head).trim() === '') throw malformedHistory(1, 'the history is empty')
+  if (guessed === undefined) throw malformedHistory(1, 'cannot detect the format; specify it with --format')
+  throw malformedHistory(
     1,
-    /^\uFEFF?\s*$/.test(new TextDecoder('utf-8', { ignoreBOM: true }).decode(head))
-      ? 'the history is empty'
-      : guessed === undefined
-        ? 'no known format begins like this; name it with --format'
-        : `this looks like the format ${guessed}, which holds transactions and not operations of a ${nameOf(model)}`,
+    `the detected format ${guessed} contains transactions, but the model ${nameOf(model)} needs single operations`,
   )
 }
 
-const OF_TRANSACTIONS: readonly Format[] = ['text', 'cobra', 'dbcop']
+const TRANSACTION_FORMATS: readonly Format[] = ['text', 'cobra', 'dbcop']
 
-function operations(
+function readEvents(
   source: HistorySource,
   format: Format | 'events',
   model: string,
@@ -272,21 +247,21 @@ function operations(
   throw new HoldfastError('CONFIG_INVALID', {
     subject: 'check',
     problems: [
-      `format ${format} holds transactions, and ${model} is no model of transactions: choose ${TRANSACTION_MODELS.join(', ')}`,
+      `format ${format} contains transactions, but ${model} is not a transactional model; choose one of ${TRANSACTION_MODELS.join(', ')}`,
     ],
   })
 }
 
-function transactions(
+function readTransactions(
   source: HistorySource,
   format: Format | 'events',
   model: TransactionModel,
 ): TransactionHistory | readonly HistoryEvent[] {
   if ('events' in source) return source.events
-  if (model === 'bank' && OF_TRANSACTIONS.includes(format as Format)) {
+  if (model === 'bank' && TRANSACTION_FORMATS.includes(format as Format)) {
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'check',
-      problems: [`format ${format} holds no transfers, which the bank model is about`],
+      problems: [`format ${format} cannot represent the transfers that the model bank needs`],
     })
   }
   if (format === 'cobra') {
@@ -297,7 +272,7 @@ function transactions(
   if (format === 'jsonl' && model !== 'bank' && !beginsArray(new TextDecoder().decode(headOf(source)))) {
     return transactionsFromJsonLines(chunksOf(source), model === 'long-fork' ? 'rw-register' : model)
   }
-  return operations(source, format, model).events
+  return readEvents(source, format, model).events
 }
 
 function headOf(source: HistorySource): Uint8Array {
@@ -312,7 +287,7 @@ function chunksOf(source: HistorySource): Iterable<Uint8Array> {
 
 function bytesOf(source: HistorySource): Uint8Array {
   if ('bytes' in source) return source.bytes
-  // Copied one by one, since the next chunk may come in the same buffer.
+  // Copy each chunk, because the next chunk may reuse its buffer.
   const chunks: Uint8Array[] = []
   for (const chunk of chunksOf(source)) chunks.push(chunk.slice())
   const bytes = new Uint8Array(chunks.reduce((sum, chunk) => sum + chunk.length, 0))

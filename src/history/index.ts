@@ -1,4 +1,3 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction, and `a[i]! += 1` has no other short form
 export {
   type CheckHistoryOptions,
   checkHistory,
@@ -7,6 +6,7 @@ export {
   type ModelName,
 } from './check-history.ts'
 export { type CheckDeliveryOptions, checkDelivery } from './delivery/check-delivery.ts'
+export type { HistoryEvent } from './event.ts'
 export { FORMATS, type Format } from './formats/detect.ts'
 export { parseEdnHistory } from './formats/edn-history.ts'
 export { parseJsonLines } from './formats/jsonl.ts'
@@ -16,7 +16,6 @@ export {
   checkLinearizable,
   type LinearizabilityVerdict,
 } from './linearizability/check.ts'
-export { UnknownOperationError } from './linearizability/errors.ts'
 export type { Model, ModelOperation } from './linearizability/model.ts'
 export {
   casRegister,
@@ -35,7 +34,6 @@ export {
 } from './linearizability/models.ts'
 export { multiRegister } from './linearizability/multi-register.ts'
 export { type Operation, pairOperations } from './linearizability/operation.ts'
-export type { HistoryEvent } from './operation.ts'
 export { type RecordedPool, type Recording, type RecordOptions, record } from './record/record.ts'
 export { drawAnomaly } from './report/draw-anomaly.ts'
 export { type HtmlReportOptions, htmlReport } from './report/html.ts'
@@ -67,5 +65,4 @@ export {
 } from './transactions/history.ts'
 export type { Datum } from './transactions/intern.ts'
 export { LEVELS, type Level, levelNamed } from './transactions/levels.ts'
-export { MalformedHistoryError } from './transactions/malformed.ts'
 export type { Anomaly, Conclusion, ExplainedStep, InvolvedOperation, Verdict } from './verdict.ts'

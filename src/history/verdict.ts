@@ -1,51 +1,51 @@
-/** A part of an operation or a transaction that an anomaly names, as data. */
+/** An operation or transaction that is part of an anomaly. */
 export interface InvolvedOperation {
-  /** What names it to the reader, such as `line 12`. */
+  /** Its name in messages, such as `line 12`. */
   readonly name: string
-  /** The client that did it: a process, a session. */
+  /** The process or session that ran it. */
   readonly session: string
   readonly status: 'ok' | 'fail' | 'info'
-  /** What it did, such as `write 3` or, of a transaction, one entry per micro-operation. */
+  /** A description such as `write 3`. A transaction has one entry per micro-operation. */
   readonly operations: readonly string[]
-  /** Position in real time of the invocation and of the answer, where known. */
+  /** The real-time positions of the invocation and the response, if they are known. */
   readonly invokedAt?: number
   readonly completedAt?: number
 }
 
-/** One dependency of a cycle, as data: what the words and the drawing are made of. */
+/** One dependency in a cycle. The explanation and the drawing are built from these steps. */
 export interface ExplainedStep {
-  /** The two transactions: positions in the anomaly's `operations`. */
+  /** The two transactions, as indices into the anomaly's `operations`. */
   readonly from: number
   readonly to: number
-  /** `ww`, `wr`, `rw`, the order of a session, of real time, or one that follows from others. */
+  /** A data dependency, session order (`so`), real time (`rt`), or an order that an axiom forces (`co`). */
   readonly kind: 'ww' | 'wr' | 'rw' | 'so' | 'rt' | 'co'
   readonly key?: string
   readonly value?: string
   readonly text: string
 }
 
-/** Something that the model does not allow, with the operations that show it. */
+/** A violation of the model, with the operations that show it. */
 export interface Anomaly {
-  /** The published name where there is one: `G-single`, `lost-update`, `nonlinearizable`. */
+  /** The name from the literature if one exists, such as `G-single` or `lost-update`. */
   readonly type: string
   readonly explanation: string
   readonly operations: readonly InvolvedOperation[]
-  /** The cycle, in order, where the anomaly is one. */
+  /** The steps in order, if the anomaly is a cycle. */
   readonly cycle?: readonly ExplainedStep[]
-  /** The longest part of the history from its beginning in which there is nothing wrong, where that is known. */
+  /** The longest linearizable prefix of the history, if it is known. */
   readonly prefix?: LongestPrefix
 }
 
 export interface LongestPrefix {
-  /** The operation whose answer it ends before. */
+  /** The prefix ends just before the response to this operation. */
   readonly before: InvolvedOperation
-  /** How many operations had ended by then, of the same key. */
+  /** The number of operations on the same key that completed within the prefix. */
   readonly operations: number
 }
 
 /**
- * What a check concluded, from anomalies of whichever form. `valid` is proved: every operation has its place. `invalid`
- * comes with at least one anomaly. `unknown` has a `reason`: time or memory ran out, or the history does not say enough.
+ * The conclusion of a check. `valid` is proved. `invalid` comes with at least one anomaly. `unknown` comes
+ * with a `reason`: time or memory ran out, or the history does not contain enough information.
  */
 export interface Conclusion<A> {
   readonly verdict: 'valid' | 'invalid' | 'unknown'
@@ -53,14 +53,14 @@ export interface Conclusion<A> {
   readonly reason?: string
 }
 
-/** What a check found, for its reader. */
+/** The complete result of a check. */
 export interface Verdict extends Conclusion<Anomaly> {
   readonly model: string
-  /** Only of transactions; absent for `bank`. */
+  /** The isolation level. Set for all transactional models except `bank`. */
   readonly level?: string
-  /** How many operations (for transactional models: transactions) were looked at. */
+  /** The number of operations in the history. For transactional models, the number of transactions. */
   readonly operations: number
-  /** Something in the history that may explain the verdict, such as times that contradict the order of the lines. */
+  /** A hint that may explain the verdict, for example that timestamps contradict the order of the lines. */
   readonly note?: string
   readonly seconds: number
 }

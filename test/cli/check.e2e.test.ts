@@ -1,4 +1,4 @@
-/** `holdfast check`: exit codes, limits, the page. Uses the build, because the command starts a process that checks. */
+/** Tests `holdfast check`. It needs the build, because the command starts a child process. */
 import { spawn } from 'node:child_process'
 import { readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
@@ -22,7 +22,7 @@ const home = process.cwd()
 process.chdir(folder.path)
 afterAll(() => process.chdir(home))
 
-/** Runs the command in this process, which saves one start of Node for each of many calls. */
+/** Runs the command in this process, which avoids the start-up time of Node. */
 async function check(...args: string[]): Promise<Ended> {
   let [out, err] = ['', '']
   const io = {
@@ -42,7 +42,7 @@ async function check(...args: string[]): Promise<Ended> {
 /** Runs the command as a process with `input` on its standard input. */
 async function checkInput(input: string | Uint8Array, ...args: string[]): Promise<Ended> {
   const child = spawn(process.execPath, [main, 'check', ...args], { cwd: folder.path })
-  child.stdin.on('error', () => {}) // a command that does not read it may have ended
+  child.stdin.on('error', () => {}) // the command may exit without reading its input
   child.stdin.end(input)
   let [out, err] = ['', '']
   child.stdout.on('data', (data) => {
@@ -67,7 +67,7 @@ const written = event(0, 'invoke', 'write', 1) + event(0, 'ok', 'write', 1) + ev
 file('check.json', '{}')
 const good = file('good.jsonl', written + event(1, 'ok', 'read', 1))
 const bad = file('bad.jsonl', written + event(1, 'ok', 'read', null))
-/** Pushes of values alike that are all under way at once, and a stack seen empty after them: every order has to be tried. */
+/** Concurrent pushes of repeated values, then a pop that returns "empty". The search must try every order. */
 const hard = file(
   'hard.jsonl',
   [
@@ -78,7 +78,7 @@ const hard = file(
   ].join(''),
 )
 
-it('ends with 0 for a valid history', async () => {
+it('exits with 0 for a valid history', async () => {
   expect(await checkInput('', good, '--model', 'register')).toMatchObject({
     code: 0,
     out: expect.stringMatching(/^valid: 2 operations, model register/),
@@ -86,8 +86,8 @@ it('ends with 0 for a valid history', async () => {
   })
 })
 
-it('reads a history of several megabytes, whichever way it comes', async () => {
-  // Longer than any piece in which a file is read, with a mistake at its very end.
+it('reads a large history from a file or standard input, plain or compressed', async () => {
+  // The history is longer than one chunk, and its only anomaly is in the last line.
   const lines: string[] = []
   for (let i = 0; i < 20_000; i++) {
     lines.push(event(i % 3, 'invoke', 'write', i), event(i % 3, 'ok', 'write', i))
@@ -107,12 +107,12 @@ it('reads a history of several megabytes, whichever way it comes', async () => {
   expect(await checkInput('', '-', '--model', 'register')).toMatchObject({ code: 65 })
 })
 
-it('a format without transfers is no bank', async () => {
+it('rejects the model bank for a format without transfers', async () => {
   const sessions = file('sessions.txt', 'w(x,1)\n-----\nr(x,1)\n')
   expect(await check(sessions, '--model', 'bank', '--format', 'text')).toMatchObject({ code: 64 })
 })
 
-it('ends with 1 for an invalid one, in JSON and as a page', async () => {
+it('exits with 1 for an invalid history, and reports it as JSON and HTML', async () => {
   const page = folder.file('report.html')
   const { code, out } = await check(bad, '--model', 'kv', '--json', '--html', page)
   expect(code).toBe(1)
@@ -128,7 +128,7 @@ it('ends with 1 for an invalid one, in JSON and as a page', async () => {
   expect(html).not.toMatch(/https?:\/\/(?!www\.w3\.org)|<script|<link/)
 })
 
-it('ends with 2 when the time is up, whatever it is doing', async () => {
+it('exits with 2 if the search exceeds the timeout', async () => {
   const { code, out } = await check(hard, '--model', 'stack', '--timeout', '0.5', '--json')
   expect(code).toBe(2)
   expect(JSON.parse(out)).toMatchObject({
@@ -137,16 +137,16 @@ it('ends with 2 when the time is up, whatever it is doing', async () => {
   })
 })
 
-it('ends with 2 when a model of your own never answers', async () => {
+it('exits with 2 if a custom model never returns', async () => {
   const model = file('stuck.mjs', 'export default { init: () => 0, step: () => { for (;;); } }')
   const { code, out } = await check(good, '--model', model, '--timeout', '0.5')
   expect({ code, out }).toEqual({
     code: 2,
-    out: expect.stringMatching(/^unknown: .*\n {2}the time of 0.5 s is up/),
+    out: expect.stringMatching(/^unknown: .*\n {2}the time limit of 0.5 s is up/),
   })
 })
 
-it('ends with 2 when the memory is used up', async () => {
+it('exits with 2 if the search exceeds the memory limit', async () => {
   const { code, out } = await check(hard, '--model', 'stack', '--memory', '150', '--json')
   expect(code).toBe(2)
   expect(JSON.parse(out)).toMatchObject({
@@ -159,11 +159,11 @@ it.each([
   [[], /FILE is missing/],
   [[good], /--model is missing/],
   [[good, '--model', 'nix'], /--model cannot be "nix"/],
-  [[good, '--model', 'register', '--level', 'causal'], /level causal is for models of transactions/],
+  [[good, '--model', 'register', '--level', 'causal'], /level causal is for transactional models/],
   [[good, '--model', 'register', '--total', '5'], /a total is for bank, not for register/],
   [
     [good, '--model', 'rw-register', '--allow-duplicates'],
-    /leave for duplicates is for delivery, not for rw-/,
+    /allowing duplicates is for delivery, not for rw-/,
   ],
   [[good, '--model', './none.mjs'], /none\.mjs cannot be read/],
   [[good, '--model', './check.json'], /check\.json exports no model|check\.json cannot be loaded/],
@@ -177,12 +177,12 @@ it.each([
   [[good, '--model', 'rw-register', '--level', 'PL-4'], /--level cannot be "PL-4"/],
   [[good, '--model', 'rw-register', '--level', 'constructor'], /--level cannot be "constructor"/],
   [['missing.jsonl', '--model', 'register'], /missing.jsonl cannot be read/],
-] as [string[], RegExp][])('%j ends with 64', async (args, message) => {
+] as [string[], RegExp][])('exits with 64 for the arguments %j', async (args, message) => {
   expect(await check(...args)).toEqual({ code: 64, out: '', err: expect.stringMatching(message) })
 })
 
-it('takes a model in TypeScript, and ends with 64 for a module that is none', async () => {
-  // As in a project that has tsx.
+it('loads a TypeScript model, and exits with 64 if the module does not export a model', async () => {
+  // Simulate a project that has tsx installed.
   symlinkSync(fileURLToPath(new URL('../../node_modules', import.meta.url)), folder.file('node_modules'))
   const model = file('any.ts', 'export default { init: (): number => 0, step: (state: number) => state }')
   expect((await checkInput('', good, '--model', model)).code).toBe(0)
@@ -196,21 +196,25 @@ it('takes a model in TypeScript, and ends with 64 for a module that is none', as
   })
 })
 
-it('says that the total of a bank proves no level', async () => {
+it('reports that the model bank does not check the level', async () => {
   const bank = file('bank.jsonl', event(0, 'ok', 'read', { ada: 1, ben: 2 }))
   const { code, out } = await check(bank, '--model', 'bank', '--level', 'serializable')
-  expect({ code, out }).toEqual({ code: 0, out: expect.stringMatching(/serializable is not looked at/) })
+  expect({ code, out }).toEqual({ code: 0, out: expect.stringMatching(/serializable was not checked/) })
 })
 
 it.each([
   ['{"process":0,"type":"invoke","f":"read"}\n{"process":', [], /line 2: not JSON/],
   ['{:process 0, :type :ok', [], /line 1: "}" is missing/],
   ['', [], /the history is empty/],
-  ['Dear Sir', [], /no known format begins like this/],
-  ['{"process":0,"type":"ok","f":"read"}', [], /line 1: ok of read, but process 0 has nothing under way/],
+  ['Dear Sir', [], /cannot detect the format/],
+  [
+    '{"process":0,"type":"ok","f":"read"}',
+    [],
+    /line 1: found ok for read, but process 0 has no operation in flight/,
+  ],
   ['{"process":0,"type":"invoke","f":"fly"}', [], /the model register has no operation "fly"/],
-  ['r x 1', [], /holds transactions/],
-] as [string, string[], RegExp][])('%j ends with 65', async (text, args, message) => {
+  ['r x 1', [], /contains transactions/],
+] as [string, string[], RegExp][])('exits with 65 for the history %j', async (text, args, message) => {
   const path = file('malformed', text)
   expect(await check(path, '--model', 'register', ...args)).toEqual({
     code: 65,
@@ -228,7 +232,7 @@ it('checks transactions, and draws the cycle', async () => {
   expect((await check(path, '--model', 'rw-register', '--level', 'snapshot-isolation')).code).toBe(0)
 })
 
-it('takes the other names of a level, and what is held at first', async () => {
+it('accepts level aliases and an initial value', async () => {
   const path = file('skew.txt', 'r x nil\nw y 1\n=====\nr y nil\nw x 1\n')
   const at = async (level: string) => (await check(path, '--model', 'rw-register', '--level', level)).code
   expect([await at('PL-3'), await at('SNAPSHOT_ISOLATION')]).toEqual([1, 0])
@@ -237,7 +241,7 @@ it('takes the other names of a level, and what is held at first', async () => {
   expect((await check(first, '--model', 'register')).code).toBe(1)
 })
 
-it('null as what is held at first overrules what a format says, and a model of your own knows by itself', async () => {
+it('lets --initial null override the format, and rejects --initial for a custom model', async () => {
   const at = '{:process 0, :f :get, :key "k", :type'
   const log = file('kv.log', `${at} :invoke, :value nil}\n${at} :ok, :value ""}\n`)
   const kv = ['--model', 'kv', '--format', 'porcupine']
@@ -253,7 +257,7 @@ it('null as what is held at first overrules what a format says, and a model of y
   })
 })
 
-it('what registers hold at first is told by key', async () => {
+it('takes the initial values of multi-register by key', async () => {
   const txn = (type: string, value: string): string =>
     `{:process 0, :type ${type}, :f :txn, :value ${value}}\n`
   const path = file(
@@ -268,7 +272,7 @@ it('what registers hold at first is told by key', async () => {
   })
 })
 
-it('lets a bank owe where it may', async () => {
+it('allows negative balances only with --negative-balances', async () => {
   const read = (value: string): string => `{:process 0, :type :ok, :f :read, :value ${value}}\n`
   const path = file('bank.edn', read('{0 10, 1 0}') + read('{0 11, 1 -1}'))
   expect((await check(path, '--model', 'bank')).out).toMatch(/negative-balance/)
@@ -276,7 +280,7 @@ it('lets a bank owe where it may', async () => {
   expect((await check(good, '--model', 'register', '--negative-balances')).code).toBe(64)
 })
 
-it('checks what came out against what went in', async () => {
+it('finds a lost value with the model total-queue', async () => {
   const path = file(
     'queue.jsonl',
     event(0, 'invoke', 'enqueue', 1) +
@@ -287,11 +291,11 @@ it('checks what came out against what went in', async () => {
   const { code, out } = await check(path, '--model', 'total-queue')
   expect({ code, out }).toEqual({
     code: 1,
-    out: expect.stringMatching(/lost\n {2}1 was put in and never came out/),
+    out: expect.stringMatching(/lost\n {2}1 was enqueued but never dequeued/),
   })
 })
 
-it('sees by itself that values are pairs of key and value', async () => {
+it('detects that values are pairs of key and value', async () => {
   const path = file(
     'independent.jsonl',
     event(0, 'invoke', 'write', ['x', 1]) +
@@ -303,7 +307,7 @@ it('sees by itself that values are pairs of key and value', async () => {
   expect((await check(path, '--model', 'register', '--no-independent')).code).toBe(1)
 })
 
-it('takes sets of transactions for what they are, without a level', async () => {
+it('detects transactions on sets without --level', async () => {
   const path = file(
     'set.jsonl',
     event(0, 'ok', 'txn', [['add', 'x', 1]]) + event(0, 'ok', 'txn', [['r', 'x', [1]]]),

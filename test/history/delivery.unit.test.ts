@@ -1,8 +1,11 @@
 import { expect, it } from 'vitest'
 import { checkDelivery } from '../../src/history/delivery/check-delivery.ts'
-import type { HistoryEvent } from '../../src/history/operation.ts'
+import type { HistoryEvent } from '../../src/history/event.ts'
 
-/** `p1@k` published (ok), `p1@k>` sent, `p1=` answered, `p1?` no answer, `p1-` failed; `d1` delivered, `d1?` perhaps, `d1#g` to a group. */
+/**
+ * Publishes of message 1: `p1` succeeded, `p1>` started, `p1=` completed, `p1?` unknown, `p1-` failed.
+ * Deliveries: `d1` succeeded, `d1?` unknown. `@k` sets the key, and `#g` sets the consumer group.
+ */
 function run(line: string): HistoryEvent[] {
   return line.split(' ').map((token): HistoryEvent => {
     const match = /^([pd])(\d+)(?:@(\w+))?(?:#(\w+))?([>=?-]?)$/.exec(token)
@@ -43,13 +46,13 @@ it.each([
   expect(result.reason !== undefined).toBe(verdict === 'unknown')
 })
 
-it('accepts duplicates where they are allowed, and then looks at first deliveries', () => {
+it('with allowDuplicates, checks only the order of first deliveries', () => {
   expect(checkDelivery(run('p1@k p2@k d1 d2 d1'), { allowDuplicates: true }).verdict).toBe('valid')
 })
 
 it.each([
   [[{ process: 0, type: 'ok', f: 'publish' }], /operation 0: publish has no value/],
   [run('p1 p1'), /message 1 is published twice/],
-] as [HistoryEvent[], RegExp][])('a history without sense is malformed', (events, problem) => {
+] as [HistoryEvent[], RegExp][])('rejects a missing or repeated message id', (events, problem) => {
   expect(() => checkDelivery(events)).toThrow(problem)
 })

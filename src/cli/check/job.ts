@@ -1,28 +1,21 @@
-import type { Format, Level, ModelName, Verdict } from '../../history/index.ts'
+import type { CheckHistoryOptions, ModelName, Verdict } from '../../history/index.ts'
 
-/** The path that stands for standard input. */
+/** This path selects standard input. */
 export const STANDARD_INPUT = '-'
 
-/** What the command hands to the process that checks. Plain data. */
-export interface CheckJob {
+/** The input of the child process. It must be serializable as JSON. */
+export interface CheckJob extends Omit<CheckHistoryOptions, 'model' | 'expired' | 'configurationsMax'> {
   /** A file, a folder of Cobra's logs, or `-`. */
   readonly path: string
   readonly model: ModelName
-  /** A module that exports a model, in place of `model`. */
+  /** The path of a module that exports a custom model. It overrides `model`. */
   readonly modelFile?: string
-  readonly level?: Level
-  readonly format?: Format
-  readonly independent?: boolean
-  readonly allowDuplicates?: boolean
-  readonly total?: number
-  readonly negativeBalances?: boolean
-  readonly initial?: unknown
-  /** For how long the check itself may go on. */
+  /** The child process stops searching after this time. */
   readonly timeoutMs?: number
 }
 
-/** What that process answers. */
-export type CheckAnswer =
+/** The result that the child process sends to its parent. */
+export type CheckJobResult =
   | { readonly kind: 'verdict'; readonly verdict: Verdict }
   | { readonly kind: 'malformed'; readonly code: string; readonly message: string }
   | { readonly kind: 'usage'; readonly message: string }

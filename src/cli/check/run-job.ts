@@ -5,36 +5,30 @@ import { isHoldfastError } from '../../core/errors.ts'
 import { checkHistory, type HistorySource, type Model } from '../../history/index.ts'
 import { usageError } from '../cli-error.ts'
 import { importModule } from '../import-module.ts'
-import { type CheckAnswer, type CheckJob, STANDARD_INPUT } from './job.ts'
+import { type CheckJob, type CheckJobResult, STANDARD_INPUT } from './job.ts'
 
 const CHUNK_BYTES = 1 << 20
 
-/** Reads the file and checks it, in this process. `orphaned` says that nobody waits for the answer any more. */
-export async function runJob(job: CheckJob, orphaned: () => boolean): Promise<CheckAnswer> {
-  const deadlineMs =
-    job.timeoutMs === undefined ? Number.POSITIVE_INFINITY : performance.now() + job.timeoutMs
+/** Reads and checks the history in this process. `orphaned` returns true once the parent has exited. */
+export async function runJob(job: CheckJob, orphaned: () => boolean): Promise<CheckJobResult> {
+  const { path, modelFile, timeoutMs = Number.POSITIVE_INFINITY, ...options } = job
+  const deadlineMs = performance.now() + timeoutMs
   let source: HistorySource
   try {
-    source = sourceOf(job.path)
+    source = sourceOf(path)
   } catch (error) {
-    return { kind: 'unreadable', message: `${job.path} cannot be read: ${(error as Error).message}` }
+    return { kind: 'unreadable', message: `${path} cannot be read: ${(error as Error).message}` }
   }
   let model: CheckJob['model'] | Model = job.model
   try {
-    if (job.modelFile !== undefined) model = await loadModel(job.modelFile)
+    if (modelFile !== undefined) model = await loadModel(modelFile)
   } catch (error) {
     return { kind: 'usage', message: (error as Error).message }
   }
   try {
     const verdict = checkHistory(source, {
+      ...options,
       model,
-      ...(job.level === undefined ? {} : { level: job.level }),
-      ...(job.format === undefined ? {} : { format: job.format }),
-      ...(job.independent === undefined ? {} : { independent: job.independent }),
-      ...(job.allowDuplicates === undefined ? {} : { allowDuplicates: job.allowDuplicates }),
-      ...(job.initial === undefined ? {} : { initial: job.initial }),
-      ...(job.total === undefined ? {} : { total: job.total }),
-      ...(job.negativeBalances === undefined ? {} : { negativeBalances: job.negativeBalances }),
       expired: () => performance.now() > deadlineMs || orphaned(),
     })
     return { kind: 'verdict', verdict }
@@ -50,16 +44,16 @@ export async function runJob(job: CheckJob, orphaned: () => boolean): Promise<Ch
   }
 }
 
-/** Reads a file in pieces; what can be read but once, and what is packed, as a whole. */
+/** Reads a regular file in chunks. Pipes and compressed files are read into memory completely. */
 function sourceOf(path: string): HistorySource {
-  if (path === STANDARD_INPUT) return { bytes: unpacked(readFileSync(0)) }
+  if (path === STANDARD_INPUT) return { bytes: decompress(readFileSync(0)) }
   const stats = statSync(path)
   if (stats.isDirectory()) {
     const names = readdirSync(path).filter((name) => name.endsWith('.log'))
-    if (names.length === 0) throw new Error('the folder holds no *.log, which is what Cobra writes')
+    if (names.length === 0) throw new Error('the folder does not contain Cobra logs (*.log)')
     return { logs: names.map((name) => ({ name, bytes: readFileSync(join(path, name)) })) }
   }
-  if (!stats.isFile()) return { bytes: unpacked(readFileSync(path)) }
+  if (!stats.isFile()) return { bytes: decompress(readFileSync(path)) }
   const fd = openSync(path, 'r')
   const head = new Uint8Array(4096)
   const length = readSync(fd, head, 0, head.length, 0)
@@ -68,7 +62,7 @@ function sourceOf(path: string): HistorySource {
   return { head: head.subarray(0, length), chunks: { [Symbol.iterator]: () => chunksOf(path) } }
 }
 
-function unpacked(bytes: Uint8Array): Uint8Array {
+function decompress(bytes: Uint8Array): Uint8Array {
   return isGzip(bytes) ? gunzipSync(bytes) : bytes
 }
 
@@ -95,10 +89,10 @@ interface Exported extends Partial<Model> {
   readonly model?: Partial<Model>
 }
 
-/** @throws CliError for a module that cannot be loaded, or exports no model */
+/** @throws CliError if the module cannot be loaded or does not export a model */
 async function loadModel(path: string): Promise<Model> {
   const module = (await importModule(path)) as Exported & { default?: Exported }
-  // A file of a package without "type": "module" comes wrapped once more.
+  // In a package without "type": "module", the default export is wrapped in a second `default`.
   const model = module.default?.default ?? module.default ?? module.model
   if (typeof model?.init !== 'function' || typeof model.step !== 'function') {
     throw usageError(`${path} exports no model: the default export needs the functions init and step`)

@@ -12,7 +12,7 @@ import {
   type Verdict,
 } from '../../history/index.ts'
 import { type CheckJob, STANDARD_INPUT } from '../check/job.ts'
-import { runWatched } from '../check/watched.ts'
+import { runSupervisedCheck } from '../check/supervise.ts'
 import { CliError, usageError } from '../cli-error.ts'
 import { type Command, EXIT, type Given, hasFlag, type Report, textValue } from '../command.ts'
 import { writePage } from '../write-page.ts'
@@ -24,10 +24,10 @@ const EXIT_OF = { valid: EXIT.ok, invalid: EXIT.problem, unknown: EXIT.unreachab
 export const check: Command = {
   name: 'check',
   summary: 'check a recorded history against a model',
-  description: "FILE may be packed with gzip; - is standard input; a folder is one of Cobra's logs.",
+  description: 'FILE can be a plain or gzip file, a folder of Cobra logs, or - for standard input.',
   exitCodes:
-    'Exit codes: 0 valid, proved. 1 invalid, with the anomalies. 2 unknown, with the reason, or the check failed.\n' +
-    '64 the command was not understood, or names no file. 65 the history cannot be read, with the line.',
+    'Exit codes: 0 the history is valid. 1 it is invalid. 2 the verdict is unknown, or the check failed.\n' +
+    '64 the arguments are wrong, or the file does not exist. 65 the history is malformed or unreadable.',
   positionals: ['FILE'],
   options: {
     model: {
@@ -40,38 +40,38 @@ export const check: Command = {
     independent: {
       type: 'boolean',
       summary:
-        'values are pairs [key, value], as jepsen.independent writes them; seen without it where reads tell so',
+        'treat values as pairs [key, value], as jepsen.independent writes them; usually detected automatically',
     },
-    'no-independent': { type: 'boolean', summary: 'values are not pairs [key, value], even if they look so' },
+    'no-independent': { type: 'boolean', summary: 'never treat values as pairs [key, value]' },
     'allow-duplicates': {
       type: 'boolean',
-      summary: 'delivery: a message may come more than once',
+      summary: 'delivery: allow a message to be delivered more than once',
     },
     total: {
       type: 'string',
       value: 'N',
-      summary: 'bank: what the accounts add up to; default: what the first read says',
+      summary: 'bank: the expected sum of all balances; default: the sum of the first read',
     },
     'negative-balances': { type: 'boolean', summary: 'bank: a balance may be below 0' },
     initial: {
       type: 'string',
       value: 'VALUE',
       summary:
-        'registers and kv: what is held that nobody wrote, as JSON; of multi-register by key; default null',
+        'registers and kv: the initial value as JSON (for multi-register, an object by key); default null',
     },
-    html: { type: 'string', value: 'OUT', summary: 'write a page with the anomalies drawn' },
-    timeout: { type: 'string', value: 'S', summary: 'seconds after which the answer is unknown' },
+    html: { type: 'string', value: 'OUT', summary: 'write an HTML report with diagrams of the anomalies' },
+    timeout: { type: 'string', value: 'S', summary: 'stop with the verdict unknown after this many seconds' },
     memory: {
       type: 'string',
       value: 'MB',
-      summary: `memory that the check may take, beyond which the answer is unknown; default ${MEMORY_DEFAULT_MB}`,
+      summary: `stop with the verdict unknown above this memory use; default ${MEMORY_DEFAULT_MB}`,
     },
   },
   examples: [
     { line: 'holdfast check history.jsonl --model register', does: 'is the register linearizable?' },
     {
       line: 'holdfast check history.edn --model list-append --level serializable --html report.html',
-      does: 'are the transactions serializable? With a drawing of the smallest cycle.',
+      does: 'are the transactions serializable? The report shows the shortest cycles.',
     },
     {
       line: 'holdfast check run.jsonl --model delivery --json',
@@ -87,18 +87,20 @@ async function runCheck(given: Given): Promise<Report> {
   const format = oneOf<Format | 'auto'>(given, 'format', ['auto', ...FORMATS])
   const modelText = textValue(given, 'model')
   if (modelText === undefined) throw usageError(`--model is missing: choose ${MODELS.join(', ')}`)
-  const own = /[./\\]/.test(modelText)
-  const model = own ? ('register' as const) : (oneOf<ModelName>(given, 'model', MODELS) as ModelName)
+  const isCustomModel = /[./\\]/.test(modelText)
+  const model = isCustomModel
+    ? ('register' as const)
+    : (oneOf<ModelName>(given, 'model', MODELS) as ModelName)
   const timeoutS = numberOf(given, 'timeout', 0.001, 2_000_000)
   const memoryMb = numberOf(given, 'memory', MEMORY_MIN_MB, 1_000_000) ?? MEMORY_DEFAULT_MB
   const total = numberOf(given, 'total', Number.MIN_SAFE_INTEGER, Number.MAX_SAFE_INTEGER)
   const initial = jsonOf(given, 'initial')
-  if (path !== STANDARD_INPUT) statOrComplain(path)
-  if (own) statOrComplain(modelText)
+  if (path !== STANDARD_INPUT) requireFile(path)
+  if (isCustomModel) requireFile(modelText)
   const job: CheckJob = {
     path,
     model,
-    ...(own ? { modelFile: modelText } : {}),
+    ...(isCustomModel ? { modelFile: modelText } : {}),
     ...(level === undefined ? {} : { level }),
     ...(format === undefined || format === 'auto' ? {} : { format }),
     ...(total === undefined ? {} : { total }),
@@ -109,13 +111,13 @@ async function runCheck(given: Given): Promise<Report> {
     allowDuplicates: hasFlag(given, 'allow-duplicates'),
   }
   const started = performance.now()
-  const answer = await runWatched(job, {
+  const result = await runSupervisedCheck(job, {
     timeoutMs: timeoutS === undefined ? undefined : timeoutS * 1000,
     memoryMb: Math.round(memoryMb),
   })
-  switch (answer.kind) {
+  switch (result.kind) {
     case 'verdict':
-      return reportOf(answer.verdict, path, given)
+      return reportOf(result.verdict, path, given)
     case 'stopped':
       return reportOf(
         {
@@ -123,20 +125,20 @@ async function runCheck(given: Given): Promise<Report> {
           model: modelText,
           operations: 0,
           anomalies: [],
-          reason: answer.reason,
+          reason: result.reason,
           seconds: (performance.now() - started) / 1000,
         },
         path,
         given,
       )
     case 'malformed':
-      throw new CliError('CHECK_MALFORMED', EXIT.data, `${path}: ${answer.message}`)
+      throw new CliError('CHECK_MALFORMED', EXIT.data, `${path}: ${result.message}`)
     case 'usage':
-      throw usageError(answer.message)
+      throw usageError(result.message)
     case 'unreadable':
-      throw new CliError('CHECK_UNREADABLE', EXIT.data, answer.message)
+      throw new CliError('CHECK_UNREADABLE', EXIT.data, result.message)
     case 'failed':
-      throw new CliError('CHECK_FAILED', EXIT.unreachable, `the check failed: ${answer.message}`)
+      throw new CliError('CHECK_FAILED', EXIT.unreachable, `the check failed: ${result.message}`)
   }
 }
 
@@ -147,6 +149,7 @@ function reportOf(verdict: Verdict, path: string, given: Given): Report {
 }
 
 const SHOWN_MAX = 5
+const STATUS_SUFFIX = { ok: '', info: ' (no response)', fail: ' (failed)' } as const
 
 function textOf(verdict: Verdict, html: string | undefined): string[] {
   const level = verdict.level === undefined ? '' : ` at ${verdict.level}`
@@ -159,7 +162,7 @@ function textOf(verdict: Verdict, html: string | undefined): string[] {
     lines.push('', `${type}`, `  ${explanation}`)
     const nameWidth = Math.max(...operations.map((o) => o.name.length))
     for (const o of operations.slice(0, 12)) {
-      const mark = o.status === 'ok' ? '' : o.status === 'info' ? ' (no answer)' : ' (failed)'
+      const mark = STATUS_SUFFIX[o.status]
       lines.push(`    ${o.name.padEnd(nameWidth)}  process ${o.session}  ${o.operations.join('; ')}${mark}`)
     }
   }
@@ -207,7 +210,7 @@ function numberOf(given: Given, name: string, min: number, max: number): number 
   return value
 }
 
-function statOrComplain(path: string): void {
+function requireFile(path: string): void {
   try {
     statSync(path)
   } catch (error) {

@@ -1,28 +1,34 @@
-import { checkArguments, checkOptions, isBoolean, isObject } from '../../core/arguments.ts'
+import * as v from 'valibot'
+import { checkArguments } from '../../core/arguments.ts'
 import { canonical } from '../../core/canonical.ts'
-import { UnknownOperationError } from '../linearizability/errors.ts'
-import { areEvents, type HistoryEvent, isClient } from '../operation.ts'
-import { formatHistoryValue } from '../show.ts'
-import { MalformedHistoryError } from '../transactions/malformed.ts'
+import { type EntriesOf, flag, resolveOptions } from '../../core/option-schemas.ts'
+import { AnomalyExamples } from '../anomaly-examples.ts'
+import { malformedEvent, placeOfEvent, unknownOperation } from '../errors.ts'
+import { areEvents, type HistoryEvent, isClient } from '../event.ts'
+import { formatHistoryValue } from '../format-value.ts'
+import { expiredOption } from '../options.ts'
 import type { Anomaly, InvolvedOperation, Verdict } from '../verdict.ts'
 
 export interface CheckDeliveryOptions {
-  /** True accepts a message that is delivered more than once, as brokers promise and consumers must bear. Default false. */
+  /** Allows a message to be delivered more than once (at-least-once delivery). Default false. */
   readonly allowDuplicates?: boolean
-  /** True when time is up. */
+  /** Accepted as in the other checks, but never called, because this check does not search. */
   readonly expired?: () => boolean
 }
 
 const DELIVERY = { name: 'delivery', operations: ['publish', 'deliver'] }
-const EXAMPLES_MAX = 16
+const Options = v.object({
+  allowDuplicates: v.optional(flag, false),
+  expired: expiredOption,
+} satisfies EntriesOf<CheckDeliveryOptions>)
 
 interface Message {
   readonly name: string
   readonly key: string | undefined
   status: 'ok' | 'info' | 'fail'
   readonly sentAt: number
-  /** Position of the answer; `Infinity` when there was none. */
-  answeredAt: number
+  /** The position of the response, or `Infinity` without a response. */
+  completedAt: number
   readonly sent: HistoryEvent
 }
 
@@ -32,107 +38,95 @@ interface Delivery {
 }
 
 /**
- * What became of messages: `publish` (value: the message's id; `key`: what its order is kept by) and `deliver` (value: the
- * id; `group`: who consumed it, where several do). A publish has an invocation and an answer, or an `ok` alone. Finds
+ * Checks a history of `publish` and `deliver` events, whose `value` is the message id. A publish can have an
+ * ordering `key`, and a delivery can have a consumer `group`. The invocation of a publish is optional.
  *
- * - `lost`: the publish was answered `ok`, and some group never got the message;
- * - `duplicated`: a group got it twice, unless that is allowed;
- * - `reordered`: of one key, a publish had been answered before the other was sent, and a group got the second first
- *   (first deliveries count);
- * - `phantom`: delivered, and never published or published without success.
+ * - `lost`: the publish succeeded, but a group never received the message.
+ * - `duplicated`: a group received the message more than once.
+ * - `reordered`: messages A and B have the same key, and A was published before B was sent, but a group
+ *   received B first. Only first deliveries count.
+ * - `phantom`: the message was delivered, but its publish is missing, failed or started later.
  *
- * A delivery without an answer (`info`) may have happened: a message that has no other is `unknown`, not lost.
- * @throws MalformedHistoryError when an event has no id, or two messages have the same
+ * An `info` delivery may have happened. If a message has only such deliveries, the verdict is `unknown`.
+ * @throws HISTORY_MALFORMED if an event has no id, or two messages have the same id
  */
 export function checkDelivery(events: readonly HistoryEvent[], options: CheckDeliveryOptions = {}): Verdict {
-  checkArguments('checkDelivery', areEvents(events), isObject('options', options))
-  const { allowDuplicates } = options
-  checkOptions(
-    'checkDelivery',
-    options,
-    ['allowDuplicates', 'expired'],
-    [allowDuplicates === undefined || isBoolean('allowDuplicates', allowDuplicates)],
-  )
+  checkArguments('checkDelivery', areEvents(events))
+  const { allowDuplicates } = resolveOptions('checkDelivery', Options, options)
   const started = performance.now()
-  const { messages, groups, operations } = read(events)
-  const anomalies: Anomaly[] = []
-  const counts = new Map<string, number>()
-  let doubtful = 0
-  const add = (type: string, explanation: string, involved: readonly InvolvedOperation[]): void => {
-    const count = (counts.get(type) ?? 0) + 1
-    counts.set(type, count)
-    if (count <= EXAMPLES_MAX) anomalies.push({ type, explanation, operations: involved })
-  }
+  const { messages, groups, operations } = indexEvents(events)
+  const examples = new AnomalyExamples()
+  let uncertain = 0
   for (const [group, deliveries] of groups) {
-    const of = group === '' ? '' : ` by ${group}`
-    for (const [id, list] of deliveries.sure) {
-      const message = messages.get(id)
-      const first = list[0] as Delivery
-      if (message === undefined || message.status === 'fail') {
-        const why = message === undefined ? 'nobody published' : 'whose publish failed'
-        add('phantom', `Message ${formatHistoryValue(first.event.value)} was delivered${of}, ${why} it.`, [
-          delivered(first),
-          ...(message === undefined ? [] : [published(message)]),
-        ])
-      } else if (first.at < message.sentAt) {
-        add('phantom', `Message ${message.name} was delivered${of} before it was published.`, [
-          delivered(first),
-          published(message),
-        ])
-      }
-      if (list.length > 1 && options.allowDuplicates !== true) {
-        add(
-          'duplicated',
-          `Message ${formatHistoryValue(first.event.value)} was delivered${of} ${list.length} times.`,
-          [...(message === undefined ? [] : [published(message)]), ...list.slice(0, 4).map(delivered)],
-        )
-      }
-    }
-    for (const [id, message] of messages) {
-      if (message.status !== 'ok' || deliveries.sure.has(id)) continue
-      if (deliveries.doubtful.has(id)) doubtful++
-      else
-        add('lost', `Message ${message.name} was published and never delivered${of}.`, [published(message)])
-    }
-    for (const [a, b] of reordered(messages, deliveries.sure)) {
-      const [first, second] = [messages.get(a) as Message, messages.get(b) as Message]
-      add(
-        'reordered',
-        `Of key ${first.key}, message ${first.name} was published before ${second.name} was sent, and ${second.name} was delivered${of} first.`,
-        [
-          published(first),
-          published(second),
-          ...[b, a].map((id) => delivered((deliveries.sure.get(id) as Delivery[])[0] as Delivery)),
-        ],
-      )
+    for (const anomaly of anomaliesOfGroup(messages, deliveries, { group, allowDuplicates }))
+      examples.add(anomaly.type, () => anomaly)
+    for (const id of deliveries.uncertain) {
+      if (messages.get(id)?.status === 'ok' && !deliveries.confirmed.has(id)) uncertain++
     }
   }
-  const more = [...counts].filter(([, n]) => n > EXAMPLES_MAX).map(([type, n]) => `${n} ${type}`)
-  const verdict = anomalies.length > 0 ? 'invalid' : doubtful > 0 || messages.size === 0 ? 'unknown' : 'valid'
-  const reason =
-    verdict === 'unknown'
-      ? messages.size === 0
-        ? 'no message was published'
-        : `${doubtful} messages have only deliveries without an answer`
-      : more.length > 0
-        ? `the first ${EXAMPLES_MAX} of each kind are listed: ${more.join(', ')}`
-        : undefined
-  return {
-    verdict,
-    model: 'delivery',
-    operations,
-    anomalies,
-    ...(reason === undefined ? {} : { reason }),
-    seconds: (performance.now() - started) / 1000,
+  let unknown: string | undefined
+  if (messages.size === 0) unknown = 'no message was published'
+  else if (uncertain > 0) unknown = `${uncertain} messages have only deliveries with an unknown outcome`
+  const { verdict, ...details } = examples.conclude({ unknown })
+  return { verdict, model: 'delivery', operations, ...details, seconds: (performance.now() - started) / 1000 }
+}
+
+function* anomaliesOfGroup(
+  messages: ReadonlyMap<string, Message>,
+  { confirmed, uncertain }: Deliveries,
+  { group, allowDuplicates }: { readonly group: string; readonly allowDuplicates: boolean },
+): Generator<Anomaly> {
+  const toGroup = group === '' ? '' : ` to ${group}`
+  for (const [id, list] of confirmed) {
+    const message = messages.get(id)
+    const first = list[0] as Delivery
+    const phantom = phantomReason(message, first)
+    const isDuplicated = list.length > 1 && !allowDuplicates
+    if (phantom === undefined && !isDuplicated) continue
+    const subject = `Message ${formatHistoryValue(first.event.value)} was delivered${toGroup}`
+    const publish = message === undefined ? [] : [published(message)]
+    if (phantom !== undefined)
+      yield {
+        type: 'phantom',
+        explanation: `${subject} ${phantom}.`,
+        operations: [delivered(first), ...publish],
+      }
+    if (isDuplicated) {
+      const operations = [...publish, ...list.slice(0, 4).map(delivered)]
+      yield { type: 'duplicated', explanation: `${subject} ${list.length} times.`, operations }
+    }
   }
+  for (const [id, message] of messages) {
+    if (message.status !== 'ok' || confirmed.has(id) || uncertain.has(id)) continue
+    const explanation = `Message ${message.name} was published and never delivered${toGroup}.`
+    yield { type: 'lost', explanation, operations: [published(message)] }
+  }
+  for (const [a, b] of reordered(messages, confirmed)) {
+    const [first, second] = [messages.get(a) as Message, messages.get(b) as Message]
+    yield {
+      type: 'reordered',
+      explanation: `Key ${first.key}: message ${first.name} was published before ${second.name} was sent, but ${second.name} was delivered${toGroup} first.`,
+      operations: [
+        published(first),
+        published(second),
+        ...[b, a].map((id) => delivered(confirmed.get(id)?.[0] as Delivery)),
+      ],
+    }
+  }
+}
+
+function phantomReason(message: Message | undefined, first: Delivery): string | undefined {
+  if (message === undefined) return 'although it was never published'
+  if (message.status === 'fail') return 'although its publish failed'
+  return first.at < message.sentAt ? 'before it was published' : undefined
 }
 
 interface Deliveries {
-  readonly sure: Map<string, Delivery[]>
-  readonly doubtful: Set<string>
+  readonly confirmed: Map<string, Delivery[]>
+  readonly uncertain: Set<string>
 }
 
-function read(events: readonly HistoryEvent[]): {
+function indexEvents(events: readonly HistoryEvent[]): {
   messages: Map<string, Message>
   groups: Map<string, Deliveries>
   operations: number
@@ -144,72 +138,72 @@ function read(events: readonly HistoryEvent[]): {
   events.forEach((event, at) => {
     if (!isClient(event.process)) return
     if (event.f !== 'publish' && event.f !== 'deliver') {
-      throw new UnknownOperationError(event.f, DELIVERY, event.line ?? at)
+      throw unknownOperation(event.f, DELIVERY, event.line ?? at)
     }
     if (event.type === 'invoke' && event.f === 'deliver') return
-    const where = `${event.process} ${event.f}`
+    const sender = `${event.process} ${event.f}`
     if (event.f === 'publish') {
-      const under = sending.get(where)
+      const inFlight = sending.get(sender)
       if (event.type === 'invoke') {
-        if (under !== undefined) {
-          const problem = `process ${event.process} publishes before the publish of ${under.name} has ended`
-          throw malformed(event, at, problem)
+        if (inFlight !== undefined) {
+          const problem = `process ${event.process} publishes before the publish of ${inFlight.name} has ended`
+          throw malformedEvent(event, at, problem)
         }
-      } else if (under !== undefined) {
-        const said = event.value ?? under.sent.value
-        if (canonical(said) !== canonical(under.sent.value)) {
-          const problem = `process ${event.process} ends the publish of ${formatHistoryValue(said)}, but it had begun that of ${under.name}`
-          throw malformed(event, at, problem)
+      } else if (inFlight !== undefined) {
+        const completedId = event.value ?? inFlight.sent.value
+        if (canonical(completedId) !== canonical(inFlight.sent.value)) {
+          const problem = `process ${event.process} ends the publish of ${formatHistoryValue(completedId)}, but it had started to publish ${inFlight.name}`
+          throw malformedEvent(event, at, problem)
         }
-        sending.delete(where)
-        under.status = event.type
-        if (event.type === 'ok') under.answeredAt = at
+        sending.delete(sender)
+        inFlight.status = event.type
+        if (event.type === 'ok') inFlight.completedAt = at
         return
       }
     }
     if (event.value === undefined || event.value === null) {
-      throw malformed(event, at, `${event.f} has no value, which is the id of the message`)
+      throw malformedEvent(event, at, `${event.f} has no value; the value must be the message id`)
     }
     operations++
     const id = canonical(event.value)
     if (event.f === 'publish') {
       if (messages.has(id))
-        throw malformed(event, at, `message ${formatHistoryValue(event.value)} is published twice`)
+        throw malformedEvent(event, at, `message ${formatHistoryValue(event.value)} is published twice`)
       const message: Message = {
         name: formatHistoryValue(event.value),
         key: event.key === undefined || event.key === null ? undefined : formatHistoryValue(event.key),
         status: event.type === 'invoke' ? 'info' : event.type,
         sentAt: at,
-        answeredAt: event.type === 'ok' ? at : Number.POSITIVE_INFINITY,
+        completedAt: event.type === 'ok' ? at : Number.POSITIVE_INFINITY,
         sent: event,
       }
       messages.set(id, message)
-      if (event.type === 'invoke') sending.set(where, message)
+      if (event.type === 'invoke') sending.set(sender, message)
       return
     }
     const group = event.group ?? ''
     let deliveries = groups.get(group)
     if (deliveries === undefined) {
-      deliveries = { sure: new Map(), doubtful: new Set() }
+      deliveries = { confirmed: new Map(), uncertain: new Set() }
       groups.set(group, deliveries)
     }
-    if (event.type === 'info') deliveries.doubtful.add(id)
+    if (event.type === 'info') deliveries.uncertain.add(id)
     if (event.type !== 'ok') return
-    const list = deliveries.sure.get(id)
-    if (list === undefined) deliveries.sure.set(id, [{ event, at }])
+    const list = deliveries.confirmed.get(id)
+    if (list === undefined) deliveries.confirmed.set(id, [{ event, at }])
     else list.push({ event, at })
   })
-  if (groups.size === 0) groups.set('', { sure: new Map(), doubtful: new Set() })
+  if (groups.size === 0) groups.set('', { confirmed: new Map(), uncertain: new Set() })
   return { messages, groups, operations }
 }
 
-/** Pairs of one key whose order of publishing is sure and whose order of first delivery is the other way round. */
+/** Returns pairs of messages with the same key that were first delivered in reverse publish order. */
 function reordered(
   messages: ReadonlyMap<string, Message>,
-  sure: ReadonlyMap<string, readonly Delivery[]>,
+  confirmed: ReadonlyMap<string, readonly Delivery[]>,
 ): [string, string][] {
   const byKey = new Map<string, { id: string; message: Message; at: number }[]>()
-  for (const [id, list] of sure) {
+  for (const [id, list] of confirmed) {
     const message = messages.get(id)
     if (message?.key === undefined) continue
     const entry = { id, message, at: (list[0] as Delivery).at }
@@ -219,11 +213,11 @@ function reordered(
   }
   const pairs: [string, string][] = []
   for (const entries of byKey.values()) {
-    // In the order of delivery: whoever was sent last of those delivered so far must not have been sent after this one's answer.
+    // A message is reordered if its publish completed before an already delivered message was sent.
     entries.sort((a, b) => a.at - b.at)
     let latest = entries[0] as (typeof entries)[number]
     for (const entry of entries) {
-      if (entry.message.answeredAt < latest.message.sentAt) pairs.push([entry.id, latest.id])
+      if (entry.message.completedAt < latest.message.sentAt) pairs.push([entry.id, latest.id])
       if (entry.message.sentAt > latest.message.sentAt) latest = entry
     }
   }
@@ -231,34 +225,24 @@ function reordered(
 }
 
 function published(message: Message): InvolvedOperation {
-  const { status, sent, sentAt, answeredAt, name, key } = message
+  const { status, sent, sentAt, completedAt, name, key } = message
   return {
-    name: placeOf(sent, sentAt),
+    name: placeOfEvent(sent, sentAt),
     session: String(sent.process),
     status,
     operations: [`publish ${name}${key === undefined ? '' : ` (key ${key})`}`],
     invokedAt: sentAt,
-    ...(Number.isFinite(answeredAt) ? { completedAt: answeredAt } : {}),
+    ...(Number.isFinite(completedAt) ? { completedAt: completedAt } : {}),
   }
 }
 
 function delivered({ event, at }: Delivery): InvolvedOperation {
   return {
-    name: placeOf(event, at),
+    name: placeOfEvent(event, at),
     session: String(event.process),
     status: 'ok',
     operations: [`deliver ${formatHistoryValue(event.value)}`],
     invokedAt: at,
     completedAt: at,
   }
-}
-
-function placeOf(event: HistoryEvent, at: number): string {
-  return event.line === undefined ? `operation ${at}` : `line ${event.line}`
-}
-
-function malformed(event: HistoryEvent, at: number, problem: string): MalformedHistoryError {
-  return event.line === undefined
-    ? new MalformedHistoryError(at, problem, 'operation')
-    : new MalformedHistoryError(event.line, problem)
 }

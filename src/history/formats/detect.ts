@@ -2,7 +2,7 @@ export const FORMATS = ['jsonl', 'edn', 'porcupine', 'text', 'cobra', 'dbcop'] a
 export type Format = (typeof FORMATS)[number]
 
 /**
- * Guesses the format from the first bytes of a file; `undefined` when nothing fits. A folder is read as Cobra's.
+ * Detects the format from the first bytes of a file. Returns undefined if no format matches.
  *
  * Porcupine's key-value logs are EDN in which each map has `:key` and `:f` is get, put or append.
  */
@@ -22,16 +22,15 @@ export function detectFormat(head: Uint8Array): Format | undefined {
   if (/^\{\s*:process \S+, :type :\w+, :f :(get|put|append), :key /.test(first)) return 'porcupine'
   if (/^(;|#|\(|\{\s*:|\[\s*(#|;|\{\s*:)|\{\s*\})/.test(text)) return 'edn'
   if (/^\{/.test(text)) {
-    // One object a line with a type is a history of operations; other JSON is a history of sessions.
-    return /"type"\s*:\s*"(invoke|ok|fail|info)"/.test(first) || /"process"\s*:/.test(first)
-      ? 'jsonl'
-      : /^\{[^\n]*"(id|params|data|sessions|history)"/.test(text) || first.trim() === '{'
-        ? 'dbcop'
-        : 'jsonl'
+    // An object with `type` or `process` is an event. dbcop writes one large object with other fields.
+    if (/"type"\s*:\s*"(invoke|ok|fail|info)"|"process"\s*:/.test(first)) return 'jsonl'
+    return /^\{[^\n]*"(id|params|data|sessions|history)"/.test(text) || first.trim() === '{'
+      ? 'dbcop'
+      : 'jsonl'
   }
-  // An array of events, however each is laid out; an array of anything else is a history of sessions.
+  // A JSON array of events, with any layout.
   if (/^\[\s*\{/.test(text) && /"type"\s*:\s*"(invoke|ok|fail|info)"/.test(text)) return 'jsonl'
-  // Of sessions too, and dbcop's notation of them: `[x:=1 y==2]`.
+  // A JSON array of sessions, or dbcop's text notation: `[x:=1 y==2]`.
   if (/^\[\s*([[{\]]|[^\s[\]:=]+\s*(:=|==))/.test(text)) return 'dbcop'
   if (/^([rw]\s*\(|[rw]\s|-{3,}|={3,})/i.test(text)) return 'text'
   return undefined

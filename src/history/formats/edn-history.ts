@@ -1,27 +1,27 @@
 import { checkArguments, isText } from '../../core/arguments.ts'
-import { type HistoryEvent, isClient } from '../operation.ts'
-import { MalformedHistoryError } from '../transactions/malformed.ts'
+import { malformedHistory } from '../errors.ts'
+import { type HistoryEvent, isClient } from '../event.ts'
 import { parseEdnItems } from './edn.ts'
-import { eventOf, shown } from './jsonl.ts'
+import { eventOf, shortJson } from './jsonl.ts'
 
 /**
- * Reads a history in EDN as Jepsen writes it (`history.edn`): one map per event, one after the other or together in a
- * vector or list. The namespace of an operation (`:my.test/read`) is dropped.
- * @throws MalformedHistoryError with the line
+ * Parses Jepsen's `history.edn`. It has one map per event, optionally inside a vector or list. The namespace
+ * of an operation is removed, so `:my.test/read` becomes `read`.
+ * @throws HISTORY_MALFORMED with the line
  */
 export function parseEdnHistory(text: string): HistoryEvent[] {
   checkArguments('parseEdnHistory', isText('text', text))
   const maps = parseEdnItems(text)
-  if (maps.length === 0) throw new MalformedHistoryError(1, 'the history holds no operation')
+  if (maps.length === 0) throw malformedHistory(1, 'the history contains no operations')
   return maps.map(({ value, line, incomparable }) => {
     if (typeof value !== 'object' || value === null || Array.isArray(value) || value instanceof Set) {
-      throw new MalformedHistoryError(line, `expected a map, got ${shown(value)}`)
+      throw malformedHistory(line, `expected a map, got ${shortJson(value)}`)
     }
-    if (value instanceof Map) throw new MalformedHistoryError(line, 'an event has a key that is no keyword')
+    if (value instanceof Map) throw malformedHistory(line, 'an event has a key that is not a keyword')
     const { f } = value as { f?: unknown }
     const name = typeof f === 'string' ? f.replace(/^.*\/(?=.)/, '') : f
     const event = eventOf({ ...value, ...(f === undefined ? {} : { f: name }) }, line)
-    // What the nemesis tells, and what goes with an error, is not compared.
+    // ##Inf and ##NaN are harmless in nemesis events and error details, because those are never compared.
     if (incomparable !== undefined && isClient(event.process) && !comparable(event)) throw incomparable
     return event
   })

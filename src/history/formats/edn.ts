@@ -1,20 +1,22 @@
-import { MalformedHistoryError } from '../transactions/malformed.ts'
+import { malformedHistory } from '../errors.ts'
 
-/** A form of EDN and the line on which it begins. Keywords and symbols are texts without the colon. */
+/** An EDN form and its first line. Keywords and symbols become strings, without the colon. */
 export interface EdnForm {
   readonly value: unknown
   readonly line: number
-  /** What is wrong with the first ##Inf or ##NaN in it, which cannot be compared as other values are. */
-  readonly incomparable?: MalformedHistoryError
+  /** Set if the form contains ##Inf or ##NaN. The caller throws it if the value must be compared. */
+  readonly incomparable?: Error
 }
 
 const DEPTH_MAX = 256
 
 /**
- * Reads all forms of an EDN text: nil, booleans, numbers (large ones as bigint), texts, regular expressions as Clojure
- * prints them (texts), characters, keywords, symbols, lists and vectors (arrays), maps (objects when all keys are texts, else Map), sets, tagged forms (the tag is dropped,
- * records too), comments and discards.
- * @throws MalformedHistoryError with the line
+ * Parses all forms of an EDN text.
+ * - Large integers become bigints.
+ * - Characters, keywords, symbols and Clojure's regular expressions become strings.
+ * - Lists and vectors become arrays. A map becomes an object if all keys are strings, otherwise a `Map`.
+ * - Tags, including record names, are dropped. Comments and discarded forms are skipped.
+ * @throws HISTORY_MALFORMED with the line
  */
 export function parseEdn(text: string): EdnForm[] {
   const reader = new EdnReader(text)
@@ -27,11 +29,11 @@ export function parseEdn(text: string): EdnForm[] {
 }
 
 /**
- * The forms of a text, where one list or vector around all of them stands for what it holds.
- * @throws MalformedHistoryError with the line
+ * Like `parseEdn`, but if the whole text is one list or vector, returns its elements.
+ * @throws HISTORY_MALFORMED with the line
  */
 export function parseEdnItems(text: string): EdnForm[] {
-  return new EdnReader(text).wrapped() ?? parseEdn(text)
+  return new EdnReader(text).outerSequence() ?? parseEdn(text)
 }
 
 const NOT_FINITE: Readonly<Record<string, number>> = {
@@ -57,7 +59,7 @@ class EdnReader {
   readonly #text: string
   #at = 0
   #line = 1
-  #incomparable: MalformedHistoryError | undefined
+  #incomparable: Error | undefined
 
   constructor(text: string) {
     this.#text = text
@@ -65,34 +67,34 @@ class EdnReader {
 
   next(): EdnForm | undefined {
     for (;;) {
-      this.#space()
+      this.#skipWhitespace()
       if (this.#at >= this.#text.length) return undefined
       const line = this.#line
       const value = this.#form(0)
-      if (value !== DISCARDED) return this.#read(value, line)
+      if (value !== DISCARDED) return this.#toForm(value, line)
     }
   }
 
-  /** What the one sequence of this text holds; undefined when it begins otherwise or more follows. */
-  wrapped(): EdnForm[] | undefined {
-    this.#space()
-    // A record of Clojure's, such as #jepsen.history.History [...].
+  /** Returns the elements if the whole text is one list or vector, otherwise undefined. */
+  outerSequence(): EdnForm[] | undefined {
+    this.#skipWhitespace()
+    // Skip the name of a Clojure record, such as #jepsen.history.History [...].
     const tag = /^#[A-Za-z][^\s"(){}[\]]*\s*(?=[[(])/.exec(this.#text.slice(this.#at, this.#at + 200))?.[0]
     this.#at += tag?.length ?? 0
     const close = CLOSED_BY[this.#text[this.#at] ?? '']
     if (close === undefined || close === '}') return undefined
     const items: EdnForm[] = []
-    this.#each(close, 0, (value, line) => items.push(this.#read(value, line)))
+    this.#each(close, 0, (value, line) => items.push(this.#toForm(value, line)))
     return this.next() === undefined ? items : undefined
   }
 
-  #read(value: unknown, line: number): EdnForm {
+  #toForm(value: unknown, line: number): EdnForm {
     const incomparable = this.#incomparable
     this.#incomparable = undefined
     return { value, line, ...(incomparable && { incomparable }) }
   }
 
-  #space(): void {
+  #skipWhitespace(): void {
     for (;;) {
       const c = this.#text[this.#at]
       if (c === '\n') this.#line++
@@ -105,7 +107,7 @@ class EdnReader {
   }
 
   #form(depth: number): unknown {
-    if (depth > DEPTH_MAX) throw this.#malformed(`nested deeper than ${DEPTH_MAX}`)
+    if (depth > DEPTH_MAX) throw this.#malformed(`a value is nested deeper than ${DEPTH_MAX} levels`)
     const c = this.#text[this.#at] as string
     switch (c) {
       case '"':
@@ -118,7 +120,7 @@ class EdnReader {
       case ')':
       case ']':
       case '}':
-        throw this.#malformed(`"${c}" closes nothing`)
+        throw this.#malformed(`"${c}" has no opening bracket`)
       case '#':
         return this.#dispatch(depth)
       case '\\':
@@ -138,7 +140,7 @@ class EdnReader {
     const from = this.#line
     this.#at++
     for (;;) {
-      this.#space()
+      this.#skipWhitespace()
       if (this.#at >= this.#text.length) throw this.#malformed(`"${close}" is missing`, from)
       if (this.#text[this.#at] === close) {
         this.#at++
@@ -156,7 +158,7 @@ class EdnReader {
     if (items.length % 2 !== 0) throw this.#malformed('a map has a key without a value', from)
     const entries: [unknown, unknown][] = []
     for (let i = 0; i < items.length; i += 2) entries.push([items[i], items[i + 1]])
-    if (new Map(entries).size < entries.length) throw this.#malformed('a map has a key twice', from)
+    if (new Map(entries).size < entries.length) throw this.#malformed('a map has a duplicate key', from)
     return entries.every(([key]) => typeof key === 'string' && key !== '__proto__')
       ? Object.fromEntries(entries as [string, unknown][])
       : new Map(entries)
@@ -172,27 +174,27 @@ class EdnReader {
       this.#at += 2
       const token = this.#token()
       const number = NOT_FINITE[token]
-      const problem = this.#malformed(`##${token} is no value that can be compared`)
+      const problem = this.#malformed(`##${token} is not a value that can be compared`)
       if (number === undefined) throw problem
       this.#incomparable ??= problem
       return number
     }
     if (next === '"') {
       this.#at++
-      return this.#expression()
+      return this.#regularExpression()
     }
     if (next === '_') {
       this.#at += 2
-      this.#space()
-      if (this.#at >= this.#text.length) throw this.#malformed('#_ discards nothing')
+      this.#skipWhitespace()
+      if (this.#at >= this.#text.length) throw this.#malformed('#_ must be followed by a value')
       if (this.#form(depth + 1) === DISCARDED) this.#form(depth + 1)
       return DISCARDED
     }
     this.#at++
     const tag = this.#token()
     if (tag === '') throw this.#malformed('a tag has no name')
-    this.#space()
-    if (this.#at >= this.#text.length) throw this.#malformed(`#${tag} tags nothing`)
+    this.#skipWhitespace()
+    if (this.#at >= this.#text.length) throw this.#malformed(`#${tag} must be followed by a value`)
     return this.#form(depth + 1)
   }
 
@@ -202,7 +204,7 @@ class EdnReader {
     this.#at++
     for (;;) {
       const c = this.#text[this.#at++]
-      if (c === undefined) throw this.#malformed('a text is not closed', from)
+      if (c === undefined) throw this.#malformed('a string is not closed', from)
       if (c === '"') return text
       if (c === '\n') this.#line++
       if (c !== '\\') {
@@ -212,20 +214,20 @@ class EdnReader {
       const escaped = this.#text[this.#at++] ?? ''
       if (escaped === 'u') {
         const code = this.#text.slice(this.#at, this.#at + 4)
-        if (!/^[0-9a-fA-F]{4}$/.test(code)) throw this.#malformed(`\\u${code} is no character`)
+        if (!/^[0-9a-fA-F]{4}$/.test(code)) throw this.#malformed(`\\u${code} is not a valid character`)
         this.#at += 4
         text += String.fromCharCode(Number.parseInt(code, 16))
       } else if (ESCAPES[escaped] !== undefined) text += ESCAPES[escaped]
-      else throw this.#malformed(`\\${escaped} is no escape`)
+      else throw this.#malformed(`\\${escaped} is not a valid escape sequence`)
     }
   }
 
-  /** A regular expression, as Clojure prints one: its backslashes are its own. */
-  #expression(): string {
+  /** Reads a Clojure regular expression. Unlike in a string, backslashes are kept. */
+  #regularExpression(): string {
     const [from, begin] = [this.#line, ++this.#at]
     for (;;) {
       const c = this.#text[this.#at++]
-      if (c === undefined) throw this.#malformed('a text is not closed', from)
+      if (c === undefined) throw this.#malformed('a string is not closed', from)
       if (c === '"') return this.#text.slice(begin, this.#at - 1)
       if (c === '\\') this.#at++
       if (this.#text[this.#at - 1] === '\n') this.#line++
@@ -239,7 +241,7 @@ class EdnReader {
     if (name.length === 1) return name
     if (/^u[0-9a-fA-F]{4}$/.test(name)) return String.fromCharCode(Number.parseInt(name.slice(1), 16))
     const known = CHARACTERS[name]
-    if (known === undefined) throw this.#malformed(`\\${name} is no character`)
+    if (known === undefined) throw this.#malformed(`\\${name} is not a valid character`)
     return known
   }
 
@@ -276,13 +278,13 @@ class EdnReader {
     }
     if (/^[+-]?\d+(\.\d*)?([eE][+-]?\d+)?M?$/.test(token)) return Number(token.replace(/M$/, ''))
     if (/^[+-]?\d+\/\d+$/.test(token)) {
-      const [over, under] = token.split('/').map(Number) as [number, number]
-      return over / under
+      const [numerator, denominator] = token.split('/').map(Number) as [number, number]
+      return numerator / denominator
     }
-    throw this.#malformed(`${token.slice(0, 40)} is no number`)
+    throw this.#malformed(`${token.slice(0, 40)} is not a number`)
   }
 
-  #malformed(problem: string, line = this.#line): MalformedHistoryError {
-    return new MalformedHistoryError(line, problem)
+  #malformed(problem: string, line = this.#line): Error {
+    return malformedHistory(line, problem)
   }
 }

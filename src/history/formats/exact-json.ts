@@ -1,13 +1,13 @@
 const MARK = '\u0001big:'
 
 /**
- * Reads JSON without making two numbers one: whole numbers that a double does not hold become bigints (JSON.parse reads
- * 9007199254740993 as ...992), and what is too large for a double is refused.
+ * Parses JSON without rounding large integers. `JSON.parse` reads 9007199254740993 as ...992, so two values
+ * could appear equal. Such integers become bigints here, and numbers that overflow a double are rejected.
  * @throws SyntaxError
  */
 export function parseExact(text: string): unknown {
   if (!/\d{16}|[eE]\+?\d{3}/.test(text)) return JSON.parse(text)
-  // Outside texts only: a text is matched whole and stays.
+  // The pattern also matches whole strings, so that digits inside a string stay unchanged.
   const marked = text.replace(/"(?:[^"\\]|\\.)*"|-?\d{16,}(?![\d.eE])/g, (token) =>
     token[0] === '"' || Number.isSafeInteger(Number(token)) ? token : `"\\u0001big:${token}"`,
   )

@@ -1,34 +1,34 @@
 import { checkArguments, isText } from '../../core/arguments.ts'
-import { type HistoryEvent, isClient } from '../operation.ts'
+import { malformedHistory } from '../errors.ts'
+import { type HistoryEvent, isClient } from '../event.ts'
 import { NO_PROCESS } from '../transactions/formats/from-operations.ts'
-import { MalformedHistoryError } from '../transactions/malformed.ts'
 import { parseExact } from './exact-json.ts'
 import { beginsArray, itemsOf, type JsonItem } from './json-array.ts'
 
 /**
- * Reads JSON: one event a line, `{"process":0,"type":"ok","f":"read","value":3}`, or all events in one array. Empty lines
- * and fields of other names do not matter. Whole numbers beyond 2^53 keep their digits.
- * @throws MalformedHistoryError with the line
+ * Parses one event per line, such as `{"process":0,"type":"ok","f":"read","value":3}`, or one JSON array of
+ * events. Ignores empty lines and unknown fields. Integers beyond 2^53 become bigints.
+ * @throws HISTORY_MALFORMED with the line
  */
 export function parseJsonLines(text: string): HistoryEvent[] {
   checkArguments('parseJsonLines', isText('text', text))
   const events: HistoryEvent[] = []
-  let last = 1
-  for (const { json, line } of beginsArray(text) ? itemsOf(text) : linesOf(text)) {
-    last = line
-    let value: unknown
-    try {
-      value = parseExact(json)
-    } catch (error) {
-      throw new MalformedHistoryError(line, `not JSON: ${(error as Error).message}`)
-    }
-    if (typeof value !== 'object' || value === null || Array.isArray(value)) {
-      throw new MalformedHistoryError(line, `expected an object, got ${json.trim().slice(0, 60)}`)
-    }
-    events.push(eventOf(value as Record<string, unknown>, line))
-  }
-  if (events.length === 0) throw new MalformedHistoryError(last, 'the history holds no operation')
+  for (const { json, line } of beginsArray(text) ? itemsOf(text) : linesOf(text))
+    events.push(eventOf(parseJsonObject(json, line), line))
+  if (events.length === 0) throw malformedHistory(1, 'the history contains no operations')
   return events
+}
+
+export function parseJsonObject(json: string, line: number): Record<string, unknown> {
+  let value: unknown
+  try {
+    value = parseExact(json)
+  } catch (error) {
+    throw malformedHistory(line, `not JSON: ${(error as Error).message}`)
+  }
+  if (typeof value !== 'object' || value === null || Array.isArray(value))
+    throw malformedHistory(line, `expected an object, got ${json.trim().slice(0, 60)}`)
+  return value as Record<string, unknown>
 }
 
 function* linesOf(text: string): Generator<JsonItem> {
@@ -46,21 +46,21 @@ function* linesOf(text: string): Generator<JsonItem> {
 
 const TYPES = ['invoke', 'ok', 'fail', 'info']
 
-/** Checks one event's fields, however it was read. */
+/** Validates the fields of an event that was parsed from JSON or EDN. */
 export function eventOf(fields: Readonly<Record<string, unknown>>, line: number): HistoryEvent {
   const { type, value, key, time, result, group } = fields
-  // Elle's examples of transactions leave process and f out.
+  // Elle's example histories omit `process` and `f` for transactions.
   const transaction = isTransaction(value)
   const process = fields.process ?? (transaction ? NO_PROCESS : undefined)
   const f = fields.f ?? (transaction ? 'txn' : undefined)
   if (typeof type !== 'string' || !TYPES.includes(type)) {
-    throw new MalformedHistoryError(line, `type must be invoke, ok, fail or info, got ${shown(type)}`)
+    throw malformedHistory(line, `type must be invoke, ok, fail or info, got ${shortJson(type)}`)
   }
   if (typeof process !== 'number' && typeof process !== 'string') {
-    throw new MalformedHistoryError(line, `process must be a number or a text, got ${shown(process)}`)
+    throw malformedHistory(line, `process must be a number or a string, got ${shortJson(process)}`)
   }
   if (typeof f !== 'string' && isClient(process)) {
-    throw new MalformedHistoryError(line, `f must name the operation, got ${shown(f)}`)
+    throw malformedHistory(line, `f must name the operation, got ${shortJson(f)}`)
   }
   return {
     type: type as HistoryEvent['type'],
@@ -75,7 +75,7 @@ export function eventOf(fields: Readonly<Record<string, unknown>>, line: number)
   }
 }
 
-/** A list of micro-operations, such as `[["r", "x", 1]]`. */
+/** Returns whether the value is a list of micro-operations, such as `[["r", "x", 1]]`. */
 function isTransaction(value: unknown): boolean {
   return (
     Array.isArray(value) &&
@@ -84,8 +84,8 @@ function isTransaction(value: unknown): boolean {
   )
 }
 
-/** What stands there, as JSON and in short. */
-export function shown(value: unknown): string {
+/** Formats a value as shortened JSON for an error message. */
+export function shortJson(value: unknown): string {
   return value === undefined
     ? 'nothing'
     : (JSON.stringify(value, (_, v) => (typeof v === 'bigint' ? `${v}` : v)) ?? String(value)).slice(0, 60)

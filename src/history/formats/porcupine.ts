@@ -1,22 +1,25 @@
 import { checkArguments, isText } from '../../core/arguments.ts'
-import type { HistoryEvent } from '../operation.ts'
-import { MalformedHistoryError } from '../transactions/malformed.ts'
+import { malformedHistory } from '../errors.ts'
+import type { HistoryEvent } from '../event.ts'
 import { parseEdnHistory } from './edn-history.ts'
 
 export interface PorcupineHistory {
   readonly events: HistoryEvent[]
-  /** What an object holds that nobody wrote. */
+  /** The value of a register or key before its first write. */
   readonly initial: unknown
-  /** The model that the log is of. */
+  /** The model that matches the log. */
   readonly model: 'cas-register' | 'kv'
 }
 
 /**
- * Reads the logs that Porcupine is tested with. A text log of Jepsen's etcd test has lines like
- * `INFO  jepsen.util - 3	:ok	:cas	[3 0]`; there `:fail :cas` says that it compared unequal, and `:fail :read :timed-out`
- * that nothing was read. A key-value log has maps like `{:process 0, :type :ok, :f :get, :key "4", :value "x"}`; there
- * an absent key reads as an empty text.
- * @throws MalformedHistoryError with the line
+ * Parses the two kinds of logs in Porcupine's test data.
+ *
+ * An etcd log has lines like `INFO  jepsen.util - 3	:ok	:cas	[3 0]`. `:fail :cas` means that the comparison
+ * failed, and `:fail :read :timed-out` means that nothing was read.
+ *
+ * A key-value log has maps like `{:process 0, :type :ok, :f :get, :key "4", :value "x"}`. A missing key reads
+ * as an empty string.
+ * @throws HISTORY_MALFORMED with the line
  */
 export function parsePorcupine(text: string): PorcupineHistory {
   checkArguments('parsePorcupine', isText('text', text))
@@ -29,7 +32,7 @@ export function parsePorcupine(text: string): PorcupineHistory {
     const event = eventOfLine(content, line)
     if (event !== undefined) events.push(event)
   }
-  if (events.length === 0) throw new MalformedHistoryError(line, 'the history holds no operation')
+  if (events.length === 0) throw malformedHistory(line, 'the history contains no operations')
   return { events, initial: null, model: 'cas-register' }
 }
 
@@ -40,7 +43,7 @@ function eventOfLine(content: string, line: number): HistoryEvent | undefined {
   if (match === null) {
     // Other loggers and the nemesis write into the same file.
     if (/^(INFO|WARN|DEBUG)\b/.test(content) && !/jepsen\.util\s+-\s+\d/.test(content)) return undefined
-    throw new MalformedHistoryError(
+    throw malformedHistory(
       line,
       `expected "INFO  jepsen.util - PROCESS :TYPE :OPERATION VALUE", got ${content.slice(0, 60)}`,
     )
@@ -54,7 +57,7 @@ function eventOfLine(content: string, line: number): HistoryEvent | undefined {
   ]
   if (!/^\d+$/.test(process)) return undefined
   if (!['read', 'write', 'cas'].includes(f)) {
-    throw new MalformedHistoryError(line, `operation must be read, write or cas, got ${f}`)
+    throw malformedHistory(line, `operation must be read, write or cas, got ${f}`)
   }
   const at = { process: Number(process), f, line }
   if (rest === ':timed-out') return { ...at, type: type === 'fail' && f !== 'read' ? 'info' : type }
@@ -66,16 +69,16 @@ function eventOfLine(content: string, line: number): HistoryEvent | undefined {
 function porcupineValue(f: string, text: string, line: number): unknown {
   if (f === 'cas') {
     const pair = /^\[(-?\d+) (-?\d+)\]$/.exec(text)
-    if (pair === null) throw new MalformedHistoryError(line, `cas takes a pair like [1 2], got ${text}`)
-    return [wholeOf(pair[1] as string), wholeOf(pair[2] as string)]
+    if (pair === null) throw malformedHistory(line, `cas takes a pair like [1 2], got ${text}`)
+    return [parseInteger(pair[1] as string), parseInteger(pair[2] as string)]
   }
   if (text === 'nil') return null
-  if (/^-?\d+$/.test(text)) return wholeOf(text)
-  throw new MalformedHistoryError(line, `a value must be a number or nil, got ${text.slice(0, 40)}`)
+  if (/^-?\d+$/.test(text)) return parseInteger(text)
+  throw malformedHistory(line, `a value must be a number or nil, got ${text.slice(0, 40)}`)
 }
 
-/** With all its digits. */
-function wholeOf(text: string): number | bigint {
+/** Parses an integer without losing precision. */
+function parseInteger(text: string): number | bigint {
   const number = Number(text)
   return Number.isSafeInteger(number) ? number : BigInt(text)
 }

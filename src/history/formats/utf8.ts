@@ -1,21 +1,22 @@
-import { MalformedHistoryError } from '../transactions/malformed.ts'
+import { malformedHistory } from '../errors.ts'
 
 const NEWLINE = 10
 const decoder = new TextDecoder('utf-8', { fatal: true })
 
 /**
- * The text of bytes in UTF-8. What is none is refused: replaced by one character, two keys could become one.
- * @throws MalformedHistoryError with the line, counted from `line`, the one on which the bytes begin
+ * Decodes UTF-8. Rejects invalid bytes, because a replacement character could make two keys appear equal.
+ * `line` is the line number of the first byte.
+ * @throws HISTORY_MALFORMED with the line of the invalid bytes
  */
 export function decodeUtf8(bytes: Uint8Array, line = 1): string {
   try {
     return decoder.decode(bytes)
   } catch {
-    throw new MalformedHistoryError(line + linesBeforeFault(bytes), 'this is no text in UTF-8')
+    throw malformedHistory(line + linesBeforeFault(bytes), 'the text is not valid UTF-8')
   }
 }
 
-/** No character of UTF-8 has a newline in it, so each line can be looked at by itself. */
+/** In UTF-8, the newline byte is never part of another character, so each line can be decoded separately. */
 function linesBeforeFault(bytes: Uint8Array): number {
   for (let [from, lines] = [0, 0]; ; lines++) {
     const end = bytes.indexOf(NEWLINE, from)

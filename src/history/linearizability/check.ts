@@ -1,18 +1,11 @@
-import {
-  checkArguments,
-  checkOptions,
-  isBoolean,
-  isCount,
-  isList,
-  isObject,
-  isText,
-  show as shown,
-} from '../../core/arguments.ts'
+import * as v from 'valibot'
+import { checkArguments, isList } from '../../core/arguments.ts'
 import { canonical } from '../../core/canonical.ts'
-import { formatHistoryValue } from '../show.ts'
-import { MalformedHistoryError } from '../transactions/malformed.ts'
+import { type EntriesOf, flag, resolveOptions, text } from '../../core/option-schemas.ts'
+import { malformedHistory, unknownOperation } from '../errors.ts'
+import { formatHistoryValue } from '../format-value.ts'
+import { configurationsMaxOption, expiredOption, modelOption } from '../options.ts'
 import type { Anomaly, Verdict } from '../verdict.ts'
-import { UnknownOperationError } from './errors.ts'
 import { explainFault, explainStuck } from './explain.ts'
 import { checkGrowOnlySet } from './grow-only-set.ts'
 import { endOfLongestPrefix } from './longest-prefix.ts'
@@ -20,82 +13,74 @@ import type { Model } from './model.ts'
 import { LINEARIZABLE_MODELS, type LinearizableModel, linearizableModel } from './models.ts'
 import { observedOnly } from './observed.ts'
 import type { Operation } from './operation.ts'
-import { type SearchResult, search } from './search.ts'
+import { type SearchResult, searchLinearization } from './search.ts'
 import { stackFault } from './stack-faults.ts'
 import { checkUniqueQueue } from './unique-queue.ts'
-import { checkUniqueRegister, type FastAnswer, type FastFailure } from './unique-register.ts'
+import { checkUniqueRegister, type FastCheckResult, type FastFailure } from './unique-register.ts'
 
 export interface CheckLinearizableOptions {
-  /** One of the names, or a model of your own. */
+  /** The name of a built-in model, or a custom model. */
   readonly model: LinearizableModel | Model
-  /** The value of an object that nobody wrote yet, for registers and `kv`. Default `null`. */
+  /** The initial value, for registers and `kv`. Default `null`. */
   readonly initial?: unknown
-  /** True when time is up: the answer is then `unknown`, unless something was found already. */
+  /** Returns true when time is up. The verdict is then `unknown`, unless an anomaly was already found. */
   readonly expired?: () => boolean
-  /** Configurations that the search may hold at once. Default 4 million, about 100 MB. */
+  /** Limits the configurations that the search keeps in memory. Default 4 million, about 100 MB. */
   readonly configurationsMax?: number
-  /** How operations are named: `line 12` (default) or `operation 12`. */
+  /** The word before a position in messages, as in `line 12` or `operation 12`. Default `line`. */
   readonly unit?: string
-  /** False takes the general search also where a faster way exists. Default true. */
+  /** Set to false to use the general search even if a faster algorithm applies. Default true. */
   readonly fast?: boolean
 }
 
 export interface LinearizabilityVerdict extends Verdict {
-  /** Objects that were checked, each for itself. */
+  /** The number of independent objects, such as keys, in the history. */
   readonly objects: number
 }
 
+const Options = v.object({
+  model: modelOption(LINEARIZABLE_MODELS),
+  initial: v.optional(v.unknown()),
+  expired: expiredOption,
+  configurationsMax: configurationsMaxOption,
+  unit: v.optional(text),
+  fast: v.optional(flag),
+} satisfies EntriesOf<CheckLinearizableOptions>)
+
 const ANOMALIES_MAX = 16
-/** Configurations of a search whose answer is known: it only tells how far the history is right. */
-const FOR_A_PREFIX = 100_000
+/** A lower limit for searches that only locate the longest linearizable prefix of an invalid history. */
+const PREFIX_CONFIGURATIONS_MAX = 100_000
 
 /**
- * Is the history linearizable: does each operation seem to take effect at one moment between its invocation and its
- * answer? Objects that do not depend on each other (keys) are checked each for itself, which is enough (Herlihy and
- * Wing 1990, theorem 1).
+ * Checks whether each operation appears to take effect at one instant between its invocation and its
+ * response. Independent objects, such as keys, are checked separately (Herlihy and Wing 1990, theorem 1).
  *
- * Guarantee: `valid` is proved by an order that exists, `invalid` by there being none; otherwise `unknown`.
+ * Guarantee: `valid` means that such an order exists, and `invalid` that none exists. If a limit is reached
+ * first, the verdict is `unknown`.
  */
 export function checkLinearizable(
   operations: readonly Operation[],
   options: CheckLinearizableOptions,
 ): LinearizabilityVerdict {
-  checkArguments('checkLinearizable', isList('operations', operations), isObject('options', options))
-  checkArguments(
-    'checkLinearizable',
-    LINEARIZABLE_MODELS.some((name) => name === options.model) ||
-      typeof (options.model as Model)?.step === 'function' ||
-      `model must be one of ${LINEARIZABLE_MODELS.join(', ')}, or a model of your own, got ${shown(options.model)}`,
-  )
-  const { configurationsMax, unit, fast } = options
-  checkOptions(
-    'checkLinearizable',
-    options,
-    ['model', 'initial', 'expired', 'configurationsMax', 'unit', 'fast'],
-    [
-      configurationsMax === undefined ||
-        isCount('configurationsMax', configurationsMax, 1, Number.MAX_SAFE_INTEGER),
-      unit === undefined || isText('unit', unit),
-      fast === undefined || isBoolean('fast', fast),
-    ],
-  )
+  checkArguments('checkLinearizable', isList('operations', operations))
+  resolveOptions('checkLinearizable', Options, options)
   const started = performance.now()
-  const named = typeof options.model === 'string' ? options.model : undefined
+  const builtIn = typeof options.model === 'string' ? options.model : undefined
   const model =
     typeof options.model === 'string' ? linearizableModel(options.model, options.initial) : options.model
   checkNames(operations, model)
   checkProblems(operations, model, options.unit ?? 'line')
-  const parts = partition(operations, model, named)
+  const parts = partition(operations, model, builtIn)
   const anomalies: Anomaly[] = []
   let reason: string | undefined
   for (const part of parts.values()) {
-    const found = checkPart(part.operations, model, named, options)
+    const found = checkPart(part.operations, model, builtIn, options)
     if (typeof found === 'string') reason ??= found
     else if (found !== null) {
       anomalies.push(
         part.name === undefined ? found : { ...found, explanation: `Key ${part.name}: ${found.explanation}` },
       )
-      // Nothing changes the verdict any more, and no more are shown.
+      // The verdict is final, and further anomalies would not be shown.
       if (anomalies.length === ANOMALIES_MAX) break
     }
     if (options.expired?.() === true) {
@@ -103,7 +88,8 @@ export function checkLinearizable(
       break
     }
   }
-  const verdict = anomalies.length > 0 ? 'invalid' : reason !== undefined ? 'unknown' : 'valid'
+  let verdict: Verdict['verdict'] = reason === undefined ? 'valid' : 'unknown'
+  if (anomalies.length > 0) verdict = 'invalid'
   return {
     verdict,
     model: model.name,
@@ -115,25 +101,25 @@ export function checkLinearizable(
   }
 }
 
-/** Operations that the model does not know. Nothing was checked. */
+/** @throws HISTORY_OPERATION if the history has an operation that the model does not define */
 function checkNames(operations: readonly Operation[], model: Model): void {
   if (model.operations === undefined) return
   let last: string | undefined
   for (const { f, invokedLine } of operations) {
     if (f === last) continue
     last = f
-    if (!model.operations.includes(f)) throw new UnknownOperationError(f, model, invokedLine)
+    if (!model.operations.includes(f)) throw unknownOperation(f, model, invokedLine)
   }
 }
 
-/** @throws MalformedHistoryError for what no object of this kind can be asked or answer */
+/** @throws HISTORY_MALFORMED if an argument or a result has the wrong shape for the model */
 function checkProblems(operations: readonly Operation[], model: Model, unit: string): void {
   if (model.problem === undefined) return
   for (const operation of operations) {
     const problem = model.problem(operation)
     if (problem === undefined) continue
-    const asked = model.problem({ ...operation, known: false }) !== undefined
-    throw new MalformedHistoryError(asked ? operation.invokedLine : operation.completedLine, problem, unit)
+    const isInInvocation = model.problem({ ...operation, known: false }) !== undefined
+    throw malformedHistory(isInInvocation ? operation.invokedLine : operation.completedLine, problem, unit)
   }
 }
 
@@ -145,31 +131,22 @@ interface Part {
 function partition(
   operations: readonly Operation[],
   model: Model,
-  named: LinearizableModel | undefined,
+  builtIn: LinearizableModel | undefined,
 ): Map<unknown, Part> {
   const parts = new Map<unknown, Part>()
   if (
-    named !== undefined &&
-    named !== 'set' &&
-    named !== 'unordered-queue' &&
+    builtIn !== undefined &&
+    builtIn !== 'set' &&
+    builtIn !== 'unordered-queue' &&
     operations.every((o) => o.key === undefined || o.key === null)
   ) {
     return parts.set(null, { name: undefined, operations })
   }
-  const elementOf = named === undefined ? undefined : elementwise(operations, named)
+  const elementOf = builtIn === undefined ? undefined : elementwise(operations, builtIn)
   for (const operation of operations) {
     const own = model.partition?.(operation)
     const name = own ?? operation.key
-    const key =
-      typeof name === 'string' || typeof name === 'number'
-        ? elementOf
-          ? `${typeof name} ${name} ${elementOf(operation)}`
-          : name
-        : elementOf
-          ? `${canonical(name)} ${elementOf(operation)}`
-          : name === undefined || name === null
-            ? null
-            : `\u0000${canonical(name)}` // apart from the text that looks like it
+    const key = elementOf ? `${canonical(name)} ${elementOf(operation)}` : partitionKey(name)
     let part = parts.get(key)
     if (part === undefined) {
       part = {
@@ -183,36 +160,42 @@ function partition(
   return parts
 }
 
+function partitionKey(name: unknown): unknown {
+  if (name === undefined || name === null) return null
+  // The NUL prefix distinguishes the key [1] from the key "[1]".
+  return typeof name === 'string' || typeof name === 'number' ? name : `\u0000${canonical(name)}`
+}
+
 /**
- * The element that an operation is about, where each is an object of its own: of a set that nobody reads as a whole, and of a
- * queue without order in which each dequeue answered what it took.
+ * Returns a function that maps an operation to its element, if elements can be checked separately. This is
+ * true for a set that is never read as a whole, and for an unordered queue whose dequeues all return a value.
  */
 function elementwise(
   operations: readonly Operation[],
-  named: LinearizableModel,
+  builtIn: LinearizableModel,
 ): ((operation: Operation) => string) | undefined {
-  if (named === 'set')
+  if (builtIn === 'set')
     return operations.every((o) => o.f !== 'read') ? ({ input }) => canonical(input) : undefined
-  const telling =
-    named === 'unordered-queue' &&
+  const isSeparable =
+    builtIn === 'unordered-queue' &&
     operations.every(
       ({ f, known, output }) =>
         f === 'enqueue' || (f === 'dequeue' && known && output !== null && output !== undefined),
     )
-  return telling ? ({ f, input, output }) => canonical(f === 'enqueue' ? input : output) : undefined
+  return isSeparable ? ({ f, input, output }) => canonical(f === 'enqueue' ? input : output) : undefined
 }
 
-/** What is wrong, `null` when nothing is, or the reason why nobody knows. */
+/** Returns an anomaly, `null` if the part is linearizable, or the reason why the verdict is unknown. */
 function checkPart(
   operations: readonly Operation[],
   model: Model,
-  named: LinearizableModel | undefined,
+  builtIn: LinearizableModel | undefined,
   options: CheckLinearizableOptions,
 ): Anomaly | null | string {
   const unit = options.unit ?? 'line'
   const steps = model.steps?.(operations, unit) ?? operations
-  /** Places among the steps as places of the operations that they are of. */
-  const placesOf = (places: readonly number[]): number[] =>
+  /** Maps indices of steps to the indices of their operations. */
+  const operationIndices = (places: readonly number[]): number[] =>
     steps === operations
       ? [...places]
       : [
@@ -222,27 +205,29 @@ function checkPart(
         ]
   const holds = (prefix: readonly Operation[]): boolean | undefined => {
     if (options.expired?.() === true) return undefined
-    const answer = fastAnswer(model.steps?.(prefix, unit) ?? prefix, named, options.initial)
-    return answer === undefined ? undefined : answer === null
+    const outcome = runFastCheck(model.steps?.(prefix, unit) ?? prefix, builtIn, options.initial)
+    return outcome === undefined ? undefined : outcome === null
   }
   const explained = ({ explanation, operations: places }: FastFailure): Anomaly =>
-    explainFault(operations, { explanation, operations: placesOf(places) }, { holds, unit })
+    explainFault(operations, { explanation, operations: operationIndices(places) }, { holds, unit })
 
-  const fast = options.fast === false ? undefined : fastAnswer(steps, named, options.initial)
+  const fast = options.fast === false ? undefined : runFastCheck(steps, builtIn, options.initial)
   if (fast === null) return null
   if (fast !== undefined) return explained(fast)
   const observed =
-    named === 'kv' || named === 'register' || named === 'cas-register' ? observedOnly(model, steps) : model
-  const fault = named === 'stack' && options.fast !== false ? stackFault(steps) : undefined
-  const { configurationsMax = fault && FOR_A_PREFIX } = options
-  const result = search(steps, observed, { expired: options.expired, configurationsMax })
+    builtIn === 'kv' || builtIn === 'register' || builtIn === 'cas-register'
+      ? observedOnly(model, steps)
+      : model
+  const fault = builtIn === 'stack' && options.fast !== false ? stackFault(steps) : undefined
+  const { configurationsMax = fault && PREFIX_CONFIGURATIONS_MAX } = options
+  const result = searchLinearization(steps, observed, { expired: options.expired, configurationsMax })
   if (result.kind === 'linearizable') return null
   if (result.kind === 'gave-up') return fault === undefined ? result.reason : explained(fault)
-  const [stuck] = placesOf([result.operation]) as [number]
-  const end = endOfSearched(operations, stuck, (prefix) =>
-    search(model.steps?.(prefix, unit) ?? prefix, observed, {
+  const [stuck] = operationIndices([result.operation]) as [number]
+  const end = findPrefixEnd(operations, stuck, (prefix) =>
+    searchLinearization(model.steps?.(prefix, unit) ?? prefix, observed, {
       expired: options.expired,
-      configurationsMax: FOR_A_PREFIX,
+      configurationsMax: PREFIX_CONFIGURATIONS_MAX,
     }),
   )
   return explainStuck(operations, end ?? stuck, {
@@ -253,17 +238,19 @@ function checkPart(
 }
 
 /**
- * Where the longest linearizable prefix ends, of a history in which the search found no place for `stuck`. Until then it had
- * gone well; but the search knows the answers of what was still under way, and without these there may be an order.
+ * Returns the operation that ends the longest linearizable prefix. This can be later than `stuck`, because
+ * the search already used the results of operations in flight. A prefix does not contain those results yet.
  */
-function endOfSearched(
+function findPrefixEnd(
   operations: readonly Operation[],
   stuck: number,
   searched: (prefix: readonly Operation[]) => SearchResult,
 ): number | undefined {
   const { completedAt } = operations[stuck] as Operation
-  const underWay = operations.some((o) => o.known && o.invokedAt < completedAt && o.completedAt > completedAt)
-  if (!underWay) return stuck
+  const hasInFlight = operations.some(
+    (o) => o.known && o.invokedAt < completedAt && o.completedAt > completedAt,
+  )
+  if (!hasInFlight) return stuck
   const holds = (prefix: readonly Operation[]): boolean | undefined => {
     const { kind } = searched(prefix)
     return kind === 'gave-up' ? undefined : kind === 'linearizable'
@@ -271,12 +258,12 @@ function endOfSearched(
   return endOfLongestPrefix(operations, [stuck], holds, completedAt)
 }
 
-function fastAnswer(
+function runFastCheck(
   operations: readonly Operation[],
-  named: LinearizableModel | undefined,
+  builtIn: LinearizableModel | undefined,
   initial: unknown,
-): FastAnswer {
-  switch (named) {
+): FastCheckResult {
+  switch (builtIn) {
     case 'register':
     case 'cas-register':
       return checkUniqueRegister(operations, initial, 'read', 'write')

@@ -1,16 +1,17 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 import type { OptionalUses } from './optional-uses.ts'
 
-/** Where a configuration keeps its state, its use of optional operations, and from where on its mask. */
+/** The offsets of the fields in a row. The mask takes all remaining words. */
 export const STATE = 0
 export const USE = 1
 export const MASK = 2
 
 /**
- * A set of configurations: a state, the optional operations used, and a mask of the slots whose operation has taken
- * effect. Of two that differ in their use only, the one that used less makes the other superfluous.
+ * A set of configurations. A configuration has a model state, the optional operations that it has used, and
+ * a bit mask of the operations in flight that have taken effect. If two configurations differ only in that
+ * one has used additional optional operations, that configuration is redundant.
  *
- * Row `i` is `data[i * stride]` onwards. A superfluous row has state -1.
+ * Row `i` starts at `data[i * stride]`. A redundant row has the state -1.
  */
 export class Configurations {
   readonly stride: number
@@ -32,7 +33,7 @@ export class Configurations {
     this.#stamp++
   }
 
-  /** Makes room for one more row behind the last and answers where it begins. `add` takes it in. */
+  /** Reserves space after the last row and returns its offset. Fill the row, then call `add`. */
   draft(): number {
     const at = this.length * this.stride
     if (at + this.stride > this.data.length) {
@@ -43,7 +44,7 @@ export class Configurations {
     return at
   }
 
-  /** Takes the draft in, unless a row like it or better is there. */
+  /** Adds the drafted row, unless an existing row makes it redundant. Returns whether it was added. */
   add(): boolean {
     const { data, stride } = this
     const at = this.length * stride

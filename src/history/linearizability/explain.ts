@@ -1,5 +1,5 @@
 import { canonical } from '../../core/canonical.ts'
-import { formatHistoryValue } from '../show.ts'
+import { formatHistoryValue } from '../format-value.ts'
 import type { Anomaly, InvolvedOperation, LongestPrefix } from '../verdict.ts'
 import { endOfLongestPrefix } from './longest-prefix.ts'
 import { showObserved } from './observed.ts'
@@ -8,7 +8,7 @@ import type { FastFailure } from './unique-register.ts'
 
 const INVOLVED_MAX = 24
 
-/** What is wrong at certain operations, and where the longest linearizable prefix ends, as far as `holds` can tell. */
+/** Builds the anomaly for a failed fast check, with the longest linearizable prefix if it is found. */
 export function explainFault(
   operations: readonly Operation[],
   { explanation, operations: involved }: FastFailure,
@@ -19,14 +19,14 @@ export function explainFault(
 ): Anomaly {
   const end = endOfLongestPrefix(operations, involved, holds)
   const prefix = end === undefined ? undefined : prefixBefore(operations, end, unit)
-  const about =
+  const prefixText =
     prefix === undefined
       ? ''
-      : ` The longest linearizable prefix ends just before the answer of ${describe(operations[end as number] as Operation, unit)}, with ${counted(prefix.operations)} ended.`
+      : ` The longest linearizable prefix ends just before the response to ${describe(operations[end as number] as Operation, unit)}, after ${counted(prefix.operations)}.`
   return {
     type: 'nonlinearizable',
-    explanation: `${describe(operations[involved[0] as number] as Operation, unit)}: ${explanation}${about}`,
-    operations: involved.map((i) => involve(operations[i] as Operation, unit)),
+    explanation: `${describe(operations[involved[0] as number] as Operation, unit)}: ${explanation}${prefixText}`,
+    operations: involved.map((i) => toInvolvedOperation(operations[i] as Operation, unit)),
     ...(prefix && { prefix }),
   }
 }
@@ -34,7 +34,7 @@ export function explainFault(
 function prefixBefore(operations: readonly Operation[], index: number, unit: string): LongestPrefix {
   const end = operations[index] as Operation
   return {
-    before: involve(end, unit),
+    before: toInvolvedOperation(end, unit),
     operations: operations.filter((o) => o.completedAt < end.completedAt).length,
   }
 }
@@ -43,7 +43,7 @@ function counted(count: number): string {
   return `${count} operation${count === 1 ? '' : 's'}`
 }
 
-/** The operation that the search found no place for, with those before and beside it. */
+/** Builds the anomaly for an operation that cannot be linearized, with earlier and concurrent operations. */
 export function explainStuck(
   operations: readonly Operation[],
   index: number,
@@ -52,9 +52,9 @@ export function explainStuck(
     endsPrefix,
     unit,
   }: {
-    /** That the object can have been in then, where known. */
+    /** The possible states of the object at the operation's response. Empty if they are unknown. */
     readonly states: readonly unknown[]
-    /** Whether what had ended before it is known to be the longest linearizable prefix. */
+    /** Whether the longest linearizable prefix is known to end just before that response. */
     readonly endsPrefix: boolean
     readonly unit: string
   },
@@ -65,19 +65,21 @@ export function explainStuck(
     (o) => o !== stuck && o.invokedAt < stuck.completedAt && o.completedAt > stuck.completedAt,
   )
   const before = [...ended].sort((a, b) => b.completedAt - a.completedAt).slice(0, INVOLVED_MAX / 2)
-  const held = [...new Set(states.map((s) => showState(s)))]
-  const could =
-    held.length === 0
+  const shownStates = [...new Set(states.map((s) => showState(s)))]
+  const statesText =
+    shownStates.length === 0
       ? ''
-      : ` In every such order the state there is ${new Intl.ListFormat('en', { type: 'disjunction' }).format(held)}.`
-  const about =
+      : ` At that point, the state can be ${new Intl.ListFormat('en', { type: 'disjunction' }).format(shownStates)}.`
+  const prefixText =
     ended.length === 0
-      ? 'no operation had ended by then, and none of those under way explains it'
-      : `what had ended by then (${counted(ended.length)}) has an order that the model allows, with it there is none`
+      ? 'no operation had completed by then, and no operation in flight explains the result'
+      : `the history up to that point (${counted(ended.length)}) has a valid order`
   return {
     type: 'nonlinearizable',
-    explanation: `${describe(stuck, unit)} has no place.${endsPrefix ? ` The longest linearizable prefix ends just before that answer: ${about}.` : ''}${could}`,
-    operations: [stuck, ...before.reverse(), ...open.slice(0, INVOLVED_MAX / 2)].map((o) => involve(o, unit)),
+    explanation: `${describe(stuck, unit)} cannot be linearized.${endsPrefix ? ` The longest linearizable prefix ends just before its response: ${prefixText}.` : ''}${statesText}`,
+    operations: [stuck, ...before.reverse(), ...open.slice(0, INVOLVED_MAX / 2)].map((o) =>
+      toInvolvedOperation(o, unit),
+    ),
     ...(endsPrefix ? { prefix: prefixBefore(operations, index, unit) } : {}),
   }
 }
@@ -88,7 +90,7 @@ function showState(state: unknown): string {
   )
 }
 
-/** `read of process 3 (lines 4 to 9), which answered 2`. */
+/** Returns a description such as `read → 2 of process 3 (lines 4 to 9)`. */
 function describe(operation: Operation, unit: string): string {
   const { process, invokedLine, completedLine, known } = operation
   const where = known ? `${unit}s ${invokedLine} to ${completedLine}` : `from ${unit} ${invokedLine}`
@@ -96,16 +98,15 @@ function describe(operation: Operation, unit: string): string {
 }
 
 function showOperation({ f, input, output, known }: Operation): string {
-  const asked = input === undefined || input === null ? f : `${f} ${formatHistoryValue(input)}`
-  if (!known) return `${asked} → ?`
+  const call = input === undefined || input === null ? f : `${f} ${formatHistoryValue(input)}`
+  if (!known) return `${call} → ?`
   if (output === input || output === undefined || canonical(output) === canonical(input)) {
-    return input === null || input === undefined ? `${f} → nil` : asked
+    return input === null || input === undefined ? `${f} → nil` : call
   }
-  return `${asked} → ${formatHistoryValue(output)}`
+  return `${call} → ${formatHistoryValue(output)}`
 }
 
-/** As data for a verdict. */
-export function involve(operation: Operation, unit: string): InvolvedOperation {
+export function toInvolvedOperation(operation: Operation, unit: string): InvolvedOperation {
   return {
     name: `${unit} ${operation.invokedLine}`,
     session: String(operation.process),

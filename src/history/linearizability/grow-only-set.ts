@@ -1,19 +1,25 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 import { canonical } from '../../core/canonical.ts'
-import { formatHistoryValue } from '../show.ts'
+import { formatHistoryValue } from '../format-value.ts'
 import { elementsOf } from './models.ts'
 import type { Operation } from './operation.ts'
-import type { FastAnswer } from './unique-register.ts'
+import type { FastCheckResult, FastFailure } from './unique-register.ts'
+
+interface SetRead {
+  readonly at: number
+  readonly elements: ReadonlySet<string>
+}
 
 /**
- * A set to which each element is added once and nothing is removed, in time linear in what the reads answered. Such a
- * set only grows, so the reads must form a chain, smaller before larger, and an element belongs between the last read
- * without it and the first with it. That fixes the order up to operations which can change places; it stands if no
- * operation had ended before one was invoked that comes in an earlier place.
+ * Checks a set without a search, if each element is added once and never removed.
+ *
+ * Such a set only grows, so the reads must form a chain of subsets. Each add belongs between the last read
+ * without its element and the first read with it. This fixes the order, except between operations that
+ * commute. The history is linearizable if this order agrees with real time.
  */
-export function checkGrowOnlySet(operations: readonly Operation[]): FastAnswer {
+export function checkGrowOnlySet(operations: readonly Operation[]): FastCheckResult {
   const addOf = new Map<string, number>()
-  const reads: { at: number; elements: Set<string> }[] = []
+  const reads: SetRead[] = []
   for (let i = 0; i < operations.length; i++) {
     const { f, input, output, known } = operations[i]!
     if (f === 'add') {
@@ -25,7 +31,7 @@ export function checkGrowOnlySet(operations: readonly Operation[]): FastAnswer {
       const elements = elementsOf(output)
       if (elements === undefined) return undefined
       if (Array.isArray(output) && output.length !== elements.size) {
-        return { explanation: 'It answered an element twice.', operations: [i] }
+        return { explanation: 'It returned an element twice.', operations: [i] }
       }
       reads.push({ at: i, elements })
     }
@@ -33,7 +39,7 @@ export function checkGrowOnlySet(operations: readonly Operation[]): FastAnswer {
   reads.sort(
     (a, b) => a.elements.size - b.elements.size || operations[a.at]!.invokedAt - operations[b.at]!.invokedAt,
   )
-  // Place 2r + 1 is that of the reads with the r-th content, 2r that of what was added just before.
+  // Reads of the r-th distinct content get place 2r + 1. The adds that they see first get place 2r.
   const place = new Int32Array(operations.length).fill(-1)
   let r = -1
   let before: ReadonlySet<string> | undefined
@@ -42,7 +48,7 @@ export function checkGrowOnlySet(operations: readonly Operation[]): FastAnswer {
     for (const element of before ?? []) {
       if (elements.has(element)) continue
       return {
-        explanation: `One read saw ${element} and not all of what the other saw, though the set only grows: neither can come first.`,
+        explanation: `This read saw ${element} but missed an element that another read saw without ${element}. The set only grows, so neither read can come first.`,
         operations: [beforeAt, at, addOf.get(element)].filter((i) => i !== undefined),
       }
     }
@@ -61,38 +67,31 @@ export function checkGrowOnlySet(operations: readonly Operation[]): FastAnswer {
     }
     place[at] = 2 * r + 1
   }
-  const last = 2 * r + 2
-  const sorted: number[] = []
-  for (let i = 0; i < operations.length; i++) {
-    if (place[i]! < 0 && operations[i]!.f === 'add' && operations[i]!.known) place[i] = last
-    if (place[i]! >= 0) sorted.push(i)
-  }
-  sorted.sort((a, b) => place[a]! - place[b]!)
-  let latest = -1 // of the earlier places, the operation invoked last
-  let group: number[] = []
+  for (const add of addOf.values()) if (place[add]! < 0 && operations[add]!.known) place[add] = 2 * r + 2
+  return checkRealTime(operations, place)
+}
+
+/** Finds an operation that completed before an operation with an earlier place started. */
+function checkRealTime(operations: readonly Operation[], place: Int32Array): FastFailure | null {
+  const sorted = [...operations.keys()].filter((i) => place[i]! >= 0).sort((a, b) => place[a]! - place[b]!)
+  let latest = -1 // the operation that started last among all earlier places
+  let next = 0
   for (const i of sorted) {
-    if (group.length > 0 && place[group[0]!]! !== place[i]!) {
-      for (const g of group) {
-        if (latest < 0 || operations[g]!.invokedAt > operations[latest]!.invokedAt) latest = g
-      }
-      group = []
+    for (; place[sorted[next]!]! < place[i]!; next++) {
+      if (latest < 0 || operations[sorted[next]!]!.invokedAt > operations[latest]!.invokedAt)
+        latest = sorted[next]!
     }
-    group.push(i)
-    if (latest >= 0 && operations[i]!.completedAt < operations[latest]!.invokedAt) return late(i, latest)
+    if (latest >= 0 && operations[i]!.completedAt < operations[latest]!.invokedAt)
+      return { explanation: explainOrder(operations[i]!, operations[latest]!), operations: [i, latest] }
   }
   return null
+}
 
-  function late(i: number, earlier: number): FastAnswer {
-    const [a, b] = [operations[i]!, operations[earlier]!]
-    const name = (o: Operation): string =>
-      o.f === 'add' ? `the add of ${formatHistoryValue(o.input)}` : 'a read'
-    const why =
-      b.f === 'read' && a.f === 'add'
-        ? `did not see ${formatHistoryValue(a.input)}`
-        : 'saw or was seen by less than the other'
-    return {
-      explanation: `${name(a)} had ended before ${name(b)} began, which yet ${why} and so must come first.`,
-      operations: [i, earlier],
-    }
-  }
+function explainOrder(first: Operation, second: Operation): string {
+  const name = second.f === 'add' ? `the add of ${formatHistoryValue(second.input)}` : 'a read'
+  const conflict =
+    first.f === 'add' && second.f === 'read'
+      ? `that read did not see ${formatHistoryValue(first.input)}`
+      : 'the elements that were read require the opposite order'
+  return `It completed before ${name} started, but ${conflict}.`
 }

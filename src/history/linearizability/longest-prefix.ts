@@ -1,48 +1,48 @@
 import type { Operation } from './operation.ts'
 
-/** Operations that may be looked at in all: the halving of a long history is given up. */
+/** The binary search stops after it has processed this many operations in total. */
 const WORK_MAX = 20_000_000
 
 /**
- * The index of the operation whose answer ends the longest linearizable prefix of a history that is not linearizable: with
- * that answer there is no order, and before it there is one. `shown` are operations that show why; the prefix mostly ends
- * with the last of their answers. Undefined when `holds` does not know of some prefix, or after too much work.
+ * Returns the index of the first operation whose response makes the history non-linearizable. Returns
+ * undefined if `holds` cannot decide a prefix, or if the work limit is reached.
  *
- * What holds of a history holds of its prefixes, so it is found by halving, from `shown` backwards in growing steps. Up to
- * `rightBefore`, a position, it is known to hold.
+ * Every prefix of a linearizable history is linearizable, so a binary search works. The result is usually the
+ * last response among the `involved` operations, so the search starts there and moves backwards
+ * in doubling steps. The history is known to be linearizable before the position `validBefore`.
  */
 export function endOfLongestPrefix(
   operations: readonly Operation[],
-  shown: readonly number[],
+  involved: readonly number[],
   holds: (prefix: readonly Operation[]) => boolean | undefined,
-  rightBefore = 0,
+  validBefore = 0,
 ): number | undefined {
-  const answers = operations
+  const responses = operations
     .flatMap(({ known, completedAt }, index) => (known ? { index, completedAt } : []))
     .sort((a, b) => a.completedAt - b.completedAt)
-  const right = answers.findLastIndex(({ completedAt }) => completedAt < rightBefore)
-  let [good, bad, work] = [right, answers.length - 1, 0]
-  const look = (at: number): boolean => {
+  const lastValid = responses.findLastIndex(({ completedAt }) => completedAt < validBefore)
+  let [good, bad, work] = [lastValid, responses.length - 1, 0]
+  const probe = (at: number): boolean => {
     work += operations.length
-    const until = answers[at]?.completedAt ?? 0
+    const until = responses[at]?.completedAt ?? 0
     const holding = work > WORK_MAX ? undefined : holds(prefixOf(operations, until))
     if (holding === true) good = at
     if (holding === false) bad = at
     return holding !== undefined
   }
-  const last = Math.max(...shown.map((i) => operations[i]?.completedAt ?? 0).filter(Number.isFinite))
-  const guess = answers.findIndex(({ completedAt }) => completedAt >= last)
+  const last = Math.max(...involved.map((i) => operations[i]?.completedAt ?? 0).filter(Number.isFinite))
+  const guess = responses.findIndex(({ completedAt }) => completedAt >= last)
   let at = guess < 0 ? bad : guess
   for (let step = 1; at > good; step *= 2) {
-    if (at < bad && !look(at)) return undefined
+    if (at < bad && !probe(at)) return undefined
     if (at < bad) break
     at = bad - step
   }
-  while (bad - good > 1) if (!look((good + bad) >> 1)) return undefined
-  return answers[bad]?.index
+  while (bad - good > 1) if (!probe((good + bad) >> 1)) return undefined
+  return responses[bad]?.index
 }
 
-/** What was known once that answer had come: what was under way then has none yet. */
+/** Returns the history up to position `until`. Operations in flight at that point lose their response. */
 function prefixOf(operations: readonly Operation[], until: number): Operation[] {
   const prefix: Operation[] = []
   for (const operation of operations) {

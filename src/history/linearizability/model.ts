@@ -1,52 +1,52 @@
 import type { Operation } from './operation.ts'
 
-/** What a model sees of an operation. */
+/** The fields of an operation that a model receives. */
 export interface ModelOperation {
   readonly process: string | number
   readonly f: string
   readonly input: unknown
-  /** What was answered. Meaningless unless `known`. */
+  /** The result. It has no meaning unless `known` is true. */
   readonly output: unknown
   readonly known: boolean
 }
 
 /**
- * An object as pure functions: what it does when operations come one after the other.
+ * The sequential specification of an object, as pure functions.
  *
- * States are plain immutable data; `undefined` is no state. `step` answers the state after the operation, or `undefined`
- * when the object could not have answered so in that state. It must be deterministic, and when `known` is false it must
- * accept whatever the operation may have done there.
+ * States are plain immutable data and must not be `undefined`. `step` returns the state after an operation,
+ * or `undefined` if the operation's result is impossible in the given state. `step` must be deterministic.
+ * If `known` is false, it must apply the operation without checking the result.
  */
 export interface Model<State = unknown> {
   readonly name: string
   init(): State
   step(state: State, operation: ModelOperation): State | undefined
-  /** Default: equal contents. Give it together with `hash`. */
+  /** Compares two states. If you define it, also define `hash`. Default: comparison by content. */
   equal?(a: State, b: State): boolean
-  /** Equal states must have equal hashes. Default: a text of the contents, for which `equal` is not asked. */
+  /** Equal states must have equal hashes. Without `equal`, different states must have different hashes. */
   hash?(state: State): string | number
   /**
-   * Splits the object into ones that do not depend on each other: operations with equal answers belong together.
+   * Splits the history into independent objects. Operations with equal return values belong to one object.
    * Default: the operation's `key`.
    */
   partition?(operation: ModelOperation & { readonly key: unknown }): unknown
   /**
-   * Splits the operations of one object that are several steps into these, before they are looked at: copies with `partOf`
-   * and `after`. `unit` is what a place is called in an error. Default: each operation is one step.
+   * Splits multi-step operations, such as `drain`, into copies that have `partOf` and `after`. `unit` is the
+   * word before a position in error messages. Default: each operation is one step.
    */
   steps?(operations: readonly Operation[], unit: string): readonly Operation[]
   /**
-   * What is wrong with an operation that no object of this kind could be asked, or could answer, such as an amount that is no
-   * number: the history is then malformed and not checked. Default: nothing.
+   * Returns a message if an argument or result has the wrong shape, such as an amount that is not a number.
+   * The history is then rejected as malformed. Default: all operations are accepted.
    */
   problem?(operation: ModelOperation): string | undefined
-  /** The names of the operations, for the message about an unknown one. Default: any. */
+  /** The allowed operation names. Default: all names are allowed. */
   readonly operations?: readonly string[]
   /**
-   * True when an operation with that answer leaves every state as it is in which it can happen: a read. Saying so makes
-   * the search much faster; saying it wrongly makes it wrong. Default: none does.
+   * Returns true if the operation, with its result, never changes the state. This makes the search much
+   * faster, but a wrong `true` can cause a wrong verdict. Default: false for all operations.
    */
   readOnly?(operation: ModelOperation): boolean
-  /** True when the same operation of two processes differs, as with locks. Default false. */
+  /** Set to true if the effect of an operation depends on its process, as with locks. Default false. */
   readonly perProcess?: boolean
 }

@@ -1,10 +1,10 @@
 import { canonical } from '../../core/canonical.ts'
-import { formatHistoryValue } from '../show.ts'
+import { formatHistoryValue } from '../format-value.ts'
 import type { Model, ModelOperation } from './model.ts'
 import { multiRegister } from './multi-register.ts'
 import { stepsOfDrains } from './queue-drain.ts'
 
-/** Two values with the same contents; the usual cases without making texts. */
+/** Compares two values by content. Primitives of the same type need no serialization. */
 function same(a: unknown, b: unknown): boolean {
   if (a === b) return true
   if (typeof a !== 'object' && typeof b !== 'object' && typeof a === typeof b) return false
@@ -13,7 +13,7 @@ function same(a: unknown, b: unknown): boolean {
 
 const orNull = (value: unknown): unknown => (value === undefined ? null : value)
 
-/** A variable with `read` and `write`; `nil` at first unless told otherwise. */
+/** A variable with the operations `read` and `write`. */
 export function register(initial: unknown = null): Model {
   return {
     name: 'register',
@@ -24,7 +24,7 @@ export function register(initial: unknown = null): Model {
   }
 }
 
-/** A register with `cas` of `[expected, new]`: an answer of `false` says that it compared unequal. */
+/** A register that also has `cas` with `[expected, new]`. The result `false` means that it did not match. */
 export function casRegister(initial: unknown = null): Model {
   return {
     name: 'cas-register',
@@ -60,8 +60,8 @@ function stepRegister(state: unknown, op: ModelOperation): unknown {
 }
 
 /**
- * Keys with values: `get`, `put`, `append` (texts), `delete`, `cas` of `[expected, new]`; `read` and `write` are other
- * names of `get` and `put`. Each key is an object of its own.
+ * A key-value store with `get`, `put`, `append` (for strings), `delete` and `cas` with `[expected, new]`.
+ * `read` and `write` are aliases of `get` and `put`. Each key is checked separately.
  */
 export function kv(initial: unknown = null): Model {
   return {
@@ -70,7 +70,7 @@ export function kv(initial: unknown = null): Model {
     init: () => orNull(initial),
     problem: (op) =>
       op.f === 'append' && !['string', 'number', 'bigint'].includes(typeof op.input)
-        ? `append takes a text, got ${formatHistoryValue(op.input)}`
+        ? `append takes a string, got ${formatHistoryValue(op.input)}`
         : problemOfPair(op),
     readOnly: readsRegister,
     step(state, op) {
@@ -91,15 +91,15 @@ export function kv(initial: unknown = null): Model {
 }
 
 /**
- * First in, first out: `enqueue`, `dequeue`; a dequeue that answers `nil` says that the queue was empty. A `drain` dequeues
- * until the queue is empty and answers the list.
+ * A FIFO queue with `enqueue`, `dequeue` and `drain`. A dequeue returns null if the queue is empty. A drain
+ * dequeues until the queue is empty and returns the list of values.
  */
 export const queue: Model<readonly unknown[]> = {
   name: 'queue',
   operations: ['enqueue', 'dequeue', 'drain'],
   steps: stepsOfDrains,
   init: () => [],
-  problem: (op) => (op.f === 'enqueue' ? problemOfNothing(op) : undefined),
+  problem: (op) => (op.f === 'enqueue' ? nullElementProblem(op) : undefined),
   readOnly: (op) => op.f === 'dequeue' && op.known && orNull(op.output) === null,
   step(state, op) {
     if (op.f === 'enqueue') return [...state, op.input]
@@ -110,22 +110,22 @@ export const queue: Model<readonly unknown[]> = {
 }
 
 interface Bag {
-  /** The values as texts, sorted. */
+  /** The serialized values, sorted. */
   readonly items: readonly string[]
-  /** How many of them dequeues without an answer have taken. Which, is not known: none that a later dequeue answers. */
+  /** The number of items that dequeues without a response have removed. It is unknown which items. */
   readonly taken: number
 }
 
 /**
- * A queue that keeps no order, as Knossos' `unordered-queue`: `enqueue`, `dequeue`, `drain` as of the queue. A dequeue without
- * an answer may have taken any value. Only an empty queue tells that it took one, so which it was is left open until then.
+ * A queue that returns its values in any order, like Knossos' `unordered-queue`. A dequeue without a response
+ * may have removed any value, so the state only counts such removals and does not choose a value.
  */
 export const unorderedQueue: Model<Bag> = {
   name: 'unordered-queue',
   operations: ['enqueue', 'dequeue', 'drain'],
   steps: stepsOfDrains,
   init: () => ({ items: [], taken: 0 }),
-  problem: (op) => (op.f === 'enqueue' ? problemOfNothing(op) : undefined),
+  problem: (op) => (op.f === 'enqueue' ? nullElementProblem(op) : undefined),
   step({ items, taken }, { f, input, output, known }) {
     if (f === 'enqueue') return { items: [...items, canonical(input)].sort(), taken }
     if (!known) return { items, taken: Math.min(taken + 1, items.length) }
@@ -136,17 +136,17 @@ export const unorderedQueue: Model<Bag> = {
   },
 }
 
-/** What is wrong with putting in nothing. */
-export function problemOfNothing({ f, input }: ModelOperation): string | undefined {
-  return orNull(input) === null ? `${f} takes a value; as an answer null says that there was none` : undefined
+/** Rejects null as an element, because a null result means that the queue or stack is empty. */
+export function nullElementProblem({ f, input }: ModelOperation): string | undefined {
+  return orNull(input) === null ? `${f} takes a value other than null, because null means "empty"` : undefined
 }
 
-/** Last in, first out: `push`, `pop`; a pop that answers `nil` says that the stack was empty. */
+/** A stack with `push` and `pop`. A pop returns null if the stack is empty. */
 export const stack: Model<readonly unknown[]> = {
   name: 'stack',
   operations: ['push', 'pop'],
   init: () => [],
-  problem: (op) => (op.f === 'push' ? problemOfNothing(op) : undefined),
+  problem: (op) => (op.f === 'push' ? nullElementProblem(op) : undefined),
   readOnly: (op) => op.f === 'pop' && op.known && orNull(op.output) === null,
   step(state, op) {
     if (op.f === 'push') return [...state, op.input]
@@ -157,8 +157,8 @@ export const stack: Model<readonly unknown[]> = {
 }
 
 /**
- * A set: `add`, `remove`, `contains` (answers true or false; the element is the value), `read` (answers all elements).
- * `add` and `remove` may answer whether they changed the set, as `result`.
+ * A set with `add`, `remove`, `contains` (returns true or false) and `read` (returns all elements).
+ * `add` and `remove` may report in `result` whether they changed the set.
  */
 export const set: Model<ReadonlySet<string>> = {
   name: 'set',
@@ -166,9 +166,9 @@ export const set: Model<ReadonlySet<string>> = {
   init: () => new Set(),
   problem({ f, output, known }) {
     if (f === 'contains' && known && typeof output !== 'boolean')
-      return `contains must answer true or false, got ${formatHistoryValue(output)}`
+      return `contains must return true or false, got ${formatHistoryValue(output)}`
     if (f === 'read' && known && elementsOf(output) === undefined)
-      return `a read must answer a list of the elements, got ${formatHistoryValue(output)}`
+      return `a read must return a list of the elements, got ${formatHistoryValue(output)}`
     return undefined
   },
   readOnly: (op) =>
@@ -199,24 +199,24 @@ export const set: Model<ReadonlySet<string>> = {
   },
 }
 
-/** The elements as texts, or undefined when there is no list of them. */
+/** Returns the serialized elements of a list or set, an empty set for null, and otherwise undefined. */
 export function elementsOf(value: unknown): Set<string> | undefined {
   if (value === null || value === undefined) return new Set()
   if (Array.isArray(value) || value instanceof Set) return new Set([...value].map(canonical))
   return undefined
 }
 
-/** A number: `add` of an amount, `increment`, `decrement`, `read`; 0 at first. */
+/** An integer that starts at 0, with `add`, `increment`, `decrement` and `read`. */
 export const counter: Model<bigint> = {
   name: 'counter',
   operations: ['add', 'increment', 'decrement', 'read'],
   init: () => 0n,
   problem({ f, input, output, known }) {
     if (f === 'read')
-      return known && whole(output) === undefined
-        ? `a read must answer a whole number, got ${formatHistoryValue(output)}`
+      return known && toInteger(output) === undefined
+        ? `a read must return a whole number, got ${formatHistoryValue(output)}`
         : undefined
-    return whole(input) === undefined && (f === 'add' || orNull(input) !== null)
+    return toInteger(input) === undefined && (f === 'add' || orNull(input) !== null)
       ? `${f} takes a whole number, got ${formatHistoryValue(input)}`
       : undefined
   },
@@ -224,21 +224,19 @@ export const counter: Model<bigint> = {
   hash: (state) => `${state}`,
   equal: (a, b) => a === b,
   step(state, op) {
-    if (op.f === 'read') return !op.known || whole(op.output) === state ? state : undefined
-    if (op.f === 'increment') return state + (amount(op.input) ?? 1n)
-    if (op.f === 'decrement') return state - (amount(op.input) ?? 1n)
-    const by = amount(op.input)
+    if (op.f === 'read') return !op.known || toInteger(op.output) === state ? state : undefined
+    if (op.f === 'increment') return state + (toInteger(op.input) ?? 1n)
+    if (op.f === 'decrement') return state - (toInteger(op.input) ?? 1n)
+    const by = toInteger(op.input)
     return by === undefined ? undefined : state + by
   },
 }
 
-function whole(value: unknown): bigint | undefined {
+function toInteger(value: unknown): bigint | undefined {
   if (typeof value === 'bigint') return value
   if (typeof value === 'number' && Number.isInteger(value)) return BigInt(value)
   return undefined
 }
-const amount = (value: unknown): bigint | undefined =>
-  value === null || value === undefined ? undefined : whole(value)
 
 /** Mutual exclusion: `acquire` and `release`; only the holder can release. */
 export const lock: Model<string | null> = {
@@ -251,13 +249,13 @@ export const lock: Model<string | null> = {
     const process = canonical(op.process)
     if (op.f === 'acquire') {
       if (op.known && op.output === false) return holder === null ? undefined : holder
-      return holder === null ? process : op.known ? undefined : holder
-    }
-    return holder === process ? null : op.known ? undefined : holder
+      if (holder === null) return process
+    } else if (holder === process) return null
+    return op.known ? undefined : holder
   },
 }
 
-/** A lock that does not know its holder, as Knossos' `mutex`: anyone may release what is held. */
+/** A lock that any process may release, like Knossos' `mutex`. */
 export const mutex: Model<boolean> = {
   name: 'mutex',
   operations: ['acquire', 'release'],
@@ -272,10 +270,7 @@ export const mutex: Model<boolean> = {
   },
 }
 
-/**
- * A lock whose `acquire` answers a fencing token, each larger than those before, or `false` when it is held; `release` may name
- * the token.
- */
+/** A lock whose `acquire` returns a strictly increasing fencing token, or `false` if the lock is held. */
 export const fencedLock: Model<{ readonly holder: string | null; readonly token: string }> = {
   name: 'fenced-lock',
   operations: ['acquire', 'release'],
@@ -283,19 +278,19 @@ export const fencedLock: Model<{ readonly holder: string | null; readonly token:
   readOnly: (op) => op.f === 'acquire' && op.known && op.output === false,
   init: () => ({ holder: null, token: '' }),
   problem: ({ f, output, known }) =>
-    f === 'acquire' && known && output !== false && whole(output) === undefined
-      ? `acquire must answer the fencing token, a whole number, or false, got ${formatHistoryValue(output)}`
+    f === 'acquire' && known && output !== false && toInteger(output) === undefined
+      ? `acquire must return the fencing token (an integer) or false, got ${formatHistoryValue(output)}`
       : undefined,
   step(state, op) {
     const process = canonical(op.process)
     if (op.f === 'acquire') {
       if (op.known && op.output === false) return state.holder === null ? undefined : state
       if (state.holder !== null) return op.known ? undefined : state
-      // Nobody knows the token of a lost answer; it was at least the one after the last, and the next is larger still.
+      // The token in a lost response is unknown. Assume the smallest possible token.
       if (!op.known) {
         return { holder: process, token: state.token === '' ? '' : `${BigInt(state.token) + 1n}` }
       }
-      const token = whole(op.output)
+      const token = toInteger(op.output)
       if (token === undefined || (state.token !== '' && token <= BigInt(state.token))) return undefined
       return { holder: process, token: `${token}` }
     }
@@ -304,7 +299,7 @@ export const fencedLock: Model<{ readonly holder: string | null; readonly token:
   },
 }
 
-/** The models by the names that the command line takes. `initial` is the value of an object that nobody wrote yet. */
+/** The names of the built-in models, as the command line accepts them. */
 export const LINEARIZABLE_MODELS = [
   'register',
   'cas-register',

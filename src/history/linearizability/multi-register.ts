@@ -1,21 +1,21 @@
 import { canonical } from '../../core/canonical.ts'
 import { HoldfastError } from '../../core/errors.ts'
-import { formatHistoryValue } from '../show.ts'
+import { formatHistoryValue } from '../format-value.ts'
 import type { Model, ModelOperation } from './model.ts'
 
-/** What was written, by key; a key that nobody wrote has no entry. Keys that are no texts or numbers stand by their canonical text. */
+/** The values of the keys that have been written. A key that is an object is stored in serialized form. */
 type Registers = ReadonlyMap<unknown, unknown>
 
 /**
- * Registers by key that a transaction reads and writes at one moment, as Knossos' `multi-register`: `txn` with a list of
- * `["r", key, value]` and `["w", key, value]`. `initial` has by key what nobody wrote.
+ * Several registers that a transaction reads and writes atomically, like Knossos' `multi-register`. `txn`
+ * takes a list of `["r", key, value]` and `["w", key, value]`. `initial` maps keys to their initial values.
  */
 export function multiRegister(initial: unknown = null): Model<Registers> {
   if (typeof initial !== 'object' || Array.isArray(initial)) {
     const problem = `the initial values of multi-register must be an object of keys and values, such as {"x": 0}, got ${formatHistoryValue(initial)}`
     throw new HoldfastError('CONFIG_INVALID', { subject: 'check', problems: [problem] })
   }
-  const heldAtFirst = new Map<unknown, unknown>(Object.entries(initial ?? {}))
+  const initialValues = new Map<unknown, unknown>(Object.entries(initial ?? {}))
   return {
     name: 'multi-register',
     operations: ['txn'],
@@ -31,7 +31,7 @@ export function multiRegister(initial: unknown = null): Model<Registers> {
           next.set(at, value ?? null)
         } else if (known) {
           const now = next ?? state
-          const held = now.has(at) ? now.get(at) : (heldAtFirst.get(String(key)) ?? null)
+          const held = now.has(at) ? now.get(at) : (initialValues.get(String(key)) ?? null)
           if (canonical(held) !== canonical(value)) return undefined
         }
       }
@@ -58,15 +58,16 @@ function problem({ input, output, known }: ModelOperation): string | undefined {
     return `txn takes a list of ["r", key, value] and ["w", key, value], got ${formatHistoryValue(input)}`
   }
   if (!known || output === input) return undefined
-  const answers = isTransaction(output) && output.length === input.length && output.every(matches)
-  return answers
+  const isMatch = isTransaction(output) && output.length === input.length && output.every(matches)
+  return isMatch
     ? undefined
-    : `a txn must answer what it was asked, got ${formatHistoryValue(output)} for ${formatHistoryValue(input)}`
+    : `the response of a txn must match its invocation, got ${formatHistoryValue(output)} for ${formatHistoryValue(input)}`
 
-  function matches(said: MicroOp, i: number): boolean {
-    const asked = (input as MicroOp[])[i] as MicroOp
-    if (isRead(asked) !== isRead(said) || canonical(asked[1]) !== canonical(said[1])) return false
-    return isRead(asked) || canonical(asked[2]) === canonical(said[2])
+  function matches(returned: MicroOp, i: number): boolean {
+    const requested = (input as MicroOp[])[i] as MicroOp
+    if (isRead(requested) !== isRead(returned) || canonical(requested[1]) !== canonical(returned[1]))
+      return false
+    return isRead(requested) || canonical(requested[2]) === canonical(returned[2])
   }
 }
 

@@ -2,14 +2,15 @@ import { canonical } from '../../core/canonical.ts'
 import type { Model } from './model.ts'
 import type { Operation } from './operation.ts'
 
-/** In place of every value that no answer can tell from another. */
+/** Represents all values that no operation observed. */
 const UNSEEN = Symbol('unseen')
 
 /**
- * The same register or key, with all values that no operation of this history ever observed made one. A value counts as
- * observed when a read answered it, a compare-and-set expected it, or appends can still make one of those out of it.
- * What remains behaves the same towards every answer in the history, with far fewer states: after an unseen value only
- * a write matters, in whatever order appends came.
+ * Reduces the states of a register model by merging all unobserved values into one state. A value is observed
+ * if a read returned it, if a compare-and-set expected it, or if appends can extend it to such a value.
+ *
+ * No result in the history can distinguish the merged values, so the verdict does not change. The search
+ * becomes much smaller, because the order of appends to an unobserved value no longer matters.
  */
 export function observedOnly(model: Model, operations: readonly Operation[]): Model {
   const values = new Set<string>()
@@ -61,7 +62,7 @@ export function observedOnly(model: Model, operations: readonly Operation[]): Mo
   }
 }
 
-/** How a state is shown to a person. */
+/** Formats a state of the reduced model for messages. */
 export function showObserved(state: unknown, show: (state: unknown) => string): string {
   return state === UNSEEN ? 'a value that nobody read' : show(state)
 }

@@ -1,18 +1,20 @@
-import { checkArguments, checkOptions, isBoolean, isObject } from '../../core/arguments.ts'
+import * as v from 'valibot'
+import { checkArguments } from '../../core/arguments.ts'
 import { canonical } from '../../core/canonical.ts'
-import { areEvents, type HistoryEvent, isClient } from '../operation.ts'
-import { formatHistoryValue } from '../show.ts'
-import { MalformedHistoryError } from '../transactions/malformed.ts'
+import { flag, resolveOptions } from '../../core/option-schemas.ts'
+import { malformedEvent, placeOfEvent } from '../errors.ts'
+import { areEvents, type HistoryEvent, isClient } from '../event.ts'
+import { formatHistoryValue } from '../format-value.ts'
 
-/** An invocation with its answer: what a model steps over. */
+/** An invocation together with its response. */
 export interface Operation {
   readonly process: string | number
   readonly f: string
-  /** What was asked: the value of the invocation. */
+  /** The value of the invocation. */
   readonly input: unknown
-  /** What was answered; meaningless unless `known`. */
+  /** The result. It has no meaning unless `known` is true. */
   readonly output: unknown
-  /** False when no answer is known: the operation may have taken effect at any time after its invocation, or never. */
+  /** False if the outcome is unknown: the operation may take effect at any later time, or never. */
   readonly known: boolean
   readonly key: unknown
   /** Positions in the history; `completedAt` is `Infinity` unless `known`. */
@@ -21,159 +23,128 @@ export interface Operation {
   /** Lines in the source, or positions in the array. */
   readonly invokedLine: number
   readonly completedLine: number
-  /** Of a step of an operation that has several: the operation, and the step that must take effect before this one. */
+  /** For a step of a multi-step operation: `partOf` is that operation, and `after` is the previous step. */
   readonly partOf?: Operation
   readonly after?: Operation
 }
 
+const Options = v.object({ independent: v.optional(flag, false) })
+
 /**
- * Pairs invocations with answers. As in Jepsen: `fail` did not happen and is dropped; `info`, and an invocation without
- * an answer, stays open to the end and may or may not have happened. An answer whose `value` is absent repeats the
- * value of its invocation. Processes that are no clients (`nemesis`) are skipped.
+ * Pairs invocations with their responses, following Jepsen's rules. A `fail` did not happen and is dropped.
+ * After `info` or without a response, the operation stays in flight until the end. A response without a
+ * `value` inherits the value of its invocation. Events of `nemesis` and `log` are skipped.
  *
  * With `independent`, values are pairs `[key, value]`, as jepsen.independent writes them.
- * @throws MalformedHistoryError when a process begins an operation before the last one ended, or an answer has none.
+ * @throws HISTORY_MALFORMED if a process has two operations in flight, or a response has no invocation
  */
 export function pairOperations(
   events: readonly HistoryEvent[],
   options: { readonly independent?: boolean } = {},
 ): Operation[] {
-  checkArguments('pairOperations', areEvents(events), isObject('options', options))
-  const { independent } = options
-  checkOptions(
-    'pairOperations',
-    options,
-    ['independent'],
-    [independent === undefined || isBoolean('independent', independent)],
-  )
-  const operations: Operation[] = []
-  const pending = new Map<string | number, number>()
-  const slots: (HistoryEvent | undefined)[] = []
-  const places: number[] = []
-  const results: (Operation | undefined)[] = []
-  const add = (
-    sent: HistoryEvent,
-    at: number,
-    answered: HistoryEvent | undefined,
-    until: number,
-  ): Operation => {
-    let key = sent.key
-    let input = sent.value
-    let output = answered?.value
-    if (options.independent === true) {
-      const split = tuple(sent, at)
-      key = split.key
-      input = split.value
-      output = undefined
-      if (answered?.value !== undefined) {
-        const said = tuple(answered, until)
-        sameKey(key, said.key, answered, until)
-        output = said.value
-      }
-    } else if (answered?.key !== undefined) sameKey(key, answered.key, answered, until)
-    return {
-      process: sent.process,
-      f: sent.f,
-      input,
-      output: answered?.result === undefined ? (output === undefined ? input : output) : answered.result,
-      known: answered !== undefined,
-      key,
-      invokedAt: at,
-      completedAt: answered === undefined ? Number.POSITIVE_INFINITY : until,
-      invokedLine: sent.line ?? at,
-      completedLine: answered?.line ?? until,
-    }
-  }
+  checkArguments('pairOperations', areEvents(events))
+  const { independent } = resolveOptions('pairOperations', Options, options)
+  if (!events.some(({ process }) => isClient(process)))
+    throw malformedEvent(events.at(-1) ?? {}, 0, 'the history contains no operations')
+  // Each invocation reserves a slot, so that the result is in invocation order.
+  const slots: (Operation | undefined)[] = []
+  const inFlight = new Map<string | number, { event: HistoryEvent; at: number; slot: number }>()
   for (let at = 0; at < events.length; at++) {
     const event = events[at] as HistoryEvent
-    const { process, type } = event
+    const { process, type, f } = event
     if (!isClient(process)) continue
-    const slot = pending.get(process)
+    const invocation = inFlight.get(process)
     if (type === 'invoke') {
-      if (slot !== undefined) {
-        const other = slots[slot] as HistoryEvent
-        throw malformed(
-          event,
-          at,
-          `process ${process} invokes ${event.f} before its ${other.f} (${place(other, places[slot] as number)}) has ended`,
-        )
+      if (invocation !== undefined) {
+        const previous = `${invocation.event.f} (${placeOfEvent(invocation.event, invocation.at)})`
+        throw malformedEvent(event, at, `process ${process} invokes ${f} before its ${previous} has ended`)
       }
-      pending.set(process, slots.length)
-      slots.push(event)
-      places.push(at)
-      results.push(undefined)
+      inFlight.set(process, { event, at, slot: slots.push(undefined) - 1 })
       continue
     }
-    if (slot === undefined) {
-      // Jepsen lets a process log `info` on its own account.
+    if (invocation === undefined) {
+      // Jepsen allows a process to log `info` without an invocation.
       if (type === 'info') continue
-      throw malformed(event, at, `${type} of ${event.f}, but process ${process} has nothing under way`)
+      throw malformedEvent(
+        event,
+        at,
+        `found ${type} for ${f}, but process ${process} has no operation in flight`,
+      )
     }
-    const sent = slots[slot] as HistoryEvent
-    if (sent.f !== event.f) {
-      throw malformed(event, at, `process ${process} ends ${event.f}, but it had invoked ${sent.f}`)
-    }
-    pending.delete(process)
-    if (type === 'ok') results[slot] = add(sent, places[slot] as number, event, at)
-    else if (type === 'info') results[slot] = add(sent, places[slot] as number, undefined, at)
+    if (invocation.event.f !== f)
+      throw malformedEvent(
+        event,
+        at,
+        `process ${process} ends ${f}, but it had invoked ${invocation.event.f}`,
+      )
+    inFlight.delete(process)
+    if (type === 'ok') slots[invocation.slot] = toOperation(invocation, { event, at }, independent)
+    else if (type === 'info') slots[invocation.slot] = toOperation(invocation, { at }, independent)
   }
-  if (slots.length === 0 && !events.some(({ process }) => isClient(process))) {
-    const line = events.at(-1)?.line
-    throw new MalformedHistoryError(
-      line ?? 0,
-      'the history holds no operation',
-      line === undefined ? 'operation' : 'line',
-    )
-  }
-  for (const slot of pending.values()) {
-    results[slot] = add(slots[slot] as HistoryEvent, places[slot] as number, undefined, events.length)
-  }
-  for (const operation of results) if (operation !== undefined) operations.push(operation)
-  return operations
+  for (const invocation of inFlight.values())
+    slots[invocation.slot] = toOperation(invocation, { at: events.length }, independent)
+  return slots.filter((operation) => operation !== undefined)
 }
 
-/** Operations that ask for nothing, so that a pair in their invocation can only be a key with no value. */
-const ASK_NOTHING = new Set(['read', 'get', 'dequeue', 'drain', 'pop', 'acquire', 'release'])
+function toOperation(
+  { event: invocation, at: invokedAt }: { readonly event: HistoryEvent; readonly at: number },
+  { event: response, at: endedAt }: { readonly event?: HistoryEvent; readonly at: number },
+  independent: boolean,
+): Operation {
+  const { key, value: input } = independent ? splitPair(invocation, invokedAt) : invocation
+  let output = response?.value
+  if (independent && response?.value !== undefined) {
+    const pair = splitPair(response, endedAt)
+    checkSameKey(key, pair.key, response, endedAt)
+    output = pair.value
+  } else if (!independent && response?.key !== undefined) checkSameKey(key, response.key, response, endedAt)
+  if (response?.result !== undefined) output = response.result
+  return {
+    process: invocation.process,
+    f: invocation.f,
+    input,
+    output: output === undefined ? input : output,
+    known: response !== undefined,
+    key,
+    invokedAt,
+    completedAt: response === undefined ? Number.POSITIVE_INFINITY : endedAt,
+    invokedLine: invocation.line ?? invokedAt,
+    completedLine: response?.line ?? endedAt,
+  }
+}
+
+/** These operations take no argument, so a pair in their invocation can only be `[key, null]`. */
+const WITHOUT_ARGUMENT = new Set(['read', 'get', 'dequeue', 'drain', 'pop', 'acquire', 'release'])
 
 /**
- * Whether a history tells by itself that its values are pairs `[key, value]`: every invocation has a pair, and of those
- * that ask for nothing there is one at least and each has `nil` in it.
+ * Detects whether values are pairs `[key, value]`. Every invocation must have a pair. Operations without an
+ * argument must have `[key, null]`, and at least one such operation must occur.
  */
 export function looksIndependent(events: readonly HistoryEvent[]): boolean {
-  let told = false
+  let hasEvidence = false
   for (const { process, type, f, value, key } of events) {
     if (type !== 'invoke' || !isClient(process)) continue
     if (key !== undefined || !Array.isArray(value) || value.length !== 2) return false
-    if (!ASK_NOTHING.has(f)) continue
+    if (!WITHOUT_ARGUMENT.has(f)) continue
     if (value[1] !== null) return false
-    told = true
+    hasEvidence = true
   }
-  return told
+  return hasEvidence
 }
 
-function sameKey(asked: unknown, said: unknown, event: HistoryEvent, at: number): void {
-  if (asked === said || canonical(asked) === canonical(said)) return
-  throw malformed(
+function checkSameKey(invokedKey: unknown, responseKey: unknown, event: HistoryEvent, at: number): void {
+  if (invokedKey === responseKey || canonical(invokedKey) === canonical(responseKey)) return
+  throw malformedEvent(
     event,
     at,
-    `process ${event.process} ends ${event.f} of key ${formatHistoryValue(said)}, but it had invoked it of ${asked === undefined ? 'none' : `key ${formatHistoryValue(asked)}`}`,
+    `process ${event.process} ends ${event.f} of key ${formatHistoryValue(responseKey)}, but the invocation had ${invokedKey === undefined ? 'no key' : `key ${formatHistoryValue(invokedKey)}`}`,
   )
 }
 
-function tuple(event: HistoryEvent, at: number): { key: unknown; value: unknown } {
+function splitPair(event: HistoryEvent, at: number): { key: unknown; value: unknown } {
   const { value } = event
   if (!Array.isArray(value) || value.length !== 2) {
-    throw malformed(event, at, 'with independent keys each value must be a pair [key, value]')
+    throw malformedEvent(event, at, 'with independent keys each value must be a pair [key, value]')
   }
   return { key: value[0], value: value[1] }
-}
-
-function place(event: HistoryEvent, at: number): string {
-  return event.line === undefined ? `operation ${at}` : `line ${event.line}`
-}
-
-function malformed(event: HistoryEvent, at: number, problem: string): MalformedHistoryError {
-  return event.line === undefined
-    ? new MalformedHistoryError(at, problem, 'operation')
-    : new MalformedHistoryError(event.line, problem)
 }

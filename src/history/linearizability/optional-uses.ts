@@ -1,6 +1,7 @@
 /**
- * Which operations without an answer a configuration has made use of: how often each class of them. Numbered, so that
- * equal uses have equal numbers. Use 0 is none.
+ * An operation without a response is *optional*, because it need not take effect. A *use* counts how many
+ * optional operations of each class a configuration has applied. Equal uses get the same id, and id 0 means
+ * that none was applied.
  */
 export class OptionalUses {
   readonly #counts: Uint32Array[]
@@ -20,7 +21,7 @@ export class OptionalUses {
     return (this.#counts[use] as Uint32Array)[operation] as number
   }
 
-  /** The use with one more of a class. */
+  /** Returns the id of the use that has one more operation of the given class. */
   plus(use: number, operation: number): number {
     const at = use * this.#classes + operation
     const known = this.#next.get(at)
@@ -38,7 +39,7 @@ export class OptionalUses {
     return number
   }
 
-  /** True when `a` made no use that `b` did not make: what `b` can still do, `a` can do. */
+  /** Returns whether no count of `a` exceeds that of `b`, so that `a` keeps all options that `b` has. */
   within(a: number, b: number): boolean {
     if (a === b || a === 0) return true
     if (b === 0) return false

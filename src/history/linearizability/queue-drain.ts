@@ -1,14 +1,14 @@
-import { MalformedHistoryError } from '../transactions/malformed.ts'
+import { malformedHistory } from '../errors.ts'
 import type { Operation } from './operation.ts'
 
 /**
- * The steps of each `drain` of one queue: dequeues of what it answered, in that order, and at the end the dequeue that found
- * the queue empty. They share the drain's invocation and answer, and each takes effect after the one before; what others
- * do may come between them. As in Jepsen (`expand-queue-drain-ops`), with the empty queue at the end, which a drain has seen.
+ * Expands each `drain` into steps: one dequeue per returned value, and a last dequeue that finds the queue
+ * empty. The steps share the drain's time interval and take effect in order. Other operations may run between
+ * them. See `docs/design/0019-draining-a-queue.md`.
  *
- * A drain without an answer took nobody knows how much: as many dequeues without an answer as values may have been left.
- * One such takes all that later ones could take, so the others add nothing.
- * @throws MalformedHistoryError when the answer is no list of values
+ * A drain without a response becomes one optional dequeue for each value that may remain in the queue. Only
+ * the earliest such drain is expanded, because it can remove every value that a later drain could remove.
+ * @throws HISTORY_MALFORMED if the result of a drain is not a list of values
  */
 export function stepsOfDrains(operations: readonly Operation[], unit: string): readonly Operation[] {
   if (!operations.some(({ f }) => f === 'drain')) return operations
@@ -21,7 +21,8 @@ export function stepsOfDrains(operations: readonly Operation[], unit: string): r
     else if (known) steps.push(...stepsOf(operation, unit))
     else if (unanswered === undefined || operation.invokedAt < unanswered.invokedAt) unanswered = operation
     if (f === 'enqueue') left++
-    else if (known) left -= f === 'drain' ? (output as unknown[]).length : isNothing(output) ? 0 : 1
+    else if (known && f === 'drain') left -= (output as unknown[]).length
+    else if (known && !isNothing(output)) left--
   }
   if (unanswered !== undefined) {
     for (; left > 0; left--) steps.push({ ...unanswered, f: 'dequeue', partOf: unanswered })
@@ -31,9 +32,9 @@ export function stepsOfDrains(operations: readonly Operation[], unit: string): r
 
 function stepsOf(drain: Operation, unit: string): Operation[] {
   if (!Array.isArray(drain.output) || drain.output.some(isNothing)) {
-    throw new MalformedHistoryError(
+    throw malformedHistory(
       drain.completedLine,
-      'a drain must answer the list of the values that it took, [] when there was none',
+      'a drain must return the list of dequeued values, or [] if the queue was empty',
       unit,
     )
   }

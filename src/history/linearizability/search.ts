@@ -1,4 +1,21 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
+/**
+ * The general linearizability search: just-in-time linearization (Lowe, "Testing for linearizability", 2017).
+ *
+ * The search passes through the history once and keeps every possible *configuration*: a model state, plus
+ * the set of operations in flight that have already taken effect. At each response, it applies operations in
+ * flight until the responding operation has taken effect, and drops the configurations in which it cannot.
+ * If none remains, the history is not linearizable. Only the current configurations are kept in memory.
+ *
+ * Three reductions shrink the search without losing a valid order:
+ * - A read in flight takes effect as soon as the state matches its result. A write of the current value must
+ *   not be treated this way: in `write 1`, `write 2`, `read 2`, `read 1`, a second `write 1` that stays in
+ *   flight is needed just before the last read.
+ * - Operations of one class (same name, argument and result) are interchangeable, so only the operation that
+ *   completes first is tried. Steps of a multi-step operation are exempt, because later steps wait for them.
+ * - Operations without a response are optional. A configuration is dropped if another configuration is equal
+ *   except that it has used fewer optional operations.
+ */
 import { Configurations, MASK, STATE, USE } from './configurations.ts'
 import type { Model } from './model.ts'
 import type { Operation } from './operation.ts'
@@ -10,72 +27,45 @@ export type SearchResult =
   | { readonly kind: 'linearizable' }
   | {
       readonly kind: 'stuck'
-      /** Index in `operations` of the one that has no place: everything that had ended before it has one. */
+      /** The index of the first operation that cannot be linearized. */
       readonly operation: number
-      /** States that the object can have been in when the answer came, some of them. */
+      /** Some of the states that the object could have at that operation's response. */
       readonly states: readonly unknown[]
     }
   | { readonly kind: 'gave-up'; readonly reason: string }
 
 export interface SearchLimits {
-  /** True when time is up. */
+  /** Returns true when time is up. */
   readonly expired?: (() => boolean) | undefined
-  /** Configurations held at once; default 4 million. */
+  /** Limits the configurations in memory. Default 4 million. */
   readonly configurationsMax?: number | undefined
 }
 
 const STATES_SHOWN_MAX = 16
 
-/**
- * Is there an order of the operations, each between its invocation and its answer, that the model allows?
- *
- * Just-in-time linearization (Lowe, "Testing for linearizability", 2017): goes through the history once and holds every
- * configuration in which the object may be: its state, and which of the operations under way have taken effect. An
- * operation takes effect no earlier than some answer needs it. Three reductions, each of which loses no order:
- * - A read under way takes effect at once when the state is the one that it answered: nobody can tell. (Not so a write
- *   of what is there already: it may be needed later.)
- * - Of operations alike (same name, question and answer) the one that ends first goes first: they can change places. Not
- *   so a step of an operation that has several, since the next step waits for it.
- * - Operations without an answer need not take effect: of two configurations that differ in those only, the one that
- *   used fewer can do what the other can.
- * Memory is that of one moment's configurations and not of the history's.
- */
-export function search(
+/** Searches for an order of the operations that both real time and the model allow. */
+export function searchLinearization(
   operations: readonly Operation[],
   model: Model,
   limits: SearchLimits = {},
 ): SearchResult {
-  const { classes, classOf, optionalClasses, optionalOf } = classify(operations, model)
-  const timeline = timelineOf(operations)
-  const uses = new OptionalUses(optionalClasses.length)
-  const after = placesBefore(operations)
-  const readOnly = Uint8Array.from(classes, (operation) => (model.readOnly?.(operation) === true ? 1 : 0))
-  return new Run(
-    timeline,
-    new States(model, classes),
-    classOf,
-    optionalClasses,
-    optionalOf,
-    uses,
-    readOnly,
-    after,
-    limits,
-  ).go()
+  return new LinearizationSearch(operations, model, limits).run()
 }
 
 const NO_STEP = -2
 const FIRST_STEP = -1
 
-/** For each operation that is a step, the place of the step before it. Undefined when there are none. */
-function placesBefore(operations: readonly Operation[]): Int32Array | undefined {
+/** Returns the index of each step's previous step, or undefined if no operation has several steps. */
+function previousSteps(operations: readonly Operation[]): Int32Array | undefined {
   if (!operations.some(({ after }) => after !== undefined)) return undefined
   const places = new Map(operations.map((operation, i) => [operation, i]))
-  return Int32Array.from(operations, ({ partOf, after }) =>
-    partOf === undefined ? NO_STEP : after === undefined ? FIRST_STEP : places.get(after)!,
-  )
+  return Int32Array.from(operations, ({ partOf, after }) => {
+    if (partOf === undefined) return NO_STEP
+    return after === undefined ? FIRST_STEP : places.get(after)!
+  })
 }
 
-class Run {
+class LinearizationSearch {
   readonly #timeline: Timeline
   readonly #states: States
   readonly #classOf: Int32Array
@@ -83,39 +73,32 @@ class Run {
   readonly #optionalOf: Int32Array
   readonly #uses: OptionalUses
   readonly #readOnly: Uint8Array
-  readonly #after: Int32Array | undefined
+  readonly #previousStep: Int32Array | undefined
   readonly #limits: SearchLimits
   readonly #configurationsMax: number
 
-  /** Operations under way, by their answers, the earliest first; and the slot of each. */
-  readonly #under: number[] = []
+  /** The operations in flight, ordered by completion time. Optional operations are not included. */
+  readonly #inFlight: number[] = []
   /** How many operations of each optional class have been invoked. */
   readonly #available: Uint32Array
-  /** 1 for operations whose answer has come. */
+  /** 1 for each operation that has completed. */
   readonly #ended: Uint8Array
   /** Marks the classes that were tried in one expansion. */
   readonly #tried: Int32Array
-  #try = 0
-  #now: Configurations
+  #expansion = 0
+  #current: Configurations
   #next: Configurations
   #work = 0
 
-  constructor(
-    timeline: Timeline,
-    states: States,
-    classOf: Int32Array,
-    optionalClasses: readonly number[],
-    optionalOf: Int32Array,
-    uses: OptionalUses,
-    readOnly: Uint8Array,
-    after: Int32Array | undefined,
-    limits: SearchLimits,
-  ) {
-    this.#readOnly = readOnly
-    this.#after = after
+  constructor(operations: readonly Operation[], model: Model, limits: SearchLimits) {
+    const { classes, classOf, optionalClasses, optionalOf } = classify(operations, model)
+    const timeline = timelineOf(operations)
+    const uses = new OptionalUses(optionalClasses.length)
+    this.#readOnly = Uint8Array.from(classes, (operation) => (model.readOnly?.(operation) === true ? 1 : 0))
+    this.#previousStep = previousSteps(operations)
     this.#ended = new Uint8Array(classOf.length)
     this.#timeline = timeline
-    this.#states = states
+    this.#states = new States(model, classes)
     this.#classOf = classOf
     this.#optionalClasses = optionalClasses
     this.#optionalOf = optionalOf
@@ -125,34 +108,34 @@ class Run {
     this.#available = new Uint32Array(optionalClasses.length)
     this.#tried = new Int32Array(classOf.length + 1)
     const words = Math.ceil(Math.max(1, timeline.slots) / 32)
-    this.#now = new Configurations(words, uses)
+    this.#current = new Configurations(words, uses)
     this.#next = new Configurations(words, uses)
   }
 
-  go(): SearchResult {
+  run(): SearchResult {
     const { events, slotOf } = this.#timeline
-    const now = this.#now
-    const at = now.draft()
-    now.data.fill(0, at, at + now.stride)
-    now.data[at + STATE] = this.#states.initial()
-    now.add()
+    const current = this.#current
+    const at = current.draft()
+    current.data.fill(0, at, at + current.stride)
+    current.data[at + STATE] = this.#states.initial()
+    current.add()
     for (const event of events) {
       if (event >= 0) {
         this.#invoke(event)
         continue
       }
       const operation = ~event
-      const reason = this.#answer(operation, slotOf[operation]!)
+      const reason = this.#complete(slotOf[operation]!)
       if (reason !== undefined) return { kind: 'gave-up', reason }
       if (this.#next.length === 0) {
         return { kind: 'stuck', operation, states: this.#possibleStates() }
       }
-      this.#under.splice(this.#under.indexOf(operation), 1)
+      this.#inFlight.splice(this.#inFlight.indexOf(operation), 1)
       this.#ended[operation] = 1
-      const old = this.#now
-      this.#now = this.#next
+      const old = this.#current
+      this.#current = this.#next
       this.#next = old
-      if (this.#states.crowded) this.#forgetStates()
+      if (this.#states.needsPruning) this.#pruneStates()
     }
     return { kind: 'linearizable' }
   }
@@ -165,11 +148,11 @@ class Run {
     }
     const { slotOf, completedAt } = this.#timeline
     const kind = this.#classOf[operation]!
-    let i = this.#under.length
-    while (i > 0 && completedAt[this.#under[i - 1]!]! > completedAt[operation]!) i--
-    this.#under.splice(i, 0, operation)
+    let i = this.#inFlight.length
+    while (i > 0 && completedAt[this.#inFlight[i - 1]!]! > completedAt[operation]!) i--
+    this.#inFlight.splice(i, 0, operation)
     if (this.#readOnly[kind] === 0) return
-    const { data, stride, length } = this.#now
+    const { data, stride, length } = this.#current
     const slot = slotOf[operation]!
     const word = MASK + (slot >> 5)
     const bit = 1 << (slot & 31)
@@ -180,24 +163,27 @@ class Run {
     }
   }
 
-  /** Fills `#next` with the configurations in which the operation has taken effect. A reason when it gave up. */
-  #answer(_operation: number, slot: number): string | undefined {
-    const now = this.#now
+  /**
+   * Fills `#next` with the configurations in which the operation in `slot` has taken effect.
+   * Returns a reason if a limit was reached.
+   */
+  #complete(slot: number): string | undefined {
+    const current = this.#current
     const next = this.#next
     const word = MASK + (slot >> 5)
     const bit = 1 << (slot & 31)
-    // All that were there are looked at, also those found on the way, which stand behind them.
-    for (let row = 0; row < now.length; row++) {
-      const at = row * now.stride
-      if (now.data[at + STATE]! < 0 || (now.data[at + word]! & bit) !== 0) continue
+    // `#expand` appends rows, and this loop visits the new rows too.
+    for (let row = 0; row < current.length; row++) {
+      const at = row * current.stride
+      if (current.data[at + STATE]! < 0 || (current.data[at + word]! & bit) !== 0) continue
       this.#expand(at)
       if (++this.#work % 1024 === 0 && this.#limits.expired?.() === true) return 'time is up'
-      if (now.length > this.#configurationsMax) {
-        return `more than ${this.#configurationsMax} ways to order the operations under way are open at once`
+      if (current.length > this.#configurationsMax) {
+        return `there are more than ${this.#configurationsMax} ways to order the operations in flight`
       }
     }
     next.clear()
-    const { data, stride, length } = now
+    const { data, stride, length } = current
     for (let at = 0; at < length * stride; at += stride) {
       if (data[at + STATE]! < 0 || (data[at + word]! & bit) === 0) continue
       const to = next.draft()
@@ -209,54 +195,54 @@ class Run {
   }
 
   #expand(from: number): void {
-    const now = this.#now
-    const state = now.data[from + STATE]!
-    const mark = ++this.#try
-    for (const operation of this.#under) {
+    const current = this.#current
+    const state = current.data[from + STATE]!
+    const mark = ++this.#expansion
+    for (const operation of this.#inFlight) {
       const slot = this.#timeline.slotOf[operation]!
-      if ((now.data[from + MASK + (slot >> 5)]! & (1 << (slot & 31))) !== 0) continue
+      if ((current.data[from + MASK + (slot >> 5)]! & (1 << (slot & 31))) !== 0) continue
       const kind = this.#classOf[operation]!
-      // One that could take effect here has been settled.
-      if (this.#readOnly[kind] === 1 || this.#mustWait(operation, now.data, from)) continue
-      // A step cannot change places with one alike that goes first: others wait for it.
-      if (this.#tried[kind] === mark && (this.#after?.[operation] ?? NO_STEP) === NO_STEP) continue
+      // Skip reads: every read that matches this state has already been applied.
+      if (this.#readOnly[kind] === 1 || this.#mustWait(operation, current.data, from)) continue
+      // Try only one operation per class. Steps are always tried, because later steps wait for them.
+      if (this.#tried[kind] === mark && (this.#previousStep?.[operation] ?? NO_STEP) === NO_STEP) continue
       this.#tried[kind] = mark
       const after = this.#states.step(state, kind)
       if (after === REFUSED) continue
-      const to = now.draft()
-      now.data.copyWithin(to, from, from + now.stride)
-      now.data[to + STATE] = after
-      now.data[to + MASK + (slot >> 5)]! |= 1 << (slot & 31)
-      this.#settle(to, after)
-      now.add()
+      const to = current.draft()
+      current.data.copyWithin(to, from, from + current.stride)
+      current.data[to + STATE] = after
+      current.data[to + MASK + (slot >> 5)]! |= 1 << (slot & 31)
+      this.#applyReads(to, after)
+      current.add()
     }
-    const use = now.data[from + USE]!
+    const use = current.data[from + USE]!
     for (let optional = 0; optional < this.#optionalClasses.length; optional++) {
       if (this.#uses.count(use, optional) >= this.#available[optional]!) continue
       const after = this.#states.step(state, this.#optionalClasses[optional]!)
       if (after === REFUSED || after === state) continue
-      const to = now.draft()
-      now.data.copyWithin(to, from, from + now.stride)
-      now.data[to + STATE] = after
-      now.data[to + USE] = this.#uses.plus(use, optional)
-      this.#settle(to, after)
-      now.add()
+      const to = current.draft()
+      current.data.copyWithin(to, from, from + current.stride)
+      current.data[to + STATE] = after
+      current.data[to + USE] = this.#uses.plus(use, optional)
+      this.#applyReads(to, after)
+      current.add()
     }
   }
 
-  /** Whether an operation under way is a step whose turn has not come in that configuration. */
+  /** Returns whether the operation is a step whose previous step has not taken effect in row `at`. */
   #mustWait(operation: number, data: Int32Array, at: number): boolean {
-    if (this.#after === undefined) return false
-    const before = this.#after[operation]!
+    if (this.#previousStep === undefined) return false
+    const before = this.#previousStep[operation]!
     if (before < 0 || this.#ended[before] === 1) return false
     const slot = this.#timeline.slotOf[before]!
     return (data[at + MASK + (slot >> 5)]! & (1 << (slot & 31))) === 0
   }
 
-  /** Reads under way that answered this state take effect. */
-  #settle(at: number, state: number): void {
-    const { data } = this.#now
-    for (const operation of this.#under) {
+  /** Marks every read in flight whose result matches the state as applied. */
+  #applyReads(at: number, state: number): void {
+    const { data } = this.#current
+    for (const operation of this.#inFlight) {
       if (this.#readOnly[this.#classOf[operation]!] === 0) continue
       const slot = this.#timeline.slotOf[operation]!
       const word = at + MASK + (slot >> 5)
@@ -272,7 +258,7 @@ class Run {
   }
 
   #possibleStates(): unknown[] {
-    const { data, stride, length } = this.#now
+    const { data, stride, length } = this.#current
     const seen = new Set<number>()
     for (let at = 0; at < length * stride && seen.size < STATES_SHOWN_MAX; at += stride) {
       if (data[at + STATE]! >= 0) seen.add(data[at + STATE]!)
@@ -280,19 +266,19 @@ class Run {
     return [...seen].map((number) => this.#states.state(number))
   }
 
-  #forgetStates(): void {
-    const { data, stride, length } = this.#now
+  #pruneStates(): void {
+    const { data, stride, length } = this.#current
     const live = new Set<number>()
     for (let at = 0; at < length * stride; at += stride) if (data[at]! >= 0) live.add(data[at]!)
     const numbers = this.#states.keepOnly(live)
     const old = data.slice(0, length * stride)
-    this.#now.clear()
+    this.#current.clear()
     for (let at = 0; at < old.length; at += stride) {
       if (old[at]! < 0) continue
-      const to = this.#now.draft()
-      this.#now.data.set(old.subarray(at, at + stride), to)
-      this.#now.data[to + STATE] = numbers.get(old[at]!)!
-      this.#now.add()
+      const to = this.#current.draft()
+      this.#current.data.set(old.subarray(at, at + stride), to)
+      this.#current.data[to + STATE] = numbers.get(old[at]!)!
+      this.#current.add()
     }
   }
 }

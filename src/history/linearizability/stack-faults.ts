@@ -1,32 +1,35 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into arrays are bounded by construction
-import { formatHistoryValue } from '../show.ts'
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
+import { formatHistoryValue } from '../format-value.ts'
 import type { Operation } from './operation.ts'
 import type { FastFailure } from './unique-register.ts'
-import { Numbers } from './unique-values.ts'
+import { ValueIds } from './unique-values.ts'
 
-/** One value of a stack: its push and the pop that gave it, as indices; -1 where nobody popped it. */
-interface Life {
+/** The indices of the push and the pop of one value. `pop` is -1 if the value was never popped. */
+interface StackValue {
   readonly push: number
   pop: number
 }
 
 /**
- * What no order can explain in a stack: a value that was popped and never pushed; and, where values are each pushed once, one
- * popped before it was pushed, or twice; one popped from below another that was surely above it; "empty" while a value was surely inside (the conditions of
- * Henzinger, Sezgin and Vafeiadis, CONCUR 2013, as far as two values show them).
+ * Finds violations of a stack that involve at most two values (after Henzinger, Sezgin and Vafeiadis, CONCUR
+ * 2013). All but the first require that each value is pushed once:
+ * - a value was popped but never pushed;
+ * - a value was popped before its push, or twice;
+ * - a value was popped while another value was certainly above it;
+ * - a pop returned "empty" while a value was certainly on the stack.
  *
- * Undefined says nothing: for stacks these are not all that can be wrong. A pop without an answer may have taken any
- * value that no other pop gave, so such a value is never surely inside.
+ * The list is incomplete, so undefined does not prove that the history is linearizable. A pop without a
+ * response may have removed any value that no other pop returned. Such a value is never certainly present.
  */
 export function stackFault(operations: readonly Operation[]): FastFailure | undefined {
-  const numbers = new Numbers(operations.length)
-  const lives: Life[] = []
+  const numbers = new ValueIds(operations.length)
+  const entries: StackValue[] = []
   let unique = true
   let unanswered = false
   for (const [i, { f, input, known }] of operations.entries()) {
     if (f === 'pop') unanswered ||= !known
     else if (input === null || input === undefined) return undefined
-    else if (numbers.add(input, lives.length)) lives.push({ push: i, pop: -1 })
+    else if (numbers.add(input, entries.length)) entries.push({ push: i, pop: -1 })
     else unique = false
   }
   const empties: number[] = []
@@ -36,55 +39,57 @@ export function stackFault(operations: readonly Operation[]): FastFailure | unde
       empties.push(i)
       continue
     }
-    const life = lives[numbers.of(output)]
-    if (life === undefined) return fault(`It popped ${formatHistoryValue(output)}, which nobody pushed.`, i)
+    const entry = entries[numbers.of(output)]
+    if (entry === undefined) return fault(`It popped ${formatHistoryValue(output)}, which nobody pushed.`, i)
     if (!unique) continue
-    if (completedAt < operations[life.push]!.invokedAt)
-      return fault(`It popped ${formatHistoryValue(output)} before that was pushed.`, i, life.push)
-    if (life.pop >= 0) return fault(`${formatHistoryValue(output)} was popped twice.`, life.push, life.pop, i)
-    life.pop = i
+    if (completedAt < operations[entry.push]!.invokedAt)
+      return fault(`It popped ${formatHistoryValue(output)} before that value was pushed.`, i, entry.push)
+    if (entry.pop >= 0)
+      return fault(`${formatHistoryValue(output)} was popped twice.`, entry.push, entry.pop, i)
+    entry.pop = i
   }
   if (!unique) return undefined
-  const stays = lives.filter(({ push, pop }) => operations[push]!.known && (pop >= 0 || !unanswered))
-  return seenEmpty(operations, stays, empties) ?? poppedFromBelow(operations, lives, stays)
+  const certain = entries.filter(({ push, pop }) => operations[push]!.known && (pop >= 0 || !unanswered))
+  return findFalseEmpty(operations, certain, empties) ?? poppedFromBelow(operations, entries, certain)
 }
 
 function fault(explanation: string, ...operations: number[]): FastFailure {
   return { explanation, operations }
 }
 
-/** When a value may have gone, at the earliest. */
-function goneFrom(operations: readonly Operation[], { pop }: Life): number {
+/** Returns the earliest position at which the value may have left the stack. */
+function earliestRemoval(operations: readonly Operation[], { pop }: StackValue): number {
   return pop < 0 ? Number.POSITIVE_INFINITY : operations[pop]!.invokedAt
 }
 
-/** Those pushed before a moment, as the moment moves on: each looked at once. */
-function byAnswer(operations: readonly Operation[], lives: readonly Life[]): Life[] {
-  return [...lives].sort((a, b) => operations[a.push]!.completedAt - operations[b.push]!.completedAt)
+/** Sorts values by the completion of their push. */
+function byPushCompletion(operations: readonly Operation[], entries: readonly StackValue[]): StackValue[] {
+  return [...entries].sort((a, b) => operations[a.push]!.completedAt - operations[b.push]!.completedAt)
 }
 
-function byBegin(operations: readonly Operation[], items: readonly number[]): number[] {
+function byInvocation(operations: readonly Operation[], items: readonly number[]): number[] {
   return [...items].sort((a, b) => operations[a]!.invokedAt - operations[b]!.invokedAt)
 }
 
-function seenEmpty(
+function findFalseEmpty(
   operations: readonly Operation[],
-  stays: readonly Life[],
+  certain: readonly StackValue[],
   empties: readonly number[],
 ): FastFailure | undefined {
-  const pushed = byAnswer(operations, stays)
+  const pushed = byPushCompletion(operations, certain)
   let next = 0
-  let longest: Life | undefined
-  for (const i of byBegin(operations, empties)) {
+  let longest: StackValue | undefined
+  for (const i of byInvocation(operations, empties)) {
     const { invokedAt, completedAt } = operations[i]!
     for (; next < pushed.length && operations[pushed[next]!.push]!.completedAt < invokedAt; next++) {
-      const life = pushed[next]!
-      if (longest === undefined || goneFrom(operations, life) > goneFrom(operations, longest)) longest = life
+      const entry = pushed[next]!
+      if (longest === undefined || earliestRemoval(operations, entry) > earliestRemoval(operations, longest))
+        longest = entry
     }
-    if (longest === undefined || goneFrom(operations, longest) < completedAt) continue
+    if (longest === undefined || earliestRemoval(operations, longest) < completedAt) continue
     const value = formatHistoryValue(operations[longest.push]!.input)
     return fault(
-      `It answered that the stack was empty, but ${value} was inside all the time.`,
+      `It reported that the stack was empty, but ${value} was on the stack during the whole operation.`,
       i,
       longest.push,
     )
@@ -93,70 +98,71 @@ function seenEmpty(
 }
 
 /**
- * a was pushed before b, b before the pop of a began, and b was not popped before that had ended. Pops of a by their begin, with
- * the values pushed by then in a tree over the begins of their pushes, which gives the one that stays longest of those
- * that began after a push had ended.
+ * Finds values a and b such that a was pushed before b, and b stayed on the stack during the whole pop of a.
+ *
+ * Visits the pops in order of invocation. A Fenwick tree holds the values whose push has completed by then.
+ * It returns the value that stays longest among the values that were pushed after a.
  */
 function poppedFromBelow(
   operations: readonly Operation[],
-  lives: readonly Life[],
-  stays: readonly Life[],
+  entries: readonly StackValue[],
+  certain: readonly StackValue[],
 ): FastFailure | undefined {
-  const above = new LongestFrom(
-    byBegin(
+  const above = new SuffixMaximum(
+    byInvocation(
       operations,
-      stays.map(({ push }) => push),
+      certain.map(({ push }) => push),
     ).map((push) => operations[push]!.invokedAt),
   )
-  const pushed = byAnswer(operations, stays)
-  const lifeOfPop = new Map(lives.filter(({ pop }) => pop >= 0).map((life) => [life.pop, life]))
+  const pushed = byPushCompletion(operations, certain)
+  const entryOfPop = new Map(entries.filter(({ pop }) => pop >= 0).map((entry) => [entry.pop, entry]))
   let next = 0
-  for (const pop of byBegin(operations, [...lifeOfPop.keys()])) {
+  for (const pop of byInvocation(operations, [...entryOfPop.keys()])) {
     const { invokedAt, completedAt, output } = operations[pop]!
     for (; next < pushed.length && operations[pushed[next]!.push]!.completedAt < invokedAt; next++) {
-      const life = pushed[next]!
-      above.add(operations[life.push]!.invokedAt, goneFrom(operations, life), life)
+      const entry = pushed[next]!
+      above.add(operations[entry.push]!.invokedAt, earliestRemoval(operations, entry), entry)
     }
-    const { push } = lifeOfPop.get(pop)!
+    const { push } = entryOfPop.get(pop)!
     const over = above.longestAfter(operations[push]!.completedAt)
-    if (over === undefined || goneFrom(operations, over) < completedAt) continue
+    if (over === undefined || earliestRemoval(operations, over) < completedAt) continue
     const value = formatHistoryValue(operations[over.push]!.input)
     return fault(
-      `It popped ${formatHistoryValue(output)} while ${value}, which was pushed after that, was still above it.`,
+      `It popped ${formatHistoryValue(output)} while ${value}, which was pushed later, was still above it.`,
       ...[pop, push, over.push, over.pop].filter((i) => i >= 0),
     )
   }
   return undefined
 }
 
-/** Of what was added at or after a key, the one with the largest weight: a Fenwick tree, from the end. */
-class LongestFrom {
+/** A Fenwick tree that returns the entry with the largest weight at or after a given key. */
+class SuffixMaximum {
   readonly #keys: readonly number[]
-  readonly #best: ({ readonly weight: number; readonly life: Life } | undefined)[]
+  readonly #best: ({ readonly weight: number; readonly entry: StackValue } | undefined)[]
 
-  /** All keys that will be added, ascending. */
+  /** `keys` must list all keys that will be added, in ascending order. */
   constructor(keys: readonly number[]) {
     this.#keys = keys
     this.#best = new Array(keys.length + 1).fill(undefined)
   }
 
-  add(key: number, weight: number, life: Life): void {
+  add(key: number, weight: number, entry: StackValue): void {
     for (let i = this.#keys.length - this.#firstFrom(key); i < this.#best.length; i += i & -i) {
       const best = this.#best[i]
-      if (best === undefined || weight > best.weight) this.#best[i] = { weight, life }
+      if (best === undefined || weight > best.weight) this.#best[i] = { weight, entry }
     }
   }
 
-  longestAfter(key: number): Life | undefined {
-    let longest: { readonly weight: number; readonly life: Life } | undefined
+  longestAfter(key: number): StackValue | undefined {
+    let longest: { readonly weight: number; readonly entry: StackValue } | undefined
     for (let i = this.#keys.length - this.#firstFrom(key); i > 0; i -= i & -i) {
       const best = this.#best[i]
       if (best !== undefined && (longest === undefined || best.weight > longest.weight)) longest = best
     }
-    return longest?.life
+    return longest?.entry
   }
 
-  /** The number of keys below it. Keys are positions in the history and differ. */
+  /** Returns the number of smaller keys. Keys are positions in the history, so they are distinct. */
   #firstFrom(key: number): number {
     let low = 0
     let high = this.#keys.length

@@ -1,17 +1,17 @@
 import { canonical } from '../../core/canonical.ts'
 import type { Model, ModelOperation } from './model.ts'
 
-/** No such step: the object could not have answered so in that state. */
+/** The result of `step` if the operation's result is impossible in the given state. */
 export const REFUSED = -1
 
 const UNKNOWN = -2
-/** Up to this many different operations, the steps of a state are a row of a table, else entries of a map. */
+/** Up to this many operation classes, transitions are cached in one array per state. Above it, in a map. */
 const ROW_MAX = 512
 const STATES_MAX = 50_000
 
 /**
- * Numbers the states that a search meets, so that equal states have equal numbers, and remembers each step. A model is
- * asked once for a state and an operation.
+ * Assigns ids to model states, so that equal states have equal ids. Caches transitions, so that the model is
+ * called only once for each state and operation class.
  */
 export class States {
   readonly #model: Model
@@ -28,37 +28,37 @@ export class States {
   }
 
   initial(): number {
-    return this.#number(this.#model.init())
+    return this.#idOf(this.#model.init())
   }
 
   state(number: number): unknown {
     return this.#states[number]
   }
 
-  /** The number of the state after an operation of the class, or `REFUSED`. */
+  /** Returns the id of the state after an operation of the given class, or `REFUSED`. */
   step(state: number, operation: number): number {
     if (this.#classes.length <= ROW_MAX) {
       const row = this.#rows[state] as Int32Array
       const known = row[operation] as number
       if (known !== UNKNOWN) return known
-      const next = this.#ask(state, operation)
+      const next = this.#callModel(state, operation)
       row[operation] = next
       return next
     }
     const at = state * this.#classes.length + operation
     const known = this.#steps.get(at)
     if (known !== undefined) return known
-    const next = this.#ask(state, operation)
+    const next = this.#callModel(state, operation)
     this.#steps.set(at, next)
     return next
   }
 
-  /** True when so many states were met that those which no configuration holds any more should be forgotten. */
-  get crowded(): boolean {
+  /** True if the cache is so large that the caller should remove unused states with `keepOnly`. */
+  get needsPruning(): boolean {
     return this.#states.length > this.#keepMax || this.#steps.size > 1_000_000
   }
 
-  /** Forgets all states but these and answers their new numbers. */
+  /** Removes all states except `live`. Returns a map from old ids to new ids. */
   keepOnly(live: Iterable<number>): Map<number, number> {
     const kept = new Map<number, number>()
     const states = this.#states
@@ -66,26 +66,21 @@ export class States {
     this.#numbers = new Map()
     this.#rows = []
     this.#steps = new Map()
-    for (const old of live) if (!kept.has(old)) kept.set(old, this.#number(states[old]))
+    for (const old of live) if (!kept.has(old)) kept.set(old, this.#idOf(states[old]))
     this.#keepMax = Math.max(STATES_MAX, 2 * kept.size)
     return kept
   }
 
-  #ask(state: number, operation: number): number {
+  #callModel(state: number, operation: number): number {
     const next = this.#model.step(this.#states[state], this.#classes[operation] as ModelOperation)
-    return next === undefined ? REFUSED : this.#number(next)
+    return next === undefined ? REFUSED : this.#idOf(next)
   }
 
-  #number(state: unknown): number {
+  #idOf(state: unknown): number {
     const { hash, equal } = this.#model
-    const key =
-      hash !== undefined
-        ? hash(state)
-        : equal !== undefined
-          ? 0
-          : typeof state === 'number'
-            ? state
-            : canonical(state)
+    let key: string | number = 0 // with `equal` but without `hash`, all states share one bucket
+    if (hash !== undefined) key = hash(state)
+    else if (equal === undefined) key = typeof state === 'number' ? state : canonical(state)
     const found = this.#numbers.get(key)
     if (found === undefined) {
       const number = this.#add(state)
@@ -93,7 +88,7 @@ export class States {
       return number
     }
     if (equal === undefined) return (typeof found === 'number' ? found : found[0]) as number
-    // Hashes may meet, so equality decides.
+    // Hashes can collide, so compare the states.
     const candidates = typeof found === 'number' ? [found] : found
     for (const number of candidates) if (equal(this.#states[number], state)) return number
     const number = this.#add(state)

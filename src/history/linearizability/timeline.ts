@@ -1,13 +1,13 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 import { canonical } from '../../core/canonical.ts'
 import type { Model, ModelOperation } from './model.ts'
 import type { Operation } from './operation.ts'
 
-/** Operations alike, numbered. */
+/** Groups operations into classes. The operations of a class have the same name, argument and result. */
 export interface Classes {
   readonly classes: readonly ModelOperation[]
   readonly classOf: Int32Array
-  /** Classes without an answer, and for each operation its place among them or -1. */
+  /** The classes without a response. `optionalOf` has each operation's index in this list, or -1. */
   readonly optionalClasses: readonly number[]
   readonly optionalOf: Int32Array
 }
@@ -43,10 +43,10 @@ export function classify(operations: readonly Operation[], model: Model): Classe
 }
 
 export interface Timeline {
-  /** In the order of the history: `i` is the invocation of operation `i`, `~i` its answer. */
+  /** The events in history order: `i` is the invocation of operation `i`, and `~i` is its response. */
   readonly events: Int32Array
   readonly completedAt: Float64Array
-  /** A small number that no other operation has which is under way at the same time; -1 without an answer. */
+  /** Each operation's bit in a configuration mask, or -1 without a response. Free slots are reused. */
   readonly slotOf: Int32Array
   readonly slots: number
 }
@@ -55,14 +55,14 @@ export function timelineOf(operations: readonly Operation[]): Timeline {
   const completedAt = Float64Array.from(operations, (o) => o.completedAt)
   const known = operations.reduce((n, o) => n + (o.known ? 1 : 0), 0)
   const events = new Int32Array(operations.length + known)
-  // Positions are whole numbers, so an operation's two ends can be sorted as keys with the operation behind the point.
+  // Pack the position, the event type and the operation index into one number, so that a numeric sort works.
   const ends = new Float64Array(events.length)
   const size = operations.length
   let n = 0
   for (let i = 0; i < size; i++) {
-    const { invokedAt, completedAt: until, known: answered } = operations[i]!
+    const { invokedAt, completedAt: until, known: completed } = operations[i]!
     ends[n++] = invokedAt * 2 * size + i
-    if (answered) ends[n++] = (until * 2 + 1) * size + i
+    if (completed) ends[n++] = (until * 2 + 1) * size + i
   }
   ends.sort()
   const slotOf = new Int32Array(size).fill(-1)

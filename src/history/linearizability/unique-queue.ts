@@ -1,24 +1,24 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction
-import { formatHistoryValue } from '../show.ts'
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
+import { formatHistoryValue } from '../format-value.ts'
 import type { Operation } from './operation.ts'
-import type { FastAnswer } from './unique-register.ts'
-import { Numbers, sortedBy } from './unique-values.ts'
+import type { FastCheckResult, FastFailure } from './unique-register.ts'
+import { sortedBy, ValueIds } from './unique-values.ts'
 
-/** The values of a queue, each put in once, by their numbers. Positions are those in the history. */
+/** The values of a queue, in columns that are indexed by value id. Times are positions in the history. */
 interface Values {
   readonly count: number
-  /** Indices of operations; -1 in `dequeueOf` where nobody took the value. */
+  /** Indices of operations. `dequeueOf` is -1 if the value was never dequeued. */
   readonly enqueueOf: Int32Array
   readonly dequeueOf: Int32Array
-  /** Of the enqueue. `putIn` is infinite when it got no answer. */
-  readonly sent: Float64Array
-  readonly putIn: Float64Array
-  /** Of the dequeue: when it was sent and answered; infinite when there is none. */
-  readonly takenFrom: Float64Array
-  readonly takenBy: Float64Array
+  /** The interval of each enqueue. Its end is infinite if it has no response. */
+  readonly enqueueStart: Float64Array
+  readonly enqueueEnd: Float64Array
+  /** The interval of each dequeue. Both bounds are infinite if the value was never dequeued. */
+  readonly dequeueStart: Float64Array
+  readonly dequeueEnd: Float64Array
 }
 
-/** An answer that the queue was empty: between which positions that was seen. */
+/** A dequeue that found the queue empty at some instant between `from` and `until`. */
 interface Empty {
   readonly operation: number
   from: number
@@ -26,30 +26,30 @@ interface Empty {
 }
 
 /**
- * A queue whose values are each enqueued once, in a sort (Henzinger, Sezgin and Vafeiadis, "Aspect-oriented
- * linearizability proofs", CONCUR 2013): it is linearizable unless a value is dequeued that was not enqueued before
- * (fresh), or twice (repeat), or out of order, or an empty queue is seen when some value was there all the time
- * (witness).
+ * Checks a queue in O(n log n) if each value is enqueued once (Henzinger, Sezgin and Vafeiadis,
+ * "Aspect-oriented linearizability proofs", CONCUR 2013). The history is linearizable unless:
+ * - a value is dequeued without an earlier enqueue;
+ * - a value is dequeued twice;
+ * - two values are dequeued out of order (checked only with `ordered`);
+ * - a dequeue returns "empty" although the queue was never empty during that operation.
  *
- * A dequeue without an answer may have taken one of the values that no other took. Which of them had to go, and until when,
- * follows from the rest; each needs such a dequeue of its own that was sent by then. What remains open after that, an empty
- * queue that several of them together hide, is for the search.
+ * A dequeue without a response may have removed a value that no other dequeue returned. The rest of the
+ * history determines which values must have been removed, and by when. If an "empty" result is still
+ * unexplained after these removals, the general search must decide.
  *
- * Steps of a drain take effect one after the other, and so did the enqueues of what they took. Since all steps have the bounds
- * of the drain, that says no more than `keepSteps` looks at: any other knot through two steps has a shorter one through one.
- *
- * Without `ordered` it is a queue that keeps no order: all of this but the order.
+ * For the steps of a drain, the checks in `checkDrainOrder` are sufficient, because all steps share one time
+ * interval. `docs/design/0019-draining-a-queue.md` has the argument.
  */
 export function checkUniqueQueue(
   operations: readonly Operation[],
   { ordered }: { readonly ordered: boolean } = { ordered: true },
-): FastAnswer {
-  const many = operations.length
-  const numbers = new Numbers(many)
-  const enqueueOf = new Int32Array(many)
+): FastCheckResult {
+  const size = operations.length
+  const numbers = new ValueIds(size)
+  const enqueueOf = new Int32Array(size)
   const unanswered: number[] = []
   let count = 0
-  for (let i = 0; i < many; i++) {
+  for (let i = 0; i < size; i++) {
     const { f, input, known } = operations[i]!
     if (f === 'dequeue') {
       if (!known) unanswered.push(i)
@@ -59,23 +59,10 @@ export function checkUniqueQueue(
     if (!numbers.add(input, count)) return undefined
     enqueueOf[count++] = i
   }
-  const values: Values = {
-    count,
-    enqueueOf,
-    dequeueOf: new Int32Array(count).fill(-1),
-    sent: new Float64Array(count),
-    putIn: new Float64Array(count),
-    takenFrom: new Float64Array(count).fill(Number.POSITIVE_INFINITY),
-    takenBy: new Float64Array(count).fill(Number.POSITIVE_INFINITY),
-  }
-  for (let v = 0; v < count; v++) {
-    const { invokedAt, completedAt } = operations[enqueueOf[v]!]!
-    values.sent[v] = invokedAt
-    values.putIn[v] = completedAt
-  }
+  const values = valueColumns(operations, enqueueOf.subarray(0, count))
   const empties: Empty[] = []
   let steps = false
-  for (let i = 0; i < many; i++) {
+  for (let i = 0; i < size; i++) {
     const operation = operations[i]!
     const { f, output, known } = operation
     if (f !== 'dequeue' || !known) continue
@@ -86,74 +73,97 @@ export function checkUniqueQueue(
     }
     const v = numbers.of(output)
     if (v < 0)
-      return { explanation: `It took ${formatHistoryValue(output)}, which nobody put in.`, operations: [i] }
-    if (operation.completedAt < values.sent[v]!) {
       return {
-        explanation: `It took ${formatHistoryValue(output)} before that was put in.`,
+        explanation: `It dequeued ${formatHistoryValue(output)}, which was never enqueued.`,
+        operations: [i],
+      }
+    if (operation.completedAt < values.enqueueStart[v]!) {
+      return {
+        explanation: `It dequeued ${formatHistoryValue(output)} before that value was enqueued.`,
         operations: [i, enqueueOf[v]!],
       }
     }
     if (values.dequeueOf[v]! >= 0) {
       return {
-        explanation: `${formatHistoryValue(output)} was taken twice.`,
+        explanation: `${formatHistoryValue(output)} was dequeued twice.`,
         operations: [enqueueOf[v]!, values.dequeueOf[v]!, i],
       }
     }
     take(values, v, i, operation)
   }
-  const inverted = steps ? keepSteps(operations, values, { empties, ordered }) : null
+  const inverted = steps ? checkDrainOrder(operations, values, { empties, ordered }) : null
   if (inverted !== null) return inverted
-  const needed = unanswered.length === 0 || assign(operations, values, { empties, unanswered, ordered })
+  const isAssigned =
+    unanswered.length === 0 || assignLostDequeues(operations, values, { empties, unanswered, ordered })
   const wrong = ordered ? outOfOrder(operations, values) : null
   if (wrong !== null) return wrong
-  const hidden = seenEmpty(operations, values, empties)
-  return hidden !== null && unanswered.length > 0 && needed ? undefined : hidden
+  const falseEmpty = findFalseEmpty(operations, values, empties)
+  return falseEmpty !== null && unanswered.length > 0 && isAssigned ? undefined : falseEmpty
+}
+
+function valueColumns(operations: readonly Operation[], enqueueOf: Int32Array): Values {
+  const count = enqueueOf.length
+  const values: Values = {
+    count,
+    enqueueOf,
+    dequeueOf: new Int32Array(count).fill(-1),
+    enqueueStart: new Float64Array(count),
+    enqueueEnd: new Float64Array(count),
+    dequeueStart: new Float64Array(count).fill(Number.POSITIVE_INFINITY),
+    dequeueEnd: new Float64Array(count).fill(Number.POSITIVE_INFINITY),
+  }
+  for (let v = 0; v < count; v++) {
+    const { invokedAt, completedAt } = operations[enqueueOf[v]!]!
+    values.enqueueStart[v] = invokedAt
+    values.enqueueEnd[v] = completedAt
+  }
+  return values
 }
 
 function take(values: Values, v: number, i: number, { invokedAt, completedAt }: Operation): void {
   values.dequeueOf[v] = i
-  values.takenFrom[v] = invokedAt
-  values.takenBy[v] = completedAt
+  values.dequeueStart[v] = invokedAt
+  values.dequeueEnd[v] = completedAt
 }
 
 /**
- * What steps of one drain took was put in in that order; and the queue that it found empty at the end was so after the last of
- * it had been sent. Says so when the enqueues leave no room for that order, and moves the beginning of that empty answer.
+ * Checks that the values of each drain could have been enqueued in the returned order. Also narrows the
+ * interval of the drain's final "empty" step, which must follow the enqueues of all drained values.
  */
-function keepSteps(
+function checkDrainOrder(
   operations: readonly Operation[],
   values: Values,
   { empties, ordered }: { readonly empties: readonly Empty[]; readonly ordered: boolean },
-): FastAnswer {
-  const { sent, putIn, dequeueOf, enqueueOf } = values
-  const takenBy = new Int32Array(operations.length).fill(-1)
-  for (let v = 0; v < values.count; v++) if (dequeueOf[v]! >= 0) takenBy[dequeueOf[v]!] = v
+): FastFailure | null {
+  const { enqueueStart, enqueueEnd, dequeueOf, enqueueOf } = values
+  const valueOfStep = new Int32Array(operations.length).fill(-1)
+  for (let v = 0; v < values.count; v++) if (dequeueOf[v]! >= 0) valueOfStep[dequeueOf[v]!] = v
   const endOf = new Map(empties.map((empty) => [empty.operation, empty]))
-  let latest = -1 // of what the drain took so far, the value that was sent last
+  let latest = -1 // among the values drained so far, the value whose enqueue started last
   for (let i = 0; i < operations.length; i++) {
-    const v = takenBy[i]!
+    const v = valueOfStep[i]!
     if (operations[i]!.after === undefined) latest = v
     else if (v < 0) {
       const end = endOf.get(i)!
-      end.from = Math.max(end.from, sent[latest]!)
-    } else if (ordered && putIn[v]! < sent[latest]!) {
+      end.from = Math.max(end.from, enqueueStart[latest]!)
+    } else if (ordered && enqueueEnd[v]! < enqueueStart[latest]!) {
       const [first, second] = [latest, v].map((value) =>
         formatHistoryValue(operations[enqueueOf[value]!]!.input),
       )
       return {
-        explanation: `It took ${first} before ${second}, but ${second} was put in first.`,
+        explanation: `It dequeued ${first} before ${second}, but ${second} was enqueued first.`,
         operations: [i, enqueueOf[v]!, enqueueOf[latest]!],
       }
-    } else if (sent[v]! > sent[latest]!) latest = v
+    } else if (enqueueStart[v]! > enqueueStart[latest]!) latest = v
   }
   return null
 }
 
 /**
- * Lets dequeues without an answer take what had to go, the most urgent first. False when there are not enough of them: then
- * the history is wrong, whatever they took.
+ * Assigns the values that must have left the queue to dequeues without a response, earliest deadline first.
+ * Returns false if there are too few such dequeues, which means that the history is not linearizable.
  */
-function assign(
+function assignLostDequeues(
   operations: readonly Operation[],
   values: Values,
   {
@@ -166,23 +176,24 @@ function assign(
     readonly ordered: boolean
   },
 ): boolean {
-  // Whoever was put in before `from` had gone by `until`: the next value was taken, or the queue was empty.
-  const gone: { from: number; until: number }[] = empties.map(({ from, until }) => ({ from, until }))
+  // A value that was enqueued before `from` must have left by `until`, because by then a later value had been
+  // dequeued or the queue had been empty.
+  const deadlines: { from: number; until: number }[] = empties.map(({ from, until }) => ({ from, until }))
   const left: { value: number; from: number; until: number }[] = []
   for (let v = 0; v < values.count; v++) {
     if (values.dequeueOf[v]! >= 0) {
-      if (ordered) gone.push({ from: values.sent[v]!, until: values.takenBy[v]! })
-    } else if (values.putIn[v] !== Number.POSITIVE_INFINITY)
-      left.push({ value: v, from: values.putIn[v]!, until: Number.POSITIVE_INFINITY })
+      if (ordered) deadlines.push({ from: values.enqueueStart[v]!, until: values.dequeueEnd[v]! })
+    } else if (values.enqueueEnd[v] !== Number.POSITIVE_INFINITY)
+      left.push({ value: v, from: values.enqueueEnd[v]!, until: Number.POSITIVE_INFINITY })
   }
-  gone.sort((a, b) => b.from - a.from)
+  deadlines.sort((a, b) => b.from - a.from)
   left.sort((a, b) => b.from - a.from)
   let next = 0
   let earliest = Number.POSITIVE_INFINITY
-  for (const one of left) {
-    while (next < gone.length && gone[next]!.from > one.from)
-      earliest = Math.min(earliest, gone[next++]!.until)
-    one.until = earliest
+  for (const remaining of left) {
+    while (next < deadlines.length && deadlines[next]!.from > remaining.from)
+      earliest = Math.min(earliest, deadlines[next++]!.until)
+    remaining.until = earliest
   }
   const urgent = left
     .filter(({ until }) => until !== Number.POSITIVE_INFINITY)
@@ -196,19 +207,19 @@ function assign(
   return true
 }
 
-/** a was put in before b, and b was taken before a: a's dequeue began after b's had ended, or there was none. */
-function outOfOrder(operations: readonly Operation[], values: Values): FastAnswer {
-  const { count, enqueueOf, dequeueOf, sent, putIn, takenFrom, takenBy } = values
-  const byAnswer = sortedValues(count, putIn, (v) => putIn[v] !== Number.POSITIVE_INFINITY)
-  const byInvocation = sortedValues(count, sent, (v) => dequeueOf[v]! >= 0)
+/** Finds values a and b such that a was enqueued before b, but a was dequeued after b or never. */
+function outOfOrder(operations: readonly Operation[], values: Values): FastCheckResult {
+  const { count, enqueueOf, dequeueOf, enqueueStart, enqueueEnd, dequeueStart, dequeueEnd } = values
+  const byAnswer = sortedValues(count, enqueueEnd, (v) => enqueueEnd[v] !== Number.POSITIVE_INFINITY)
+  const byInvocation = sortedValues(count, enqueueStart, (v) => dequeueOf[v]! >= 0)
   let next = 0
-  let last = -1 // of those surely put in before, the one whose dequeue begins last
+  let last = -1 // among the values certainly enqueued before b, the value whose dequeue starts last
   for (const b of byInvocation) {
-    while (next < byAnswer.length && putIn[byAnswer[next]!]! < sent[b]!) {
+    while (next < byAnswer.length && enqueueEnd[byAnswer[next]!]! < enqueueStart[b]!) {
       const a = byAnswer[next++]!
-      if (last < 0 || takenFrom[a]! > takenFrom[last]!) last = a
+      if (last < 0 || dequeueStart[a]! > dequeueStart[last]!) last = a
     }
-    if (last < 0 || takenFrom[last]! <= takenBy[b]!) continue
+    if (last < 0 || dequeueStart[last]! <= dequeueEnd[b]!) continue
     const [first, second] = [
       formatHistoryValue(operations[enqueueOf[last]!]!.input),
       formatHistoryValue(operations[enqueueOf[b]!]!.input),
@@ -216,27 +227,31 @@ function outOfOrder(operations: readonly Operation[], values: Values): FastAnswe
     return {
       explanation:
         dequeueOf[last]! < 0
-          ? `${first} was put in before ${second}; ${second} was taken and ${first} never was.`
-          : `${first} was put in before ${second}, but ${second} was taken first.`,
+          ? `${first} was enqueued before ${second}, but only ${second} was dequeued.`
+          : `${first} was enqueued before ${second}, but ${second} was dequeued first.`,
       operations: [enqueueOf[last]!, enqueueOf[b]!, dequeueOf[b]!, dequeueOf[last]!].filter((i) => i >= 0),
     }
   }
   return null
 }
 
-/** "Empty" was answered although at each moment of the operation some value was surely inside. */
-function seenEmpty(operations: readonly Operation[], values: Values, empties: readonly Empty[]): FastAnswer {
+/** Finds a dequeue that returned "empty" although the queue held a value during the whole operation. */
+function findFalseEmpty(
+  operations: readonly Operation[],
+  values: Values,
+  empties: readonly Empty[],
+): FastCheckResult {
   if (empties.length === 0) return null
-  const { count, enqueueOf, putIn, takenFrom } = values
-  // Spans during which a value is surely inside, as one list of spans that do not meet.
-  const inside = sortedValues(count, putIn, (v) => putIn[v]! < takenFrom[v]!)
+  const { count, enqueueOf, enqueueEnd, dequeueStart } = values
+  // Merge the intervals during which a value is certainly in the queue.
+  const inside = sortedValues(count, enqueueEnd, (v) => enqueueEnd[v]! < dequeueStart[v]!)
   const merged: { from: number; to: number; begin: number; end: number }[] = []
   for (const [n, v] of inside.entries()) {
     const last = merged.at(-1)
-    if (last !== undefined && putIn[v]! < last.to) {
-      last.to = Math.max(last.to, takenFrom[v]!)
+    if (last !== undefined && enqueueEnd[v]! < last.to) {
+      last.to = Math.max(last.to, dequeueStart[v]!)
       last.end = n + 1
-    } else merged.push({ from: putIn[v]!, to: takenFrom[v]!, begin: n, end: n + 1 })
+    } else merged.push({ from: enqueueEnd[v]!, to: dequeueStart[v]!, begin: n, end: n + 1 })
   }
   let s = 0
   for (const { operation, from, until } of [...empties].sort((a, b) => a.from - b.from)) {
@@ -244,26 +259,26 @@ function seenEmpty(operations: readonly Operation[], values: Values, empties: re
     const span = merged[s]
     if (span === undefined || span.from >= from || span.to <= until) continue
     const shown = [...inside.subarray(span.begin, span.end)]
-      .filter((v) => takenFrom[v]! > from && putIn[v]! < until)
+      .filter((v) => dequeueStart[v]! > from && enqueueEnd[v]! < until)
       .slice(0, 8)
       .map((v) => enqueueOf[v]!)
     return {
-      explanation: `It answered that the queue was empty, but at each moment meanwhile ${shown.map((e) => formatHistoryValue(operations[e]!.input)).join(' or ')} was inside.`,
+      explanation: `It reported that the queue was empty, but the queue contained ${shown.map((e) => formatHistoryValue(operations[e]!.input)).join(' or ')} during the whole operation.`,
       operations: [operation, ...shown],
     }
   }
   return null
 }
 
-/** Those values that fulfil the condition, by these keys. */
+/** Returns the ids of the values that satisfy `among`, sorted by `keys`. */
 function sortedValues(count: number, keys: Float64Array, among: (v: number) => boolean): Int32Array {
   const items = new Int32Array(count)
   const itsKeys = new Float64Array(count)
-  let many = 0
+  let size = 0
   for (let v = 0; v < count; v++) {
     if (!among(v)) continue
-    items[many] = v
-    itsKeys[many++] = keys[v]!
+    items[size] = v
+    itsKeys[size++] = keys[v]!
   }
-  return sortedBy(items.subarray(0, many), itsKeys.subarray(0, many))
+  return sortedBy(items.subarray(0, size), itsKeys.subarray(0, size))
 }

@@ -1,22 +1,24 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction
-import { formatHistoryValue } from '../show.ts'
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
+import { formatHistoryValue } from '../format-value.ts'
 import type { Operation } from './operation.ts'
-import { Numbers, sortedBy } from './unique-values.ts'
+import { sortedBy, ValueIds } from './unique-values.ts'
 
 export interface FastFailure {
   readonly explanation: string
-  /** Indices of the operations that show it. */
+  /** The indices of the operations that show the violation. */
   readonly operations: readonly number[]
 }
 
-/** `undefined`: this way does not apply. Otherwise what is wrong, or `null` when nothing is. */
-export type FastAnswer = FastFailure | null | undefined
+/** A violation, `null` if the history is linearizable, or `undefined` if the fast check does not apply. */
+export type FastCheckResult = FastFailure | null | undefined
 
 /**
- * A register whose values are each written once, in one pass and a sort (Gibbons and Korach, "Testing shared memories",
- * SIAM J. Comput. 26(4), 1997, section 4.2). A write and the reads of its value form a cluster, whose zone goes from
- * the earliest answer in it to the latest invocation. A zone in which an answer comes before an invocation is one
- * during which the register must hold that value: two such must not overlap, and no other zone may lie inside one.
+ * Checks a register in O(n log n) if each value is written once (Gibbons and Korach, "Testing shared
+ * memories", SIAM J. Comput. 26(4), 1997, section 4.2).
+ *
+ * A write and the reads of its value form a *cluster*. Its *zone* lies between its earliest response and its
+ * latest invocation. If the response comes first, it is a *forward* zone, during which the register must hold
+ * the value. Forward zones must not overlap, and no other zone may lie inside a forward zone.
  *
  * `reads` and `writes` are the names of the two operations.
  */
@@ -25,11 +27,11 @@ export function checkUniqueRegister(
   initial: unknown,
   reads: string,
   writes: string,
-): FastAnswer {
+): FastCheckResult {
   const count = operations.length
-  const numbers = new Numbers(count)
+  const numbers = new ValueIds(count)
   const writeOf = new Int32Array(count + 1).fill(-1)
-  // Cluster 0 is the initial value, written before everything.
+  // Cluster 0 belongs to the initial value, which counts as written before all operations.
   numbers.add(initial ?? null, 0)
   let clusters = 1
   for (let i = 0; i < count; i++) {
@@ -39,8 +41,8 @@ export function checkUniqueRegister(
       writeOf[clusters++] = i
     } else if (f !== reads) return undefined
   }
-  const low = new Float64Array(clusters) // earliest answer
-  const high = new Float64Array(clusters) // latest invocation
+  const low = new Float64Array(clusters)
+  const high = new Float64Array(clusters)
   const lowOf = new Int32Array(clusters).fill(-1)
   const highOf = new Int32Array(clusters).fill(-1)
   const read = new Uint8Array(clusters)
@@ -66,7 +68,7 @@ export function checkUniqueRegister(
     const write = writeOf[c]!
     if (write >= 0 && operation.completedAt < operations[write]!.invokedAt) {
       return {
-        explanation: `It read ${formatHistoryValue(operation.output)} before that was written.`,
+        explanation: `It read ${formatHistoryValue(operation.output)} before that value was written.`,
         operations: [i, write],
       }
     }
@@ -80,17 +82,40 @@ export function checkUniqueRegister(
       highOf[c] = i
     }
   }
-  // Zones by where they begin. A write without an answer that nobody read need not have happened.
-  let many = 0
+  return findZoneConflict(operations, { writeOf, low, high, lowOf, highOf, read }, initial)
+}
+
+/** The zones, in columns that are indexed by cluster. */
+interface Zones {
+  readonly writeOf: Int32Array
+  /** The position of the earliest response. `lowOf` has its operation. */
+  readonly low: Float64Array
+  readonly lowOf: Int32Array
+  /** The position of the latest invocation. `highOf` has its operation. */
+  readonly high: Float64Array
+  readonly highOf: Int32Array
+  /** 1 if the value was read. */
+  readonly read: Uint8Array
+}
+
+function findZoneConflict(
+  operations: readonly Operation[],
+  zones: Zones,
+  initial: unknown,
+): FastFailure | null {
+  const { writeOf, low, high, lowOf, highOf, read } = zones
+  const clusters = low.length
+  // Sort the zones by their start. Skip unread writes without a response, which need not have happened.
+  let zoneCount = 0
   const order = new Int32Array(clusters)
   const begin = new Float64Array(clusters)
   for (let c = 0; c < clusters; c++) {
     if (read[c] === 0 && !operations[writeOf[c]!]!.known) continue
-    begin[many] = Math.min(low[c]!, high[c]!)
-    order[many++] = c
+    begin[zoneCount] = Math.min(low[c]!, high[c]!)
+    order[zoneCount++] = c
   }
-  const sorted = sortedBy(order.subarray(0, many), begin.subarray(0, many))
-  let forward = -1 // the zone that holds the register, of those that began so far the one that ends last
+  const sorted = sortedBy(order.subarray(0, zoneCount), begin.subarray(0, zoneCount))
+  let forward = -1 // the latest forward zone so far
   for (const c of sorted) {
     if (low[c]! < high[c]!) {
       if (forward >= 0 && low[c]! < high[forward]!) return overlap(forward, c)
@@ -107,13 +132,13 @@ export function checkUniqueRegister(
   }
   function overlap(a: number, b: number): FastFailure {
     return {
-      explanation: `The register must hold ${shownValue(a)} and ${shownValue(b)} at the same time: each was read, or its write had ended, before a later read that still saw it began, and these spans overlap. Each value was written once, so it cannot have come back.`,
+      explanation: `The register must hold ${shownValue(a)} and ${shownValue(b)} at the same time. Each value was written once, so it must stay in the register until its last read, and these two periods overlap.`,
       operations: members(a, b),
     }
   }
   function inside(a: number, b: number): FastFailure {
     return {
-      explanation: `${shownValue(b)} was written, and everything that saw it happened, while the register must have held ${shownValue(a)}: an answer with ${shownValue(a)} came before, and a read that began after still saw it.`,
+      explanation: `${shownValue(b)} was written while the register must have held ${shownValue(a)}. The register held ${shownValue(a)} before that write, and a later read still returned ${shownValue(a)}.`,
       operations: members(a, b),
     }
   }

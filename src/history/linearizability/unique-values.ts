@@ -1,8 +1,8 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 import { canonical } from '../../core/canonical.ts'
 
-/** Numbers values; small whole numbers, which most histories write, without a map. */
-export class Numbers {
+/** Maps values to ids. Small integers, which most histories use, are stored in an array for speed. */
+export class ValueIds {
   readonly #small: Int32Array
   readonly #others = new Map<unknown, number>()
 
@@ -10,7 +10,7 @@ export class Numbers {
     this.#small = new Int32Array(4 * count + 64)
   }
 
-  /** False when the value has a number. */
+  /** Returns false if the value already has an id. */
   add(value: unknown, number: number): boolean {
     if (this.#isSmall(value)) {
       if (this.#small[value] !== 0) return false
@@ -23,7 +23,7 @@ export class Numbers {
     return true
   }
 
-  /** -1 when there is none. */
+  /** Returns the id of the value, or -1. */
   of(value: unknown): number {
     return this.#isSmall(value) ? this.#small[value]! - 1 : (this.#others.get(keyOf(value)) ?? -1)
   }
@@ -33,23 +33,23 @@ export class Numbers {
   }
 }
 
-/** Numbers and null are their own key; everything else is its text, and equal texts are equal values. */
+/** Returns a map key that is equal for equal values. */
 function keyOf(value: unknown): unknown {
   if (value === null) return value
   if (typeof value === 'number') return value
-  // A bigint is the number that it equals.
+  // 1n and 1 are the same value.
   if (typeof value === 'bigint' && Number.isSafeInteger(Number(value))) return Number(value)
   return canonical(value)
 }
 
-/** Sorts by whole-numbered keys from -1, such as positions. */
+/** Sorts items by integer keys, which must be at least -1. Uses a counting sort if the keys are dense. */
 export function sortedBy(items: Int32Array, keys: Float64Array): Int32Array {
   const size = items.length
   let last = 0
   for (let i = 0; i < size; i++) if (keys[i]! > last) last = keys[i]!
   const sorted = new Int32Array(size)
   if (last < 16 * size + 64) {
-    const at = new Int32Array(last + 3) // where the items with a key begin, one place further
+    const at = new Int32Array(last + 3) // after the prefix sums, `at[key + 1]` is the next index for `key`
     for (let i = 0; i < size; i++) at[keys[i]! + 2]!++
     for (let place = 1; place < at.length; place++) at[place]! += at[place - 1]!
     for (let i = 0; i < size; i++) sorted[at[keys[i]! + 1]!++] = items[i]!

@@ -1,12 +1,20 @@
-import { checkArguments, checkOptions, hasMethods, isName, isObject } from '../../core/arguments.ts'
-import type { HistoryEvent } from '../operation.ts'
-import { answeredTo, type Callback, type RecordedResult, type Sent, sentBy } from './sent.ts'
-import { keyed, readTrackedTables, type TrackedTable } from './tracked-tables.ts'
+import * as v from 'valibot'
+import { checkArguments, hasMethods, isName, isObject } from '../../core/arguments.ts'
+import { resolveOptions, valueThat } from '../../core/option-schemas.ts'
+import type { HistoryEvent } from '../event.ts'
+import {
+  type Callback,
+  describeQuery,
+  interceptResult,
+  type RecordedResult,
+  type SentQuery,
+} from './intercept-query.ts'
+import { findTrackedColumns, readTrackedTables, type TrackedTable } from './tracked-tables.ts'
 
-/** The part of pg's Pool that is used. */
+/** The methods of pg's Pool that the recorder uses. */
 export interface RecordedPool {
   query(text: string, values?: unknown[]): Promise<{ rows: unknown[] }>
-  // biome-ignore lint/suspicious/noExplicitAny: pg types its clients and listeners in ways that differ by version
+  // biome-ignore lint/suspicious/noExplicitAny: the type of the client differs between versions of pg
   on(event: 'acquire', listener: (client: any) => void): unknown
   // biome-ignore lint/suspicious/noExplicitAny: as above
   removeListener(event: 'acquire', listener: (client: any) => void): unknown
@@ -18,54 +26,52 @@ interface RecordedClient {
 
 export interface RecordOptions {
   /**
-   * The tables to record, each with its version column, which every write must raise; the key column is `id` unless
-   * told otherwise: `{ account: 'version', menu: { version: 'revision', key: 'dish' } }`.
+   * The tables to record, each with a version column that every write must increase. The default key column
+   * is `id`. Example: `{ account: 'version', menu: { version: 'revision', key: 'dish' } }`.
    */
   readonly versions: Readonly<Record<string, string | { readonly version: string; readonly key?: string }>>
 }
 
 export interface Recording {
-  /** The history up to now, for `checkHistory` with `rw-register`: keys are `table/key`, values are versions. */
+  /** Returns the history so far, for the model `rw-register`. Keys are `table/key`, values are versions. */
   events(): HistoryEvent[]
-  /** The same as JSON lines, for `holdfast check`. */
+  /** Returns the history so far as JSON lines, for `holdfast check`. */
   toJsonLines(): string
-  /** Writes to recorded tables whose new version is not known, since they returned neither key nor version. */
+  /** Counts statements missing from the history: deletes, and writes that did not return key and version. */
   readonly unrecordedWrites: number
-  /** Leaves the pool as it was. What was recorded stays. */
+  /** Stops recording and restores the pool. The recorded history remains available. */
   stop(): void
 }
 
 type MicroOp = readonly ['r' | 'w', string, number, number]
 
+const Options = v.object({
+  versions: valueThat<RecordOptions['versions']>(
+    'an object',
+    (value) => isObject('versions', value) === true,
+  ),
+})
+
 /**
- * Records what the transactions of a `pg` Pool read and wrote, as a history whose order of versions is known.
+ * Records the reads and writes of the transactions on a `pg` Pool, as a history with a known version order.
  *
- * A row counts as read when a SELECT answered its key and version columns, and as written when an INSERT or UPDATE did,
- * by RETURNING. The server says from which table a column comes, so names, aliases and libraries do not matter. Rows of
- * other tables are not recorded, and for tables without a version column the order of versions is unknown (`xmin` does
- * not give it): check those by recording their operations yourself.
+ * A row counts as read if a SELECT returns its key and version columns. It counts as written if an INSERT or
+ * UPDATE returns them with RETURNING. The server reports the source table of each column, so aliases and
+ * query libraries work. Tables without a version column cannot be recorded, because `xmin` does not reveal
+ * the version order.
  *
- * Guarantee: no statement is changed or added, but for one at the start. What was read and not seen written (rows from
- * before, or an unrecorded write) appears as a transaction of its own that may have happened at any time.
- * Bounds: memory grows by one small array for each recorded row.
- * @throws CONFIG_INVALID when a table or a column is not there
+ * The recorder runs one catalog query at the start, and never changes a statement. If a version is read but
+ * its write was not recorded, the history gets an extra transaction that may have written it at any time.
+ * Memory grows by one small array for each row that is read or written.
+ * @throws CONFIG_INVALID if a table or column does not exist
  */
 export async function record(pool: RecordedPool, options: RecordOptions): Promise<Recording> {
+  checkArguments('record', hasMethods('pool', pool, 'a pg.Pool', 'query', 'on', 'removeListener'))
+  const names = Object.keys(resolveOptions('record', Options, options).versions)
   checkArguments(
     'record',
-    hasMethods('pool', pool, 'a pg.Pool', 'query', 'on', 'removeListener'),
-    isObject('options', options),
-    isObject('versions', options?.versions),
-  )
-  const names = Object.keys(options.versions)
-  checkOptions(
-    'record',
-    options,
-    ['versions'],
-    [
-      names.length > 0 || 'versions must name at least one table',
-      ...names.map((name) => isName('a table', name)),
-    ],
+    names.length > 0 || 'versions must name at least one table',
+    ...names.map((name) => isName('a table', name)),
   )
   const tables = await readTrackedTables(pool, options.versions)
   const recorder = new Recorder(tables)
@@ -88,8 +94,8 @@ export async function record(pool: RecordedPool, options: RecordOptions): Promis
   }
 }
 
-/** A transaction of one connection, from its first statement to its end. */
-interface Open {
+/** The transaction that is currently open on a connection. */
+interface OpenTransaction {
   readonly invoke: Entry
   readonly operations: MicroOp[]
   readonly savepoints: { readonly name: string; readonly length: number }[]
@@ -98,9 +104,9 @@ interface Open {
 interface Entry {
   readonly type: HistoryEvent['type']
   readonly process: number
-  /** Only for the end of a transaction. */
+  /** Set only on the entry that ends a transaction. */
   readonly operations?: readonly MicroOp[]
-  /** Nothing recorded happened in it. */
+  /** True if the transaction touched no recorded row, so the history omits it. */
   dropped: boolean
 }
 
@@ -110,7 +116,7 @@ class Recorder {
   readonly #mentions: RegExp
   readonly #entries: Entry[] = []
   readonly #original = new Map<RecordedClient, RecordedClient['query']>()
-  readonly #open = new WeakMap<RecordedClient, Open>()
+  readonly #open = new WeakMap<RecordedClient, OpenTransaction>()
   readonly #process = new WeakMap<RecordedClient, number>()
   #processes = 0
 
@@ -133,17 +139,22 @@ class Recorder {
   }
 
   #query(client: RecordedClient, original: RecordedClient['query'], args: unknown[]): unknown {
-    const sent = sentBy(args[0])
+    const sent = describeQuery(args[0])
     if (sent === undefined) return original.apply(client, args)
     if (sent.before === 'begin' || sent.kind === 'begin') this.#begin(client)
     const inTransaction = this.#open.has(client)
-    const looked = sent.kind === 'statement' && this.#mentions.test(sent.text)
-    const endsIt = sent.after !== undefined
-    if (sent.kind === 'statement' && !looked && !endsIt) return original.apply(client, args)
-    if (looked && !inTransaction) this.#begin(client)
-    const settle: Callback = (error, result) =>
-      this.#answered(client, { ...sent, looked, alone: looked && !inTransaction }, error ?? undefined, result)
-    return answeredTo(settle, args, () => original.apply(client, args))
+    const mentionsTable = sent.kind === 'statement' && this.#mentions.test(sent.text)
+    const endsTransaction = sent.after !== undefined
+    if (sent.kind === 'statement' && !mentionsTable && !endsTransaction) return original.apply(client, args)
+    if (mentionsTable && !inTransaction) this.#begin(client)
+    const onResult: Callback = (error, result) =>
+      this.#onResult(
+        client,
+        { ...sent, mentionsTable, autocommit: mentionsTable && !inTransaction },
+        error ?? undefined,
+        result,
+      )
+    return interceptResult(onResult, args, () => original.apply(client, args))
   }
 
   #begin(client: RecordedClient): void {
@@ -153,38 +164,38 @@ class Recorder {
     this.#open.set(client, { invoke, operations: [], savepoints: [] })
   }
 
-  #answered(
+  #onResult(
     client: RecordedClient,
-    sent: Answered,
+    sent: ObservedQuery,
     error: unknown,
     result: RecordedResult | undefined,
   ): void {
     const open = this.#open.get(client)
     if (open === undefined) return
     if (error !== undefined) {
-      // Without a severity it is not the server that speaks: the connection broke, and nobody knows.
+      // Errors from the server have a severity. Otherwise the connection broke, and the outcome is unknown.
       const refused = typeof (error as { severity?: unknown }).severity === 'string'
       if (!refused) this.#end(client, 'info')
-      // Behind a statement that failed the server skips the COMMIT of the same flight.
-      else if (sent.alone || sent.kind === 'commit' || sent.after === 'commit') this.#end(client, 'fail')
+      // After a failed statement, the server skips a COMMIT that was sent in the same pipeline.
+      else if (sent.autocommit || sent.kind === 'commit' || sent.after === 'commit') this.#end(client, 'fail')
       return
     }
     if (Array.isArray(result)) {
-      this.#severalAnswered(client, sent, result as RecordedResult[])
+      this.#onResults(client, sent, result as RecordedResult[])
       return
     }
     switch (sent.kind) {
       case 'begin':
         return
       case 'commit':
-        // A transaction that had failed answers ROLLBACK to COMMIT.
+        // If the transaction has already failed, the server replies to COMMIT with ROLLBACK.
         this.#end(client, result?.command === 'ROLLBACK' ? 'fail' : 'ok', sent.text)
         return
       case 'rollback':
         this.#end(client, 'fail', sent.text)
         return
       case 'prepare':
-        // Whoever ends it may be another connection.
+        // Another connection may commit or roll back a prepared transaction, so its outcome is unknown.
         this.#end(client, 'info')
         return
       case 'savepoint':
@@ -196,38 +207,42 @@ class Recorder {
         return
       }
       default:
-        if (result !== undefined && sent.looked) this.#rows(open, result)
-        if (sent.alone || sent.after === 'commit') this.#end(client, 'ok')
+        if (result !== undefined && sent.mentionsTable) this.#recordRows(open, result)
+        if (sent.autocommit || sent.after === 'commit') this.#end(client, 'ok')
     }
   }
 
-  /** Several statements in one text: what each was is known by what the server called it. */
-  #severalAnswered(client: RecordedClient, { alone }: Answered, results: readonly RecordedResult[]): void {
-    let explicit = !alone
+  /** Handles a query with several statements. The command tag of each result identifies its statement. */
+  #onResults(
+    client: RecordedClient,
+    { autocommit }: ObservedQuery,
+    results: readonly RecordedResult[],
+  ): void {
+    let explicit = !autocommit
     for (const result of results) {
       if (result.command === 'BEGIN' || result.command === 'START') {
         explicit = true
         this.#begin(client)
       } else if (result.command === 'COMMIT') this.#end(client, 'ok')
-      // To a savepoint or not: the answer does not tell, and what was undone must not count as done.
+      // ROLLBACK and ROLLBACK TO SAVEPOINT have the same tag, so the outcome is unknown.
       else if (result.command === 'ROLLBACK') this.#end(client, 'info')
       else {
         this.#begin(client)
         const open = this.#open.get(client)
-        if (open !== undefined) this.#rows(open, result)
+        if (open !== undefined) this.#recordRows(open, result)
       }
     }
     if (!explicit) this.#end(client, 'ok')
   }
 
-  #rows(open: Open, result: RecordedResult): void {
+  #recordRows(open: OpenTransaction, result: RecordedResult): void {
     const { command, fields = [], rows = [] } = result
     const writes = command === 'UPDATE' || command === 'INSERT' || command === 'MERGE'
     if (!writes && command !== 'SELECT') {
       if (command === 'DELETE') this.unrecordedWrites++
       return
     }
-    const found = keyed(this.#tables, fields)
+    const found = findTrackedColumns(this.#tables, fields)
     if (found.length === 0) {
       if (writes) this.unrecordedWrites++
       return
@@ -289,11 +304,11 @@ class Recorder {
   }
 }
 
-interface Answered extends Sent {
-  /** Whether its text names a recorded table. */
-  readonly looked: boolean
-  /** A transaction of its own. */
-  readonly alone: boolean
+interface ObservedQuery extends SentQuery {
+  /** Whether the SQL text mentions a recorded table. */
+  readonly mentionsTable: boolean
+  /** Whether the statement ran outside an explicit transaction. */
+  readonly autocommit: boolean
 }
 
 function lastWord(text: string): string {

@@ -7,7 +7,7 @@ export type StatementKind =
   | 'rollback-to'
   | 'statement'
 
-/** What a statement does to the transaction, by its first words; comments before them are skipped. */
+/** Classifies a statement's effect on the transaction by its first words. Skips leading comments. */
 export function statementKindOf(text: string): StatementKind {
   const start = /^(?:\s|--[^\n]*\n|\/\*[\s\S]*?\*\/)*/.exec(text)?.[0].length ?? 0
   const words = text

@@ -1,18 +1,18 @@
 import { HoldfastError } from '../../core/errors.ts'
+import type { RecordedResult } from './intercept-query.ts'
 import type { RecordedPool, RecordOptions } from './record.ts'
-import type { RecordedResult } from './sent.ts'
 
-/** A recorded table and where its columns stand, as the server numbers them. */
+/** A recorded table, with the server's numbers (`attnum`) of its key and version columns. */
 export interface TrackedTable {
-  /** As the options name it. */
+  /** The name as written in the options. */
   readonly name: string
-  /** Without the schema. */
+  /** The name without the schema. */
   readonly bare: string
   readonly key: number
   readonly version: number
 }
 
-/** Asks the catalog once. Names are found by the search path unless they carry their schema. */
+/** Looks up the tables in the catalog. Names without a schema are resolved through the search path. */
 export async function readTrackedTables(
   pool: RecordedPool,
   versions: RecordOptions['versions'],
@@ -38,15 +38,14 @@ export async function readTrackedTables(
     version: number | null
   }[]
   const problems = found.flatMap(({ name, oid, key, version }) => {
-    const of = wanted.find((w) => w.name === name)
-    if (oid === null) return [`there is no table ${name}`]
+    const columns = wanted.find((w) => w.name === name)
+    if (oid === null) return [`table ${name} does not exist`]
     return [
-      ...(key === null ? [`table ${name} has no column ${of?.key}`] : []),
-      ...(version === null ? [`table ${name} has no column ${of?.version}`] : []),
+      ...(key === null ? [`table ${name} has no column ${columns?.key}`] : []),
+      ...(version === null ? [`table ${name} has no column ${columns?.version}`] : []),
     ]
   })
-  if (problems.length > 0)
-    throw new HoldfastError('CONFIG_INVALID', { subject: 'record', problems: problems })
+  if (problems.length > 0) throw new HoldfastError('CONFIG_INVALID', { subject: 'record', problems })
   return new Map(
     found.map(({ name, oid, bare, key, version }) => [
       Number(oid),
@@ -55,8 +54,8 @@ export async function readTrackedTables(
   )
 }
 
-/** Which recorded tables show their key and version in a result, and in which of its columns. */
-export function keyed(
+/** Returns the recorded tables whose key and version are in a result, with the indices of these columns. */
+export function findTrackedColumns(
   tables: ReadonlyMap<number, TrackedTable>,
   fields: NonNullable<RecordedResult['fields']>,
 ): { table: TrackedTable; key: number; version: number }[] {

@@ -4,13 +4,14 @@ import { drawCycle } from './draw-cycle.ts'
 import { drawTimeline } from './draw-timeline.ts'
 
 /**
- * An anomaly as a self-contained SVG: its cycle where it has one, else its operations in time. Empty for an anomaly
- * that has neither.
+ * Draws an anomaly as a self-contained SVG. Shows its cycle if it has one, and otherwise a timeline of its
+ * operations. Returns an empty string if there is nothing to draw.
  */
 export function drawAnomaly(anomaly: Anomaly): string {
   checkArguments(
     'drawAnomaly',
-    Array.isArray(anomaly?.operations) || `anomaly must be one of a verdict, got ${show(anomaly)}`,
+    Array.isArray(anomaly?.operations) ||
+      `anomaly must be an element of verdict.anomalies, got ${show(anomaly)}`,
   )
   return anomaly.cycle === undefined ? drawTimeline(anomaly) : drawCycle(anomaly)
 }

@@ -1,4 +1,4 @@
-import type { Anomaly, InvolvedOperation } from '../verdict.ts'
+import type { Anomaly, ExplainedStep, InvolvedOperation } from '../verdict.ts'
 import { cut, escapeText } from './svg-text.ts'
 
 const COLUMN = 300
@@ -18,22 +18,23 @@ const COLOURS: Readonly<Record<string, string>> = {
 }
 const MEANINGS: Readonly<Record<string, string>> = {
   ww: 'ww: replaced the version',
-  wr: 'wr: read what was written',
+  wr: 'wr: read the version',
   rw: 'rw: did not see the write',
   so: 'so: earlier in its session',
-  rt: 'rt: answered before the other was sent',
+  rt: 'rt: completed before the other started',
   co: 'co: must come first',
 }
+const STATUS_SUFFIX = { ok: '', fail: ' (rolled back)', info: ' (no response)' } as const
 
 /**
- * Draws an anomaly as a self-contained SVG: one column per session, time downwards, a box per transaction with its
- * operations, and an arrow per dependency with its key and value. Needs no script, font or style from outside.
+ * Draws a cycle as a self-contained SVG. Each session is a column, and time runs downwards. Each transaction
+ * is a box with its operations, and each dependency is an arrow with its key and value.
  */
 export function drawCycle(anomaly: Anomaly): string {
   const cycle = anomaly.cycle ?? []
   const drawn = new Set(cycle.flatMap((step) => [step.from, step.to]))
   const operations = anomaly.operations
-  // Of a cycle only its own transactions; of anything else all.
+  // If there is a cycle, draw only the transactions on it.
   const order = operations
     .map((_, i) => i)
     .filter((i) => drawn.size === 0 || drawn.has(i))
@@ -42,7 +43,7 @@ export function drawCycle(anomaly: Anomaly): string {
     )
   if (order.length === 0) return ''
   const sessions = [...new Set(order.map((i) => (operations[i] as InvolvedOperation).session))]
-  const boxes = new Map<number, { x: number; y: number; height: number }>()
+  const boxes = new Map<number, Box>()
   let y = TOP
   for (const i of order) {
     const op = operations[i] as InvolvedOperation
@@ -64,23 +65,7 @@ export function drawCycle(anomaly: Anomaly): string {
       `<line x1="${x}" y1="34" x2="${x}" y2="${y - GAP + 12}" stroke="#d1d5db" stroke-dasharray="2 4"/>`,
     )
   })
-  for (const [i, box] of boxes) {
-    const op = operations[i] as InvolvedOperation
-    const stroke = op.status === 'ok' ? '#111827' : '#9ca3af'
-    const dash = op.status === 'info' ? ' stroke-dasharray="5 3"' : ''
-    const mark = op.status === 'fail' ? ' (rolled back)' : op.status === 'info' ? ' (no answer)' : ''
-    parts.push(
-      `<rect x="${box.x}" y="${box.y}" width="${BOX}" height="${box.height}" rx="6" fill="#f9fafb" stroke="${stroke}"${dash}/>`,
-    )
-    parts.push(
-      `<text x="${box.x + 10}" y="${box.y + 17}" font-weight="600">${escapeText(cut(op.name.replace(/^the transaction at /, ''), 20))}${mark}</text>`,
-    )
-    op.operations.forEach((text, line) => {
-      parts.push(
-        `<text x="${box.x + 10}" y="${box.y + 34 + line * LINE}" font-family="ui-monospace, monospace">${escapeText(cut(text, 24))}</text>`,
-      )
-    })
-  }
+  for (const [i, box] of boxes) parts.push(drawTransaction(operations[i] as InvolvedOperation, box))
   const labels: string[] = []
   cycle.forEach((step, n) => {
     const from = boxes.get(step.from)
@@ -88,16 +73,12 @@ export function drawCycle(anomaly: Anomaly): string {
     if (from === undefined || to === undefined) return
     const colour = COLOURS[step.kind] ?? '#111827'
     const { path, x, y: at } = arrow(from, to, n)
-    const what =
-      step.key === undefined
-        ? step.kind
-        : `${step.kind} ${step.key}${step.value === undefined ? '' : ` = ${step.value}`}`
     const dash = step.kind === 'rw' ? ' stroke-dasharray="6 3"' : ''
     parts.push(
       `<path d="${path}" fill="none" stroke="${colour}" stroke-width="1.8"${dash} marker-end="url(#arrow-${step.kind})"><title>${escapeText(step.text)}</title></path>`,
     )
     labels.push(
-      `<text x="${x}" y="${at}" text-anchor="middle" fill="${colour}" stroke="#fff" stroke-width="4" paint-order="stroke" font-weight="600">${escapeText(cut(what, 24))}</text>`,
+      `<text x="${x}" y="${at}" text-anchor="middle" fill="${colour}" stroke="#fff" stroke-width="4" paint-order="stroke" font-weight="600">${escapeText(cut(labelOf(step), 24))}</text>`,
     )
   })
   kinds.forEach((kind, i) => {
@@ -120,10 +101,28 @@ interface Box {
   readonly height: number
 }
 
-/** How far along an arrow its label stands: nearer to where it begins, so that arrows back and forth do not share a place. */
+function drawTransaction(op: InvolvedOperation, box: Box): string {
+  const stroke = op.status === 'ok' ? '#111827' : '#9ca3af'
+  const dash = op.status === 'info' ? ' stroke-dasharray="5 3"' : ''
+  return [
+    `<rect x="${box.x}" y="${box.y}" width="${BOX}" height="${box.height}" rx="6" fill="#f9fafb" stroke="${stroke}"${dash}/>`,
+    `<text x="${box.x + 10}" y="${box.y + 17}" font-weight="600">${escapeText(cut(op.name.replace(/^the transaction at /, ''), 20))}${STATUS_SUFFIX[op.status]}</text>`,
+    ...op.operations.map(
+      (text, line) =>
+        `<text x="${box.x + 10}" y="${box.y + 34 + line * LINE}" font-family="ui-monospace, monospace">${escapeText(cut(text, 24))}</text>`,
+    ),
+  ].join('')
+}
+
+function labelOf({ kind, key, value }: ExplainedStep): string {
+  if (key === undefined) return kind
+  return value === undefined ? `${kind} ${key}` : `${kind} ${key} = ${value}`
+}
+
+/** Labels are placed off-center on their arrows, so that the labels of opposite arrows do not overlap. */
 const LABEL_AT = 0.34
 
-/** Between columns from side to side; within one column in a bow on the right; apart by `n` where several meet. */
+/** Connects two boxes. Within one column, the arrow curves to the right. `n` shifts it to avoid overlaps. */
 function arrow(from: Box, to: Box, n: number): { path: string; x: number; y: number } {
   const shift = (n % 3) * 12 - 6
   const y1 = from.y + from.height / 2 + shift

@@ -7,15 +7,15 @@ const TOP = 16
 const LABEL_MAX = 26
 const NAME_MAX = 14
 const MARGIN = 8
-/** Drawings beyond this are shown from their right end, where what has no place is. */
+/** Wider drawings start scrolled to the right, because the failing operation is at the right end. */
 export const WIDE = 700
-/** As wide as a bold one of the names of processes, the widest text here. */
+/** The estimated width of one character in the widest font, the bold font of process names. */
 const CHARACTER = 6.8
 
 /**
- * Draws the operations of an anomaly as a self-contained SVG: one row per process, time to the right, a bar from the
- * invocation to the answer, open at the right where there was none. Only the order of events counts, not how long
- * they were apart. The operation that the anomaly is about, the first, is red.
+ * Draws the operations of an anomaly as a self-contained SVG. Each process is a row, and time runs to the
+ * right. A bar reaches from an invocation to its response, or to the right edge if there was no response.
+ * The axis shows only the order of events, not durations. The first operation of the anomaly is red.
  */
 export function drawTimeline(anomaly: Anomaly): string {
   const operations = anomaly.operations.filter((o) => o.invokedAt !== undefined)
@@ -28,7 +28,7 @@ export function drawTimeline(anomaly: Anomaly): string {
   const order = [...times].sort((a, b) => a - b)
   const column = new Map(order.map((t, i) => [t, i]))
   const labels = operations.map((o) => cut(o.operations.join('; '), LABEL_MAX))
-  // Bars are as wide as their labels: the steps between events give way.
+  // Widen the gaps between events until each label fits into its bar.
   const widths = new Array<number>(order.length).fill(STEP)
   operations.forEach((o, i) => {
     const from = column.get(o.invokedAt as number) as number
@@ -50,7 +50,7 @@ export function drawTimeline(anomaly: Anomaly): string {
   const x: number[] = [left]
   for (const width of widths) x.push((x.at(-1) as number) + width)
   const open = operations.some((o) => o.completedAt === undefined)
-  const legend = `time, by the order of events${open ? '; a dashed bar has no answer' : ''}`
+  const legend = `time, by the order of events${open ? '; a dashed bar has no response' : ''}`
   const end = (x.at(-1) as number) + 10
   const wide = end > WIDE
   const right = wide ? end + namesWidth + MARGIN : Math.max(end, MARGIN + legend.length * CHARACTER)
@@ -70,7 +70,7 @@ export function drawTimeline(anomaly: Anomaly): string {
     const y = TOP + processes.indexOf(o.session) * ROW + 8
     const from = x[column.get(o.invokedAt as number) as number] as number
     const until = o.completedAt === undefined ? end : (x[column.get(o.completedAt) as number] as number)
-    parts.push(bar(o, labels[i] as string, from, Math.max(until, from + 8), y, i === 0))
+    parts.push(bar(o, labels[i] as string, { from, to: Math.max(until, from + 8), y, first: i === 0 }))
   })
   parts.push(`<text x="${MARGIN}" y="${height - 6}" fill="#6b7280">${legend}</text>`)
   return `<svg xmlns="http://www.w3.org/2000/svg" viewBox="0 0 ${Math.ceil(right)} ${height}" width="${Math.ceil(right)}" height="${height}" role="img" aria-label="${escapeText(anomaly.type)}" font-family="system-ui, sans-serif" font-size="12" style="background:#fff">${parts.join('')}</svg>`
@@ -79,17 +79,11 @@ export function drawTimeline(anomaly: Anomaly): string {
 function bar(
   o: InvolvedOperation,
   label: string,
-  from: number,
-  to: number,
-  y: number,
-  first: boolean,
+  { from, to, y, first }: { from: number; to: number; y: number; first: boolean },
 ): string {
   const open = o.completedAt === undefined
-  const [fill, stroke] = first
-    ? ['#fee2e2', '#dc2626']
-    : open
-      ? ['#f9fafb', '#9ca3af']
-      : ['#dbeafe', '#3b82f6']
+  const normal = open ? ['#f9fafb', '#9ca3af'] : ['#dbeafe', '#3b82f6']
+  const [fill, stroke] = first ? ['#fee2e2', '#dc2626'] : normal
   const dash = open ? ' stroke-dasharray="5 3"' : ''
   return `<g><title>${escapeText(`${o.name}: ${o.operations.join('; ')}`)}</title><rect x="${round(from)}" y="${y}" width="${round(to - from)}" height="30" rx="5" fill="${fill}" stroke="${stroke}"${dash}/><text x="${round(from + 7)}" y="${y + 19}" fill="#111827">${escapeText(label)}</text></g>`
 }

@@ -2,15 +2,15 @@ import { escapeText } from './svg-text.ts'
 
 export interface HtmlPage {
   readonly title: string
-  /** Of the strip beside the verdict, as CSS. */
+  /** The CSS colour of the verdict and of the bar next to it. */
   readonly colour: string
-  /** Rules beside those that every page has. */
+  /** Additional CSS rules. */
   readonly style?: string
-  /** HTML. */
+  /** HTML that is inserted without escaping. */
   readonly body: string
 }
 
-/** A page that needs nothing from outside: no script, font, picture or style. */
+/** Returns a self-contained page that loads no scripts, fonts, images or styles. */
 export function htmlPage({ title, colour, style = '', body }: HtmlPage): string {
   return `<!doctype html>
 <html lang="en">
@@ -38,7 +38,7 @@ ${body.trim()}
 `
 }
 
-/** Names with their values, side by side. */
+/** Renders labelled values in a row. */
 export function factsList(facts: readonly (readonly [name: string, value: string])[]): string {
   return `<dl>${facts.map(([name, value]) => `<div><dt>${escapeText(name)}</dt><dd>${escapeText(value)}</dd></div>`).join('')}</dl>`
 }

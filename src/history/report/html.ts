@@ -1,4 +1,6 @@
-import { type Check, checkArguments, checkOptions, isObject, isText, show } from '../../core/arguments.ts'
+import * as v from 'valibot'
+import { type Check, checkArguments, show } from '../../core/arguments.ts'
+import { resolveOptions, text } from '../../core/option-schemas.ts'
 import type { Anomaly, Verdict } from '../verdict.ts'
 import { drawAnomaly } from './draw-anomaly.ts'
 import { WIDE } from './draw-timeline.ts'
@@ -7,21 +9,23 @@ import { escapeText } from './svg-text.ts'
 
 const COLOURS = { valid: '#15803d', invalid: '#b91c1c', unknown: '#a16207' } as const
 const MEANING = {
-  valid: 'Every operation has its place: nothing here contradicts the model.',
-  invalid: 'The model does not allow what happened.',
-  unknown: 'Neither proved nor disproved.',
+  valid: 'The model allows this history.',
+  invalid: 'The model does not allow this history.',
+  unknown: 'The check could not decide.',
 } as const
 const OPERATIONS_SHOWN_MAX = 64
 
 export interface HtmlReportOptions {
-  /** What was checked, such as the name of the file. */
+  /** The heading of the page, such as the name of the history file. */
   readonly title: string
 }
 
-/** A page about a verdict that needs nothing from outside: no script, font, picture or style. */
+const Options = v.object({ title: text })
+
+/** Renders a verdict as a self-contained HTML page. */
 export function htmlReport(verdict: Verdict, options: HtmlReportOptions): string {
-  checkArguments('htmlReport', isVerdict(verdict), isObject('options', options))
-  checkOptions('htmlReport', options, ['title'], [isText('title', options.title)])
+  checkArguments('htmlReport', isVerdict(verdict))
+  resolveOptions('htmlReport', Options, options)
   const facts: [string, string][] = [
     ['model', verdict.model],
     ...(verdict.level === undefined ? [] : [['level', verdict.level] as [string, string]]),
@@ -50,7 +54,7 @@ td:last-child { font-family: ui-monospace, monospace; white-space: pre-wrap; ove
 function section(anomaly: Anomaly, index: number): string {
   const svg = drawAnomaly(anomaly)
   const drawing =
-    svg === '' ? '' : `<div class="drawing${fromItsEnd(anomaly, svg)}">${unique(svg, index)}</div>`
+    svg === '' ? '' : `<div class="drawing${scrollClass(anomaly, svg)}">${withUniqueIds(svg, index)}</div>`
   const rows = anomaly.operations
     .slice(0, OPERATIONS_SHOWN_MAX)
     .map(
@@ -60,17 +64,17 @@ function section(anomaly: Anomaly, index: number): string {
   const table =
     rows.length === 0
       ? ''
-      : `<div class="scroll"><table><tr><th>where</th><th>process</th><th>ended</th><th>operations</th></tr>${rows.join('')}</table></div>`
+      : `<div class="scroll"><table><tr><th>position</th><th>process</th><th>status</th><th>operations</th></tr>${rows.join('')}</table></div>`
   return `<section><h2>${escapeText(anomaly.type)}</h2><p>${escapeText(anomaly.explanation)}</p>${drawing}${table}</section>`
 }
 
-/** The class of a time line that may not fit: its right end is in view first. */
-function fromItsEnd({ cycle }: Anomaly, svg: string): string {
+/** Returns the CSS class that scrolls a wide timeline to its right end. */
+function scrollClass({ cycle }: Anomaly, svg: string): string {
   return cycle === undefined && Number(/ width="(\d+)"/.exec(svg)?.[1]) > WIDE ? ' wide' : ''
 }
 
-/** Several drawings share a page, so the names inside them must differ. */
-function unique(svg: string, index: number): string {
+/** Prefixes the element ids of a drawing, because several drawings share one page. */
+function withUniqueIds(svg: string, index: number): string {
   return svg.replace(/(id="|url\(#)arrow-/g, `$1a${index}-arrow-`)
 }
 
@@ -79,5 +83,5 @@ function sentence(text: string): string {
 }
 
 function isVerdict(verdict: Verdict): Check {
-  return Array.isArray(verdict?.anomalies) || `verdict must be what a check gave, got ${show(verdict)}`
+  return Array.isArray(verdict?.anomalies) || `verdict must be the result of a check, got ${show(verdict)}`
 }

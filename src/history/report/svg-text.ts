@@ -1,6 +1,6 @@
 import { printable } from '../../core/printable.ts'
 
-/** A text as the content of an element or of a quoted attribute, in SVG and HTML. */
+/** Escapes text for an SVG or HTML element, or for an attribute in double quotes. */
 export function escapeText(text: string): string {
   return printable(text)
     .replace(/&/g, '&amp;')
@@ -9,7 +9,7 @@ export function escapeText(text: string): string {
     .replace(/"/g, '&quot;')
 }
 
-/** At most `length` characters, with an ellipsis where some were left out. */
+/** Shortens text to at most `length` characters, including an ellipsis. */
 export function cut(text: string, length: number): string {
   return text.length > length ? `${text.slice(0, length - 1)}…` : text
 }

@@ -1,33 +1,36 @@
 import { canonical } from '../../core/canonical.ts'
-import { UnknownOperationError } from '../linearizability/errors.ts'
-import { involve } from '../linearizability/explain.ts'
+import { AnomalyExamples } from '../anomaly-examples.ts'
+import { unknownOperation } from '../errors.ts'
+import { formatHistoryValue } from '../format-value.ts'
+import { toInvolvedOperation } from '../linearizability/explain.ts'
 import type { Operation } from '../linearizability/operation.ts'
-import { formatHistoryValue } from '../show.ts'
-import type { Anomaly, Verdict } from '../verdict.ts'
+import type { Verdict } from '../verdict.ts'
 import { causalReverse } from './causal-reverse.ts'
 import { setFull } from './set-full.ts'
 import { totalQueue } from './total-queue.ts'
 import { uniqueIds } from './unique-ids.ts'
 
-/** Models that compare what went in with what came out, as checkers of Jepsen's of these names do. No order is sought. */
+/** These models compare inputs with outputs without a search, like Jepsen's checkers of these names. */
 export const TALLY_MODELS = ['total-queue', 'set-full', 'unique-ids', 'causal-reverse'] as const
 export type TallyModel = (typeof TALLY_MODELS)[number]
 
-/** Notes an anomaly and the operations that show it. */
+/** Reports an anomaly with the operations that show it. */
 export type ReportAnomaly = (type: string, explanation: string, involved: readonly Operation[]) => void
 
 export interface Tally {
   readonly name: TallyModel
   readonly operations: readonly string[]
   /**
-   * Looks at the operations of one object. Answers why nothing can be said where nothing was noted, or a remark.
-   * @throws MalformedHistoryError for an answer that no such object can give
+   * Checks the operations of one object and reports its anomalies.
+   * @throws HISTORY_MALFORMED if an argument or a result has the wrong shape
    */
-  check(operations: readonly Operation[], note: ReportAnomaly, unit: string): TallyAnswer
+  check(operations: readonly Operation[], report: ReportAnomaly, unit: string): TallyResult
 }
 
-export interface TallyAnswer {
+export interface TallyResult {
+  /** The reason why the verdict is `unknown`, unless an anomaly was reported. */
   readonly unknown?: string
+  /** Extra information that does not change the verdict. */
   readonly remark?: string
 }
 
@@ -37,54 +40,35 @@ const TALLIES: Readonly<Record<TallyModel, Tally>> = {
   'unique-ids': uniqueIds,
   'causal-reverse': causalReverse,
 }
-const EXAMPLES_MAX = 16
 
-/** Checks each key for itself. Failed operations did not happen and are not among the `operations`. */
+/** Checks each key separately. `operations` must not include failed operations. */
 export function checkTally(
   operations: readonly Operation[],
   { model, unit }: { readonly model: TallyModel; readonly unit: string },
 ): Omit<Verdict, 'seconds'> {
   const tally = TALLIES[model]
-  const anomalies: Anomaly[] = []
-  const counts = new Map<string, number>()
-  const reasons: TallyAnswer[] = []
-  for (const [key, part] of byKey(operations, tally)) {
-    const note: ReportAnomaly = (type, explanation, involved) => {
-      const count = (counts.get(type) ?? 0) + 1
-      counts.set(type, count)
-      if (count > EXAMPLES_MAX) return
-      anomalies.push({
-        type,
+  const examples = new AnomalyExamples()
+  const results = byKey(operations, tally).map(([key, part]) => {
+    const report: ReportAnomaly = (type, explanation, involved) =>
+      examples.add(type, () => ({
         explanation: key === undefined ? explanation : `Key ${key}: ${explanation}`,
-        operations: involved.map((operation) => involve(operation, unit)),
-      })
-    }
-    reasons.push(tally.check(part, note, unit))
-  }
-  const more = [...counts].filter(([, n]) => n > EXAMPLES_MAX).map(([type, n]) => `${n} ${type}`)
-  const unknown = reasons.find((reason) => reason.unknown !== undefined)?.unknown
-  const verdict = anomalies.length > 0 ? 'invalid' : unknown !== undefined ? 'unknown' : 'valid'
-  const reason =
-    verdict === 'unknown'
-      ? unknown
-      : more.length > 0
-        ? `the first ${EXAMPLES_MAX} of each kind are listed: ${more.join(', ')}`
-        : reasons.find(({ remark }) => remark !== undefined)?.remark
-  return {
-    verdict,
-    model,
-    operations: operations.length,
-    anomalies,
-    ...(reason === undefined ? {} : { reason }),
-  }
+        operations: involved.map((operation) => toInvolvedOperation(operation, unit)),
+      }))
+    return tally.check(part, report, unit)
+  })
+  const { verdict, ...details } = examples.conclude({
+    unknown: results.find(({ unknown }) => unknown !== undefined)?.unknown,
+    remark: results.find(({ remark }) => remark !== undefined)?.remark,
+  })
+  return { verdict, model, operations: operations.length, ...details }
 }
 
-/** @throws UnknownOperationError */
+/** @throws HISTORY_OPERATION if the history has an operation that the model does not define */
 function byKey(operations: readonly Operation[], tally: Tally): [key: string | undefined, Operation[]][] {
   const parts = new Map<string, [string | undefined, Operation[]]>()
   for (const operation of operations) {
     const { f, key, invokedLine } = operation
-    if (!tally.operations.includes(f)) throw new UnknownOperationError(f, tally, invokedLine)
+    if (!tally.operations.includes(f)) throw unknownOperation(f, tally, invokedLine)
     const name = canonical(key)
     const part = parts.get(name)
     if (part !== undefined) part[1].push(operation)

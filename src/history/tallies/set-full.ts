@@ -1,27 +1,27 @@
 import { canonical } from '../../core/canonical.ts'
+import { malformedHistory } from '../errors.ts'
+import { formatHistoryValue } from '../format-value.ts'
 import { elementsOf } from '../linearizability/models.ts'
 import type { Operation } from '../linearizability/operation.ts'
-import { formatHistoryValue } from '../show.ts'
-import { MalformedHistoryError } from '../transactions/malformed.ts'
 import type { Tally } from './check-tally.ts'
 
 interface Element {
   readonly add: Operation
-  /** Since when it is known to be inside: the answer to an add, or to the first read that saw it. */
+  /** The position of the first response, to an add or a read, that proves that the element is in the set. */
   knownAt: number
-  /** Of the reads that saw it, the one that was sent last. */
+  /** The most recently started read that contained the element. */
   lastSeen: Operation | undefined
 }
 
 /**
- * A set that is added to and read as a whole: an element is lost when it is known to be inside, and reads which were sent after
- * that, and after every read that saw it, miss it. Reads may be stale in between; where they must not be, `set` checks
- * linearizability. An element that no such read was sent for is neither stable nor lost.
+ * Checks that a set loses no elements. An element is lost if the last read misses it, although the element
+ * was known to be in the set before that read started. Earlier reads may be stale. To forbid stale reads, use
+ * the model `set`.
  */
 export const setFull: Tally = {
   name: 'set-full',
   operations: ['add', 'read'],
-  check(operations, note, unit) {
+  check(operations, report, unit) {
     const elements = new Map<string, Element>()
     const reads: Operation[] = []
     for (const operation of operations) {
@@ -39,16 +39,16 @@ export const setFull: Tally = {
     for (const read of reads) {
       const seen = elementsOf(read.output)
       if (seen === undefined) {
-        const problem = `a read must answer a list of the elements, got ${formatHistoryValue(read.output)}`
-        throw new MalformedHistoryError(read.completedLine, problem, unit)
+        const problem = `a read must return a list of the elements, got ${formatHistoryValue(read.output)}`
+        throw malformedHistory(read.completedLine, problem, unit)
       }
       if (Array.isArray(read.output) && read.output.length !== seen.size) {
-        note('duplicated', 'A read answered an element twice.', [read])
+        report('duplicated', 'A read returned an element twice.', [read])
       }
       for (const name of seen) {
         const element = elements.get(name)
         if (element === undefined || element.add.invokedAt > read.completedAt) {
-          note('unexpected', `A read answered ${name}, which nobody had added.`, [read])
+          report('unexpected', `A read returned ${name}, which nobody had added.`, [read])
           continue
         }
         element.knownAt = Math.min(element.knownAt, read.completedAt)
@@ -56,7 +56,7 @@ export const setFull: Tally = {
           element.lastSeen = read
       }
     }
-    // Sent after the last read that saw an element, a read missed it.
+    // The read that started last decides whether an element is lost.
     const last = reads.reduce<Operation | undefined>(
       (a, b) => (a !== undefined && a.invokedAt > b.invokedAt ? a : b),
       undefined,
@@ -69,13 +69,15 @@ export const setFull: Tally = {
         continue
       }
       const when =
-        lastSeen === undefined ? 'and no read that was sent after that saw it' : 'was read, and then no more'
-      note('lost', `${formatHistoryValue(add.input)} was added ${when}.`, [
+        lastSeen === undefined
+          ? 'but no later read contained it'
+          : 'and read, but later reads did not contain it'
+      report('lost', `${formatHistoryValue(add.input)} was added ${when}.`, [
         add,
         ...(lastSeen === undefined ? [] : [lastSeen]),
         last,
       ])
     }
-    return stable === 0 ? { unknown: 'no element was seen by the read that was sent last' } : {}
+    return stable === 0 ? { unknown: 'the last read is missing or contains no added element' } : {}
   },
 }

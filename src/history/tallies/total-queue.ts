@@ -1,31 +1,31 @@
 import { canonical } from '../../core/canonical.ts'
-import { problemOfNothing } from '../linearizability/models.ts'
+import { malformedHistory } from '../errors.ts'
+import { formatHistoryValue } from '../format-value.ts'
+import { nullElementProblem } from '../linearizability/models.ts'
 import type { Operation } from '../linearizability/operation.ts'
-import { formatHistoryValue } from '../show.ts'
-import { MalformedHistoryError } from '../transactions/malformed.ts'
 import type { Tally } from './check-tally.ts'
 
 interface Value {
-  readonly put: Operation[]
-  readonly taken: Operation[]
+  readonly enqueued: Operation[]
+  readonly dequeued: Operation[]
 }
 
 /**
- * What goes in must come out: each enqueue that was answered has a dequeue, and nothing is dequeued that nobody enqueued. Order
- * and repetition do not matter. The history must end with the queue drained, or what is left inside counts as lost.
+ * Checks that every successfully enqueued value is dequeued, and that no other value appears. Order and
+ * duplicates do not matter. The history must end with an empty queue, because remaining values count as lost.
  *
- * A dequeue without an answer may have taken a value, and a drain without one any number.
+ * A dequeue without a response may have removed one value. A drain without a response may have removed all.
  */
 export const totalQueue: Tally = {
   name: 'total-queue',
   operations: ['enqueue', 'dequeue', 'drain'],
-  check(operations, note, unit) {
+  check(operations, report, unit) {
     const values = new Map<string, Value>()
-    const of = (value: unknown): Value => {
+    const entryOf = (value: unknown): Value => {
       const name = canonical(value)
       let known = values.get(name)
       if (known === undefined) {
-        known = { put: [], taken: [] }
+        known = { enqueued: [], dequeued: [] }
         values.set(name, known)
       }
       return known
@@ -35,59 +35,61 @@ export const totalQueue: Tally = {
     for (const operation of operations) {
       const { f, input, output, known } = operation
       if (f === 'enqueue') {
-        const problem = problemOfNothing(operation)
-        if (problem !== undefined) throw new MalformedHistoryError(operation.invokedLine, problem, unit)
+        const problem = nullElementProblem(operation)
+        if (problem !== undefined) throw malformedHistory(operation.invokedLine, problem, unit)
         enqueues++
-        of(input).put.push(operation)
+        entryOf(input).enqueued.push(operation)
       } else if (!known) unanswered += f === 'drain' ? Number.POSITIVE_INFINITY : 1
-      else if (f === 'drain') for (const value of drained(operation, unit)) of(value).taken.push(operation)
-      else if (output !== null && output !== undefined) of(output).taken.push(operation)
+      else if (f === 'drain')
+        for (const value of drained(operation, unit)) entryOf(value).dequeued.push(operation)
+      else if (output !== null && output !== undefined) entryOf(output).dequeued.push(operation)
     }
     const lost: Value[] = []
     let missing = 0
     let repeated = 0
     for (const value of values.values()) {
-      const { put, taken } = value
-      if (put.length === 0) {
-        note('unexpected', `${shown(value)} came out, which nobody put in.`, taken.slice(0, 4))
+      const { enqueued, dequeued } = value
+      if (enqueued.length === 0) {
+        report('unexpected', `${shown(value)} was dequeued but never enqueued.`, dequeued.slice(0, 4))
         continue
       }
-      const answered = put.filter(({ known }) => known).length
-      if (answered > taken.length) {
+      const completed = enqueued.filter(({ known }) => known).length
+      if (completed > dequeued.length) {
         lost.push(value)
-        missing += answered - taken.length
+        missing += completed - dequeued.length
       }
-      if (taken.length > put.length) repeated++
+      if (dequeued.length > enqueued.length) repeated++
     }
     if (missing > unanswered) {
       for (const value of lost) {
-        note('lost', `${shown(value)} was put in and never came out.`, [...value.put, ...value.taken])
+        report('lost', `${shown(value)} was enqueued but never dequeued.`, [
+          ...value.enqueued,
+          ...value.dequeued,
+        ])
       }
     }
-    if (enqueues === 0) return { unknown: 'nothing was put in' }
+    if (enqueues === 0) return { unknown: 'nothing was enqueued' }
     if (missing > 0 && missing <= unanswered) {
       return {
-        unknown: `${missing} values did not come out, which dequeues without an answer may have taken`,
+        unknown: `${missing} values are missing, but dequeues without a response may have removed them`,
       }
     }
     return repeated === 0
       ? {}
-      : { remark: `${repeated} values came out more often than they were put in, which total-queue allows` }
+      : {
+          remark: `${repeated} values were dequeued more often than they were enqueued, which total-queue allows`,
+        }
   },
 }
 
-function shown({ put, taken }: Value): string {
-  const [first] = put
+function shown({ enqueued, dequeued }: Value): string {
+  const [first] = enqueued
   if (first !== undefined) return formatHistoryValue(first.input)
-  const [out] = taken as [Operation]
+  const [out] = dequeued as [Operation]
   return out.f === 'drain' ? `A value of ${formatHistoryValue(out.output)}` : formatHistoryValue(out.output)
 }
 
 function drained({ output, completedLine }: Operation, unit: string): readonly unknown[] {
   if (Array.isArray(output)) return output
-  throw new MalformedHistoryError(
-    completedLine,
-    'a drain must answer the list of the values that it took',
-    unit,
-  )
+  throw malformedHistory(completedLine, 'a drain must return the list of dequeued values', unit)
 }

@@ -1,4 +1,4 @@
-/** Numbers, most active first. */
+/** A max-heap of the solver's variables, ordered by activity. */
 export class ActivityHeap {
   readonly #activity: Float64Array
   readonly #heap: number[] = []

@@ -1,246 +1,282 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction, and `a[i]! += 1` has no other short form
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
+/**
+ * Chooses one of two alternatives for every pair, so that a directed graph stays acyclic. Each alternative
+ * adds some edges to the graph.
+ *
+ * This is a small SAT solver with conflict-driven clause learning (Marques-Silva and Sakallah, GRASP). Each
+ * pair `v` is a variable: literal `2 * v` is its first alternative, and `2 * v + 1` is its second. The solver
+ * starts without clauses. Assigning a literal inserts its edges into an `IncrementalOrder`. If an edge closes
+ * a cycle, the literals on that cycle cannot all be true, and their negations form the conflict clause.
+ *
+ * The other parts are standard: two watched literals, first-UIP learning, activity-based decisions, phase
+ * saving and Luby restarts.
+ */
 import { ActivityHeap } from './activity-heap.ts'
 import { IncrementalOrder } from './incremental-order.ts'
 
-/**
- * Chooses one of two alternatives for every pair so that a directed graph stays acyclic: conflict-driven clause
- * learning (Marques-Silva and Sakallah, GRASP) over the choices, with the order of the graph kept while edges come and
- * go (Pearce and Kelly, "A Dynamic Topological Sort Algorithm", 2006). A cycle is a conflict whose clause is the
- * choices on it. Literal `2 v` is the first alternative of pair v, `2 v + 1` the second.
- */
 export interface Alternatives {
   readonly nodes: number
-  /** Edges that hold anyway, grouped by where they begin; acyclic. */
+  /** The fixed edges, grouped by source node. They must be acyclic. */
   readonly start: Int32Array
   readonly to: Int32Array
-  /** A topological order of them, which also guides the first choices. */
+  /** A topological order of the fixed edges. It also guides the first decisions. */
   readonly order: Int32Array
   readonly pairs: number
-  /** Calls `emit` for every edge that a literal brings. */
+  /** Calls `emit` for every edge that a literal adds. */
   edgesOf(literal: number, emit: (from: number, to: number) => void): void
-  /** The two nodes whose order tells the alternative to try first: first before second means the first alternative. */
+  /** Returns nodes `[a, b]`. If `a` currently precedes `b`, the solver prefers the first alternative. */
   hint(pair: number): readonly [number, number]
-  /** True when time is up. */
+  /** Returns true when time is up. */
   expired(): boolean
-  /** Conflicts after which the answer is `unknown`. Without it there is no such bound. */
+  /** The result is `unknown` after this many conflicts. Default: no limit. */
   readonly conflictsMax?: number
 }
 
 export type Choice =
   | { readonly kind: 'chosen'; readonly first: Uint8Array }
-  /** `pairs` were met in contradictions, the latest first. */
+  /** `pairs` lists the pairs that took part in conflicts, most recent first. */
   | { readonly kind: 'impossible'; readonly pairs: readonly number[]; readonly conflicts: number }
   | { readonly kind: 'unknown'; readonly reason: string }
 
 const LEARNED_LITERALS_MAX = 20_000_000
+const CONFLICTS_PER_RESTART = 200
 
 export function chooseAcyclic(problem: Alternatives): Choice {
-  const { pairs } = problem
-  const order = new IncrementalOrder(problem)
-
-  const value = new Int8Array(pairs) // 1 first alternative, -1 second, 0 open
-  const level = new Int32Array(pairs)
-  const reason: (readonly number[] | undefined)[] = new Array(pairs)
-  const saved = new Int8Array(pairs)
-  const activity = new Float64Array(pairs)
-  let bump = 1
-  const trail: number[] = []
-  const trailEdges: number[] = []
-  const levelStart: number[] = []
-  let head = 0
-  const watches: (readonly number[])[][] = Array.from({ length: pairs * 2 }, () => [])
-  let learned = 0
+  const solver = new Solver(problem)
+  const lastConflictOf = new Map<number, number>()
   let conflicts = 0
-
-  const heap = new ActivityHeap(activity)
-  for (let v = 0; v < pairs; v++) heap.push(v)
-
-  const truth = (literal: number): number => {
-    const x = value[literal >> 1] as number
-    return (literal & 1) === 0 ? x : -x
-  }
-  const assign = (literal: number, why: readonly number[] | undefined): void => {
-    const v = literal >> 1
-    value[v] = (literal & 1) === 0 ? 1 : -1
-    level[v] = levelStart.length
-    reason[v] = why
-    trail.push(literal)
-    trailEdges.push(-1)
-  }
-  const undoTo = (target: number): void => {
-    if (levelStart.length <= target) return
-    const keep = levelStart[target] as number
-    let edgesKept = order.edges
-    for (let i = trail.length - 1; i >= keep; i--) {
-      const v = (trail[i] as number) >> 1
-      saved[v] = value[v] as number
-      value[v] = 0
-      heap.push(v)
-      if ((trailEdges[i] as number) >= 0) edgesKept = trailEdges[i] as number
-    }
-    order.undoTo(edgesKept)
-    trail.length = keep
-    trailEdges.length = keep
-    levelStart.length = target
-    head = Math.min(head, keep)
-  }
-
-  /** Answers a clause whose literals are all false, or undefined. */
-  const propagate = (): readonly number[] | undefined => {
-    while (head < trail.length) {
-      const at = head++
-      const literal = trail[at] as number
-      if (trailEdges[at] === -1) {
-        trailEdges[at] = order.edges
-        let cycle: number[] | undefined
-        problem.edgesOf(literal, (u, v) => {
-          cycle ??= order.insert(u, v, literal)
-        })
-        if (cycle !== undefined) return cycle.map((l) => l ^ 1)
-      }
-      const falsified = literal ^ 1
-      const list = watches[falsified] as (readonly number[])[]
-      let kept = 0
-      for (let i = 0; i < list.length; i++) {
-        const clause = list[i] as number[]
-        if (clause[0] === falsified) {
-          clause[0] = clause[1] as number
-          clause[1] = falsified
-        }
-        if (truth(clause[0] as number) === 1) {
-          list[kept++] = clause
-          continue
-        }
-        let moved = false
-        for (let k = 2; k < clause.length; k++) {
-          if (truth(clause[k] as number) === -1) continue
-          clause[1] = clause[k] as number
-          clause[k] = falsified
-          watches[clause[1] as number]!.push(clause)
-          moved = true
-          break
-        }
-        if (moved) continue
-        list[kept++] = clause
-        if (truth(clause[0] as number) === -1) {
-          for (i++; i < list.length; i++) list[kept++] = list[i] as number[]
-          list.length = kept
-          return clause
-        }
-        assign(clause[0] as number, clause)
-      }
-      list.length = kept
-    }
-    return undefined
-  }
-
-  const seen = new Uint8Array(pairs)
-  /** First unique implication point: the learned clause, its asserting literal first. */
-  const analyze = (conflict: readonly number[]): number[] => {
-    const clause: number[] = [-1]
-    const touched: number[] = []
-    let open = 0
-    let at = trail.length - 1
-    let clauseNow: readonly number[] = conflict
-    let pivot = -1
-    for (;;) {
-      for (const literal of clauseNow) {
-        const v = literal >> 1
-        if (literal === pivot || seen[v] === 1 || level[v] === 0) continue
-        seen[v] = 1
-        touched.push(v)
-        activity[v]! += bump
-        heap.changed(v)
-        if (level[v] === levelStart.length) open++
-        else clause.push(literal)
-      }
-      while (seen[(trail[at] as number) >> 1] === 0) at--
-      pivot = trail[at--] as number
-      open--
-      if (open === 0) break
-      clauseNow = reason[pivot >> 1] as readonly number[]
-    }
-    clause[0] = pivot ^ 1
-    for (const v of touched) seen[v] = 0
-    bump *= 1.05
-    if (bump > 1e100) {
-      for (let v = 0; v < pairs; v++) activity[v]! *= 1e-100
-      bump *= 1e-100
-    }
-    return clause
-  }
-
-  let untilRestart = 200
   let restarts = 1
-  const involved = new Map<number, number>()
+  let untilRestart = CONFLICTS_PER_RESTART
   for (let steps = 0; ; steps++) {
-    const conflict = propagate()
+    const conflict = solver.propagate()
     if (conflict !== undefined) {
       conflicts++
-      if (conflicts < 100_000) for (const l of conflict) involved.set(l >> 1, conflicts)
-      // A cycle may lie below the current level once choices were undone: go back to where it arose.
-      let top = 0
-      for (const literal of conflict) top = Math.max(top, level[literal >> 1] as number)
-      if (top === 0) {
-        const latest = [...involved].sort((a, b) => b[1] - a[1])
+      if (conflicts < 100_000) for (const literal of conflict) lastConflictOf.set(literal >> 1, conflicts)
+      const level = solver.highestLevel(conflict)
+      if (level === 0) {
+        const latest = [...lastConflictOf].sort((a, b) => b[1] - a[1])
         return { kind: 'impossible', pairs: latest.map(([v]) => v), conflicts }
       }
-      if (conflicts === problem.conflictsMax) {
+      if (conflicts === problem.conflictsMax)
         return { kind: 'unknown', reason: `more than ${conflicts} conflicts` }
-      }
-      undoTo(top)
-      const clause = analyze(conflict)
-      let target = 0
-      for (let i = 1; i < clause.length; i++) {
-        const l = level[(clause[i] as number) >> 1] as number
-        if (l > target) {
-          target = l
-          const swap = clause[1] as number
-          clause[1] = clause[i] as number
-          clause[i] = swap
-        }
-      }
-      undoTo(target)
-      if (clause.length > 1) {
-        watches[clause[0] as number]!.push(clause)
-        watches[clause[1] as number]!.push(clause)
-        learned += clause.length
-        if (learned > LEARNED_LITERALS_MAX) {
-          return {
-            kind: 'unknown',
-            reason: `the search learned ${conflicts} conflicts and would need more memory`,
-          }
-        }
-      }
-      assign(clause[0] as number, clause.length > 1 ? clause : undefined)
+      // After backtracking, a cycle may involve only earlier decision levels. Analyze it at its own level.
+      solver.undoTo(level)
+      solver.learn(conflict)
+      if (solver.learnedLiterals > LEARNED_LITERALS_MAX)
+        return { kind: 'unknown', reason: `the search reached its memory limit after ${conflicts} conflicts` }
       if (--untilRestart <= 0) {
-        restarts++
-        untilRestart = 200 * luby(restarts)
-        undoTo(0)
+        untilRestart = CONFLICTS_PER_RESTART * luby(++restarts)
+        solver.undoTo(0)
       }
-    } else {
-      let v = heap.pop()
-      while (v !== -1 && value[v] !== 0) v = heap.pop()
-      if (v === -1) {
-        const first = new Uint8Array(pairs)
-        for (let i = 0; i < pairs; i++) first[i] = value[i] === 1 ? 1 : 0
-        return { kind: 'chosen', first }
-      }
-      levelStart.push(trail.length)
-      const [a, b] = problem.hint(v)
-      const prefersFirst = saved[v] !== 0 ? saved[v] === 1 : order.isBefore(a, b)
-      assign(v * 2 + (prefersFirst ? 0 : 1), undefined)
-    }
+    } else if (!solver.decide()) return { kind: 'chosen', first: solver.solution() }
     if ((steps & 63) === 0 && problem.expired()) {
-      return {
-        kind: 'unknown',
-        reason: `time was up after ${conflicts} conflicts in the search for an order of versions`,
-      }
+      const reason = `time was up after ${conflicts} conflicts in the search for a version order`
+      return { kind: 'unknown', reason }
     }
   }
 }
 
-/** 1, 1, 2, 1, 1, 2, 4, … (Luby, Sinclair, Zuckerman). */
+class Solver {
+  learnedLiterals = 0
+  readonly #problem: Alternatives
+  readonly #order: IncrementalOrder
+  /** For each variable: 1 for the first alternative, -1 for the second, 0 if unassigned. */
+  readonly #value: Int8Array
+  readonly #savedValue: Int8Array
+  readonly #level: Int32Array
+  /** For each variable: the clause that implied its value, if any. */
+  readonly #reason: (readonly number[] | undefined)[]
+  readonly #activity: Float64Array
+  readonly #heap: ActivityHeap
+  #bump = 1
+  /** The assigned literals in order. The first `#propagated` literals have been propagated. */
+  readonly #trail: number[] = []
+  #propagated = 0
+  /** For each trail entry: the mark that undoes its edges, or -1 if they are not inserted yet. */
+  readonly #trailEdges: number[] = []
+  readonly #levelStart: number[] = []
+  readonly #watches: number[][][]
+  readonly #seen: Uint8Array
+
+  constructor(problem: Alternatives) {
+    const { pairs } = problem
+    this.#problem = problem
+    this.#order = new IncrementalOrder(problem)
+    this.#value = new Int8Array(pairs)
+    this.#savedValue = new Int8Array(pairs)
+    this.#level = new Int32Array(pairs)
+    this.#reason = new Array(pairs)
+    this.#activity = new Float64Array(pairs)
+    this.#heap = new ActivityHeap(this.#activity)
+    this.#watches = Array.from({ length: pairs * 2 }, () => [])
+    this.#seen = new Uint8Array(pairs)
+    for (let v = 0; v < pairs; v++) this.#heap.push(v)
+  }
+
+  /** Assigns the most active unassigned variable. Returns false if all variables are assigned. */
+  decide(): boolean {
+    let v = this.#heap.pop()
+    while (v !== -1 && this.#value[v] !== 0) v = this.#heap.pop()
+    if (v === -1) return false
+    this.#levelStart.push(this.#trail.length)
+    const [a, b] = this.#problem.hint(v)
+    const saved = this.#savedValue[v]
+    const prefersFirst = saved !== 0 ? saved === 1 : this.#order.isBefore(a, b)
+    this.#assign(v * 2 + (prefersFirst ? 0 : 1), undefined)
+    return true
+  }
+
+  /** Propagates new assignments. On a conflict, returns a clause whose literals are all false. */
+  propagate(): readonly number[] | undefined {
+    while (this.#propagated < this.#trail.length) {
+      const at = this.#propagated++
+      const literal = this.#trail[at]!
+      if (this.#trailEdges[at] === -1) {
+        this.#trailEdges[at] = this.#order.edges
+        let cycle: number[] | undefined
+        this.#problem.edgesOf(literal, (u, v) => {
+          cycle ??= this.#order.insert(u, v, literal)
+        })
+        if (cycle !== undefined) return cycle.map((l) => l ^ 1)
+      }
+      const conflict = this.#updateWatches(literal ^ 1)
+      if (conflict !== undefined) return conflict
+    }
+    return undefined
+  }
+
+  /** Learns a clause from the conflict, backjumps, and assigns the literal that the clause implies. */
+  learn(conflict: readonly number[]): void {
+    const clause = this.#analyze(conflict)
+    let target = 0
+    for (let i = 1; i < clause.length; i++) {
+      const literal = clause[i]!
+      if (this.#level[literal >> 1]! <= target) continue
+      target = this.#level[literal >> 1]!
+      clause[i] = clause[1]!
+      clause[1] = literal
+    }
+    this.undoTo(target)
+    if (clause.length > 1) {
+      this.#watches[clause[0]!]!.push(clause)
+      this.#watches[clause[1]!]!.push(clause)
+      this.learnedLiterals += clause.length
+    }
+    this.#assign(clause[0]!, clause.length > 1 ? clause : undefined)
+  }
+
+  undoTo(level: number): void {
+    if (this.#levelStart.length <= level) return
+    const keep = this.#levelStart[level]!
+    let edgesKept = this.#order.edges
+    for (let i = this.#trail.length - 1; i >= keep; i--) {
+      const v = this.#trail[i]! >> 1
+      this.#savedValue[v] = this.#value[v]!
+      this.#value[v] = 0
+      this.#heap.push(v)
+      if (this.#trailEdges[i]! >= 0) edgesKept = this.#trailEdges[i]!
+    }
+    this.#order.undoTo(edgesKept)
+    this.#trail.length = keep
+    this.#trailEdges.length = keep
+    this.#levelStart.length = level
+    this.#propagated = Math.min(this.#propagated, keep)
+  }
+
+  highestLevel(clause: readonly number[]): number {
+    return clause.reduce((level, literal) => Math.max(level, this.#level[literal >> 1]!), 0)
+  }
+
+  solution(): Uint8Array {
+    return new Uint8Array(this.#value.map((value) => (value === 1 ? 1 : 0)))
+  }
+
+  #truth(literal: number): number {
+    const value = this.#value[literal >> 1]!
+    return (literal & 1) === 0 ? value : -value
+  }
+
+  #assign(literal: number, reason: readonly number[] | undefined): void {
+    const v = literal >> 1
+    this.#value[v] = (literal & 1) === 0 ? 1 : -1
+    this.#level[v] = this.#levelStart.length
+    this.#reason[v] = reason
+    this.#trail.push(literal)
+    this.#trailEdges.push(-1)
+  }
+
+  /** Visits the clauses that watch a literal that has just become false. Returns a conflict, if any. */
+  #updateWatches(falsified: number): readonly number[] | undefined {
+    const list = this.#watches[falsified]!
+    let kept = 0
+    for (let i = 0; i < list.length; i++) {
+      const clause = list[i]!
+      if (clause[0] === falsified) {
+        clause[0] = clause[1]!
+        clause[1] = falsified
+      }
+      const other = this.#truth(clause[0]!)
+      if (other !== 1 && this.#moveWatch(clause)) continue
+      list[kept++] = clause
+      if (other === 0) this.#assign(clause[0]!, clause)
+      if (other === -1) {
+        for (i++; i < list.length; i++) list[kept++] = list[i]!
+        list.length = kept
+        return clause
+      }
+    }
+    list.length = kept
+    return undefined
+  }
+
+  /** Moves the clause's second watch to a literal that is not false. Returns whether it found one. */
+  #moveWatch(clause: number[]): boolean {
+    for (let k = 2; k < clause.length; k++) {
+      const literal = clause[k]!
+      if (this.#truth(literal) === -1) continue
+      clause[k] = clause[1]!
+      clause[1] = literal
+      this.#watches[literal]!.push(clause)
+      return true
+    }
+    return false
+  }
+
+  /** Returns the clause of the first unique implication point, with its asserting literal first. */
+  #analyze(conflict: readonly number[]): number[] {
+    const seen = this.#seen
+    const learned: number[] = [-1]
+    const touched: number[] = []
+    let unresolved = 0
+    let at = this.#trail.length - 1
+    let pivot = -1
+    for (let clause = conflict; ; clause = this.#reason[pivot >> 1]!) {
+      for (const literal of clause) {
+        const v = literal >> 1
+        if (literal === pivot || seen[v] === 1 || this.#level[v] === 0) continue
+        seen[v] = 1
+        touched.push(v)
+        this.#activity[v]! += this.#bump
+        this.#heap.changed(v)
+        if (this.#level[v] === this.#levelStart.length) unresolved++
+        else learned.push(literal)
+      }
+      while (seen[this.#trail[at]! >> 1] === 0) at--
+      pivot = this.#trail[at--]!
+      if (--unresolved === 0) break
+    }
+    learned[0] = pivot ^ 1
+    for (const v of touched) seen[v] = 0
+    this.#bump *= 1.05
+    if (this.#bump > 1e100) {
+      for (let v = 0; v < this.#activity.length; v++) this.#activity[v]! *= 1e-100
+      this.#bump *= 1e-100
+    }
+    return learned
+  }
+}
+
+/** Returns element `i` of the restart sequence 1, 1, 2, 1, 1, 2, 4, … (Luby, Sinclair and Zuckerman). */
 function luby(i: number): number {
   let k = 1
   while ((1 << k) - 1 < i) k++

@@ -1,197 +1,229 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction, and `a[i]! += 1` has no other short form
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
+/**
+ * The axioms of the levels that can be decided in polynomial time (Biswas and Enea, "On the Complexity of
+ * Checking Transactional Consistency", OOPSLA 2019).
+ *
+ * All axioms have one form. A *reader* reads key x from a *source* transaction. If another *writer* of x is
+ * visible to that read, the writer must commit before the source. Otherwise the read would be stale. The
+ * paper calls these transactions t3, t1 and t2. The levels differ in which writers are visible:
+ *
+ * - read committed: the reader has read from the writer earlier in the same transaction;
+ * - read atomic: the reader reads from the writer at any point, or follows it in the same session;
+ * - causal: a path of session-order and wr edges leads from the writer to the reader.
+ *
+ * Visibility does not depend on the commit order, so no search is needed. Each forced order becomes a `CO`
+ * edge, and the level holds exactly if the graph stays acyclic. No writer can precede the initial state, so
+ * a read of the initial state with a visible writer is reported directly.
+ */
 import { CO, type Edges, type Outgoing, topologicalOrder } from './graph.ts'
-import { NIL, type TransactionHistory } from './history.ts'
+import { NIL, OK, type TransactionHistory } from './history.ts'
 import { PairTable } from './intern.ts'
 import type { DirectViolation, Reads } from './reads.ts'
 
-/**
- * The axioms of Biswas and Enea ("On the Complexity of Checking Transactional Consistency", OOPSLA 2019) for the levels
- * that can be decided in polynomial time. Each has the shape: when t3 reads x from t1, and t2 also writes x and is
- * visible to t3, then t2 commits before t1. They differ in what visible means. The forced orders are added to `edges`
- * as `CO`, explained by the read; a read of the initial state with a visible writer is a finding at once. The level
- * holds exactly when the session order, wr and all forced orders together are acyclic.
- */
 export interface AxiomInput {
   readonly history: TransactionHistory
   readonly reads: Reads
+  /** Receives the forced orders. */
   readonly edges: Edges
   readonly sessionOrder: boolean
+  /** The anomaly type of the entries in `findings`. */
+  readonly type: string
+  /** Receives the stale reads of the initial state. */
   readonly findings: DirectViolation[]
 }
 
-/** Read committed: t2 was read earlier in t3. */
-export function forceReadCommitted(input: AxiomInput): void {
-  const { history: h, reads } = input
-  const wrote = writesByTransaction(h, reads)
-  const lastReadOf = new Int32Array(h.keys).fill(-1)
-  const earlierRead = new Int32Array(h.kind.length)
-  for (let t3 = 0; t3 < h.transactions; t3++) {
-    const begin = h.first[t3] as number
-    const end = h.first[t3 + 1] as number
-    let count = 0
-    for (let op = begin; op < end; op++) {
-      if ((reads.source[op] as number) < NIL) continue
-      const key = h.key[op] as number
-      earlierRead[op] = (lastReadOf[key] as number) >= begin ? (lastReadOf[key] as number) : -1
-      lastReadOf[key] = op
-      count++
-    }
-    if (count < 2) continue
-    const met = new Set<number>()
-    for (let op = begin; op < end; op++) {
-      const seen = reads.source[op] as number
-      if (seen < 0) continue
-      const t2 = reads.transactionOf[seen] as number
-      if (met.has(t2)) continue
-      met.add(t2)
-      const from = h.first[t2] as number
-      const to = h.first[t2 + 1] as number
-      if (to - from <= count) {
-        for (let w = from; w < to; w++) {
-          if (reads.installed[w] === 0) continue
-          for (let r = lastReadOf[h.key[w] as number] as number; r > op; r = earlierRead[r] as number)
-            force(input, t2, r, 'non-monotonic-read')
-        }
-      } else {
-        for (let r = op + 1; r < end; r++) {
-          if ((reads.source[r] as number) >= NIL && wrote.find(h.key[r] as number, t2) >= 0)
-            force(input, t2, r, 'non-monotonic-read')
-        }
-      }
-    }
-  }
-}
-
-/** Read atomic: t2 was read in t3, or comes before it in its session. */
-export function forceReadAtomic(input: AxiomInput): void {
-  const { history: h, reads } = input
-  const wrote = writesByTransaction(h, reads)
-  const lastReadOf = new Int32Array(h.keys).fill(-1)
-  const earlierRead = new Int32Array(h.kind.length)
-  const inSession = new PairTable()
-  const lastInSession: number[] = []
-  for (let t3 = 0; t3 < h.transactions; t3++) {
-    if (reads.committed[t3] === 0) continue
-    const begin = h.first[t3] as number
-    const end = h.first[t3 + 1] as number
-    const session = h.session[t3] as number
-    const met = new Set<number>()
-    let count = 0
-    for (let op = begin; op < end; op++) {
-      const seen = reads.source[op] as number
-      if (seen < NIL) continue
-      const key = h.key[op] as number
-      earlierRead[op] = (lastReadOf[key] as number) >= begin ? (lastReadOf[key] as number) : -1
-      lastReadOf[key] = op
-      count++
-      if (seen >= 0) met.add(reads.transactionOf[seen] as number)
-      if (!input.sessionOrder) continue
-      const slot = inSession.find(key, session)
-      if (slot >= 0) force(input, lastInSession[slot] as number, op, 'fractured-read')
-    }
-    if (count > 1) {
-      for (const t2 of met) {
-        const from = h.first[t2] as number
-        const to = h.first[t2 + 1] as number
-        if (to - from <= count) {
-          for (let w = from; w < to; w++) {
-            if (reads.installed[w] === 0) continue
-            for (let r = lastReadOf[h.key[w] as number] as number; r >= begin; r = earlierRead[r] as number)
-              force(input, t2, r, 'fractured-read')
-          }
-        } else {
-          for (let r = begin; r < end; r++) {
-            if ((reads.source[r] as number) >= NIL && wrote.find(h.key[r] as number, t2) >= 0)
-              force(input, t2, r, 'fractured-read')
-          }
-        }
-      }
-    }
-    if (!input.sessionOrder || h.status[t3] !== 0) continue
-    for (let op = begin; op < end; op++) {
-      if (reads.installed[op] === 1) lastInSession[inSession.add(h.key[op] as number, session)] = t3
-    }
-  }
-}
-
-/** Bytes that vector clocks may take before the causal check answers unknown. */
+const FINDINGS_MAX = 16
+/** If the vector clocks need more memory than this, the verdict of the causal check is `unknown`. */
 const CLOCK_BYTES_MAX = 1 << 29
 
+export function forceReadCommitted(input: AxiomInput): void {
+  const { history: h, reads } = input
+  const index = new ReadIndex(input)
+  for (let reader = 0; reader < h.transactions; reader++) {
+    if (index.load(reader) < 2) continue
+    const visible = new Set<number>()
+    for (let read = h.first[reader]!; read < h.first[reader + 1]!; read++) {
+      const source = reads.source[read]!
+      if (source < 0) continue
+      const writer = reads.transactionOf[source]!
+      if (visible.has(writer)) continue
+      visible.add(writer)
+      index.forceVisible(writer, read + 1)
+    }
+  }
+}
+
+export function forceReadAtomic(input: AxiomInput): void {
+  const { history: h, reads, sessionOrder } = input
+  const index = new ReadIndex(input)
+  // `slots` numbers the pairs (key, session), and `lastWriter` has the latest writer for each pair.
+  const slots = new PairTable()
+  const lastWriter: number[] = []
+  for (let reader = 0; reader < h.transactions; reader++) {
+    if (reads.committed[reader] === 0) continue
+    const begin = h.first[reader]!
+    const end = h.first[reader + 1]!
+    const session = h.session[reader]!
+    const visible = new Set<number>()
+    for (let read = begin; read < end; read++) {
+      const source = reads.source[read]!
+      if (source < NIL) continue
+      if (source >= 0) visible.add(reads.transactionOf[source]!)
+      const slot = sessionOrder ? slots.find(h.key[read]!, session) : -1
+      if (slot >= 0) force(input, lastWriter[slot]!, read)
+    }
+    if (index.load(reader) > 1) for (const writer of visible) index.forceVisible(writer, begin)
+    if (!sessionOrder || h.status[reader] !== OK) continue
+    for (let op = begin; op < end; op++) {
+      if (reads.installed[op] === 1) lastWriter[slots.add(h.key[op]!, session)] = reader
+    }
+  }
+}
+
+/** Indexes the external reads of one transaction at a time by key. */
+class ReadIndex {
+  readonly #input: AxiomInput
+  readonly #writes: PairTable
+  /** Together, these two arrays form one linked list of reads per key, latest read first. */
+  readonly #lastReadOf: Int32Array
+  readonly #previousRead: Int32Array
+  #count = 0
+  #end = 0
+
+  constructor(input: AxiomInput) {
+    const { history: h, reads } = input
+    this.#input = input
+    this.#writes = writesByTransaction(h, reads)
+    this.#lastReadOf = new Int32Array(h.keys).fill(-1)
+    this.#previousRead = new Int32Array(h.kind.length)
+  }
+
+  /** Indexes a transaction and returns its number of external reads. Load transactions in ascending order. */
+  load(reader: number): number {
+    const { history: h, reads } = this.#input
+    this.#end = h.first[reader + 1]!
+    this.#count = 0
+    for (let read = h.first[reader]!; read < this.#end; read++) {
+      if (reads.source[read]! < NIL) continue
+      const key = h.key[read]!
+      this.#previousRead[read] = this.#lastReadOf[key]!
+      this.#lastReadOf[key] = read
+      this.#count++
+    }
+    return this.#count
+  }
+
+  /** Applies the axiom to each read from `firstRead` onwards whose key `writer` wrote. */
+  forceVisible(writer: number, firstRead: number): void {
+    const input = this.#input
+    const { history: h, reads } = input
+    const from = h.first[writer]!
+    const to = h.first[writer + 1]!
+    // Iterate over the smaller transaction, so that one huge transaction does not make the check quadratic.
+    if (to - from > this.#count) {
+      for (let read = firstRead; read < this.#end; read++) {
+        if (reads.source[read]! >= NIL && this.#writes.find(h.key[read]!, writer) >= 0)
+          force(input, writer, read)
+      }
+      return
+    }
+    for (let write = from; write < to; write++) {
+      if (reads.installed[write] === 0) continue
+      for (let read = this.#lastReadOf[h.key[write]!]!; read >= firstRead; read = this.#previousRead[read]!)
+        force(input, writer, read)
+    }
+  }
+}
+
 /**
- * Causal: t2 happens before t3 (session order and wr, transitively). `happensBefore` must be acyclic and hold exactly
- * those edges. Vector clocks over sessions: linear in transactions times sessions. Answers a reason when it cannot.
+ * Computes visibility with vector clocks, so time and memory grow with transactions times sessions.
+ * `happensBefore` must be acyclic and contain exactly the session-order and wr edges.
+ * Returns a reason if the history is too large.
  */
 export function forceCausal(input: AxiomInput, happensBefore: Outgoing): string | undefined {
   const { history: h, reads } = input
-  // An unanswered transaction may take effect after its session went on, so it forms a session of its own.
-  const lane = new Int32Array(h.transactions).fill(-1)
-  const position = new Int32Array(h.transactions)
-  const lengths: number[] = []
-  const members: number[][] = []
-  const laneOfSession = new Int32Array(h.sessions).fill(-1)
-  for (let t = 0; t < h.transactions; t++) {
-    if (reads.committed[t] === 0) continue
-    const session = h.session[t] as number
-    let l = laneOfSession[session] as number
-    if (h.status[t] !== 0 || l === -1 || !input.sessionOrder) {
-      l = lengths.length
-      lengths.push(0)
-      members.push([])
-      if (h.status[t] === 0) laneOfSession[session] = l
-    }
-    lane[t] = l
-    position[t] = lengths[l]!++
-    members[l]!.push(t)
+  const lanes = assignLanes(input)
+  const { laneOf, position, members } = lanes
+  const width = members.length
+  if (width * h.transactions * 4 > CLOCK_BYTES_MAX) {
+    return `the vector clocks for ${width} sessions and ${h.transactions} transactions exceed the memory limit of the causal check`
   }
-  const lanes = lengths.length
-  if (lanes * h.transactions * 4 > CLOCK_BYTES_MAX) {
-    return `${lanes} sessions of ${h.transactions} transactions need more memory for vector clocks than the checker takes`
-  }
-  // Per key and lane, the positions of the writers, ascending.
-  const table = new PairTable()
-  const writers: number[][] = []
-  const lanesOf: number[][] = Array.from({ length: h.keys }, () => [])
-  for (let t = 0; t < h.transactions; t++) {
-    for (let op = h.first[t] as number; op < (h.first[t + 1] as number); op++) {
-      if (reads.installed[op] === 0) continue
-      const key = h.key[op] as number
-      const slot = table.add(key, lane[t] as number)
-      if (slot === writers.length) {
-        writers.push([])
-        lanesOf[key]!.push(slot)
-      }
-      writers[slot]!.push(position[t] as number)
-    }
-  }
-  const clock = new Int32Array(lanes * h.transactions).fill(-1)
+  const { slots, slotsOfKey, writerPositions } = indexWriters(input, lanes)
+  // Row t has, for each lane, the position of the last transaction that happens before t.
+  const clock = new Int32Array(width * h.transactions).fill(-1)
   for (const t of topologicalOrder(happensBefore)) {
-    if (lane[t] === undefined || (lane[t] as number) < 0) continue
-    const row = t * lanes
-    for (let op = h.first[t] as number; op < (h.first[t + 1] as number); op++) {
-      const source = reads.source[op] as number
+    if (laneOf[t]! < 0) continue
+    const row = t * width
+    for (let read = h.first[t]!; read < h.first[t + 1]!; read++) {
+      const source = reads.source[read]!
       if (source < NIL) continue
-      for (const slot of lanesOf[h.key[op] as number] as number[]) {
-        const l = table.token(slot)
-        const seen = clock[row + l] as number
-        const known =
-          source >= 0 ? (clock[(reads.transactionOf[source] as number) * lanes + l] as number) : -1
-        if (seen <= known) continue
-        const at = lastAtMost(writers[slot] as number[], seen)
-        // A writer that happens before the one that was read says nothing new.
-        if (at < 0 || at <= known) continue
-        force(input, members[l]![at] as number, op, 'causal-violation')
+      for (const slot of slotsOfKey[h.key[read]!]!) {
+        const lane = slots.token(slot)
+        const seenByReader = clock[row + lane]!
+        const seenBySource = source >= 0 ? clock[reads.transactionOf[source]! * width + lane]! : -1
+        if (seenByReader <= seenBySource) continue
+        const lastVisible = lastAtMost(writerPositions[slot]!, seenByReader)
+        // A writer that already happens before the source needs no extra edge.
+        if (lastVisible > seenBySource) force(input, members[lane]![lastVisible]!, read)
       }
     }
-    const own = clock[row + (lane[t] as number)] as number
-    clock[row + (lane[t] as number)] = Math.max(own, position[t] as number)
-    for (let i = happensBefore.start[t] as number; i < (happensBefore.start[t + 1] as number); i++) {
-      const to = (happensBefore.to[i] as number) * lanes
-      for (let l = 0; l < lanes; l++) {
-        if ((clock[row + l] as number) > (clock[to + l] as number)) clock[to + l] = clock[row + l] as number
+    const own = row + laneOf[t]!
+    clock[own] = Math.max(clock[own]!, position[t]!)
+    for (let i = happensBefore.start[t]!; i < happensBefore.start[t + 1]!; i++) {
+      const successor = happensBefore.to[i]! * width
+      for (let lane = 0; lane < width; lane++) {
+        if (clock[row + lane]! > clock[successor + lane]!) clock[successor + lane] = clock[row + lane]!
       }
     }
   }
   return undefined
+}
+
+/** A lane is a sequence of transactions that has one entry in each vector clock. Usually it is a session. */
+interface ClockLanes {
+  /** The lane of each transaction, or -1 if the transaction did not commit. */
+  readonly laneOf: Int32Array
+  /** The position of each transaction in its lane. */
+  readonly position: Int32Array
+  readonly members: readonly (readonly number[])[]
+}
+
+function assignLanes({ history: h, reads, sessionOrder }: AxiomInput): ClockLanes {
+  const laneOf = new Int32Array(h.transactions).fill(-1)
+  const position = new Int32Array(h.transactions)
+  const members: number[][] = []
+  const laneOfSession = new Int32Array(h.sessions).fill(-1)
+  for (let t = 0; t < h.transactions; t++) {
+    if (reads.committed[t] === 0) continue
+    const session = h.session[t]!
+    let lane = laneOfSession[session]!
+    // A transaction without a response may commit after its session has continued, so it needs its own lane.
+    if (h.status[t] !== OK || lane === -1 || !sessionOrder) {
+      lane = members.push([]) - 1
+      if (h.status[t] === OK) laneOfSession[session] = lane
+    }
+    laneOf[t] = lane
+    position[t] = members[lane]!.push(t) - 1
+  }
+  return { laneOf, position, members }
+}
+
+/** Assigns a slot to each pair (key, lane), and lists the positions of its writers in ascending order. */
+function indexWriters({ history: h, reads }: AxiomInput, { laneOf, position }: ClockLanes) {
+  const slots = new PairTable()
+  const writerPositions: number[][] = []
+  const slotsOfKey: number[][] = Array.from({ length: h.keys }, () => [])
+  for (let op = 0; op < reads.installed.length; op++) {
+    if (reads.installed[op] === 0) continue
+    const writer = reads.transactionOf[op]!
+    const slot = slots.add(h.key[op]!, laneOf[writer]!)
+    if (slot === writerPositions.length) {
+      writerPositions.push([])
+      slotsOfKey[h.key[op]!]!.push(slot)
+    }
+    writerPositions[slot]!.push(position[writer]!)
+  }
+  return { slots, slotsOfKey, writerPositions }
 }
 
 function lastAtMost(sorted: number[], limit: number): number {
@@ -199,35 +231,35 @@ function lastAtMost(sorted: number[], limit: number): number {
   let high = sorted.length
   while (low < high) {
     const middle = (low + high) >> 1
-    if ((sorted[middle] as number) <= limit) low = middle + 1
+    if (sorted[middle]! <= limit) low = middle + 1
     else high = middle
   }
-  return low === 0 ? -1 : (sorted[low - 1] as number)
+  return low === 0 ? -1 : sorted[low - 1]!
 }
 
-/** t2 is visible to the read `op` and writes its key: it must precede whom `op` read from. */
-function force(input: AxiomInput, t2: number, op: number, type: string): void {
-  const { history: h, reads, edges, findings } = input
-  const t3 = reads.transactionOf[op] as number
-  const seen = reads.source[op] as number
-  if (t2 === t3) return
-  if (seen !== NIL) {
-    edges.add(t2, reads.transactionOf[seen] as number, CO, op)
+/** Orders `writer` before the source of `read`. The writer wrote the same key and is visible to the read. */
+function force(input: AxiomInput, writer: number, read: number): void {
+  const { history: h, reads, edges, type, findings } = input
+  const reader = reads.transactionOf[read]!
+  const source = reads.source[read]!
+  if (writer === reader) return
+  if (source !== NIL) {
+    edges.add(writer, reads.transactionOf[source]!, CO, read)
     return
   }
-  if (findings.length >= 16) return
-  const key = h.showKey(h.key[op] as number)
+  if (findings.length >= FINDINGS_MAX) return
+  const key = h.showKey(h.key[read]!)
   findings.push({
     type,
-    transactions: [t2, t3],
-    text: `${h.showTransaction(t3)} read the initial state of ${key} although it had seen ${h.showTransaction(t2)}, which wrote ${key}.`,
+    transactions: [writer, reader],
+    text: `${h.showTransaction(reader)} read the initial state of ${key} although it had seen ${h.showTransaction(writer)}, which wrote ${key}.`,
   })
 }
 
 function writesByTransaction(h: TransactionHistory, reads: Reads): PairTable {
   const table = new PairTable()
   for (let op = 0; op < reads.installed.length; op++) {
-    if (reads.installed[op] === 1) table.add(h.key[op] as number, reads.transactionOf[op] as number)
+    if (reads.installed[op] === 1) table.add(h.key[op]!, reads.transactionOf[op]!)
   }
   return table
 }

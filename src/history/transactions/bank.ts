@@ -1,26 +1,26 @@
+import { malformedEvent, placeOfEvent } from '../errors.ts'
 import type { Anomaly, Conclusion } from '../verdict.ts'
 import { exactSum } from './exact-sum.ts'
 import type { OperationLike } from './formats/from-operations.ts'
-import { MalformedHistoryError } from './malformed.ts'
 
 export interface BankOptions {
-  /** What all balances add up to. Without it, what the first read added up to. */
+  /** The expected sum of all balances. Default: the sum of the first read. */
   readonly total?: number
   /** Whether a balance may be below zero. Default false. */
   readonly negativeBalances?: boolean
 }
 
 const EXAMPLES_MAX = 16
-/** Balances of a read that an anomaly shows. */
+/** An anomaly shows at most this many balances of a read. */
 const SHOWN_MAX = 12
 
 /**
- * Jepsen's bank: `read` answers a map of account to balance, `transfer` moves money from one account to another, so
- * every read must add up to the same total. Reads that answered are checked; transfers need not be.
+ * Checks Jepsen's bank workload. A `read` returns a map from account to balance, and a `transfer` moves money
+ * between accounts. Every successful read must therefore have the same total. Transfers are not checked.
  *
- * `valid` says that money was conserved in every read, not that the run was serializable: record micro-operations and
- * check `rw-register` for that.
- * @throws MalformedHistoryError when a read's value is no map of numbers.
+ * `valid` means that money was conserved in every read, not that the run was serializable. To check
+ * serializability, record micro-operations and use the model `rw-register`.
+ * @throws HISTORY_MALFORMED if the value of a read is not a map of numbers
  */
 export function checkBank(
   operations: Iterable<OperationLike>,
@@ -29,7 +29,6 @@ export function checkBank(
   const anomalies: Anomaly[] = []
   let total = options.total === undefined ? undefined : exactSum([options.total])
   let totalFrom = options.total === undefined ? '' : 'the expected total'
-  let reads = 0
   let index = 0
   let accounts: string | undefined
   let operationsSeen = 0
@@ -37,77 +36,68 @@ export function checkBank(
     const at = index++
     if (word(op.type) !== 'invoke') operationsSeen++
     if (word(op.type) !== 'ok' || word(op.f) !== 'read') continue
-    const name = op.line === undefined ? `operation ${at}` : `line ${op.line}`
-    const balances = entries(op.value)
-    if (balances === undefined) {
-      throw new MalformedHistoryError(
-        op.line ?? at,
-        'a read of a bank must answer a map of account to balance',
-        op.line === undefined ? 'operation' : 'line',
-      )
-    }
-    const note = (type: string, explanation: string): void => {
+    const name = placeOfEvent(op, at)
+    const balances = balancesOf(op, at)
+    const report = (type: string, explanation: string): void => {
       if (anomalies.filter((a) => a.type === type).length >= EXAMPLES_MAX) return
-      const shown = balances
-        .slice(0, SHOWN_MAX)
-        .map(([account, balance]) => `${account}: ${balance ?? 'nil'}`)
-      const more = balances.length > SHOWN_MAX ? ', …' : ''
-      const read = `read { ${shown.join(', ')}${more} }`
+      const read = showRead(balances)
       anomalies.push({
         type,
         explanation,
         operations: [{ name, session: word(op.process), status: 'ok', operations: [read], completedAt: at }],
       })
     }
-    reads++
-    const known: (number | bigint)[] = []
-    let missing = false
+    const amounts: (number | bigint)[] = []
     for (const [account, balance] of balances) {
-      if (balance === null || balance === undefined) {
-        missing = true
-        note('nil-balance', `${name} read no balance of account ${account}.`)
+      if (balance === null) {
+        report('nil-balance', `${name} read nil as the balance of account ${account}.`)
         continue
       }
-      if (typeof balance !== 'bigint' && !Number.isFinite(balance)) {
-        throw new MalformedHistoryError(
-          op.line ?? at,
-          `the balance of account ${account} is no number`,
-          op.line === undefined ? 'operation' : 'line',
-        )
-      }
-      known.push(balance as number | bigint)
-      if (Number(balance) < 0 && options.negativeBalances !== true) {
-        note('negative-balance', `${name} read ${balance} in account ${account}.`)
-      }
+      amounts.push(balance)
+      if (balance < 0 && options.negativeBalances !== true)
+        report('negative-balance', `${name} read ${balance} in account ${account}.`)
     }
     const seen = balances
       .map(([account]) => account)
       .sort()
       .join(', ')
-    if (accounts === undefined) accounts = seen
-    else if (accounts !== seen)
-      note('unexpected-accounts', `${name} read the accounts ${seen}; an earlier read ${accounts}.`)
-    if (missing) continue
-    const sum = exactSum(known)
+    accounts ??= seen
+    if (accounts !== seen)
+      report('unexpected-accounts', `${name} read the accounts ${seen}, but an earlier read saw ${accounts}.`)
+    if (amounts.length < balances.length) continue
+    const sum = exactSum(amounts)
     if (total === undefined) {
       total = sum
-      totalFrom = `the first read (${name})`
+      totalFrom = `the total of the first read (${name})`
     } else if (sum !== total) {
-      note(
+      report(
         'wrong-total',
-        `${name} read balances that add up to ${sum}; ${totalFrom} says ${total}. It saw one side of a transfer and not the other, or an update was lost.`,
+        `${name} read balances that add up to ${sum}, but ${totalFrom} is ${total}. The read saw only one side of a transfer, or an update was lost.`,
       )
     }
   }
-  if (anomalies.length > 0) return { verdict: 'invalid', anomalies, operations: operationsSeen }
-  if (reads === 0)
-    return {
-      verdict: 'unknown',
-      anomalies,
-      operations: operationsSeen,
-      reason: 'no read answered, so nothing is known of the balances',
-    }
-  return { verdict: 'valid', anomalies, operations: operationsSeen }
+  const result = { anomalies, operations: operationsSeen }
+  if (accounts === undefined)
+    return { verdict: 'unknown', ...result, reason: 'no read succeeded, so the balances are unknown' }
+  return { verdict: anomalies.length > 0 ? 'invalid' : 'valid', ...result }
+}
+
+type AccountBalance = readonly [account: string, balance: number | bigint | null]
+
+function balancesOf(read: OperationLike, at: number): AccountBalance[] {
+  const balances = entries(read.value)
+  if (balances === undefined)
+    throw malformedEvent(read, at, 'a read must return a map from account to balance')
+  return balances.map(([account, balance = null]) => {
+    if (balance !== null && typeof balance !== 'bigint' && !Number.isFinite(balance))
+      throw malformedEvent(read, at, `balance of account ${account} is not a number`)
+    return [account, balance] as AccountBalance
+  })
+}
+
+function showRead(balances: readonly AccountBalance[]): string {
+  const shown = balances.slice(0, SHOWN_MAX).map(([account, balance]) => `${account}: ${balance ?? 'nil'}`)
+  return `read { ${shown.join(', ')}${balances.length > SHOWN_MAX ? ', …' : ''} }`
 }
 
 function entries(value: unknown): [string, unknown][] | undefined {

@@ -1,9 +1,12 @@
-import { checkArguments, checkOptions, isBoolean, isObject, isOneOf, show } from '../../core/arguments.ts'
+import * as v from 'valibot'
+import { checkArguments, show } from '../../core/arguments.ts'
+import { type EntriesOf, flag, oneOf, resolveOptions } from '../../core/option-schemas.ts'
+import { expiredOption, totalOption } from '../options.ts'
 import type { Anomaly, ExplainedStep, InvolvedOperation, Verdict } from '../verdict.ts'
 import { type BankOptions, checkBank } from './bank.ts'
-import { checkIsolationLevel, type TransactionVerdict } from './check.ts'
+import { checkIsolationLevel, type TransactionVerdict } from './check-isolation-level.ts'
 import { type OperationLike, transactionsFromOperations } from './formats/from-operations.ts'
-import { INFO, NIL, NOT_RECORDED, OK, READ, READ_LIST, type TransactionHistory } from './history.ts'
+import { NOT_RECORDED, READ, READ_LIST, STATUS_NAMES, type TransactionHistory } from './history.ts'
 import { LEVEL_RULES, LEVELS, type Level } from './levels.ts'
 import { findLongForks, keyWrittenTwice } from './long-fork.ts'
 import { decideByRealTime } from './real-time-order.ts'
@@ -12,44 +15,43 @@ import { checkSets } from './set-add.ts'
 export const TRANSACTION_MODELS = ['list-append', 'rw-register', 'bank', 'set', 'long-fork'] as const
 export type TransactionModel = (typeof TRANSACTION_MODELS)[number]
 
-/** What a check of transactions found; it is timed by whoever read the history, too. */
+/** The verdict on a history of transactions. `checkHistory` adds the duration, which includes parsing. */
 export type TransactionCheck = Omit<Verdict, 'seconds'> & { readonly model: TransactionModel }
 
 export interface CheckTransactionsInput extends BankOptions {
   readonly model: TransactionModel
-  /** Default: `serializable`, and for `long-fork` `snapshot-isolation`. */
+  /** Default: `snapshot-isolation` for `long-fork`, otherwise `serializable`. */
   readonly level?: Level
-  /** True when time is up: the answer is then `unknown` unless it is known already. */
+  /** Returns true when time is up. The verdict is then `unknown`, unless it is already decided. */
   readonly expired?: () => boolean
-  /** Overrules whether the order within a session counts, which else follows from the level and the format. */
+  /** Whether session order counts. By default, the level and the format decide. */
   readonly sessionOrder?: boolean
 }
 
+const Options = v.object({
+  model: oneOf(...TRANSACTION_MODELS),
+  level: v.optional(oneOf(...LEVELS)),
+  total: totalOption,
+  negativeBalances: v.optional(flag),
+  sessionOrder: v.optional(flag),
+  expired: expiredOption,
+} satisfies EntriesOf<CheckTransactionsInput>)
+
 /**
- * Checks a history of transactions: one that a parser made, or operations as Jepsen's tools record them.
- * Guarantee: `valid` is proved, `invalid` is shown, and what is neither is `unknown` with the reason.
+ * Checks a history of transactions. The input is the result of a parser, or operations in Jepsen's format.
+ * Guarantee: `valid` is proved, `invalid` comes with an anomaly, and `unknown` comes with a reason.
  */
 export function checkTransactions(
   input: TransactionHistory | Iterable<OperationLike>,
   options: CheckTransactionsInput,
 ): TransactionCheck {
-  checkArguments('checkTransactions', isObject('options', options))
-  const { model, total, negativeBalances, sessionOrder } = options
-  checkOptions(
+  const { model, expired, sessionOrder } = resolveOptions('checkTransactions', Options, options)
+  checkArguments(
     'checkTransactions',
-    options,
-    ['model', 'level', 'total', 'negativeBalances', 'sessionOrder', 'expired'],
-    [
-      isOneOf('model', model, TRANSACTION_MODELS),
-      options.level === undefined || isOneOf('level', options.level, LEVELS),
-      total === undefined || Number.isFinite(total) || `total must be a number, got ${show(total)}`,
-      negativeBalances === undefined || isBoolean('negativeBalances', negativeBalances),
-      sessionOrder === undefined || isBoolean('sessionOrder', sessionOrder),
-      (typeof input === 'object' &&
-        input !== null &&
-        (isOperations(input) || (model !== 'bank' && typeof input.transactions === 'number'))) ||
-        `the first argument must be operations, or what a parser of histories gave, got ${show(input)}`,
-    ],
+    (typeof input === 'object' &&
+      input !== null &&
+      (isOperations(input) || (model !== 'bank' && typeof input.transactions === 'number'))) ||
+      `the first argument must be operations or a parsed history, got ${show(input)}`,
   )
   if (model === 'bank') {
     if (!isOperations(input)) throw new TypeError('the bank model takes operations')
@@ -60,34 +62,28 @@ export function checkTransactions(
       : {
           ...conserved,
           model,
-          reason: `every read adds up; ${level} is not looked at: rw-register does that`,
+          reason: `every read has the same total, but ${level} was not checked; use the model rw-register to check a level`,
         }
   }
   const level = options.level ?? (model === 'long-fork' ? 'snapshot-isolation' : 'serializable')
   const h = isOperations(input)
     ? transactionsFromOperations(input, model === 'long-fork' ? 'rw-register' : model)
     : input
-  const how = {
-    level,
-    ...(options.expired === undefined ? {} : { expired: options.expired }),
-    ...(options.sessionOrder === undefined ? {} : { sessionOrder: options.sessionOrder }),
-  }
-  let verdict: TransactionVerdict
-  if (model === 'set') verdict = checkSets(h, how)
-  else if (model === 'long-fork') verdict = withForks(h, checkIsolationLevel(h, how), level)
-  else verdict = checkIsolationLevel(h, how)
-  if (verdict.verdict === 'unknown' && model !== 'long-fork') verdict = decideByRealTime(h, verdict, how)
+  const isolation = { level, expired, sessionOrder }
+  let verdict = model === 'set' ? checkSets(h, isolation) : checkIsolationLevel(h, isolation)
+  if (model === 'long-fork') verdict = withForks(h, verdict, level)
+  else if (verdict.verdict === 'unknown') verdict = decideByRealTime(h, verdict, isolation)
   return {
     verdict: verdict.verdict,
     model,
     level,
     operations: h.transactions,
-    anomalies: verdict.anomalies.map((a) => involve(h, a, WRITES[model])),
+    anomalies: verdict.anomalies.map((a) => toPublicAnomaly(h, a, WRITES[model])),
     ...(verdict.reason === undefined ? {} : { reason: verdict.reason }),
   }
 }
 
-/** What a write is called in the history, which stands in an anomaly as it was recorded. */
+/** The name of a write in each model, so that anomalies show writes as they were recorded. */
 const WRITES: Readonly<Partial<Record<TransactionModel, string>>> = { 'list-append': 'append', set: 'add' }
 
 function withForks(h: TransactionHistory, verdict: TransactionVerdict, level: Level): TransactionVerdict {
@@ -97,7 +93,7 @@ function withForks(h: TransactionHistory, verdict: TransactionVerdict, level: Le
     return {
       verdict: 'unknown',
       anomalies: [],
-      reason: `key ${twice} is written more than once, which long-fork histories do not do: check rw-register`,
+      reason: `key ${twice} is written more than once, which the model long-fork does not allow; use rw-register`,
     }
   }
   if (!LEVEL_RULES[level].cycles.includes('G-nonadjacent')) return verdict
@@ -111,7 +107,7 @@ function isOperations(input: TransactionHistory | Iterable<OperationLike>): inpu
   return Symbol.iterator in input
 }
 
-function involve(
+function toPublicAnomaly(
   h: TransactionHistory,
   { type, explanation, transactions, steps }: TransactionVerdict['anomalies'][number],
   write = 'w',
@@ -124,14 +120,14 @@ function involve(
       before.startsWith(':') ? `${before}${letter}` : `${before}${letter.toUpperCase()}`,
     ),
     operations: members.map((t): InvolvedOperation => {
-      const [sent, answered] = [h.invokedAt[t] as number, h.completedAt[t] as number]
+      const [sent, completed] = [h.invokedAt[t] as number, h.completedAt[t] as number]
       return {
         name: h.showTransaction(t),
         session: h.showSession(h.session[t] as number),
-        status: h.status[t] === OK ? 'ok' : h.status[t] === INFO ? 'info' : 'fail',
+        status: STATUS_NAMES[h.status[t] as number] ?? 'fail',
         operations: showOperations(h, t, steps, write),
         ...(sent >= 0 ? { invokedAt: sent } : {}),
-        ...(answered >= 0 ? { completedAt: answered } : {}),
+        ...(completed >= 0 ? { completedAt: completed } : {}),
       }
     }),
     ...(steps === undefined
@@ -148,7 +144,7 @@ function involve(
 
 const SHOWN_MAX = 24
 
-/** All micro-operations of a small transaction; of a large one those on the cycle's keys. */
+/** Formats the micro-operations of a transaction. For a large transaction, shows only the cycle's keys. */
 function showOperations(
   h: TransactionHistory,
   t: number,
@@ -170,8 +166,7 @@ function showOperations(
       const to = h.listFirst[value + 1] as number
       const items = Array.from(h.items.subarray(Math.max(from, to - 12), to), (v) => h.showValue(v))
       shown.push(`r ${key} [${to - from > 12 ? '… ' : ''}${items.join(' ')}]`)
-    } else if (kind === READ)
-      shown.push(`r ${key} ${value === NOT_RECORDED ? '?' : value === NIL ? 'nil' : h.showValue(value)}`)
+    } else if (kind === READ) shown.push(`r ${key} ${value === NOT_RECORDED ? '?' : h.showValue(value)}`)
     else shown.push(`${write} ${key} ${h.showValue(value)}`)
   }
   if (shown.length < end - begin) shown.push('…')

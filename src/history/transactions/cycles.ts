@@ -1,5 +1,9 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction, and `a[i]! += 1` has no other short form
-import { CO, components, type Edges, RT, RW, SO, WR, WW } from './graph.ts'
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
+/**
+ * Finds short cycles to show to the user. Strongly connected components decide whether a cycle exists. The
+ * searches in this file only explain the verdict, so they may stop at a limit without making it wrong.
+ */
+import { ALL_KINDS, CO, components, type DependencyGraph, outgoing, RT, RW, SO, WR, WW } from './graph.ts'
 import { IntVector } from './int-vector.ts'
 
 /** One step of a cycle: an edge between two transactions. */
@@ -7,7 +11,7 @@ export interface CycleEdge {
   readonly from: number
   readonly to: number
   readonly kind: number
-  /** The micro-operation that explains the edge: for wr the write read, for ww and rw the newer write, for co the read. */
+  /** The micro-operation that explains the edge (see `Edges`). */
   readonly via: number
 }
 
@@ -16,51 +20,73 @@ export interface FoundCycle {
   readonly steps: readonly CycleEdge[]
 }
 
-/** Starts after which a cycle that was found is not made shorter any more. */
+/** A strongly connected component, with the numbers of the edges inside it. */
+export interface GraphComponent {
+  readonly nodes: readonly number[]
+  readonly edgeNumbers: readonly number[]
+}
+
+/** At most this many components are explained. */
+const COMPONENTS_MAX = 8
+/** After this many starting edges, the search returns the best cycle found so far. */
 const STARTS_MAX = 500
-/** States visited per class and component: bounds the time on components of many thousand transactions. */
+/** Limits the visited states per class and component, because components can be very large. */
 const VISITS_MAX = 5_000_000
 
 interface CycleClass {
   readonly name: string
   /** A cycle begins with an edge of this kind. */
   readonly startKind: number
-  /** Kinds that the rest may have. */
+  /** Bit mask of the kinds that the remaining edges may have. */
   readonly rest: number
-  /** How many rw edges the rest must have: none, or at least one. */
+  /** Whether the remaining edges must include an rw edge. */
   readonly moreRw: boolean
   readonly adjacentAllowed: boolean
 }
 
-const b = (kind: number): number => 1 << kind
-const DEP = b(WW) | b(WR)
+const bit = (kind: number): number => 1 << kind
+const DEP = bit(WW) | bit(WR)
 const CLASSES: readonly CycleClass[] = [
-  { name: 'G0', startKind: WW, rest: b(WW), moreRw: false, adjacentAllowed: false },
+  { name: 'G0', startKind: WW, rest: bit(WW), moreRw: false, adjacentAllowed: false },
   { name: 'G1c', startKind: WR, rest: DEP, moreRw: false, adjacentAllowed: false },
   { name: 'G-single', startKind: RW, rest: DEP, moreRw: false, adjacentAllowed: false },
-  { name: 'G-nonadjacent', startKind: RW, rest: DEP | b(RW), moreRw: true, adjacentAllowed: false },
-  { name: 'G2-item', startKind: RW, rest: DEP | b(RW), moreRw: true, adjacentAllowed: true },
+  { name: 'G-nonadjacent', startKind: RW, rest: DEP | bit(RW), moreRw: true, adjacentAllowed: false },
+  { name: 'G2-item', startKind: RW, rest: DEP | bit(RW), moreRw: true, adjacentAllowed: true },
 ]
 
+/** Returns the smallest strongly connected components among the edges of the given kinds. */
+export function smallestComponents({ edges, nodes }: DependencyGraph, kinds: number): GraphComponent[] {
+  const chosen = components(outgoing(edges, nodes, kinds))
+    .sort((x, y) => x.length - y.length)
+    .slice(0, COMPONENTS_MAX)
+    .map((members) => ({ nodes: Array.from(members), edgeNumbers: [] as number[] }))
+  if (chosen.length === 0) return []
+  const componentOf = new Int32Array(nodes).fill(-1)
+  for (const [i, component] of chosen.entries()) for (const u of component.nodes) componentOf[u] = i
+  for (let e = 0; e < edges.length; e++) {
+    const i = componentOf[edges.from.at(e)]!
+    if (i !== -1 && i === componentOf[edges.to.at(e)] && (kinds & bit(edges.kind.at(e))) !== 0)
+      chosen[i]!.edgeNumbers.push(e)
+  }
+  return chosen
+}
+
 /**
- * The shortest cycle of each class within one strongly connected component, most severe class first, by Adya's names
- * (and Elle's: G-nonadjacent, and the suffixes `-process` and `-realtime` where the session's order or real time is
- * needed to close the cycle).
+ * Returns the shortest cycle of each wanted class in a component, most severe class first. The names come
+ * from Adya and from Elle. The suffix `-process` or `-realtime` means that the cycle needs a session-order
+ * or real-time edge.
  */
 export function cyclesIn(
-  component: readonly number[],
-  edges: Edges,
-  edgeNumbers: readonly number[],
-  transactions: number,
-  keyNodesFrom: number,
+  dependencies: DependencyGraph,
+  component: GraphComponent,
   wanted: readonly string[],
 ): FoundCycle[] {
-  const graph = local(component, edges, edgeNumbers, transactions, keyNodesFrom)
+  const graph = extractComponent(dependencies, component)
   const found: FoundCycle[] = []
   const suffixes: readonly (readonly [string, number])[] = [
     ['', 0],
-    ['-process', b(SO)],
-    ['-realtime', b(SO) | b(RT)],
+    ['-process', bit(SO)],
+    ['-realtime', bit(SO) | bit(RT)],
   ]
   for (const shape of CLASSES) {
     if (!wanted.includes(shape.name)) continue
@@ -70,7 +96,7 @@ export function cyclesIn(
       if (steps === undefined) continue
       if (
         shape.name === 'G2-item' &&
-        !hasNeighbours(steps) &&
+        !hasAdjacentRw(steps) &&
         found.some((c) => c.type.startsWith('G-nonadjacent'))
       )
         break
@@ -81,23 +107,20 @@ export function cyclesIn(
   return found
 }
 
-function hasNeighbours(steps: readonly CycleEdge[]): boolean {
+function hasAdjacentRw(steps: readonly CycleEdge[]): boolean {
   return steps.some((step, i) => step.kind === RW && steps[(i + 1) % steps.length]?.kind === RW)
 }
 
-/** The shortest cycle of any shape that has an edge of `must`, for graphs with forced orders. */
+/** Returns the shortest cycle of any class in a component. */
 export function shortestCycle(
-  component: readonly number[],
-  edges: Edges,
-  edgeNumbers: readonly number[],
-  transactions: number,
-  must?: number,
+  dependencies: DependencyGraph,
+  component: GraphComponent,
 ): readonly CycleEdge[] | undefined {
-  const graph = local(component, edges, edgeNumbers, transactions, transactions)
+  const graph = extractComponent(dependencies, component)
   let best: CycleEdge[] | undefined
-  for (const kind of must === undefined ? [CO, WR, WW, SO, RW] : [must]) {
-    const shape = { name: '', startKind: kind, rest: 0xff, moreRw: false, adjacentAllowed: true }
-    const steps = shortest(graph, shape, 0xff)
+  for (const kind of [CO, WR, WW, SO, RW]) {
+    const shape = { name: '', startKind: kind, rest: ALL_KINDS, moreRw: false, adjacentAllowed: true }
+    const steps = shortest(graph, shape, ALL_KINDS)
     if (steps !== undefined && (best === undefined || steps.length < best.length)) best = steps
   }
   return best
@@ -110,21 +133,14 @@ interface LocalGraph {
   readonly kind: Uint8Array
   readonly via: Int32Array
   readonly kinds: number
-  readonly transactions: number
 }
 
-/** The component alone, renumbered; nodes of open keys are replaced by the rw edges that they stand for. */
-function local(
-  component: readonly number[],
-  edges: Edges,
-  edgeNumbers: readonly number[],
-  transactions: number,
-  keyNodesFrom: number,
-): LocalGraph {
+/** Extracts and renumbers a component. Key nodes are replaced with the rw edges that they represent. */
+function extractComponent({ edges, keyNodesFrom }: DependencyGraph, component: GraphComponent): LocalGraph {
   const number = new Map<number, number>()
   const nodes: number[] = []
-  for (const u of component) {
-    if (u >= keyNodesFrom && u >= transactions) continue
+  for (const u of component.nodes) {
+    if (u >= keyNodesFrom) continue
     number.set(u, nodes.length)
     nodes.push(u)
   }
@@ -143,7 +159,7 @@ function local(
   }
   const entering = new Map<number, number[]>()
   const leaving = new Map<number, number[]>()
-  for (const e of edgeNumbers) {
+  for (const e of component.edgeNumbers) {
     const u = edges.from.at(e)
     const v = edges.to.at(e)
     if (!number.has(v)) push(entering, v, e)
@@ -158,7 +174,7 @@ function local(
   }
   const start = new Int32Array(nodes.length + 1)
   for (let i = 0; i < from.length; i++) start[from.at(i) + 1]! += 1
-  for (let u = 0; u < nodes.length; u++) start[u + 1]! += start[u] as number
+  for (let u = 0; u < nodes.length; u++) start[u + 1]! += start[u]!
   const place = start.slice(0, nodes.length)
   const graph = {
     nodes,
@@ -167,7 +183,6 @@ function local(
     kind: new Uint8Array(from.length),
     via: new Int32Array(from.length),
     kinds,
-    transactions,
   }
   for (let i = 0; i < from.length; i++) {
     const at = place[from.at(i)]!++
@@ -184,78 +199,98 @@ function push(map: Map<number, number[]>, key: number, value: number): void {
   else list.push(value)
 }
 
-/** Whether the edges of these kinds alone have a cycle. */
+/** Returns whether the edges of the given kinds form a cycle. */
 function hasCycle(graph: LocalGraph, kinds: number): boolean {
   const size = graph.nodes.length
   const start = new Int32Array(size + 1)
   const to = new Int32Array(graph.to.length)
   let filled = 0
   for (let u = 0; u < size; u++) {
-    for (let k = graph.start[u] as number; k < (graph.start[u + 1] as number); k++) {
-      if ((kinds & (1 << (graph.kind[k] as number))) !== 0) to[filled++] = graph.to[k] as number
+    for (let k = graph.start[u]!; k < graph.start[u + 1]!; k++) {
+      if ((kinds & (1 << graph.kind[k]!)) !== 0) to[filled++] = graph.to[k]!
     }
     start[u + 1] = filled
   }
   return components({ nodes: size, start, to: to.subarray(0, filled) }).length > 0
 }
 
-/** Breadth first from the end of every starting edge back to its beginning; the state tells whether an rw edge came last, and whether one came at all. */
+/** Returns the shortest cycle of a class. `extra` is a bit mask of further kinds that the cycle may use. */
 function shortest(graph: LocalGraph, shape: CycleClass, extra: number): CycleEdge[] | undefined {
   const size = graph.nodes.length
   const allowed = shape.rest | extra
-  const parent = new Int32Array(size * 4)
-  const parentEdge = new Int32Array(size * 4)
-  const mark = new Int32Array(size * 4).fill(-1)
-  const depth = new Int32Array(size * 4)
-  if (!hasCycle(graph, allowed | b(shape.startKind))) return undefined
-  // Short cycles are looked for from every start before long ones from any: on a large component that is far less work.
-  let generation = 0
-  let visits = VISITS_MAX
+  if (!hasCycle(graph, allowed | bit(shape.startKind))) return undefined
+  const search = new CycleSearch(graph, shape, allowed)
+  // Try all starting edges with a small length limit first. In a large component this is much less work.
   for (const limit of [2, 4, 8, 16, 64, size * 4]) {
     let best: CycleEdge[] | undefined
     let starts = 0
-    for (let u = 0; u < size && visits > 0; u++) {
-      for (let k = graph.start[u] as number; k < (graph.start[u + 1] as number); k++) {
+    for (let u = 0; u < size && search.visitsLeft > 0; u++) {
+      for (let k = graph.start[u]!; k < graph.start[u + 1]!; k++) {
         if (graph.kind[k] !== shape.startKind) continue
         if (++starts > STARTS_MAX && best !== undefined) return best
-        const steps = back(u, k, ++generation, best?.length ?? limit + 1)
+        const steps = search.find(u, k, best?.length ?? limit + 1)
         if (steps === undefined) continue
         if (best === undefined || steps.length < best.length) best = steps
         if (best.length === 2) return best
       }
     }
-    if (best !== undefined || visits <= 0) return best
+    if (best !== undefined || search.visitsLeft <= 0) return best
     if (limit >= size) return undefined
   }
   return undefined
+}
 
-  /** A cycle of fewer than `limit` steps that begins with edge `first` of `u`. */
-  function back(u: number, first: number, generation: number, limit: number): CycleEdge[] | undefined {
-    const v = graph.to[first] as number
+/**
+ * A breadth-first search from the end of an edge back to its start. A search state is `4 * node`, plus 1 if
+ * the last edge was rw, plus 2 if any edge after the starting edge was rw.
+ */
+class CycleSearch {
+  visitsLeft = VISITS_MAX
+  readonly #graph: LocalGraph
+  readonly #shape: CycleClass
+  readonly #allowed: number
+  readonly #states: Readonly<Record<'parent' | 'parentEdge' | 'mark' | 'depth', Int32Array>>
+  #generation = 0
+
+  constructor(graph: LocalGraph, shape: CycleClass, allowed: number) {
+    this.#graph = graph
+    this.#shape = shape
+    this.#allowed = allowed
+    const perState = () => new Int32Array(graph.nodes.length * 4)
+    this.#states = { parent: perState(), parentEdge: perState(), mark: perState(), depth: perState() }
+  }
+
+  /** Returns a cycle of fewer than `limit` edges that starts at node `u` with edge `first`. */
+  find(u: number, first: number, limit: number): CycleEdge[] | undefined {
+    const graph = this.#graph
+    const shape = this.#shape
+    const { parent, parentEdge, mark, depth } = this.#states
+    const generation = ++this.#generation
+    const v = graph.to[first]!
     const begin = v * 4 + (shape.startKind === RW ? 1 : 0)
     const queue = [begin]
     mark[begin] = generation
     parent[begin] = -1
     depth[begin] = 1
     for (let i = 0; i < queue.length; i++) {
-      const state = queue[i] as number
-      if ((depth[state] as number) + 1 >= limit || --visits < 0) return undefined
+      const state = queue[i]!
+      if (depth[state]! + 1 >= limit || --this.visitsLeft < 0) return undefined
       const x = state >> 2
       const afterRw = (state & 1) !== 0
       const hadRw = (state & 2) !== 0
-      for (let k = graph.start[x] as number; k < (graph.start[x + 1] as number); k++) {
-        const kind = graph.kind[k] as number
-        if ((allowed & (1 << kind)) === 0) continue
+      for (let k = graph.start[x]!; k < graph.start[x + 1]!; k++) {
+        const kind = graph.kind[k]!
+        if ((this.#allowed & (1 << kind)) === 0) continue
         const isRw = kind === RW
         if (isRw && afterRw && !shape.adjacentAllowed) continue
-        const y = graph.to[k] as number
+        const y = graph.to[k]!
         const next = y * 4 + (isRw ? 1 : 0) + (hadRw || isRw ? 2 : 0)
         if (
           y === u &&
           (!shape.moreRw || hadRw || isRw) &&
           !(isRw && !shape.adjacentAllowed && shape.startKind === RW)
         ) {
-          const steps = unwind(state, k, first, u)
+          const steps = this.#unwind(state, k, first, u)
           if (steps !== undefined) return steps
           continue
         }
@@ -263,19 +298,21 @@ function shortest(graph: LocalGraph, shape: CycleClass, extra: number): CycleEdg
         mark[next] = generation
         parent[next] = state
         parentEdge[next] = k
-        depth[next] = (depth[state] as number) + 1
+        depth[next] = depth[state]! + 1
         queue.push(next)
       }
     }
     return undefined
   }
 
-  function unwind(state: number, last: number, first: number, u: number): CycleEdge[] | undefined {
+  #unwind(state: number, last: number, first: number, u: number): CycleEdge[] | undefined {
+    const graph = this.#graph
+    const { parent, parentEdge } = this.#states
     const path: number[] = [last]
     const visited = [state >> 2]
-    for (let s = state; parent[s] !== -1; s = parent[s] as number) {
-      path.unshift(parentEdge[s] as number)
-      visited.push((parent[s] as number) >> 2)
+    for (let s = state; parent[s] !== -1; s = parent[s]!) {
+      path.unshift(parentEdge[s]!)
+      visited.push(parent[s]! >> 2)
     }
     path.unshift(first)
     if (new Set(visited).size < visited.length || visited.includes(u)) return undefined // not a simple cycle
@@ -283,12 +320,12 @@ function shortest(graph: LocalGraph, shape: CycleClass, extra: number): CycleEdg
     let at = u
     for (const k of path) {
       steps.push({
-        from: graph.nodes[at] as number,
-        to: graph.nodes[graph.to[k] as number] as number,
-        kind: graph.kind[k] as number,
-        via: graph.via[k] as number,
+        from: graph.nodes[at]!,
+        to: graph.nodes[graph.to[k]!]!,
+        kind: graph.kind[k]!,
+        via: graph.via[k]!,
       })
-      at = graph.to[k] as number
+      at = graph.to[k]!
     }
     return steps
   }

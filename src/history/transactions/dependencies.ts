@@ -1,23 +1,28 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction, and `a[i]! += 1` has no other short form
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 import { type Edges, RT, RW, SO, WR, WW } from './graph.ts'
-import { NIL, type TransactionHistory } from './history.ts'
+import { NIL, OK, type TransactionHistory } from './history.ts'
+import type { ReadersOf } from './open-readers.ts'
 import type { Reads } from './reads.ts'
 import type { Versions } from './versions.ts'
 
-/** The session's order, between neighbours. None leaves an unanswered transaction: it may take effect later. */
+/**
+ * Adds edges between consecutive transactions of each session. A transaction without a response gets no
+ * outgoing edge, because it may take effect later.
+ */
 export function sessionEdges(h: TransactionHistory, committed: Uint8Array, edges: Edges): void {
   const last = new Int32Array(h.sessions).fill(-1)
   for (let t = 0; t < h.transactions; t++) {
     if (committed[t] === 0) continue
-    const session = h.session[t] as number
-    if (last[session] !== -1) edges.add(last[session] as number, t, SO, -1)
-    if (h.status[t] === 0) last[session] = t
+    const session = h.session[t]!
+    if (last[session] !== -1) edges.add(last[session]!, t, SO, -1)
+    if (h.status[t] === OK) last[session] = t
   }
 }
 
 /**
- * Real time: a transaction answered before another was sent comes first. Nodes from `base` on stand for instants, so
- * that the edges stay linear. Answers the number of such nodes.
+ * Orders each transaction after the transactions that completed before it started. To keep the number of
+ * edges linear, the edges pass through a chain of extra nodes, one per instant, numbered from `base`.
+ * Returns the number of extra nodes.
  */
 export function realTimeEdges(
   h: TransactionHistory,
@@ -25,111 +30,112 @@ export function realTimeEdges(
   edges: Edges,
   base: number,
 ): number {
-  const answered: number[] = []
+  const completed: number[] = []
   for (let t = 0; t < h.transactions; t++) {
-    if (committed[t] === 1 && h.status[t] === 0 && (h.completedAt[t] as number) >= 0) answered.push(t)
+    if (committed[t] === 1 && h.status[t] === OK && h.completedAt[t]! >= 0) completed.push(t)
   }
-  answered.sort((a, b) => (h.completedAt[a] as number) - (h.completedAt[b] as number))
-  const times = new Float64Array(answered.length)
-  for (let i = 0; i < answered.length; i++) {
-    times[i] = h.completedAt[answered[i] as number] as number
-    edges.add(answered[i] as number, base + i, RT, -1)
+  completed.sort((a, b) => h.completedAt[a]! - h.completedAt[b]!)
+  const times = new Float64Array(completed.length)
+  for (let i = 0; i < completed.length; i++) {
+    times[i] = h.completedAt[completed[i]!]!
+    edges.add(completed[i]!, base + i, RT, -1)
     if (i > 0) edges.add(base + i - 1, base + i, RT, -1)
   }
   for (let t = 0; t < h.transactions; t++) {
-    const sent = h.invokedAt[t] as number
+    const sent = h.invokedAt[t]!
     if (committed[t] === 0 || sent < 0) continue
     let low = 0
     let high = times.length
     while (low < high) {
       const middle = (low + high) >> 1
-      if ((times[middle] as number) < sent) low = middle + 1
+      if (times[middle]! < sent) low = middle + 1
       else high = middle
     }
     if (low > 0) edges.add(base + low - 1, t, RT, -1)
   }
-  return answered.length
+  return completed.length
 }
 
-/** True when the history tells when transactions were sent and answered, or holds too few for that to matter. */
-export function tellsTime(h: TransactionHistory, committed: Uint8Array): boolean {
-  let many = 0
+/** Returns whether the history has start and completion times, or too few transactions to need them. */
+export function hasRealTimes(h: TransactionHistory, committed: Uint8Array): boolean {
+  let count = 0
   let sent = false
-  let answered = false
+  let completed = false
   for (let t = 0; t < h.transactions; t++) {
     if (committed[t] === 0) continue
-    many++
-    sent ||= (h.invokedAt[t] as number) >= 0
-    answered ||= (h.completedAt[t] as number) >= 0 || h.status[t] !== 0
+    count++
+    sent ||= h.invokedAt[t]! >= 0
+    completed ||= h.completedAt[t]! >= 0 || h.status[t] !== OK
   }
-  return many < 2 || (sent && answered)
+  return count < 2 || (sent && completed)
 }
 
-/** ww, wr and rw edges as far as the order of versions is known. */
+/** Adds the ww, wr and rw edges that follow from the known part of the version order. */
 export function dataEdges(h: TransactionHistory, reads: Reads, versions: Versions, edges: Edges): void {
   const { source, transactionOf, installed } = reads
   for (const [older, newer] of reads.interleaved) {
-    edges.add(transactionOf[older] as number, transactionOf[newer] as number, WW, newer)
+    edges.add(transactionOf[older]!, transactionOf[newer]!, WW, newer)
   }
   for (let op = 0; op < source.length; op++) {
-    const by = transactionOf[op] as number
+    const by = transactionOf[op]!
     if (installed[op] === 1) {
-      const after = versions.next[op] as number
-      if (after !== -1) edges.add(by, transactionOf[after] as number, WW, after)
+      const after = versions.next[op]!
+      if (after !== -1) edges.add(by, transactionOf[after]!, WW, after)
       continue
     }
-    const seen = source[op] as number
+    const seen = source[op]!
     if (seen < NIL) continue
     let replaced: number
-    if (seen === NIL) replaced = versions.initial[h.key[op] as number] as number
+    if (seen === NIL) replaced = versions.initial[h.key[op]!]!
     else {
-      edges.add(transactionOf[seen] as number, by, WR, seen)
-      replaced = installed[seen] === 1 ? (versions.next[seen] as number) : replacementOf(h, reads, seen)
+      edges.add(transactionOf[seen]!, by, WR, seen)
+      replaced = installed[seen] === 1 ? versions.next[seen]! : replacementOf(h, reads, seen)
     }
-    if (replaced !== -1) edges.add(by, transactionOf[replaced] as number, RW, replaced)
+    if (replaced !== -1) edges.add(by, transactionOf[replaced]!, RW, replaced)
   }
 }
 
-/** What replaced an intermediate version: its own transaction's last write of the key. */
+/** Returns the write that replaced an intermediate version: its transaction's last write of the key. */
 function replacementOf(h: TransactionHistory, reads: Reads, write: number): number {
-  const t = reads.transactionOf[write] as number
+  const t = reads.transactionOf[write]!
   if (reads.committed[t] === 0) return -1
-  for (let op = (h.first[t + 1] as number) - 1; op > write; op--) {
+  for (let op = h.first[t + 1]! - 1; op > write; op--) {
     if (h.key[op] === h.key[write] && reads.installed[op] === 1) return op
   }
   return -1
 }
 
 /**
- * Edges that hold whichever way the open keys are ordered: the first chain before all others, and who saw the end of
- * the first chain (or the initial state) before the others' heads. One node per key, from `base` on, keeps them linear.
- * Answers the number of such nodes.
+ * Adds the edges that hold in every order of the open keys. A chain that is known to be first precedes all
+ * other chains, and so do the readers of its last version. If no chain is known to be first, the readers of
+ * the initial state precede all chains.
+ *
+ * To keep the number of edges linear, a key may get an extra node, numbered from `base`. Returns the number
+ * of these key nodes.
  */
 export function openKeyEdges(
-  reads: Reads,
-  versions: Versions,
-  readersOf: (write: number, key: number) => Int32Array,
+  { reads, versions, readersOf }: { reads: Reads; versions: Versions; readersOf: ReadersOf },
   edges: Edges,
   base: number,
 ): number {
   let nodes = 0
-  for (const { key, heads, tails, firstIsFirst } of versions.open) {
-    const last = firstIsFirst ? (tails[0] as number) : NIL
+  for (const { key, heads, tails, firstChainKnown } of versions.open) {
+    const last = firstChainKnown ? tails[0]! : NIL
     const readers = readersOf(last, key)
-    const later = firstIsFirst ? heads.slice(1) : heads
-    if (firstIsFirst) {
-      const by = reads.transactionOf[last] as number
-      for (const head of later) edges.add(by, reads.transactionOf[head] as number, WW, head)
+    const later = firstChainKnown ? heads.slice(1) : heads
+    if (firstChainKnown) {
+      const by = reads.transactionOf[last]!
+      for (const head of later) edges.add(by, reads.transactionOf[head]!, WW, head)
     }
-    const writers = new Set(later.map((head) => reads.transactionOf[head] as number))
+    const writers = new Set(later.map((head) => reads.transactionOf[head]!))
     const clashes = readers.some((reader) => writers.has(reader))
     if (!clashes && readers.length * later.length > readers.length + later.length) {
       const node = base + nodes++
       for (const reader of readers) edges.add(reader, node, RW, -1)
-      for (const head of later) edges.add(node, reads.transactionOf[head] as number, RW, head)
+      for (const head of later) edges.add(node, reads.transactionOf[head]!, RW, head)
     } else {
       for (const reader of readers) {
-        for (const head of later) edges.add(reader, reads.transactionOf[head] as number, RW, head)
+        for (const head of later) edges.add(reader, reads.transactionOf[head]!, RW, head)
       }
     }
   }

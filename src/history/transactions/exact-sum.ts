@@ -1,6 +1,6 @@
 /**
- * The sum of numbers as a decimal text, equal exactly when the sums of what was written down are: 0.1 + 0.2 is 0.3, and
- * 2^53 + 1 is not 2^53.
+ * Returns the exact sum as a decimal string, without floating-point rounding. For example, 0.1 + 0.2 is 0.3,
+ * and 2^53 + 1 differs from 2^53.
  */
 export function exactSum(numbers: readonly (number | bigint)[]): string {
   let sum = 0
@@ -14,7 +14,7 @@ export function exactSum(numbers: readonly (number | bigint)[]): string {
 }
 
 function sumOfDecimals(numbers: readonly (number | bigint)[]): string {
-  let [units, scale] = [0n, 0] // units divided by ten to the scale
+  let [units, scale] = [0n, 0] // the sum is units / 10^scale
   for (const number of numbers) {
     const decimal = decimalOf(number)
     const common = Math.max(scale, decimal.scale)
@@ -27,7 +27,7 @@ function sumOfDecimals(numbers: readonly (number | bigint)[]): string {
   return `${units < 0n ? '-' : ''}${whole}${fraction === '' ? '' : `.${fraction}`}`
 }
 
-/** The digits in which JavaScript shows a number are those in which it was written, up to 15 of them. */
+/** `String(number)` restores the original decimal value if it had at most 15 significant digits. */
 function decimalOf(number: number | bigint): { units: bigint; scale: number } {
   const [mantissa, exponent] = String(number).split('e') as [string, string?]
   const [whole, fraction = ''] = mantissa.split('.') as [string, string?]

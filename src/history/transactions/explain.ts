@@ -17,7 +17,7 @@ export function explainStep(h: TransactionHistory, reads: Reads, step: CycleEdge
       text: `${a} came before ${b} in session ${h.showSession(h.session[from] as number)}.`,
     }
   }
-  if (kind === RT || via < 0) return { from, to, kind: name, text: `${a} was answered before ${b} was sent.` }
+  if (kind === RT || via < 0) return { from, to, kind: name, text: `${a} completed before ${b} started.` }
   const key = h.showKey(h.key[via] as number)
   const value = h.showValue(h.value[via] as number)
   if (kind === CO) {
@@ -57,10 +57,10 @@ export function explainStep(h: TransactionHistory, reads: Reads, step: CycleEdge
   return { from, to, kind: name, text: '' }
 }
 
-/** What the class means, in one sentence. */
+/** A one-sentence description of each cycle class. */
 const MEANING: Readonly<Record<string, string>> = {
   G0: 'Write cycle: the writes of these transactions were interleaved',
-  G1c: 'Circular information flow: each of these transactions saw or replaced what another wrote, in a circle',
+  G1c: 'Circular information flow: each of these transactions read or replaced a write of the previous one',
   'G-single': 'Read skew: a transaction saw some of the effects of another and missed others',
   'G-nonadjacent': 'Transactions missed each other’s effects in a way that no order of snapshots explains',
   'G2-item': 'Each of these transactions would have to come before the others: no serial order explains them',
@@ -84,12 +84,9 @@ export function explainCycle(
   const meaning = MEANING[base]
   const name = nameOf(cycle, h)
   const opening = meaning === undefined ? '' : `${meaning}${name === undefined ? '' : ` (${name})`}. `
-  const how = cycle.type.endsWith('-realtime')
-    ? ' Real time closes the circle.'
-    : cycle.type.endsWith('-process')
-      ? ' The order within a session closes the circle.'
-      : ''
-  return `${opening}${steps.map((s) => s.text).join(' ')}${how}`
+  const text = `${opening}${steps.map((s) => s.text).join(' ')}`
+  if (cycle.type.endsWith('-realtime')) return `${text} Real-time order closes the cycle.`
+  return cycle.type.endsWith('-process') ? `${text} Session order closes the cycle.` : text
 }
 
 function ownWrite(h: TransactionHistory, reads: Reads, t: number, key: number): string {

@@ -1,6 +1,6 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction, and `a[i]! += 1` has no other short form
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 import type { CycleEdge } from './cycles.ts'
-import { type Edges, outgoing, RW } from './graph.ts'
+import { components, type DependencyGraph, outgoing, RW } from './graph.ts'
 import { IntVector } from './int-vector.ts'
 
 export interface Graph {
@@ -11,26 +11,23 @@ export interface Graph {
 }
 
 /**
- * The graph in which every cycle is forbidden. For serializability that is the graph itself. For snapshot isolation each
- * node is doubled (2u, and 2u + 1 when it was entered by an rw edge, from where only other edges lead on), so that
- * exactly the cycles without neighbouring rw edges remain (Cerone and Gotsman, "Analysing Snapshot Isolation", 2016).
+ * Returns a graph whose cycles are exactly the forbidden cycles, optionally from a subset of the edges.
+ * For serializability, this is the dependency graph itself.
+ *
+ * Snapshot isolation forbids only cycles without adjacent rw edges (Cerone and Gotsman, "Analysing Snapshot
+ * Isolation", 2016). Each node u is therefore split in two: rw edges enter 2u + 1, and other edges enter 2u.
+ * No rw edge leaves 2u + 1, so no path has two rw edges in a row.
  */
-export function forbiddingGraph(
-  edges: Edges,
-  nodes: number,
-  keyNodesFrom: number,
-  snapshot: boolean,
-  within?: Int32Array,
-): Graph {
-  if (!snapshot && within === undefined) return outgoing(edges, nodes)
-  const from = new IntVector(edges.length + 16)
-  const to = new IntVector(edges.length + 16)
-  const edge = new IntVector(edges.length + 16)
-  for (let e = 0; e < edges.length; e++) {
-    const u = edges.from.at(e)
-    const v = edges.to.at(e)
-    if (within !== undefined && (within[u] === -1 || within[u] !== within[v])) continue
-    expand(u, v, edges.kind.at(e), keyNodesFrom, snapshot, (a, b) => {
+export function forbiddingGraph(dependencies: DependencyGraph, edgeNumbers?: readonly number[]): Graph {
+  const { edges, nodes, snapshot } = dependencies
+  if (!snapshot && edgeNumbers === undefined) return outgoing(edges, nodes)
+  const { length } = edgeNumbers ?? edges
+  const from = new IntVector(length + 16)
+  const to = new IntVector(length + 16)
+  const edge = new IntVector(length + 16)
+  for (let i = 0; i < length; i++) {
+    const e = edgeNumbers?.[i] ?? i
+    expandEdge(dependencies, edges.from.at(e), edges.to.at(e), edges.kind.at(e), (a, b) => {
       from.push(a)
       to.push(b)
       edge.push(e)
@@ -39,7 +36,7 @@ export function forbiddingGraph(
   const count = snapshot ? nodes * 2 : nodes
   const start = new Int32Array(count + 1)
   for (let i = 0; i < from.length; i++) start[from.at(i) + 1]! += 1
-  for (let u = 0; u < count; u++) start[u + 1]! += start[u] as number
+  for (let u = 0; u < count; u++) start[u + 1]! += start[u]!
   const place = start.slice(0, count)
   const target = new Int32Array(from.length)
   const number = new Int32Array(from.length)
@@ -51,13 +48,16 @@ export function forbiddingGraph(
   return { nodes: count, start, to: target, edge: number }
 }
 
-/** The edges of the forbidding graph that one dependency makes. */
-export function expand(
+export function hasForbiddenCycle(dependencies: DependencyGraph, edgeNumbers?: readonly number[]): boolean {
+  return components(forbiddingGraph(dependencies, edgeNumbers)).length > 0
+}
+
+/** Emits the edges that represent the dependency u → v in the result of `forbiddingGraph`. */
+export function expandEdge(
+  { keyNodesFrom, snapshot }: DependencyGraph,
   u: number,
   v: number,
   kind: number,
-  keyNodesFrom: number,
-  snapshot: boolean,
   emit: (a: number, b: number) => void,
 ): void {
   if (!snapshot) emit(u, v)
@@ -68,26 +68,26 @@ export function expand(
   else emit(2 * u, 2 * v + 1)
 }
 
-/** Who reaches whom, as bits: row u has bit v. */
-export function closure(graph: Graph, order: Int32Array): (u: number, v: number) => boolean {
+/** Computes the transitive closure as a bit matrix. Returns a function that tests whether u reaches v. */
+export function transitiveClosure(graph: Graph, order: Int32Array): (u: number, v: number) => boolean {
   const words = Math.ceil(graph.nodes / 32)
   const rows = new Uint32Array(graph.nodes * words)
   for (let i = order.length - 1; i >= 0; i--) {
-    const u = order[i] as number
+    const u = order[i]!
     const row = u * words
-    for (let k = graph.start[u] as number; k < (graph.start[u + 1] as number); k++) {
-      const v = graph.to[k] as number
-      if (((rows[row + (v >>> 5)] as number) & (1 << (v & 31))) !== 0) continue
+    for (let k = graph.start[u]!; k < graph.start[u + 1]!; k++) {
+      const v = graph.to[k]!
+      if ((rows[row + (v >>> 5)]! & (1 << (v & 31))) !== 0) continue
       const other = v * words
-      for (let w = 0; w < words; w++) rows[row + w]! |= rows[other + w] as number
+      for (let w = 0; w < words; w++) rows[row + w]! |= rows[other + w]!
       rows[row + (v >>> 5)]! |= 1 << (v & 31)
     }
   }
-  return (u, v) => ((rows[u * words + (v >>> 5)] as number) & (1 << (v & 31))) !== 0
+  return (u, v) => (rows[u * words + (v >>> 5)]! & (1 << (v & 31))) !== 0
 }
 
-/** Joins the steps over nodes that are no transactions; the cycle must begin at a transaction. */
-export function joinVirtual(steps: readonly CycleEdge[], transactions: number): CycleEdge[] {
+/** Merges steps that pass through instant nodes or key nodes. The cycle must start at a transaction. */
+export function skipVirtualNodes(steps: readonly CycleEdge[], transactions: number): CycleEdge[] {
   const joined: CycleEdge[] = []
   let from = -1
   for (const step of steps) {

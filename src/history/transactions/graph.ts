@@ -1,10 +1,14 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction, and `a[i]! += 1` has no other short form
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 import { IntVector } from './int-vector.ts'
 
 /**
- * Kinds of edges between transactions. `SO` the session's order, `RT` real time (one was answered before the other was
- * sent), `WW` the next version, `WR` read from, `RW` the version read was replaced (anti-dependency), `CO` an order
- * that an axiom forces.
+ * The kinds of an edge from transaction A to transaction B:
+ * - `SO`: A precedes B in the same session.
+ * - `RT`: A completed before B started.
+ * - `WW`: B replaced a version that A wrote.
+ * - `WR`: B read a version that A wrote.
+ * - `RW`: B replaced a version that A read (an anti-dependency).
+ * - `CO`: an axiom forces A to commit before B.
  */
 export const SO = 0
 export const RT = 1
@@ -13,8 +17,23 @@ export const WR = 3
 export const RW = 4
 export const CO = 5
 export const EDGE_NAMES = ['so', 'rt', 'ww', 'wr', 'rw', 'co'] as const
+/** A set of kinds is a bit mask, in which each kind has the bit `1 << kind`. */
+export const ALL_KINDS = 0xff
 
-/** A list of edges. `via` is the micro-operation that explains an edge: the write that is read, or the newer write. */
+export interface DependencyGraph {
+  readonly edges: Edges
+  /** The number of nodes. Transactions come first, then instants of real time, then key nodes. */
+  readonly nodes: number
+  /** The number of the first key node (see `openKeyEdges`). */
+  readonly keyNodesFrom: number
+  /** True for snapshot isolation, which forbids only cycles without adjacent rw edges. */
+  readonly snapshot: boolean
+}
+
+/**
+ * A list of edges. `via` is the micro-operation that explains an edge: the observed write for wr, the newer
+ * write for ww and rw, and the read for co.
+ */
 export class Edges {
   readonly from = new IntVector(4096)
   readonly to = new IntVector(4096)
@@ -33,13 +52,13 @@ export class Edges {
     this.via.push(via)
   }
 
-  /** Takes back the edges from number `length` on. */
+  /** Keeps only the first `length` edges. */
   truncate(length: number): void {
     for (const part of [this.from, this.to, this.kind, this.via]) part.length = length
   }
 }
 
-/** Outgoing edges grouped by node: edges of node u are `edge[start[u]]` up to `edge[start[u + 1]]`, as numbers in `edges`. */
+/** Adjacency lists. Node u has the entries `start[u]` to `start[u + 1] - 1` of `edge` and `to`. */
 export interface Outgoing {
   readonly nodes: number
   readonly edges: Edges
@@ -48,35 +67,33 @@ export interface Outgoing {
   readonly to: Int32Array
 }
 
-/** Groups edges by where they begin, keeping those whose kind is in `kinds` and, where given, whose ends are in `within`. */
-export function outgoing(edges: Edges, nodes: number, kinds = 0xff, within?: Uint8Array): Outgoing {
+/** Groups the edges of the given kinds by source node. */
+export function outgoing(edges: Edges, nodes: number, kinds = ALL_KINDS): Outgoing {
   const from = edges.from.view()
   const to = edges.to.view()
   const kind = edges.kind.view()
   const start = new Int32Array(nodes + 1)
-  const keep = (e: number): boolean =>
-    (kinds & (1 << (kind[e] as number))) !== 0 &&
-    (within === undefined || (within[from[e] as number] === 1 && within[to[e] as number] === 1))
+  const keep = (e: number): boolean => (kinds & (1 << kind[e]!)) !== 0
   let count = 0
   for (let e = 0; e < from.length; e++) {
     if (!keep(e)) continue
-    start[(from[e] as number) + 1]! += 1
+    start[from[e]! + 1]! += 1
     count++
   }
-  for (let u = 0; u < nodes; u++) start[u + 1]! += start[u] as number
+  for (let u = 0; u < nodes; u++) start[u + 1]! += start[u]!
   const place = start.slice(0, nodes)
   const edge = new Int32Array(count)
   const target = new Int32Array(count)
   for (let e = 0; e < from.length; e++) {
     if (!keep(e)) continue
-    const at = place[from[e] as number]!++
+    const at = place[from[e]!]!++
     edge[at] = e
-    target[at] = to[e] as number
+    target[at] = to[e]!
   }
   return { nodes, edges, start, edge, to: target }
 }
 
-/** The strongly connected components with more than one node (Tarjan, iterative, linear). */
+/** Returns the strongly connected components with more than one node (Tarjan's algorithm, iterative). */
 export function components(graph: { nodes: number; start: Int32Array; to: Int32Array }): Int32Array[] {
   const { nodes, start, to } = graph
   const index = new Int32Array(nodes) // 0: not visited
@@ -94,28 +111,28 @@ export function components(graph: { nodes: number; start: Int32Array; to: Int32A
       const u = path.at(path.length - 1)
       if (index[u] === 0) {
         index[u] = low[u] = next++
-        cursor[u] = start[u] as number
+        cursor[u] = start[u]!
         stack.push(u)
         onStack[u] = 1
       }
       let descended = false
-      const end = start[u + 1] as number
-      let c = cursor[u] as number
+      const end = start[u + 1]!
+      let c = cursor[u]!
       while (c < end) {
-        const v = to[c++] as number
+        const v = to[c++]!
         if (index[v] === 0) {
           path.push(v)
           descended = true
           break
         }
-        if (onStack[v] === 1 && (index[v] as number) < (low[u] as number)) low[u] = index[v] as number
+        if (onStack[v] === 1 && index[v]! < low[u]!) low[u] = index[v]!
       }
       cursor[u] = c
       if (descended) continue
       path.length--
       if (path.length > 0) {
         const parent = path.at(path.length - 1)
-        if ((low[u] as number) < (low[parent] as number)) low[parent] = low[u] as number
+        if (low[u]! < low[parent]!) low[parent] = low[u]!
       }
       if (low[u] !== index[u]) continue
       let size = 0
@@ -132,31 +149,30 @@ export function components(graph: { nodes: number; start: Int32Array; to: Int32A
   return found
 }
 
-/** A topological order of an acyclic graph; among the nodes that are free, the one with the least `rank` first. */
+/** Returns a topological order that prefers low `rank`. If the graph has a cycle, the order is incomplete. */
 export function topologicalOrder(
   graph: { nodes: number; start: Int32Array; to: Int32Array },
   rank?: ArrayLike<number>,
 ): Int32Array {
   const { nodes, start, to } = graph
   const waiting = new Int32Array(nodes)
-  for (let i = 0; i < to.length; i++) waiting[to[i] as number]! += 1
+  for (let i = 0; i < to.length; i++) waiting[to[i]!]! += 1
   if (rank === undefined) return anyOrder(graph, waiting)
   const heap: number[] = []
-  const before = (a: number, b: number): boolean =>
-    rank === undefined ? a < b : (rank[a] as number) < (rank[b] as number) || (rank[a] === rank[b] && a < b)
+  const before = (a: number, b: number): boolean => rank[a]! < rank[b]! || (rank[a] === rank[b] && a < b)
   const push = (u: number): void => {
     let i = heap.length
     heap.push(u)
     while (i > 0) {
       const parent = (i - 1) >> 1
-      if (!before(u, heap[parent] as number)) break
-      heap[i] = heap[parent] as number
+      if (!before(u, heap[parent]!)) break
+      heap[i] = heap[parent]!
       i = parent
     }
     heap[i] = u
   }
   const pop = (): number => {
-    const top = heap[0] as number
+    const top = heap[0]!
     const last = heap.pop() as number
     const n = heap.length
     if (n === 0) return top
@@ -164,9 +180,9 @@ export function topologicalOrder(
     for (;;) {
       let child = 2 * i + 1
       if (child >= n) break
-      if (child + 1 < n && before(heap[child + 1] as number, heap[child] as number)) child++
-      if (!before(heap[child] as number, last)) break
-      heap[i] = heap[child] as number
+      if (child + 1 < n && before(heap[child + 1]!, heap[child]!)) child++
+      if (!before(heap[child]!, last)) break
+      heap[i] = heap[child]!
       i = child
     }
     heap[i] = last
@@ -178,15 +194,15 @@ export function topologicalOrder(
   while (heap.length > 0) {
     const u = pop()
     order[filled++] = u
-    for (let i = start[u] as number; i < (start[u + 1] as number); i++) {
-      const v = to[i] as number
+    for (let i = start[u]!; i < start[u + 1]!; i++) {
+      const v = to[i]!
       if (--waiting[v]! === 0) push(v)
     }
   }
   return order.subarray(0, filled)
 }
 
-/** Kahn's algorithm with a plain queue, which is the order itself. */
+/** Kahn's algorithm. The result array also serves as the queue. */
 function anyOrder(
   graph: { nodes: number; start: Int32Array; to: Int32Array },
   waiting: Int32Array,
@@ -195,9 +211,9 @@ function anyOrder(
   let filled = 0
   for (let u = 0; u < graph.nodes; u++) if (waiting[u] === 0) order[filled++] = u
   for (let i = 0; i < filled; i++) {
-    const u = order[i] as number
-    for (let k = graph.start[u] as number; k < (graph.start[u + 1] as number); k++) {
-      const v = graph.to[k] as number
+    const u = order[i]!
+    for (let k = graph.start[u]!; k < graph.start[u + 1]!; k++) {
+      const v = graph.to[k]!
       waiting[v]! -= 1
       if (waiting[v] === 0) order[filled++] = v
     }

@@ -1,30 +1,34 @@
 import { IntVector, NumberVector } from './int-vector.ts'
 import { type Datum, PairTable, Tokens } from './intern.ts'
 
-/** How a transaction ended: it committed, it certainly did not, or nobody knows. */
+/** The status of a transaction: committed (`OK`), not committed (`FAIL`) or unknown (`INFO`). */
 export const OK = 0
 export const FAIL = 1
 export const INFO = 2
+export const STATUS_NAMES = ['ok', 'fail', 'info'] as const
 
-/** What a micro-operation does. `READ` sees one value, `READ_LIST` a whole list or set; an append is a `WRITE`. */
+/** Kinds of micro-operations. `READ` reads one value, `READ_LIST` a list or set. An append is a `WRITE`. */
 export const READ = 0
 export const WRITE = 1
 export const READ_LIST = 2
 
-/** In place of a value: the initial state, which nobody wrote; and a read whose answer was not recorded. */
+/** Special values of a read: the initial state, and a result that was not recorded. */
 export const NIL = -1
 export const NOT_RECORDED = -2
 
 /**
- * How the level's definition is read when a history comes from the outside. `adya`: cycles of dependencies, a
- * session's own order counts only in the levels named for it (what Jepsen's tools do). `axiomatic`: Biswas and Enea's
- * axioms, in which a session's order is part of every level (what checkers of session histories do).
+ * Selects the definition of the isolation levels.
+ * - `adya`: levels forbid dependency cycles. Session order counts only for `causal` and the strong and strict
+ *   levels. Jepsen's tools use this definition.
+ * - `axiomatic`: the axioms of Biswas and Enea. Session order counts from read committed upwards. Checkers of
+ *   session histories use this definition.
  */
 export type Definition = 'adya' | 'axiomatic'
 
 /**
- * The history of a run in columns. Transactions are numbered from 0, those of one session in the session's order;
- * their micro-operations lie in `kind`, `key`, `value` from `first[t]` up to `first[t + 1]`.
+ * A history stored in columns. Transactions are numbered from 0, in ascending order within each session. The
+ * micro-operations of transaction t are at indices `first[t]` to `first[t + 1] - 1` of `kind`, `key` and
+ * `value`.
  */
 export interface TransactionHistory {
   readonly transactions: number
@@ -33,27 +37,27 @@ export interface TransactionHistory {
   /** Number of the session (client, process). */
   readonly session: Int32Array
   readonly sessions: number
-  /** Position of the invocation and of the answer in real time; -1 where the history does not tell. */
+  /** Real-time positions of the invocation and the response, or -1 if they were not recorded. */
   readonly invokedAt: Int32Array
   readonly completedAt: Int32Array
   readonly first: Int32Array
   readonly kind: Uint8Array
   readonly key: Int32Array
-  /** Number of the value (one per key and value), `NIL`, `NOT_RECORDED`, or for `READ_LIST` the number of the list. */
+  /** The id of the pair (key, value), `NIL` or `NOT_RECORDED`. For `READ_LIST`, the number of the list. */
   readonly value: Int32Array
-  /** The version that the database gave to what was read or written, NaN where unknown; absent when never known. */
+  /** The database's version number for each micro-operation, or NaN. Undefined if none was recorded. */
   readonly version: Float64Array | undefined
   readonly keys: number
   readonly values: PairTable
-  /** Elements of list i are `items[listFirst[i]]` up to `items[listFirst[i + 1]]`, as numbers of values. */
+  /** The value ids of list i are at indices `listFirst[i]` to `listFirst[i + 1] - 1` of `items`. */
   readonly listFirst: Int32Array
   readonly items: Int32Array
-  /** True when lists are sets: no order among their elements. */
+  /** True if the lists are sets, so that the order of their elements has no meaning. */
   readonly unordered: boolean
   showKey(key: number): string
   showValue(value: number): string
   showSession(session: number): string
-  /** What names a transaction to the reader, such as `line 12` or `operation 7`. */
+  /** Returns the name of a transaction for messages, such as `line 12` or `operation 7`. */
   showTransaction(transaction: number): string
 }
 
@@ -73,7 +77,7 @@ export interface BegunTransaction {
 export class TransactionHistoryBuilder {
   readonly #tokens = new Tokens()
   readonly #keyOf = new Map<number, number>()
-  /** The same for small whole numbers, which need no map. */
+  /** Replaces `#keyOf` for small integer keys, because an array is faster than a map. */
   #keyDirect = new Int32Array(1024).fill(-1)
   readonly #keyTokens = new NumberVector()
   readonly #sessionOf = new Map<number, number>()
@@ -102,15 +106,11 @@ export class TransactionHistoryBuilder {
     this.#at.push(at)
   }
 
-  /** A read of one value; `null` is the initial state, `undefined` an answer that was not recorded. */
+  /** Adds a read of one value. `null` is the initial state, and `undefined` is an unrecorded result. */
   read(key: Datum, value: Datum | null | undefined, version?: number): void {
     const k = this.#keyNumber(this.#tokens.of(key))
-    this.#op(
-      READ,
-      k,
-      value === null ? NIL : value === undefined ? NOT_RECORDED : this.#number(k, value),
-      version,
-    )
+    if (value === undefined) this.#op(READ, k, NOT_RECORDED, version)
+    else this.#op(READ, k, value === null ? NIL : this.#number(k, value), version)
   }
 
   write(key: Datum, value: Datum, version?: number): void {
@@ -168,7 +168,7 @@ export class TransactionHistoryBuilder {
     this.#version?.push(version ?? Number.NaN)
   }
 
-  /** `unit` names a transaction's place to the reader: `line`, `operation`, `transaction`. */
+  /** `unit` is the word before a transaction's position in messages, such as `line` or `operation`. */
   finish(options: { definition: Definition; unit: string; unordered?: boolean }): TransactionHistory {
     this.#first.push(this.#kind.length)
     this.#listFirst.push(this.#items.length)

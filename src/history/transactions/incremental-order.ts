@@ -1,6 +1,6 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction, and `a[i]! += 1` has no other short form
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 
-/** A directed graph that is acyclic, its edges grouped by where they begin, with a topological order of it. */
+/** A directed acyclic graph as adjacency lists, with a topological order. */
 export interface OrderedGraph {
   readonly nodes: number
   readonly start: Int32Array
@@ -9,18 +9,18 @@ export interface OrderedGraph {
 }
 
 /**
- * Keeps a topological order while labelled edges come, and go in the reverse order (Pearce and Kelly, "A Dynamic
- * Topological Sort Algorithm", 2006). Taking edges away needs no work on the order: it stays one of what is left.
+ * Maintains a topological order while labelled edges are added, and removed in reverse order (Pearce and
+ * Kelly, "A Dynamic Topological Sort Algorithm", 2006). Removing an edge never invalidates the order.
  */
 export class IncrementalOrder {
   readonly #graph: OrderedGraph
   readonly #position: Int32Array
   readonly #back: { readonly start: Int32Array; readonly to: Int32Array }
-  /** Per node the added edges: where to and the label, and where from. */
+  /** The added edges of each node. `#out` has pairs of target and label, and `#into` has sources. */
   readonly #out: number[][]
   readonly #into: number[][]
   readonly #added: number[] = []
-  /** Marks carry a generation so that they need no clearing. */
+  /** Each traversal marks nodes with a new generation number, so the marks never need clearing. */
   readonly #mark: Int32Array
   #generation = 0
   readonly #parent: Int32Array
@@ -32,7 +32,7 @@ export class IncrementalOrder {
     const { nodes } = graph
     this.#graph = graph
     this.#position = new Int32Array(nodes)
-    for (let i = 0; i < nodes; i++) this.#position[graph.order[i] as number] = i
+    for (let i = 0; i < nodes; i++) this.#position[graph.order[i]!] = i
     this.#back = reverse(graph)
     this.#out = Array.from({ length: nodes }, () => [])
     this.#into = Array.from({ length: nodes }, () => [])
@@ -41,19 +41,19 @@ export class IncrementalOrder {
     this.#parentLabel = new Int32Array(nodes)
   }
 
-  /** A mark for `undoTo`. */
+  /** Pass this value to `undoTo` to remove the edges that are added from now on. */
   get edges(): number {
     return this.#added.length
   }
 
   isBefore(a: number, b: number): boolean {
-    return (this.#position[a] as number) < (this.#position[b] as number)
+    return this.#position[a]! < this.#position[b]!
   }
 
-  /** Adds u → v. Where that closes a cycle nothing is added, and the labels on the cycle are answered. */
+  /** Adds u → v. If the edge would close a cycle, adds nothing and returns the labels on the cycle. */
   insert(u: number, v: number, label: number): number[] | undefined {
-    const low = this.#position[v] as number
-    const high = this.#position[u] as number
+    const low = this.#position[v]!
+    const high = this.#position[u]!
     if (low <= high) {
       if (u === v) return [label]
       const cycle = this.#lookAhead(u, v, high, label)
@@ -69,13 +69,13 @@ export class IncrementalOrder {
 
   undoTo(edges: number): void {
     for (let e = this.#added.length - 2; e >= edges; e -= 2) {
-      this.#out[this.#added[e] as number]!.length -= 2
-      this.#into[this.#added[e + 1] as number]!.length -= 1
+      this.#out[this.#added[e]!]!.length -= 2
+      this.#into[this.#added[e + 1]!]!.length -= 1
     }
     this.#added.length = edges
   }
 
-  /** Collects what v reaches up to the place of u; answers the labels of the cycle when u is among it. */
+  /** Collects the nodes that v reaches, up to position `high`. If v reaches u, returns the cycle's labels. */
   #lookAhead(u: number, v: number, high: number, label: number): number[] | undefined {
     const [ahead, position, mark, parent, parentLabel] = [
       this.#ahead,
@@ -90,9 +90,9 @@ export class IncrementalOrder {
     ahead.push(v)
     mark[v] = generation
     for (let i = 0; i < ahead.length; i++) {
-      const x = ahead[i] as number
+      const x = ahead[i]!
       const visit = (y: number, by: number): boolean => {
-        if (mark[y] === generation || (position[y] as number) > high) return false
+        if (mark[y] === generation || position[y]! > high) return false
         mark[y] = generation
         parent[y] = x
         parentLabel[y] = by
@@ -100,15 +100,13 @@ export class IncrementalOrder {
         return y === u
       }
       let met = false
-      for (let k = start[x] as number; k < (start[x + 1] as number) && !met; k++)
-        met = visit(to[k] as number, -1)
+      for (let k = start[x]!; k < start[x + 1]! && !met; k++) met = visit(to[k]!, -1)
       const added = this.#out[x] as number[]
-      for (let k = 0; k < added.length && !met; k += 2)
-        met = visit(added[k] as number, added[k + 1] as number)
+      for (let k = 0; k < added.length && !met; k += 2) met = visit(added[k]!, added[k + 1]!)
       if (!met) continue
       const cycle = [label]
-      for (let y = u; y !== v; y = parent[y] as number) {
-        const by = parentLabel[y] as number
+      for (let y = u; y !== v; y = parent[y]!) {
+        const by = parentLabel[y]!
         if (by >= 0 && !cycle.includes(by)) cycle.push(by)
       }
       return cycle
@@ -116,7 +114,7 @@ export class IncrementalOrder {
     return undefined
   }
 
-  /** Collects what reaches u from the place of v on. */
+  /** Collects the nodes at position `low` or later that reach u. */
   #lookBehind(u: number, low: number): void {
     const [behind, position, mark, back] = [this.#behind, this.#position, this.#mark, this.#back]
     const generation = ++this.#generation
@@ -124,28 +122,27 @@ export class IncrementalOrder {
     behind.push(u)
     mark[u] = generation
     for (let i = 0; i < behind.length; i++) {
-      const x = behind[i] as number
+      const x = behind[i]!
       const visit = (y: number): void => {
-        if (mark[y] === generation || (position[y] as number) < low) return
+        if (mark[y] === generation || position[y]! < low) return
         mark[y] = generation
         behind.push(y)
       }
-      for (let k = back.start[x] as number; k < (back.start[x + 1] as number); k++)
-        visit(back.to[k] as number)
+      for (let k = back.start[x]!; k < back.start[x + 1]!; k++) visit(back.to[k]!)
       for (const y of this.#into[x] as number[]) visit(y)
     }
   }
 
-  /** Gives the places of both together to those behind first and then to those ahead. */
+  /** Redistributes the positions of the collected nodes, so that `#behind` precedes `#ahead`. */
   #reorder(): void {
     const [ahead, behind, position] = [this.#ahead, this.#behind, this.#position]
-    const byPosition = (a: number, b: number): number => (position[a] as number) - (position[b] as number)
+    const byPosition = (a: number, b: number): number => position[a]! - position[b]!
     behind.sort(byPosition)
     ahead.sort(byPosition)
-    const places = [...behind, ...ahead].map((x) => position[x] as number).sort((a, b) => a - b)
+    const places = [...behind, ...ahead].map((x) => position[x]!).sort((a, b) => a - b)
     let p = 0
-    for (const x of behind) position[x] = places[p++] as number
-    for (const x of ahead) position[x] = places[p++] as number
+    for (const x of behind) position[x] = places[p++]!
+    for (const x of ahead) position[x] = places[p++]!
   }
 }
 
@@ -154,13 +151,12 @@ function reverse(graph: { nodes: number; start: Int32Array; to: Int32Array }): {
   to: Int32Array
 } {
   const start = new Int32Array(graph.nodes + 1)
-  for (let i = 0; i < graph.to.length; i++) start[(graph.to[i] as number) + 1]! += 1
-  for (let u = 0; u < graph.nodes; u++) start[u + 1]! += start[u] as number
+  for (let i = 0; i < graph.to.length; i++) start[graph.to[i]! + 1]! += 1
+  for (let u = 0; u < graph.nodes; u++) start[u + 1]! += start[u]!
   const place = start.slice(0, graph.nodes)
   const to = new Int32Array(graph.to.length)
   for (let u = 0; u < graph.nodes; u++) {
-    for (let i = graph.start[u] as number; i < (graph.start[u + 1] as number); i++)
-      to[place[graph.to[i] as number]!++] = u
+    for (let i = graph.start[u]!; i < graph.start[u + 1]!; i++) to[place[graph.to[i]!]!++] = u
   }
   return { start, to }
 }

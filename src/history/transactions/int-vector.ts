@@ -1,4 +1,4 @@
-/** A growing array of 32-bit integers: what a history of a million transactions is kept in. */
+/** A growable array of 32-bit integers. It keeps histories with millions of transactions compact. */
 export class IntVector {
   #data: Int32Array
   length = 0
@@ -24,13 +24,13 @@ export class IntVector {
     this.#data[index] = value
   }
 
-  /** The filled part, as a view: valid until the next `push`. */
+  /** Returns a view of the elements, which is valid until the next `push`. */
   view(): Int32Array {
     return this.#data.subarray(0, this.length)
   }
 }
 
-/** The same for numbers that 32 bits do not hold. */
+/** A growable array of numbers that do not fit into 32 bits. */
 export class NumberVector {
   #data: Float64Array
   length = 0

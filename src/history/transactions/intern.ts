@@ -1,46 +1,46 @@
 import { canonical } from '../../core/canonical.ts'
 
-/** A key or a value as histories hold them. Anything else is kept by its contents. */
+/** A key or value in a history. Objects are compared by content. */
 export type Datum = string | number | bigint | boolean | object
 
 /**
- * Turns keys and values into numbers ("tokens") and back. Whole numbers from 0 to 2^51 are their own token, doubled,
- * so that the common case allocates nothing; every other value is filed in a table.
+ * Maps keys and values to numbers, called tokens, and back. An integer n from 0 to 2^51 has the token 2n, so
+ * the common case allocates nothing. All other values are stored in a table and have odd tokens.
  */
 export class Tokens {
-  readonly #filed = new Map<string, number>()
+  readonly #table = new Map<string, number>()
   readonly #shown: string[] = []
 
   ofNumber(value: number): number {
     return Number.isInteger(value) && value >= 0 && value <= 2 ** 51
       ? value * 2
-      : this.#file(`n${value}`, `${value}`)
+      : this.#intern(`n${value}`, `${value}`)
   }
 
   ofString(value: string): number {
-    return this.#file(`s${value}`, value)
+    return this.#intern(`s${value}`, value)
   }
 
   of(value: Datum): number {
     if (typeof value === 'number') return this.ofNumber(value)
     if (typeof value === 'string') return this.ofString(value)
     if (typeof value === 'bigint') {
-      return value >= 0n && value <= 2n ** 51n ? Number(value) * 2 : this.#file(`n${value}`, `${value}`)
+      return value >= 0n && value <= 2n ** 51n ? Number(value) * 2 : this.#intern(`n${value}`, `${value}`)
     }
     const text = canonical(value)
-    return this.#file(`j${text}`, text)
+    return this.#intern(`j${text}`, text)
   }
 
   show(token: number): string {
     return token % 2 === 0 ? String(token / 2) : (this.#shown[(token - 1) / 2] as string)
   }
 
-  #file(text: string, shown: string): number {
-    let token = this.#filed.get(text)
+  #intern(text: string, shown: string): number {
+    let token = this.#table.get(text)
     if (token === undefined) {
       token = this.#shown.length * 2 + 1
       this.#shown.push(shown)
-      this.#filed.set(text, token)
+      this.#table.set(text, token)
     }
     return token
   }
@@ -48,13 +48,13 @@ export class Tokens {
 
 const DIRECT_MAX = 2 ** 25
 
-/** Numbers pairs (key, token) densely from 0, by open addressing in typed arrays: millions of pairs in tens of MB. */
+/** Assigns consecutive ids to pairs (key, token). Open addressing in typed arrays keeps the table small. */
 export class PairTable {
   #keys = new Int32Array(1024)
   #tokens = new Float64Array(1024)
   #slots = new Int32Array(4096).fill(-1)
   #slotted = 0
-  /** Per small whole number: the first pair that has it. Where values are used for one key only, this is all. */
+  /** The first pair with each small integer value. It avoids hashing if each value occurs with one key. */
   #direct = new Int32Array(1024).fill(-1)
   size = 0
 
@@ -101,7 +101,7 @@ export class PairTable {
     return id
   }
 
-  /** The number of the pair, or -1. */
+  /** Returns the id of the pair, or -1 if the pair was not added. */
   find(key: number, token: number): number {
     if (token % 2 === 0 && token / 2 < this.#direct.length) {
       const id = this.#direct[token / 2] as number

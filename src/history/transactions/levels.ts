@@ -1,5 +1,6 @@
 import { checkArguments, isText } from '../../core/arguments.ts'
-/** Isolation and consistency levels, weakest first. `docs/explanation/anomalies.md` gives each one's definition and source. */
+
+/** Isolation and consistency levels, weakest first. `docs/explanation/anomalies.md` defines them. */
 export const LEVELS = [
   'read-uncommitted',
   'read-committed',
@@ -15,8 +16,8 @@ export const LEVELS = [
 ] as const
 export type Level = (typeof LEVELS)[number]
 
-/** Other names of the levels: Adya's, and those of Jepsen's tools. */
-const ALSO: ReadonlyMap<string, Level> = new Map([
+/** The names that Adya and Jepsen's tools use for the levels. */
+const ALIASES: ReadonlyMap<string, Level> = new Map([
   ['pl-1', 'read-uncommitted'],
   ['pl-2', 'read-committed'],
   ['causal-cerone', 'causal'],
@@ -28,27 +29,26 @@ const ALSO: ReadonlyMap<string, Level> = new Map([
   ['strong-serializable', 'strict-serializable'],
 ])
 
-/** The level of a name, however it is written: `PL-3`, `READ_COMMITTED`, `:snapshot-isolation`. */
+/** Looks up a level. Accepts aliases and other spellings: `PL-3`, `READ_COMMITTED`, `:snapshot-isolation`. */
 export function levelNamed(name: string): Level | undefined {
   checkArguments('levelNamed', isText('name', name))
   const plain = name.toLowerCase().replace(/^:/, '').replaceAll('_', '-')
-  return LEVELS.find((level) => level === plain) ?? ALSO.get(plain)
+  return LEVELS.find((level) => level === plain) ?? ALIASES.get(plain)
 }
 
-/** What a level forbids. */
 export interface LevelRules {
-  /** Findings that need no cycle. */
+  /** The forbidden anomalies that are not cycles. */
   readonly findings: readonly string[]
-  /** Classes of cycles (see `cycles.ts`). */
+  /** The forbidden classes of cycles (see `cycles.ts`). */
   readonly cycles: readonly string[]
-  /** How cycles are looked for: in all edges, only in those without neighbouring rw edges, or by forced orders. */
+  /** Selects the algorithm: a cycle search (`dependencies`, `snapshot`) or the axiom of the named level. */
   readonly method: 'dependencies' | 'snapshot' | 'read-committed' | 'read-atomic' | 'causal'
-  /** Whether the session's order counts: always, never, or as the history's definition has it. */
+  /** Whether session order counts. With `by-definition`, it counts only for `axiomatic` histories. */
   readonly session: boolean | 'by-definition'
   readonly realTime: boolean
 }
 
-/** No database at any level should show these: values from nowhere, and a transaction that does not see itself. */
+/** Forbidden at every level: values that were never written, duplicates, and reads that miss an own write. */
 const NEVER = ['garbage', 'duplicate', 'internal']
 const COMMITTED = [...NEVER, 'G1a', 'G1b', 'future-read', 'incompatible-order']
 const ATOMIC = [...COMMITTED, 'non-repeatable-read']

@@ -1,11 +1,13 @@
-import type { TransactionAnomaly } from './check.ts'
+import type { TransactionAnomaly } from './check-isolation-level.ts'
 import { NIL, type TransactionHistory, WRITE } from './history.ts'
 import { resolveReads } from './reads.ts'
 
 /**
- * A long fork (Sovran et al., "Transactional storage for geo-replicated systems", SOSP 2011): of two reads of the same
- * keys, each sees a write that the other misses. Keys are written once, so among reads of the same keys a fork is there
- * exactly when two of them, ordered by how much they saw, cannot be compared. Linear but for the sorting.
+ * Finds long forks: two transactions read the same keys, and each sees a write that the other misses (Sovran
+ * et al., "Transactional storage for geo-replicated systems", SOSP 2011).
+ *
+ * Each key is written once. It is therefore enough to sort the readers by the number of writes that they saw,
+ * and to check that each reader saw all writes that the previous reader saw.
  */
 export function findLongForks(h: TransactionHistory): TransactionAnomaly[] {
   const { source } = resolveReads(h)
@@ -43,7 +45,7 @@ export function findLongForks(h: TransactionHistory): TransactionAnomaly[] {
   return forks
 }
 
-/** A key that is written more than once, which a long-fork history must not have; undefined when there is none. */
+/** Returns a key that is written more than once, if any. The long-fork model does not allow such keys. */
 export function keyWrittenTwice(h: TransactionHistory): string | undefined {
   const written = new Uint8Array(h.keys)
   for (let op = 0; op < h.kind.length; op++) {

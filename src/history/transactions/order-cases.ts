@@ -1,8 +1,8 @@
 import type { CycleEdge } from './cycles.ts'
-import { expand, type Graph, joinVirtual } from './forbidding-graph.ts'
-import type { Edges } from './graph.ts'
+import { expandEdge, type Graph, skipVirtualNodes } from './forbidding-graph.ts'
+import type { DependencyGraph } from './graph.ts'
 
-/** An edge that an alternative would bring. */
+/** An edge that an alternative would add. */
 export interface CandidateEdge {
   readonly u: number
   readonly v: number
@@ -10,7 +10,7 @@ export interface CandidateEdge {
   readonly via: number
 }
 
-/** One way to order the pairs, as far as it had to be gone, and the forbidden cycle that it closes. */
+/** An order of some of the pairs, and the forbidden cycle that this order closes. */
 export interface OrderCase {
   /** Literals as in the solver: `2 p` is the first alternative of the p-th pair, `2 p + 1` the second. */
   readonly chosen: readonly number[]
@@ -18,43 +18,41 @@ export interface OrderCase {
 }
 
 export interface CaseInput {
-  /** What is certain. */
+  /** The dependencies that hold in every version order. `graph` is their `forbiddingGraph`. */
+  readonly dependencies: DependencyGraph
   readonly graph: Graph
-  readonly edges: Edges
-  readonly keyNodesFrom: number
-  readonly snapshot: boolean
   readonly transactions: number
   readonly pairs: number
-  /** The edges that a literal brings. */
+  /** Returns the edges that a literal adds. */
   edgesOf(literal: number): readonly CandidateEdge[]
 }
 
-/** More cases than this nobody reads. */
+/** An explanation with more cases would be too long to read. */
 const CASES_MAX = 16
 
 /**
- * Goes through the ways to order a few pairs and gives the shortest forbidden cycle of each. A way is followed only
- * until it closes one, and pairs of which one alternative closes a cycle at once come first, so that the cases are few.
- * Undefined when they would be too many.
+ * Enumerates the orders of a few pairs and returns the shortest forbidden cycle of each order. To keep the
+ * list short, a branch ends at its first cycle, and pairs that close a cycle immediately are tried first.
+ * Returns undefined if there are too many cases.
  */
 export function orderCases(input: CaseInput): readonly OrderCase[] | undefined {
   const cases: OrderCase[] = []
-  const go = (chosen: readonly number[], extra: readonly CandidateEdge[]): boolean => {
+  const explore = (chosen: readonly number[], extra: readonly CandidateEdge[]): boolean => {
     const open = Array.from({ length: input.pairs }, (_, p) => p).filter(
       (p) => !chosen.some((literal) => literal >> 1 === p),
     )
-    const ways = open.map((p) => [2 * p, 2 * p + 1].map((literal) => tryLiteral(literal, extra)))
-    const best = ways.toSorted((a, b) => closed(b) - closed(a))[0]
+    const alternatives = open.map((p) => [2 * p, 2 * p + 1].map((literal) => tryLiteral(literal, extra)))
+    const best = alternatives.toSorted((a, b) => countCycles(b) - countCycles(a))[0]
     if (best === undefined) return false // acyclic: no contradiction
     for (const { literal, added, cycle } of best) {
       const now = [...chosen, literal]
       if (cycle !== undefined) cases.push({ chosen: now, cycle })
-      else if (!go(now, [...extra, ...added])) return false
+      else if (!explore(now, [...extra, ...added])) return false
       if (cases.length > CASES_MAX) return false
     }
     return true
   }
-  return go([], []) ? cases : undefined
+  return explore([], []) ? cases : undefined
 
   function tryLiteral(literal: number, extra: readonly CandidateEdge[]) {
     const added = input.edgesOf(literal)
@@ -67,33 +65,34 @@ export function orderCases(input: CaseInput): readonly OrderCase[] | undefined {
   }
 }
 
-function closed(ways: readonly { readonly cycle: readonly CycleEdge[] | undefined }[]): number {
-  return ways.filter(({ cycle }) => cycle !== undefined).length
+function countCycles(alternatives: readonly { readonly cycle: readonly CycleEdge[] | undefined }[]): number {
+  return alternatives.filter(({ cycle }) => cycle !== undefined).length
 }
 
-/** The shortest way back from where `edge` ends to where it begins, along certain and chosen edges, closed by it. */
+/** Returns the shortest cycle that consists of `edge`, certain edges and `chosen` edges. */
 function shortestCycleThrough(
   edge: CandidateEdge,
   chosen: readonly CandidateEdge[],
-  { graph, edges, keyNodesFrom, snapshot, transactions }: Omit<CaseInput, 'pairs' | 'edgesOf'>,
+  { graph, dependencies, transactions }: CaseInput,
 ): CycleEdge[] | undefined {
+  const { edges } = dependencies
   const added = new Map<number, { to: number; step: CycleEdge }[]>()
   for (const { u, v, kind, via } of chosen) {
-    expand(u, v, kind, keyNodesFrom, snapshot, (a, b) => {
+    expandEdge(dependencies, u, v, kind, (a, b) => {
       added.set(a, [...(added.get(a) ?? []), { to: b, step: { from: u, to: v, kind, via } }])
     })
   }
   let best: CycleEdge[] | undefined
-  expand(edge.u, edge.v, edge.kind, keyNodesFrom, snapshot, (a, b) => {
-    const back = wayFrom(b, a)
+  expandEdge(dependencies, edge.u, edge.v, edge.kind, (a, b) => {
+    const back = shortestPath(b, a)
     if (back === undefined) return
     const first = { from: edge.u, to: edge.v, kind: edge.kind, via: edge.via }
-    const whole = joinVirtual([first, ...back], transactions)
+    const whole = skipVirtualNodes([first, ...back], transactions)
     if (best === undefined || whole.length < best.length) best = whole
   })
   return best
 
-  function wayFrom(begin: number, end: number): CycleEdge[] | undefined {
+  function shortestPath(begin: number, end: number): CycleEdge[] | undefined {
     const parent = new Int32Array(graph.nodes).fill(-1)
     const by = new Map<number, CycleEdge>()
     const queue = [begin]

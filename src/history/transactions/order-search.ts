@@ -1,386 +1,223 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction, and `a[i]! += 1` has no other short form
-import { type Alternatives, chooseAcyclic } from './acyclic-solver.ts'
-import type { CycleEdge } from './cycles.ts'
-import { closure, expand, forbiddingGraph, type Graph } from './forbidding-graph.ts'
-import { components, type Edges, RW, topologicalOrder, WW } from './graph.ts'
-import type { TransactionHistory } from './history.ts'
-import { imaginedRun } from './imagined-run.ts'
-import { IntVector } from './int-vector.ts'
-import type { ReadersOf } from './open-readers.ts'
-import { type CandidateEdge, orderCases } from './order-cases.ts'
-import type { Reads } from './reads.ts'
-import { smallestCore } from './smallest-core.ts'
-import type { OpenKey, Versions } from './versions.ts'
-
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
 /**
- * Looks for an order of the versions whose order was not recorded under which no forbidden cycle remains. With the open
- * pairs of chains as alternatives this is Papadimitriou's polygraph problem (as in Cobra, OSDI 2020, and for snapshot
- * isolation PolySI, VLDB 2023). First one good guess is verified in linear time; then alternatives that would close a
- * cycle with what is certain are struck out; what is left goes to a search with learning.
+ * Searches for a version order of the open keys that leaves no forbidden cycle.
+ *
+ * An open key has several chains of versions (`versions.ts`). For each pair of chains, one chain must come
+ * first, and either choice adds ww and rw edges. Choosing without closing a cycle is Papadimitriou's
+ * polygraph problem, which is NP-complete. As in Cobra (OSDI 2020) and PolySI (VLDB 2023), cheap methods
+ * come first:
+ *
+ * 1. Guess an order, from completion times or from a simulated run, and verify it in linear time.
+ * 2. Prune: if one alternative of a pair closes a cycle with the certain edges, the other alternative is
+ *    certain too. Repeat until no further pair is decided.
+ * 3. Pass the remaining pairs to the solver (`acyclic-solver.ts`).
+ *
+ * Invariant: the edges that remain in the graph hold in every valid order. The edges of a guess are removed
+ * after its verification, so a wrong guess cannot cause the verdict `invalid`.
  */
-export interface OrderSearch {
-  readonly history: TransactionHistory
-  readonly reads: Reads
-  readonly versions: Versions
-  /** What is certain; acyclic at the level. The search appends what it infers. */
-  readonly edges: Edges
-  /** Transactions, then the nodes for instants and open keys. */
-  readonly nodes: number
-  /** Nodes from here on stand for open keys (see `openKeyEdges`). */
-  readonly keyNodesFrom: number
-  /** True for snapshot isolation: only cycles without two neighbouring rw edges are forbidden. */
-  readonly snapshot: boolean
-  readonly readersOf: ReadersOf
-  expired(): boolean
-}
+import { chooseAcyclic } from './acyclic-solver.ts'
+import { explainImpossibleOrder, type ImpossibleOrder } from './explain-order.ts'
+import { expandEdge, hasForbiddenCycle, transitiveClosure } from './forbidding-graph.ts'
+import { IntVector } from './int-vector.ts'
+import { type ChainPair, commitRanks, Polygraph, type PolygraphInput } from './polygraph.ts'
+import { simulateRun } from './simulated-run.ts'
+import type { OpenKey } from './versions.ts'
 
-export type OrderAnswer =
+export type OrderSearchResult =
   | { readonly kind: 'valid' }
-  /** What was inferred, now among `edges`, closes a forbidden cycle. */
+  /** The inferred edges, which are now in the graph, close a forbidden cycle. */
   | { readonly kind: 'cycle' }
-  | {
-      readonly kind: 'invalid'
-      readonly text: string
-      readonly transactions: readonly number[]
-      /** Each way to order the versions that the text names, and the cycle that it closes. */
-      readonly cases: readonly { readonly when: string; readonly cycle: readonly CycleEdge[] }[]
-    }
+  | ({ readonly kind: 'invalid' } & ImpossibleOrder)
   | { readonly kind: 'unknown'; readonly reason: string }
 
 const PAIRS_MAX = 3_000_000
+/** Pruning is skipped if the transitive closure needs more memory than this. */
 const CLOSURE_BYTES_MAX = 1 << 28
-/** Pairs of a core whose cases are gone through, and pairs that are named where no core was found. */
-const CORE_EXPLAINED_MAX = 8
-const INVOLVED_PAIRS_MAX = 32
-const CHAIN_MAX = 32
-/** Decided pairs that are kept for an explanation. */
-const STRUCK_KEPT_MAX = 50_000
+/** At most this many pruned pairs are kept for an explanation. */
+const PRUNED_KEPT_MAX = 50_000
+const TIME_UP = { kind: 'unknown', reason: 'time was up while inferring the version order' } as const
 
-interface Pair {
-  readonly key: number
-  readonly headA: number
-  readonly tailA: number
-  readonly headB: number
-  readonly tailB: number
+export function searchOrder(input: PolygraphInput): OrderSearchResult {
+  return new OrderSearch(input).run()
 }
 
-export function searchOrder(search: OrderSearch): OrderAnswer {
-  const { history: h, reads, versions, edges, nodes, keyNodesFrom, snapshot } = search
-  const by = (op: number): number => reads.transactionOf[op] as number
-  const graphNow = (): Graph => forbiddingGraph(edges, nodes, keyNodesFrom, snapshot)
+type Reachability = (u: number, v: number) => boolean
 
-  /** The edges that follow when the chain with this tail comes before the chain with this head. */
-  const follow = (
-    tail: number,
-    head: number,
-    key: number,
-    emit: (u: number, v: number, kind: number, via: number) => void,
-  ): void => {
-    const after = by(head)
-    emit(by(tail), after, WW, head)
-    for (const reader of search.readersOf(tail, key)) if (reader !== after) emit(reader, after, RW, head)
+class OrderSearch {
+  readonly #input: PolygraphInput
+  readonly #polygraph: Polygraph
+  readonly #initialEdges: number
+  /** The undecided pairs, in columns: an index into `versions.open`, and the indices of two chains. */
+  readonly #pairKey = new IntVector()
+  readonly #pairA = new IntVector()
+  readonly #pairB = new IntVector()
+  readonly #pruned: ChainPair[] = []
+  #prunedCount = 0
+
+  constructor(input: PolygraphInput) {
+    this.#input = input
+    this.#polygraph = new Polygraph(input)
+    this.#initialEdges = input.graph.edges.length
   }
 
-  let graph = graphNow()
-  let order = topologicalOrder(graph, ranks(h, graph.nodes, snapshot))
-  if (guessHolds(order) || runHolds()) return { kind: 'valid' }
+  run(): OrderSearchResult {
+    if (this.#tryTopologicalOrder() || this.#trySimulatedRuns()) return { kind: 'valid' }
+    const result = this.#collectPairs() ?? this.#pruneUntilStable()
+    if (result !== undefined) return result
+    if (this.#prunedCount > 0 && this.#trySimulatedRuns()) return { kind: 'valid' }
+    const pairAt = (p: number): ChainPair => this.#pairAt(p)
+    const choice = chooseAcyclic(this.#polygraph.toProblem(this.#pairKey.length, pairAt))
+    if (choice.kind === 'chosen') return { kind: 'valid' }
+    if (choice.kind === 'unknown') return choice
+    return this.#impossible(choice.pairs.map(pairAt), choice.conflicts)
+  }
 
-  // The pairs whose order is open, as positions in `versions.open` and in its chains.
-  const pairKey = new IntVector()
-  const pairA = new IntVector()
-  const pairB = new IntVector()
-  const pairAt = (p: number): Pair => {
-    const { key, heads, tails } = versions.open[pairKey.at(p)] as OpenKey
-    const [a, b] = [pairA.at(p), pairB.at(p)]
-    return {
-      key,
-      headA: heads[a] as number,
-      tailA: tails[a] as number,
-      headB: heads[b] as number,
-      tailB: tails[b] as number,
+  /** Enumerates all pairs and keeps the pairs that pruning cannot decide. Returns a result to end early. */
+  #collectPairs(): OrderSearchResult | undefined {
+    const { versions, expired } = this.#input
+    const { graph, order } = this.#polygraph
+    const closureFits = graph.nodes * Math.ceil(graph.nodes / 32) * 4 <= CLOSURE_BYTES_MAX
+    const reaches = closureFits ? transitiveClosure(graph, order) : undefined
+    if (expired()) return TIME_UP
+    let visited = 0
+    for (const [k, open] of versions.open.entries()) {
+      for (let a = open.firstChainKnown ? 1 : 0; a < open.heads.length; a++) {
+        for (let b = a + 1; b < open.heads.length; b++) {
+          if ((++visited & 4095) === 0 && expired()) return TIME_UP
+          const outcome = reaches === undefined ? 'open' : this.#prune(pairOf(open, a, b), reaches)
+          if (outcome === 'decided') continue
+          if (outcome === 'impossible') return this.#impossible([pairOf(open, a, b)], 1)
+          if (this.#pairKey.length === PAIRS_MAX)
+            return {
+              kind: 'unknown',
+              reason: `more than ${PAIRS_MAX} pairs of versions have an unknown order`,
+            }
+          this.#pairKey.push(k)
+          this.#pairA.push(a)
+          this.#pairB.push(b)
+        }
+      }
     }
-  }
-  const edgesOf = (
-    pair: Pair,
-    first: boolean,
-    emit: (u: number, v: number, kind: number, via: number) => void,
-  ): void => {
-    if (first) follow(pair.tailA, pair.headB, pair.key, emit)
-    else follow(pair.tailB, pair.headA, pair.key, emit)
+    return undefined
   }
 
-  let reaches: ((u: number, v: number) => boolean) | undefined
-  const certainEdges = edges.length
-  const struckPairs: Pair[] = []
-  let struck = 0
-  /** Strikes out an alternative that closes a cycle with what is certain. Answers `impossible` where both do. */
-  const strike = (pair: Pair): 'open' | 'decided' | 'impossible' => {
-    const first = closes(pair, true)
-    const second = closes(pair, false)
-    if (!first && !second) return 'open'
-    if (first && second) return 'impossible'
-    struck++
-    if (struckPairs.length < STRUCK_KEPT_MAX) struckPairs.push(pair)
-    edgesOf(pair, !first, (u, v, kind, via) => {
-      // What can be reached anyway needs no edge of its own.
+  /** Repeats pruning, because the edges of decided pairs can decide further pairs. */
+  #pruneUntilStable(): OrderSearchResult | undefined {
+    const { expired } = this.#input
+    const columns = [this.#pairKey, this.#pairA, this.#pairB]
+    for (let prunedBefore = 0; this.#prunedCount > prunedBefore; ) {
+      prunedBefore = this.#prunedCount
+      this.#polygraph.rebuild()
+      const { graph, order } = this.#polygraph
+      if (order.length < graph.nodes) return { kind: 'cycle' }
+      if (this.#tryTopologicalOrder()) return { kind: 'valid' }
+      if (expired()) return TIME_UP
+      const reaches = transitiveClosure(graph, order)
+      let kept = 0
+      for (let p = 0; p < this.#pairKey.length; p++) {
+        if ((p & 4095) === 0 && expired()) return TIME_UP
+        const pair = this.#pairAt(p)
+        const outcome = this.#prune(pair, reaches)
+        if (outcome === 'decided') continue
+        if (outcome === 'impossible') return this.#impossible([pair], 1)
+        for (const column of columns) column.set(kept, column.at(p))
+        kept++
+      }
+      for (const column of columns) column.length = kept
+    }
+    return undefined
+  }
+
+  /** If exactly one alternative closes a cycle, adds the edges of the other alternative. */
+  #prune(pair: ChainPair, reaches: Reachability): 'open' | 'decided' | 'impossible' {
+    const { graph } = this.#input
+    const firstFails = this.#closesCycle(pair, true, reaches)
+    const secondFails = this.#closesCycle(pair, false, reaches)
+    if (firstFails === secondFails) return firstFails ? 'impossible' : 'open'
+    this.#prunedCount++
+    if (this.#pruned.length < PRUNED_KEPT_MAX) this.#pruned.push(pair)
+    this.#polygraph.edgesOf(pair, !firstFails, (u, v, kind, via) => {
+      // Skip an edge if an existing path implies it.
       let implied = true
-      expand(u, v, kind, keyNodesFrom, snapshot, (a, b) => {
-        implied &&= reaches?.(a, b) === true
+      expandEdge(graph, u, v, kind, (a, b) => {
+        implied &&= reaches(a, b)
       })
-      if (!implied) edges.add(u, v, kind, via)
+      if (!implied) graph.edges.add(u, v, kind, via)
     })
     return 'decided'
   }
-  const closes = (pair: Pair, isFirst: boolean): boolean => {
+
+  #closesCycle(pair: ChainPair, aFirst: boolean, reaches: Reachability): boolean {
     let found = false
-    edgesOf(pair, isFirst, (u, v, kind) => {
+    this.#polygraph.edgesOf(pair, aFirst, (u, v, kind) => {
       if (found) return
-      expand(u, v, kind, keyNodesFrom, snapshot, (a, b) => {
-        found ||= a === b || reaches?.(b, a) === true
+      expandEdge(this.#input.graph, u, v, kind, (a, b) => {
+        found ||= a === b || reaches(b, a)
       })
     })
     return found
   }
 
-  const closable = (): boolean => graph.nodes * Math.ceil(graph.nodes / 32) * 4 <= CLOSURE_BYTES_MAX
-  if (closable()) reaches = closure(graph, order)
-  const timeUp = { kind: 'unknown', reason: 'time was up while orders of versions were inferred' } as const
-  if (search.expired()) return timeUp
-  let looked = 0
-  for (let k = 0; k < versions.open.length; k++) {
-    const { key, heads, tails, firstIsFirst } = versions.open[k] as OpenKey
-    for (let i = firstIsFirst ? 1 : 0; i < heads.length; i++) {
-      for (let j = i + 1; j < heads.length; j++) {
-        if ((++looked & 4095) === 0 && search.expired()) return timeUp
-        if (reaches !== undefined) {
-          const pair = {
-            key,
-            headA: heads[i] as number,
-            tailA: tails[i] as number,
-            headB: heads[j] as number,
-            tailB: tails[j] as number,
-          }
-          const outcome = strike(pair)
-          if (outcome === 'decided') continue
-          if (outcome === 'impossible') return impossible([pair], 1)
-        }
-        if (pairKey.length === PAIRS_MAX) {
-          return {
-            kind: 'unknown',
-            reason: `more than ${PAIRS_MAX} pairs of versions are in no certain order`,
-          }
-        }
-        pairKey.push(k)
-        pairA.push(i)
-        pairB.push(j)
-      }
-    }
-  }
-  while (reaches !== undefined && struck > 0) {
-    graph = graphNow()
-    order = topologicalOrder(graph, ranks(h, graph.nodes, snapshot))
-    if (order.length < graph.nodes) return { kind: 'cycle' }
-    if (guessHolds(order)) return { kind: 'valid' }
-    if (search.expired()) return timeUp
-    reaches = closure(graph, order)
-    const before = struck
-    let kept = 0
-    for (let p = 0; p < pairKey.length; p++) {
-      if ((p & 4095) === 0 && search.expired()) return timeUp
-      const pair = pairAt(p)
-      const outcome = strike(pair)
-      if (outcome === 'decided') continue
-      if (outcome === 'impossible') return impossible([pair], 1)
-      pairKey.set(kept, pairKey.at(p))
-      pairA.set(kept, pairA.at(p))
-      pairB.set(kept, pairB.at(p))
-      kept++
-    }
-    for (const part of [pairKey, pairA, pairB]) part.length = kept
-    if (struck === before) break
-  }
-  reaches = undefined
-  if (struck > 0 && runHolds()) return { kind: 'valid' }
-
-  const choice = chooseAcyclic(problemOf(pairKey.length, pairAt))
-  if (choice.kind === 'chosen') return { kind: 'valid' }
-  if (choice.kind === 'unknown') return choice
-  return impossible(choice.pairs.map(pairAt), choice.conflicts)
-
-  function problemOf(pairs: number, at: (pair: number) => Pair): Alternatives {
-    const node = (op: number): number => (snapshot ? 2 * by(op) : by(op))
-    return {
-      nodes: graph.nodes,
-      start: graph.start,
-      to: graph.to,
-      order,
-      pairs,
-      edgesOf: (literal, emit) => {
-        edgesOf(at(literal >> 1), (literal & 1) === 0, (u, v, kind) =>
-          expand(u, v, kind, keyNodesFrom, snapshot, emit),
-        )
-      },
-      hint: (v) => {
-        const { tailA, headB } = at(v)
-        return [node(tailA), node(headB)]
-      },
-      expired: () => search.expired(),
-    }
+  #pairAt(p: number): ChainPair {
+    return pairOf(this.#input.versions.open[this.#pairKey.at(p)]!, this.#pairA.at(p), this.#pairB.at(p))
   }
 
-  /** The guess that versions were written in the order of `order`. */
-  function guessHolds(order: Int32Array): boolean {
+  /** Guesses that the transactions committed in the topological order of the certain edges. */
+  #tryTopologicalOrder(): boolean {
+    const { graph, order } = this.#polygraph
+    const { snapshot } = this.#input.graph
     if (order.length < graph.nodes) return false
     const position = new Int32Array(graph.nodes)
-    for (let i = 0; i < order.length; i++) position[order[i] as number] = i
-    return holds((t) => position[snapshot ? 2 * t : t] as number)
+    for (let i = 0; i < order.length; i++) position[order[i]!] = i
+    return this.#verifyGuess((t) => position[snapshot ? 2 * t : t]!)
   }
 
-  /** The guesses that imagined runs give: a serial one, which suits snapshots too, and one on snapshots. */
-  function runHolds(): boolean {
-    for (const snapshots of snapshot ? [false, true] : [false]) {
-      const rank = ranks(h, h.transactions, false)
-      const expired = (): boolean => search.expired()
-      const moments = imaginedRun({
-        history: h,
-        reads,
-        versions,
-        edges,
-        nodes,
-        snapshots,
-        rank,
-        expired,
-      })
-      if (moments !== undefined && holds((t) => moments[t] as number)) return true
-    }
-    return false
+  /** Tries a serial run first, because a serial run also satisfies snapshot isolation. */
+  #trySimulatedRuns(): boolean {
+    const { history, reads, versions, graph, expired } = this.#input
+    const { edges, nodes } = graph
+    const rank = commitRanks(history, history.transactions, false)
+    return (graph.snapshot ? [false, true] : [false]).some((snapshots) => {
+      const position = simulateRun({ history, reads, versions, edges, nodes, snapshots, rank, expired })
+      return position !== undefined && this.#verifyGuess((t) => position[t]!)
+    })
   }
 
-  /** Orders the chains of each key by when their writers wrote, and looks whether that is free of cycles. */
-  function holds(moment: (transaction: number) => number): boolean {
-    const certain = edges.length
-    for (const { key, heads, tails, firstIsFirst } of versions.open) {
-      const from = firstIsFirst ? 1 : 0
+  /** Orders the chains of each key by commit position. Returns true if no forbidden cycle results. */
+  #verifyGuess(positionOf: (transaction: number) => number): boolean {
+    const { reads, versions, graph } = this.#input
+    const certain = graph.edges.length
+    const add = graph.edges.add.bind(graph.edges)
+    for (const { key, heads, tails, firstChainKnown } of versions.open) {
+      const from = firstChainKnown ? 1 : 0
       const chains = heads.slice(from).map((_, i) => i + from)
-      const at = (op: number): number => moment(by(op))
-      chains.sort((a, b) => at(tails[a] as number) - at(tails[b] as number))
-      let previous = firstIsFirst ? 0 : -1
+      const endOf = (chain: number): number => positionOf(reads.transactionOf[tails[chain]!]!)
+      chains.sort((a, b) => endOf(a) - endOf(b))
+      let previous = firstChainKnown ? 0 : -1
       for (const chain of chains) {
-        if (previous !== -1)
-          follow(tails[previous] as number, heads[chain] as number, key, (u, v, kind, via) =>
-            edges.add(u, v, kind, via),
-          )
+        if (previous !== -1) this.#polygraph.edgesBetween(tails[previous]!, heads[chain]!, key, add)
         previous = chain
       }
     }
-    const acyclic = components(forbiddingGraph(edges, nodes, keyNodesFrom, snapshot)).length === 0
-    edges.truncate(certain)
+    const acyclic = !hasForbiddenCycle(graph)
+    graph.edges.truncate(certain)
     return acyclic
   }
 
-  /**
-   * No order is free of cycles. What was inferred is taken back, so that the explanation stands on what is certain; the
-   * pairs that it was inferred from are looked for after those in which contradictions were met.
-   */
-  function impossible(met: readonly Pair[], conflicts: number): OrderAnswer {
-    edges.truncate(certainEdges)
-    graph = graphNow()
-    order = topologicalOrder(graph, ranks(h, graph.nodes, snapshot))
-    const candidates = [...met, ...struckPairs.toReversed()]
-    const core = smallestCore(
-      problemOf(candidates.length, (pair) => candidates[pair] as Pair),
-      candidates.map((_, i) => i),
-    )?.map((i) => candidates[i] as Pair)
-    const pairs = core ?? met.slice(0, INVOLVED_PAIRS_MAX)
-    const cases = core === undefined || core.length > CORE_EXPLAINED_MAX ? undefined : casesOf(core)
-    const keys = list([...new Set(pairs.map((pair) => h.showKey(pair.key)))])
-    return {
-      kind: 'invalid',
-      transactions: inOrder([
-        ...pairs.flatMap((p) => [...chain(p.headA, p.tailA), ...chain(p.headB, p.tailB)]),
-        ...(cases ?? []).flatMap(({ cycle }) => cycle.flatMap((step) => [step.from, ...replaced(step)])),
-      ]),
-      cases: cases ?? [],
-      text:
-        core === undefined
-          ? `Every order of the versions of ${keys} that were not recorded in order leaves a forbidden cycle: ${pairKey.length} open pairs were searched whole (${conflicts} contradictions), ${struck} more followed from the rest.`
-          : `The order of ${core.length === 1 ? 'two versions' : `${core.length} pairs of versions`} of ${keys} was not recorded, and every way to order them closes a forbidden cycle.`,
-    }
-  }
-
-  /** The writers of a chain; of a long one its ends. */
-  function chain(head: number, tail: number): number[] {
-    const writers: number[] = []
-    for (let op = head; op !== tail && op !== -1; op = versions.next[op] as number) {
-      if (writers.length === CHAIN_MAX) return [by(head), by(tail)]
-      writers.push(by(op))
-    }
-    return [...writers, by(tail)]
-  }
-
-  /** Whose versions the reader of an rw step saw: without them it would have seen none that was replaced. */
-  function replaced({ from, kind, via }: CycleEdge): number[] {
-    if (kind !== RW || via < 0) return []
-    const writers: number[] = []
-    for (let op = h.first[from] as number; op < (h.first[from + 1] as number); op++) {
-      const seen = reads.source[op] as number
-      if (h.key[op] === h.key[via] && seen >= 0) writers.push(by(seen))
-    }
-    return writers
-  }
-
-  function casesOf(pairs: readonly Pair[]): { when: string; cycle: readonly CycleEdge[] }[] | undefined {
-    return orderCases({
-      graph,
-      edges,
-      keyNodesFrom,
-      snapshot,
-      transactions: h.transactions,
-      pairs: pairs.length,
-      edgesOf: (literal) => {
-        const found: CandidateEdge[] = []
-        edgesOf(pairs[literal >> 1] as Pair, (literal & 1) === 0, (u, v, kind, via) =>
-          found.push({ u, v, kind, via }),
-        )
-        return found
-      },
-    })?.map(({ chosen, cycle }) => ({
-      cycle,
-      when: chosen
-        .map((literal) => {
-          const { tailA, headB, tailB, headA, key } = pairs[literal >> 1] as Pair
-          const [before, after] = (literal & 1) === 0 ? [tailA, headB] : [tailB, headA]
-          return `${shown(before)} comes before ${shown(after)} in ${h.showKey(key)}`
-        })
-        .join(' and '),
-    }))
-  }
-
-  function shown(op: number): string {
-    return `${h.showTransaction(by(op))}'s ${h.showValue(h.value[op] as number)}`
+  /** Removes the inferred edges first, so that the explanation uses only facts from the history. */
+  #impossible(conflicting: readonly ChainPair[], conflicts: number): OrderSearchResult {
+    this.#input.graph.edges.truncate(this.#initialEdges)
+    this.#polygraph.rebuild()
+    const summary = `The search covered ${this.#pairKey.length} pairs of versions with ${conflicts} conflicts, and inferred the order of ${this.#prunedCount} more pairs.`
+    const explanation = explainImpossibleOrder(this.#polygraph, {
+      conflicting,
+      pruned: this.#pruned,
+      summary,
+    })
+    return { kind: 'invalid', ...explanation }
   }
 }
 
-function inOrder(transactions: readonly number[]): number[] {
-  return [...new Set(transactions)].sort((a, b) => a - b)
-}
-
-function list(names: readonly string[]): string {
-  return names.length > 4
-    ? `${names.slice(0, 4).join(', ')} and ${names.length - 4} more keys`
-    : names.join(', ')
-}
-
-/** When a transaction most likely took effect, for the first guess. */
-function ranks(h: TransactionHistory, nodes: number, doubled: boolean): Float64Array {
-  const rank = new Float64Array(nodes)
-  const inSession = new Int32Array(h.sessions)
-  for (let t = 0; t < h.transactions; t++) {
-    const completed = h.completedAt[t] as number
-    const nth = inSession[h.session[t] as number]!++
-    const r = completed >= 0 ? completed : (h.invokedAt[t] as number) >= 0 ? (h.invokedAt[t] as number) : nth
-    if (doubled) rank[2 * t] = rank[2 * t + 1] = r
-    else rank[t] = r
-  }
-  return rank
+function pairOf({ key, heads, tails }: OpenKey, a: number, b: number): ChainPair {
+  return { key, headA: heads[a]!, tailA: tails[a]!, headB: heads[b]!, tailB: tails[b]! }
 }

@@ -1,3 +1,14 @@
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
+/**
+ * Finds the write that each read saw, and the violations that no version order could explain. The cost is
+ * linear.
+ *
+ * A read is *external* if it observes the initial state or another transaction. A write is *installed* if it
+ * is the last write of its key in a committed transaction.
+ *
+ * Micro-operations are numbered across the whole history. Arrays such as `#lastRead` therefore need no reset
+ * between transactions: an entry below the first micro-operation of the current transaction is stale.
+ */
 import {
   FAIL,
   INFO,
@@ -10,322 +21,327 @@ import {
   WRITE,
 } from './history.ts'
 
-/** In `source`: a read whose value several transactions wrote; and an operation that reads nothing from outside. */
+/** In `source`: several transactions wrote the value that was read. */
 const AMBIGUOUS = -3
+/** In `source`: the micro-operation is not a usable external read. */
 const NOTHING = -4
 
-/** A violation that shows without a cycle, by the name that the literature or Elle gives it. */
+/** A violation that is visible without a cycle. `type` is its name in the literature or in Elle. */
 export interface DirectViolation {
   readonly type: string
   readonly transactions: readonly number[]
   readonly text: string
 }
 
-/** Which write each read saw, who committed, and the versions that were installed. */
 export interface Reads {
-  /** 1 for `ok`, and for an unanswered transaction of which somebody saw a write. */
+  /** 1 for each `ok` transaction, and for each `info` transaction with a write that was read. */
   readonly committed: Uint8Array
   readonly transactionOf: Int32Array
-  /** Per micro-operation: the write that an external read of a committed transaction saw, `NIL`, `AMBIGUOUS`, `NOTHING`. */
+  /** For each micro-operation: the write that it read, or `NIL`, `AMBIGUOUS` or `NOTHING`. */
   readonly source: Int32Array
-  /** Per micro-operation: 1 for the last write of a key by a committed transaction. */
+  /** 1 for each installed write. */
   readonly installed: Uint8Array
-  /** Per key, for lists: the installed writes in the order of the longest list that was read. */
+  /** For each key that holds a list: the installed writes, in the order of the longest list that was read. */
   readonly listOrder: ReadonlyMap<number, readonly number[]> | undefined
-  /** For lists: an append that its transaction went on from, and the next append, by another transaction. */
+  /** Adjacent appends of two transactions, in which the first is not its transaction's last append. */
   readonly interleaved: readonly (readonly [number, number])[]
   readonly findings: readonly DirectViolation[]
-  readonly findingCounts: ReadonlyMap<string, number>
+  /** The number of reads whose writer is unknown, because several transactions wrote the value. */
   readonly ambiguous: number
 }
 
 const EXAMPLES_MAX = 8
+/** In `writeOf`: several writes have this value. */
 const MANY = -2
 
-/** Resolves every read to a write and notes what no order of versions could explain. One pass, linear. */
 export function resolveReads(h: TransactionHistory): Reads {
-  const n = h.transactions
-  const ops = h.kind.length
-  const transactionOf = new Int32Array(ops)
-  const lastWrite = new Uint8Array(ops)
-  const writer = new Int32Array(h.values.size).fill(-1)
-  const findings: DirectViolation[] = []
-  const findingCounts = new Map<string, number>()
+  return new ReadResolver(h).resolve()
+}
 
-  const note = (type: string, transactions: readonly number[], text: () => string): void => {
-    const count = findingCounts.get(type) ?? 0
-    findingCounts.set(type, count + 1)
-    if (count < EXAMPLES_MAX) findings.push({ type, transactions, text: text() })
+class ReadResolver {
+  readonly #history: TransactionHistory
+  readonly #writes: WriteIndex
+  readonly #hasLists: boolean
+  readonly #source: Int32Array
+  readonly #committed: Uint8Array
+  readonly #findings: DirectViolation[] = []
+  readonly #findingCounts = new Map<string, number>()
+  #ambiguous = 0
+  /** For each key: its latest external read and its latest write so far. */
+  readonly #lastRead: Int32Array
+  readonly #lastWrite: Int32Array
+  /** For each key: the longest list that was read, or -1. */
+  readonly #longestList: Int32Array
+  /** For each list element: the latest read that contained it. */
+  readonly #seenIn: Int32Array
+
+  constructor(h: TransactionHistory) {
+    this.#history = h
+    this.#writes = indexWrites(h)
+    this.#hasLists = h.listFirst.length > 1 && !h.unordered
+    this.#source = new Int32Array(h.kind.length).fill(NOTHING)
+    this.#committed = h.status.map((status) => (status === OK ? 1 : 0))
+    this.#lastRead = new Int32Array(h.keys).fill(-1)
+    this.#lastWrite = new Int32Array(h.keys).fill(-1)
+    this.#longestList = new Int32Array(this.#hasLists ? h.keys : 0).fill(-1)
+    this.#seenIn = new Int32Array(this.#hasLists ? h.values.size : 0).fill(-1)
   }
-  const name = (t: number): string => h.showTransaction(t)
-  const pair = (op: number): string =>
-    `${h.showKey(h.key[op] as number)} = ${h.showValue(h.value[op] as number)}`
 
-  // Who wrote what. `lastOp` is the latest write of each key in the transaction at hand, or an older one's, stale.
-  const lastOp = new Int32Array(h.keys).fill(-1)
-  let repeated = false
-  for (let t = 0; t < n; t++) {
-    const begin = h.first[t] as number
-    const end = h.first[t + 1] as number
-    for (let op = begin; op < end; op++) {
-      transactionOf[op] = t
-      if (h.kind[op] !== WRITE) continue
-      const key = h.key[op] as number
-      const before = lastOp[key] as number
-      if (before >= begin) lastWrite[before] = 0
-      lastWrite[op] = 1
-      lastOp[key] = op
-      const value = h.value[op] as number
-      const other = writer[value] as number
-      if (other === -1) writer[value] = op
-      else if (other !== MANY) {
-        // What certainly rolled back gives way: if it was the one seen, the read is an aborted read anyway.
-        const failedBefore = h.status[transactionOf[other] as number] === FAIL
-        const failedNow = h.status[t] === FAIL
-        if (failedBefore && !failedNow) writer[value] = op
-        else if (!failedBefore && !failedNow) {
-          writer[value] = MANY
-          repeated = true
-        }
-      }
+  resolve(): Reads {
+    const h = this.#history
+    const { transactionOf, isFinal } = this.#writes
+    for (let op = 0; op < h.kind.length; op++) {
+      const t = transactionOf[op]!
+      if (h.status[t] !== OK) continue
+      if (h.kind[op] === WRITE) this.#lastWrite[h.key[op]!] = op
+      else if (h.kind[op] === READ) this.#readValue(t, op)
+      else if (this.#hasLists) this.#readList(t, op)
+    }
+    const installed = new Uint8Array(h.kind.length)
+    for (let op = 0; op < installed.length; op++)
+      installed[op] = isFinal[op]! & this.#committed[transactionOf[op]!]!
+    if (this.#hasLists) this.#checkListPrefixes()
+    const lists = this.#hasLists ? this.#orderLists(installed) : undefined
+    return {
+      committed: this.#committed,
+      transactionOf,
+      source: this.#source,
+      installed,
+      listOrder: lists?.order,
+      interleaved: lists?.interleaved ?? [],
+      findings: this.#findings,
+      ambiguous: this.#ambiguous,
     }
   }
 
-  const byVersion = repeated ? writesByVersion(h, writer, transactionOf) : undefined
-  const source = new Int32Array(ops).fill(NOTHING)
-  const committed = new Uint8Array(n)
-  for (let t = 0; t < n; t++) if (h.status[t] === OK) committed[t] = 1
-  let ambiguous = 0
-
-  /** Notes what is wrong with seeing `write` from outside; false where it is nobody's. */
-  const observe = (t: number, op: number, write: number, whole: boolean): void => {
-    const by = transactionOf[write] as number
-    const status = h.status[by]
-    if (status === INFO) committed[by] = 1
-    if (status === FAIL) {
-      note('G1a', [by, t], () => `${name(t)} read ${pair(write)}, which ${name(by)} wrote and rolled back.`)
-    } else if (whole && lastWrite[write] === 0 && by !== t) {
-      note(
-        'G1b',
-        [by, t],
-        () =>
-          `${name(t)} read ${pair(write)}, which ${name(by)} overwrote before it committed: an intermediate state.`,
-      )
-    }
-    if (op < write && by === t) {
-      note('future-read', [t], () => `${name(t)} read ${pair(write)} before it wrote it.`)
-    }
-  }
-
-  const lists = h.listFirst.length > 1
-  const longest = new Int32Array(lists ? h.keys : 0).fill(-1)
-  const lengthOf = (list: number): number => (h.listFirst[list + 1] as number) - (h.listFirst[list] as number)
-  const seenIn = new Int32Array(lists ? h.values.size : 0).fill(-1)
-  const lastRead = new Int32Array(h.keys).fill(-1)
-  const lastOwn = new Int32Array(h.keys).fill(-1)
-
-  const readOne = (t: number, op: number, begin: number): void => {
-    const value = h.value[op] as number
+  #readValue(t: number, op: number): void {
+    const h = this.#history
+    const value = h.value[op]!
     if (value === NOT_RECORDED) return
-    const key = h.key[op] as number
-    const own = lastOwn[key] as number
-    if (own >= begin) {
-      if (h.value[own] !== value) {
-        note('internal', [t], () => `${name(t)} wrote ${pair(own)} and then read ${pair(op)}.`)
-      }
+    const own = this.#lastWrite[h.key[op]!]!
+    if (own >= h.first[t]!) {
+      if (h.value[own] !== value)
+        this.#report('internal', [t], `wrote ${this.#show(own)} and then read ${this.#show(op)}.`)
       return
     }
-    let from: number
-    if (value === NIL) from = NIL
-    else {
-      from = writer[value] as number
-      const version = h.version?.[op]
-      if (from === MANY && version !== undefined && !Number.isNaN(version)) {
-        const exact = byVersion?.get(`${key} ${version}`)
-        if (exact !== undefined && h.value[exact] === value) from = exact
-      }
-      if (from === -1) {
-        note('garbage', [t], () => `${name(t)} read ${pair(op)}, which nobody wrote.`)
-        return
-      }
-      if (from === MANY) {
-        ambiguous++
-        source[op] = AMBIGUOUS
-        return
-      }
-      observe(t, op, from, true)
-      if (transactionOf[from] === t) return
+    if (value === NIL) {
+      this.#setSource(t, op, NIL)
+      return
     }
-    const before = lastRead[key] as number
-    if (before >= begin && source[before] !== from && source[before] !== AMBIGUOUS) {
-      note('non-repeatable-read', [t], () => `${name(t)} read ${pair(before)} and then ${pair(op)}.`)
-    }
-    source[op] = from
-    lastRead[key] = op
-  }
-
-  const readList = (t: number, op: number, begin: number): void => {
-    const key = h.key[op] as number
-    const list = h.value[op] as number
-    const from = h.listFirst[list] as number
-    const to = h.listFirst[list + 1] as number
-    let own = 0
-    for (let o = begin; o < op; o++) if (h.kind[o] === WRITE && h.key[o] === key) own++
-    let clean = true
-    for (let i = from; i < to; i++) {
-      const item = h.items[i] as number
-      // Of a value that several appended, twice is not once too often.
-      if (seenIn[item] === op && writer[item] !== MANY) {
-        clean = false
-        note(
-          'duplicate',
-          [t],
-          () => `${name(t)} read ${h.showValue(item)} twice in the list of ${h.showKey(key)}.`,
-        )
-        continue
-      }
-      seenIn[item] = op
-      const write = writer[item] as number
-      if (write === -1) {
-        clean = false
-        note(
-          'garbage',
-          [t],
-          () => `${name(t)} read ${h.showValue(item)} in ${h.showKey(key)}, which nobody wrote.`,
-        )
-      } else if (write === MANY) {
-        ambiguous++
-        clean = false
-      } else observe(t, op, write, false)
-    }
-    // Its own appends so far must be the end of the list; what lies before them is what it saw from outside.
-    const outside = to - own
-    let o = op
-    for (let i = to - 1; i >= outside; i--) {
-      do o--
-      while (h.kind[o] !== WRITE || h.key[o] !== key)
-      if (i < from || h.items[i] !== h.value[o]) {
-        note(
-          'internal',
-          [t],
-          () =>
-            `${name(t)} appended ${h.showValue(h.value[o] as number)} to ${h.showKey(key)} and its read of ${h.showKey(key)} does not end with it.`,
-        )
-        return
-      }
-    }
-    if (!clean) return
-    if (longest[key] === -1 || to - from > lengthOf(longest[key] as number)) longest[key] = list
-    const write = outside === from ? NIL : (writer[h.items[outside - 1] as number] as number)
-    if (write !== NIL && transactionOf[write] === t) return // a future read, already noted
-    if (write !== NIL && lastWrite[write] === 0) observe(t, op, write, true)
-    const before = lastRead[key] as number
-    if (before >= begin) {
-      if (source[before] !== write) {
-        note('non-repeatable-read', [t], () => `${name(t)} read two different states of ${h.showKey(key)}.`)
-      }
-    }
-    source[op] = write
-    lastRead[key] = op
-  }
-
-  for (let t = 0; t < n; t++) {
-    if (h.status[t] !== OK) continue
-    const begin = h.first[t] as number
-    const end = h.first[t + 1] as number
-    for (let op = begin; op < end; op++) {
-      const kind = h.kind[op]
-      if (kind === WRITE) lastOwn[h.key[op] as number] = op
-      else if (kind === READ) readOne(t, op, begin)
-      else if (kind === READ_LIST && !h.unordered) readList(t, op, begin)
+    const write = this.#writeSeenBy(op)
+    if (write === -1) this.#report('garbage', [t], `read ${this.#show(op)}, which nobody wrote.`)
+    else if (write === MANY) {
+      this.#ambiguous++
+      this.#source[op] = AMBIGUOUS
+    } else {
+      this.#observe(t, op, write, true)
+      if (this.#writes.transactionOf[write] !== t) this.#setSource(t, op, write)
     }
   }
 
-  const placed = new Uint8Array(lists ? ops : 0)
-  const interleaved: [number, number][] = []
-  const listOrder = lists && !h.unordered ? orderLists() : undefined
-  const installed = new Uint8Array(ops)
-  for (let op = 0; op < ops; op++) {
-    if (lastWrite[op] === 1 && committed[transactionOf[op] as number] === 1) installed[op] = 1
-  }
-  return {
-    committed,
-    transactionOf,
-    source,
-    installed,
-    listOrder,
-    interleaved,
-    findings,
-    findingCounts,
-    ambiguous,
+  /** Returns the write of the value, -1 or `MANY`. A version number can distinguish equal values. */
+  #writeSeenBy(read: number): number {
+    const h = this.#history
+    const write = this.#writes.writeOf[h.value[read]!]!
+    if (write !== MANY || h.version === undefined) return write
+    const exact = this.#writes.byVersion?.get(`${h.key[read]} ${h.version[read]}`)
+    return exact !== undefined && h.value[exact] === h.value[read] ? exact : MANY
   }
 
-  /** The longest list of a key is its order of versions; every other list of the key must be its beginning. */
-  function orderLists(): Map<number, readonly number[]> {
-    for (let t = 0; t < n; t++) {
-      if (h.status[t] !== OK) continue
-      for (let op = h.first[t] as number; op < (h.first[t + 1] as number); op++) {
-        if (h.kind[op] !== READ_LIST) continue
-        const key = h.key[op] as number
-        const whole = longest[key] as number
-        if (whole === -1) continue
-        const from = h.listFirst[h.value[op] as number] as number
-        const length = lengthOf(h.value[op] as number)
-        const start = h.listFirst[whole] as number
-        let i = 0
-        while (i < length && i < lengthOf(whole) && h.items[from + i] === h.items[start + i]) i++
-        // A list of values that several appended is not the longest, and may be longer.
-        if (i < length && i < lengthOf(whole)) {
-          source[op] = NOTHING
-          note(
-            'incompatible-order',
-            [t],
-            () =>
-              `${name(t)} read a list of ${h.showKey(key)} that is not the beginning of the longest one: no order of appends explains both.`,
-          )
-        }
-      }
+  #readList(t: number, op: number): void {
+    const h = this.#history
+    const { writeOf, transactionOf, isFinal } = this.#writes
+    const key = h.key[op]!
+    const list = h.value[op]!
+    const from = h.listFirst[list]!
+    const resolved = this.#observeElements(t, op)
+    // The list must end with the transaction's own appends. The elements before them are the external read.
+    let externalEnd = h.listFirst[list + 1]!
+    for (let own = op - 1; own >= h.first[t]!; own--) {
+      if (h.kind[own] !== WRITE || h.key[own] !== key) continue
+      if (--externalEnd >= from && h.items[externalEnd] === h.value[own]) continue
+      const text = `appended ${h.showValue(h.value[own]!)} to ${h.showKey(key)} and then read a list that does not end with its own appends.`
+      this.#report('internal', [t], text)
+      return
     }
+    if (!resolved) return
+    const longest = this.#longestList[key]!
+    if (longest === -1 || listLength(h, list) > listLength(h, longest)) this.#longestList[key] = list
+    const write = externalEnd === from ? NIL : writeOf[h.items[externalEnd - 1]!]!
+    if (write !== NIL && transactionOf[write] === t) return // already reported as a future read
+    if (write !== NIL && isFinal[write] === 0) this.#observe(t, op, write, true)
+    this.#setSource(t, op, write)
+  }
+
+  /** Checks the elements of a list. Returns true if each element occurs once and has exactly one write. */
+  #observeElements(t: number, op: number): boolean {
+    const h = this.#history
+    const key = h.key[op]!
+    const list = h.value[op]!
+    let resolved = true
+    for (let i = h.listFirst[list]!; i < h.listFirst[list + 1]!; i++) {
+      const item = h.items[i]!
+      const write = this.#writes.writeOf[item]!
+      const repeated = this.#seenIn[item] === op
+      this.#seenIn[item] = op
+      if (write < 0 || repeated) resolved = false
+      // A value that was appended several times may correctly occur several times.
+      if (write === MANY) this.#ambiguous++
+      else if (repeated)
+        this.#report('duplicate', [t], `read ${h.showValue(item)} twice in the list of ${h.showKey(key)}.`)
+      else if (write === -1)
+        this.#report('garbage', [t], `read ${h.showValue(item)} in ${h.showKey(key)}, which nobody wrote.`)
+      else this.#observe(t, op, write, false)
+    }
+    return resolved
+  }
+
+  /** Checks that `read` may see `write`. An element in the middle of a list need not be a final write. */
+  #observe(t: number, read: number, write: number, mustBeFinal: boolean): void {
+    const h = this.#history
+    const writer = this.#writes.transactionOf[write]!
+    if (h.status[writer] === INFO) this.#committed[writer] = 1
+    if (h.status[writer] === FAIL) {
+      const text = `read ${this.#show(write)}, which ${h.showTransaction(writer)} wrote and rolled back.`
+      this.#report('G1a', [writer, t], text)
+    } else if (mustBeFinal && this.#writes.isFinal[write] === 0 && writer !== t) {
+      const text = `read ${this.#show(write)}, an intermediate value that ${h.showTransaction(writer)} overwrote before it committed.`
+      this.#report('G1b', [writer, t], text)
+    }
+    if (read < write && writer === t)
+      this.#report('future-read', [t], `read ${this.#show(write)} before writing it.`)
+  }
+
+  /** Stores the source of an external read, and reports the read if it is non-repeatable. */
+  #setSource(t: number, read: number, write: number): void {
+    const h = this.#history
+    const key = h.key[read]!
+    const previous = this.#lastRead[key]!
+    if (previous >= h.first[t]! && this.#source[previous] !== write) {
+      const text =
+        h.kind[read] === READ
+          ? `read ${this.#show(previous)} and then ${this.#show(read)}.`
+          : `read two different states of ${h.showKey(key)}.`
+      this.#report('non-repeatable-read', [t], text)
+    }
+    this.#source[read] = write
+    this.#lastRead[key] = read
+  }
+
+  /** Every list that was read must be a prefix of the longest list of its key. */
+  #checkListPrefixes(): void {
+    const h = this.#history
+    for (let op = 0; op < h.kind.length; op++) {
+      const t = this.#writes.transactionOf[op]!
+      const longest = this.#longestList[h.key[op]!]!
+      if (h.status[t] !== OK || h.kind[op] !== READ_LIST || longest === -1) continue
+      const list = h.value[op]!
+      // A list with ambiguous elements is never chosen as the longest list, so it may be longer.
+      const length = Math.min(listLength(h, list), listLength(h, longest))
+      const from = h.listFirst[list]!
+      const longestFrom = h.listFirst[longest]!
+      let i = 0
+      while (i < length && h.items[from + i] === h.items[longestFrom + i]) i++
+      if (i === length) continue
+      this.#source[op] = NOTHING
+      const text = `read a list of ${h.showKey(h.key[op]!)} that is not a prefix of the longest list. No order of appends explains both.`
+      this.#report('incompatible-order', [t], text)
+    }
+  }
+
+  /** Derives the version order of each key from its longest list. */
+  #orderLists(installed: Uint8Array) {
+    const h = this.#history
+    const { writeOf, transactionOf, isFinal } = this.#writes
     const order = new Map<number, readonly number[]>()
-    for (let key = 0; key < h.keys; key++) {
-      const whole = longest[key] as number
-      if (whole === -1) continue
+    const interleaved: [number, number][] = []
+    const listed = new Uint8Array(h.kind.length)
+    for (const [key, list] of this.#longestList.entries()) {
+      if (list === -1) continue
       const chain: number[] = []
-      const start = h.listFirst[whole] as number
-      for (let i = start; i < (h.listFirst[whole + 1] as number); i++) {
-        const write = writer[h.items[i] as number] as number
-        const by = transactionOf[write] as number
-        if (lastWrite[write] === 1 && committed[by] === 1) chain.push(write)
-        appendsInOrder(key, write, by)
-        const previous = i === start ? -1 : (writer[h.items[i - 1] as number] as number)
-        if (previous !== -1 && lastWrite[previous] === 0 && transactionOf[previous] !== by) {
+      let previous = -1
+      for (let i = h.listFirst[list]!; i < h.listFirst[list + 1]!; i++) {
+        const write = writeOf[h.items[i]!]!
+        if (installed[write] === 1) chain.push(write)
+        this.#checkAppendOrder(write, listed)
+        listed[write] = 1
+        if (previous !== -1 && isFinal[previous] === 0 && transactionOf[previous] !== transactionOf[write])
           interleaved.push([previous, write])
-        }
+        previous = write
       }
       order.set(key, chain)
     }
-    return order
+    return { order, interleaved }
   }
 
-  /** What a transaction appended to the key before `write` must have been seen before it. */
-  function appendsInOrder(key: number, write: number, by: number): void {
-    placed[write] = 1
-    for (let op = write - 1; op >= (h.first[by] as number); op--) {
-      if (h.kind[op] !== WRITE || h.key[op] !== key) continue
-      if (placed[op] === 0) {
-        note(
-          'incompatible-order',
-          [by],
-          () =>
-            `${name(by)} appended ${h.showValue(h.value[op] as number)} to ${h.showKey(key)} before ${h.showValue(h.value[write] as number)}, and the list does not hold it before that.`,
-        )
+  /** The writer's previous append to the same key must occur earlier in the list. */
+  #checkAppendOrder(write: number, listed: Uint8Array): void {
+    const h = this.#history
+    const writer = this.#writes.transactionOf[write]!
+    for (let op = write - 1; op >= h.first[writer]!; op--) {
+      if (h.kind[op] !== WRITE || h.key[op] !== h.key[write]) continue
+      if (listed[op] === 0) {
+        const text = `appended ${h.showValue(h.value[op]!)} and then ${h.showValue(h.value[write]!)} to ${h.showKey(h.key[op]!)}, but the list does not contain them in that order.`
+        this.#report('incompatible-order', [writer], text)
       }
       return
     }
   }
+
+  /** The explanation is the name of the last transaction in the list, followed by `text`. */
+  #report(type: string, transactions: readonly number[], text: string): void {
+    const count = this.#findingCounts.get(type) ?? 0
+    if (count === EXAMPLES_MAX) return
+    this.#findingCounts.set(type, count + 1)
+    const subject = this.#history.showTransaction(transactions.at(-1)!)
+    this.#findings.push({ type, transactions, text: `${subject} ${text}` })
+  }
+
+  #show(op: number): string {
+    const h = this.#history
+    return `${h.showKey(h.key[op]!)} = ${h.showValue(h.value[op]!)}`
+  }
 }
 
-/** For values that several transactions wrote: the write by key and version. */
+function listLength(h: TransactionHistory, list: number): number {
+  return h.listFirst[list + 1]! - h.listFirst[list]!
+}
+
+interface WriteIndex {
+  readonly transactionOf: Int32Array
+  /** 1 for each write that is the last write of its key in its transaction. */
+  readonly isFinal: Uint8Array
+  /** For each value: its write, `MANY`, or -1 if it was never written. */
+  readonly writeOf: Int32Array
+  readonly byVersion: ReadonlyMap<string, number> | undefined
+}
+
+function indexWrites(h: TransactionHistory): WriteIndex {
+  const transactionOf = new Int32Array(h.kind.length)
+  const isFinal = new Uint8Array(h.kind.length)
+  const writeOf = new Int32Array(h.values.size).fill(-1)
+  const lastWrite = new Int32Array(h.keys).fill(-1)
+  for (let t = 0; t < h.transactions; t++) {
+    for (let op = h.first[t]!; op < h.first[t + 1]!; op++) {
+      transactionOf[op] = t
+      if (h.kind[op] !== WRITE) continue
+      const key = h.key[op]!
+      if (lastWrite[key]! >= h.first[t]!) isFinal[lastWrite[key]!] = 0
+      isFinal[op] = 1
+      lastWrite[key] = op
+      const value = h.value[op]!
+      const other = writeOf[value]!
+      if (other === -1) writeOf[value] = op
+      // A rolled-back write counts as the source of a value only if no other write can explain the value.
+      else if (other !== MANY && h.status[t] !== FAIL)
+        writeOf[value] = h.status[transactionOf[other]!] === FAIL ? op : MANY
+    }
+  }
+  const byVersion = writeOf.includes(MANY) ? writesByVersion(h, writeOf, transactionOf) : undefined
+  return { transactionOf, isFinal, writeOf, byVersion }
+}
+
+/** Indexes the writes of repeated values by key and version number. */
 function writesByVersion(
   h: TransactionHistory,
   writer: Int32Array,
@@ -333,10 +349,9 @@ function writesByVersion(
 ): Map<string, number> {
   const found = new Map<string, number>()
   for (let op = 0; op < h.kind.length; op++) {
-    if (h.kind[op] !== WRITE || writer[h.value[op] as number] !== MANY) continue
+    if (h.kind[op] !== WRITE || writer[h.value[op]!] !== MANY) continue
     const version = h.version?.[op]
-    if (version === undefined || Number.isNaN(version) || h.status[transactionOf[op] as number] === FAIL)
-      continue
+    if (version === undefined || Number.isNaN(version) || h.status[transactionOf[op]!] === FAIL) continue
     found.set(`${h.key[op]} ${version}`, op)
   }
   return found

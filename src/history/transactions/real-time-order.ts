@@ -1,44 +1,40 @@
 import type { Model } from '../linearizability/model.ts'
 import type { Operation } from '../linearizability/operation.ts'
-import { search } from '../linearizability/search.ts'
-import type { TransactionAnomaly, TransactionVerdict } from './check.ts'
+import { searchLinearization } from '../linearizability/search.ts'
+import type { IsolationOptions, TransactionAnomaly, TransactionVerdict } from './check-isolation-level.ts'
 import { FAIL, NIL, NOT_RECORDED, OK, READ_LIST, type TransactionHistory, WRITE } from './history.ts'
-import type { Level } from './levels.ts'
 
-export interface RealTimeOptions {
-  readonly level: Level
-  readonly expired?: () => boolean
-}
-
-/** Bounds of the search, so that what stays unknown is said to be so after seconds and not hours. */
+/** These limits make a hopeless search end with `unknown` after seconds instead of hours. */
 const CONFIGURATIONS_MAX = 20_000
-const ASKED_MAX = 2_000
+const EXPIRY_CHECKS_MAX = 2_000
 const KEYS_MAX = 256
 const TRANSACTIONS_MAX = 50_000
 
 /**
- * Decides what the graph left open by running the transactions one after the other on the keys themselves, in every
- * order that real time allows. It does not ask who wrote a value, so it also tells of values that several transactions
- * wrote. An order proves the history strictly serializable, hence valid at every level; that there is none refutes
- * `strict-serializable` and nothing else. Where neither is found within the bounds, the verdict stays what it was.
+ * A fallback if the dependency graph cannot decide. Treats each transaction as one operation and searches for
+ * a linearization. The search does not need to know the writer of a value, so it also handles values that
+ * several transactions wrote.
  *
- * Keys that no transaction joins are objects of their own, which is enough (Herlihy and Wing 1990, theorem 1).
+ * A linearization proves strict serializability, and therefore every level. Its absence refutes only
+ * `strict-serializable`. In all other cases, the function returns `undecided`.
+ *
+ * Groups of keys that no transaction connects are checked separately (Herlihy and Wing 1990, theorem 1).
  */
 export function decideByRealTime(
   h: TransactionHistory,
   undecided: TransactionVerdict,
-  { level, expired }: RealTimeOptions,
+  { level, expired }: IsolationOptions,
 ): TransactionVerdict {
   if (h.transactions > TRANSACTIONS_MAX || expired?.() === true) return undecided
-  // The keys do not tell of versions that were recorded.
-  if (!timed(h) || h.version !== undefined) return undecided
-  const objects = joinedObjects(h)
-  let asked = 0
-  const tired = (): boolean => ++asked > ASKED_MAX || expired?.() === true
+  // The search ignores recorded version numbers, so its order could contradict them.
+  if (!hasAllTimes(h) || h.version !== undefined) return undecided
+  const objects = connectedKeyGroups(h)
+  let expiryChecks = 0
+  const limitReached = (): boolean => ++expiryChecks > EXPIRY_CHECKS_MAX || expired?.() === true
   for (const { operations, keys } of objects) {
     if (keys.length > KEYS_MAX) return undecided
-    const limits = { expired: tired, configurationsMax: CONFIGURATIONS_MAX }
-    const found = search(operations, keysTogether(h, keys), limits)
+    const limits = { expired: limitReached, configurationsMax: CONFIGURATIONS_MAX }
+    const found = searchLinearization(operations, multiKeyModel(h, keys), limits)
     if (found.kind === 'gave-up') return undecided
     if (found.kind === 'linearizable') continue
     if (level !== 'strict-serializable') return undecided
@@ -47,8 +43,8 @@ export function decideByRealTime(
   return { verdict: 'valid', anomalies: [] }
 }
 
-/** Whether the history tells when each transaction was sent, and when it was answered. */
-function timed(h: TransactionHistory): boolean {
+/** Returns whether the history records when each transaction started and completed. */
+function hasAllTimes(h: TransactionHistory): boolean {
   for (let t = 0; t < h.transactions; t++) {
     if ((h.invokedAt[t] as number) < 0 && h.status[t] !== FAIL) return false
     if ((h.completedAt[t] as number) < 0 && h.status[t] === OK) return false
@@ -56,13 +52,13 @@ function timed(h: TransactionHistory): boolean {
   return true
 }
 
-interface JoinedObject {
+interface KeyGroup {
   readonly keys: readonly number[]
   readonly operations: Operation[]
 }
 
-/** The transactions as operations, with those apart that share no key, not even through others. */
-function joinedObjects(h: TransactionHistory): Iterable<JoinedObject> {
+/** Groups the transactions that share keys, directly or through other transactions (union-find). */
+function connectedKeyGroups(h: TransactionHistory): Iterable<KeyGroup> {
   const parent = Int32Array.from({ length: h.keys }, (_, key) => key)
   const root = (key: number): number => {
     let at = key
@@ -80,9 +76,9 @@ function joinedObjects(h: TransactionHistory): Iterable<JoinedObject> {
   }
   const objects = new Map<number, { keys: number[]; operations: Operation[] }>()
   for (let key = 0; key < h.keys; key++) {
-    const of = objects.get(root(key))
-    if (of === undefined) objects.set(root(key), { keys: [key], operations: [] })
-    else of.keys.push(key)
+    const group = objects.get(root(key))
+    if (group === undefined) objects.set(root(key), { keys: [key], operations: [] })
+    else group.keys.push(key)
   }
   for (let t = 0; t < h.transactions; t++) {
     const first = h.first[t] as number
@@ -92,7 +88,7 @@ function joinedObjects(h: TransactionHistory): Iterable<JoinedObject> {
   return objects.values()
 }
 
-/** `invokedLine` is the transaction's number. The search counts as concurrent what is sent at the instant of an answer. */
+/** Stores the transaction's number in `invokedLine`. Events with equal positions count as concurrent. */
 function operationOf(h: TransactionHistory, t: number): Operation {
   const known = h.status[t] === OK
   return {
@@ -109,7 +105,7 @@ function operationOf(h: TransactionHistory, t: number): Operation {
   }
 }
 
-/** `[kind, key, value]`, where a list that was read is its elements. Reads without an answer tell nothing. */
+/** A micro-operation. For a read of a list, `value` has the elements. */
 type Micro = readonly [kind: number, key: number, value: number | readonly number[]]
 
 function microOperations(h: TransactionHistory, t: number): Micro[] {
@@ -130,8 +126,8 @@ function elements(h: TransactionHistory, list: number): number[] {
 
 type State = readonly (number | readonly number[])[]
 
-/** All keys of one object, each with its value or its list; a transaction is one step. */
-function keysTogether(h: TransactionHistory, keys: readonly number[]): Model<State> {
+/** Returns a model whose state has the value or list of each key. One step runs a whole transaction. */
+function multiKeyModel(h: TransactionHistory, keys: readonly number[]): Model<State> {
   const place = new Map(keys.map((key, at) => [key, at]))
   const lists = h.listFirst.length > 1
   return {
@@ -168,6 +164,6 @@ function noOrder(h: TransactionHistory, operations: readonly Operation[], stuck:
   return {
     type: 'no-serial-order',
     transactions: [t, ...near.map((o) => o.invokedLine).reverse()],
-    explanation: `${h.showTransaction(t)} has no place: the transactions that had been answered before it have an order that real time and their reads allow, with it there is none, in whatever order and from whichever writer its reads came.`,
+    explanation: `${h.showTransaction(t)} does not fit into any serial order that respects real time, whichever writes it read. The transactions that completed before it do have such an order.`,
   }
 }

@@ -1,192 +1,179 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction, and `a[i]! += 1` has no other short form
-import type { TransactionAnomaly, TransactionVerdict } from './check.ts'
-import { cyclesIn } from './cycles.ts'
-import { realTimeEdges, sessionEdges, tellsTime } from './dependencies.ts'
-import { forbiddingGraph, joinVirtual } from './forbidding-graph.ts'
-import { components, Edges, outgoing, RW, WR } from './graph.ts'
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
+import {
+  type IsolationOptions,
+  type TransactionAnomaly,
+  type TransactionVerdict,
+  usesSessionOrder,
+} from './check-isolation-level.ts'
+import { type CycleEdge, cyclesIn, smallestComponents } from './cycles.ts'
+import { hasRealTimes, realTimeEdges, sessionEdges } from './dependencies.ts'
+import { hasForbiddenCycle, skipVirtualNodes } from './forbidding-graph.ts'
+import { ALL_KINDS, Edges, RW, WR } from './graph.ts'
 import { FAIL, INFO, OK, READ_LIST, type TransactionHistory, WRITE } from './history.ts'
-import { LEVEL_RULES, type Level } from './levels.ts'
+import { LEVEL_RULES, type LevelRules } from './levels.ts'
+
+const EXAMPLES_MAX = 8
 
 /**
- * Sets that only grow (Elle's `set-add`): a read that holds an element comes after its addition, one that lacks it comes
- * before. Additions commute, so there is no order of versions to find and the verdict is exact, unless reads hold what
- * several transactions added.
+ * Checks transactions on grow-only sets (Elle's `set-add`). A read that contains an element comes after the
+ * element's addition, and a read that lacks it comes before. Additions commute, so no version order is
+ * needed. The verdict is `unknown` if a read contains an element that several transactions added.
  *
- * Levels from snapshot isolation on; below, and between, the weaker ones only forbid what needs no cycle, and cycles of
- * wr edges. Cost: reads times the additions that they do not hold.
+ * Below snapshot isolation, the check finds only direct violations and cycles without rw edges.
+ * The cost is the number of reads times the number of additions to the same key.
  */
-export function checkSets(
-  h: TransactionHistory,
-  options: { readonly level: Level; readonly expired?: () => boolean; readonly sessionOrder?: boolean },
-): TransactionVerdict {
+export function checkSets(h: TransactionHistory, options: IsolationOptions): TransactionVerdict {
   const rules = LEVEL_RULES[options.level]
-  const session =
-    options.sessionOrder ?? (rules.session === 'by-definition' ? h.definition === 'axiomatic' : rules.session)
-  const anomalies: TransactionAnomaly[] = []
-  const seenType = new Map<string, number>()
-  const note = (type: string, transactions: readonly number[], explanation: string): void => {
-    if (!rules.findings.includes(type)) return
-    const count = seenType.get(type) ?? 0
-    seenType.set(type, count + 1)
-    if (count < 8) anomalies.push({ type, transactions, explanation })
-  }
-
-  const adder = new Int32Array(h.values.size).fill(-1)
-  /** Additions of what more than one transaction added: who saw it came after one of them, who did not before all. */
-  const several = new Map<number, readonly number[]>()
-  const additions: number[][] = Array.from({ length: h.keys }, () => [])
-  const ownerOf = new Int32Array(h.kind.length)
-  for (let t = 0; t < h.transactions; t++) {
-    for (let op = h.first[t] as number; op < (h.first[t + 1] as number); op++) {
-      ownerOf[op] = t
-      if (h.kind[op] !== WRITE) continue
-      const value = h.value[op] as number
-      const other = adder[value] as number
-      if (other === -1 || h.status[ownerOf[other] as number] === FAIL) adder[value] = op
-      else if (h.status[t] !== FAIL && ownerOf[other] !== t) {
-        several.set(value, [...(several.get(value) ?? [other]), op])
-      }
-    }
-  }
-  const committed = new Uint8Array(h.transactions)
-  const holds = new Int32Array(h.values.size).fill(-1)
+  const sets = new SetDependencies(h, rules)
+  const { anomalies, committed, edges } = sets
+  const unknown = (reason: string): TransactionVerdict => ({ verdict: 'unknown', anomalies, reason })
+  if (usesSessionOrder(h, options)) sessionEdges(h, committed, edges)
+  const nodes = h.transactions + (rules.realTime ? realTimeEdges(h, committed, edges, h.transactions) : 0)
   for (let t = 0; t < h.transactions; t++) {
     if (h.status[t] !== OK) continue
-    committed[t] = 1
-    for (const item of itemsRead(h, t)) {
-      const by = adder[item] === -1 ? -1 : (ownerOf[adder[item] as number] as number)
-      if (by === -1)
-        note('garbage', [t], `${h.showTransaction(t)} read ${h.showValue(item)}, which nobody added.`)
-      else if (h.status[by] === FAIL) {
-        note(
-          'G1a',
-          [by, t],
-          `${h.showTransaction(t)} read ${h.showValue(item)}, which ${h.showTransaction(by)} added and rolled back.`,
-        )
-      } else if (h.status[by] === INFO && !several.has(item)) committed[by] = 1
-    }
-  }
-  for (let value = 0; value < adder.length; value++) {
-    const first = adder[value] as number
-    for (const op of several.get(value) ?? (first === -1 ? [] : [first])) {
-      if (committed[ownerOf[op] as number] === 1) additions[h.key[op] as number]!.push(op)
-    }
+    if ((t & 255) === 0 && options.expired?.() === true)
+      return unknown('time was up while comparing reads with additions')
+    for (let op = h.first[t]!; op < h.first[t + 1]!; op++) if (h.kind[op] === READ_LIST) sets.addRead(t, op)
   }
 
-  const edges = new Edges()
-  if (session) sessionEdges(h, committed, edges)
-  const instants = rules.realTime ? realTimeEdges(h, committed, edges, h.transactions) : 0
-  const atomic = rules.cycles.includes('G-single')
-  let stamp = 0
-  let ambiguous = 0
-  for (let t = 0; t < h.transactions; t++) {
-    if (h.status[t] !== OK) continue
-    if ((t & 255) === 0 && options.expired?.() === true) {
-      return { verdict: 'unknown', anomalies, reason: 'time was up while reads were compared with additions' }
-    }
-    for (let op = h.first[t] as number; op < (h.first[t + 1] as number); op++) {
-      if (h.kind[op] !== READ_LIST) continue
-      stamp++
-      const list = h.value[op] as number
-      for (let i = h.listFirst[list] as number; i < (h.listFirst[list + 1] as number); i++) {
-        const item = h.items[i] as number
-        if (holds[item] === stamp)
-          note('duplicate', [t], `${h.showTransaction(t)} read ${h.showValue(item)} twice.`)
-        holds[item] = stamp
-        if (several.has(item)) ambiguous++
-        else if (adder[item] !== -1)
-          edges.add(ownerOf[adder[item] as number] as number, t, WR, adder[item] as number)
-        if (
-          adder[item] !== -1 &&
-          !several.has(item) &&
-          ownerOf[adder[item] as number] === t &&
-          (adder[item] as number) > op
-        ) {
-          note('future-read', [t], `${h.showTransaction(t)} read ${h.showValue(item)} before it added it.`)
-        }
-      }
-      for (const addition of additions[h.key[op] as number] as number[]) {
-        const value = h.value[addition] as number
-        if (holds[value] === stamp) continue
-        const by = ownerOf[addition] as number
-        if (by !== t) {
-          if (atomic) edges.add(t, by, RW, addition)
-        } else if (addition < op) {
-          note(
-            'internal',
-            [t],
-            `${h.showTransaction(t)} added ${h.showValue(value)} and then read ${h.showKey(h.key[op] as number)} without it.`,
-          )
-        }
-      }
-    }
-  }
-
-  const nodes = h.transactions + instants
-  const snapshot = rules.method === 'snapshot'
-  const kinds = atomic ? 0xff : 0xff & ~(1 << RW)
-  const found = components(outgoing(edges, nodes, kinds))
-  const bad = snapshot
-    ? found.length > 0 && components(forbiddingGraph(edges, nodes, nodes, true)).length > 0
-    : found.length > 0
-  if (bad) {
-    for (const component of [...found].sort((a, b) => a.length - b.length).slice(0, 8)) {
-      const inside = new Uint8Array(nodes)
-      for (const u of component) inside[u] = 1
-      const numbers: number[] = []
-      for (let e = 0; e < edges.length; e++) {
-        if (inside[edges.from.at(e)] === 1 && inside[edges.to.at(e)] === 1) numbers.push(e)
-      }
-      for (const cycle of cyclesIn(
-        Array.from(component),
-        edges,
-        numbers,
-        h.transactions,
-        nodes,
-        rules.cycles,
-      )) {
-        const steps = joinVirtual(cycle.steps, h.transactions)
-        anomalies.push({
-          type: cycle.type,
-          transactions: steps.map((s) => s.from),
-          explanation: steps
-            .map((s) => {
-              const [a, b] = [h.showTransaction(s.from), h.showTransaction(s.to)]
-              const value = s.via < 0 ? '' : h.showValue(h.value[s.via] as number)
-              if (s.kind === WR) return `${b} read ${value}, which ${a} added.`
-              if (s.kind === RW) return `${a} did not see ${value}, which ${b} added.`
-              return `${a} came before ${b}.`
-            })
-            .join(' '),
-        })
-      }
+  const graph = { edges, nodes, keyNodesFrom: nodes, snapshot: rules.method === 'snapshot' }
+  const found = smallestComponents(graph, ALL_KINDS)
+  if (found.length > 0 && (!graph.snapshot || hasForbiddenCycle(graph))) {
+    for (const cycle of found.flatMap((component) => cyclesIn(graph, component, rules.cycles))) {
+      const steps = skipVirtualNodes(cycle.steps, h.transactions)
+      const explanation = steps.map((step) => describeStep(h, step)).join(' ')
+      anomalies.push({ type: cycle.type, transactions: steps.map((step) => step.from), explanation })
     }
     if (anomalies.length === 0)
-      anomalies.push({ type: 'cycle', transactions: [], explanation: 'No order explains what was read.' })
+      anomalies.push({ type: 'cycle', transactions: [], explanation: 'No order explains the reads.' })
   }
   if (anomalies.length > 0) return { verdict: 'invalid', anomalies }
-  if (ambiguous > 0) {
-    return {
-      verdict: 'unknown',
-      anomalies,
-      reason: `${ambiguous} reads hold an element that several transactions added, so it is not known whose addition they saw`,
-    }
-  }
-  if (rules.realTime && !tellsTime(h, committed)) {
-    return {
-      verdict: 'unknown',
-      anomalies,
-      reason: 'the history does not tell when transactions were sent and answered',
-    }
-  }
+  if (sets.ambiguous > 0)
+    return unknown(
+      `${sets.ambiguous} reads contain an element that several transactions added, so the writer is unknown`,
+    )
+  if (rules.realTime && !hasRealTimes(h, committed))
+    return unknown('the history does not record when transactions started and completed')
   return { verdict: 'valid', anomalies }
 }
 
+/** Derives edges and direct violations from the reads of sets. */
+class SetDependencies {
+  readonly anomalies: TransactionAnomaly[] = []
+  readonly edges = new Edges()
+  readonly committed: Uint8Array
+  ambiguous = 0
+  readonly #history: TransactionHistory
+  readonly #rules: LevelRules
+  readonly #transactionOf: Int32Array
+  /** For each element: the micro-operation that added it, or -1. */
+  readonly #additionOf: Int32Array
+  /** All additions of each element that several transactions added. */
+  readonly #repeated = new Map<number, readonly number[]>()
+  /** For each key: the additions of committed transactions. */
+  readonly #additions: number[][]
+  /** For each element: the latest read that contained it. */
+  readonly #seenIn: Int32Array
+
+  constructor(h: TransactionHistory, rules: LevelRules) {
+    this.#history = h
+    this.#rules = rules
+    this.committed = new Uint8Array(h.transactions)
+    this.#transactionOf = new Int32Array(h.kind.length)
+    this.#additionOf = new Int32Array(h.values.size).fill(-1)
+    this.#additions = Array.from({ length: h.keys }, () => [])
+    this.#seenIn = new Int32Array(h.values.size).fill(-1)
+    for (let t = 0; t < h.transactions; t++) this.#indexAdditions(t)
+    for (let t = 0; t < h.transactions; t++) if (h.status[t] === OK) this.#markCommitted(t)
+    for (const [value, first] of this.#additionOf.entries()) {
+      if (first === -1) continue
+      for (const op of this.#repeated.get(value) ?? [first]) {
+        if (this.committed[this.#transactionOf[op]!] === 1) this.#additions[h.key[op]!]!.push(op)
+      }
+    }
+  }
+
+  /** Adds a wr edge for each element that the read contains, and an rw edge for each missing element. */
+  addRead(t: number, read: number): void {
+    const h = this.#history
+    const list = h.value[read]!
+    for (let i = h.listFirst[list]!; i < h.listFirst[list + 1]!; i++) {
+      const item = h.items[i]!
+      if (this.#seenIn[item] === read) this.#report('duplicate', [t], `read ${h.showValue(item)} twice.`)
+      this.#seenIn[item] = read
+      const addition = this.#additionOf[item]!
+      if (this.#repeated.has(item)) this.ambiguous++
+      else if (addition !== -1) {
+        const writer = this.#transactionOf[addition]!
+        this.edges.add(writer, t, WR, addition)
+        if (writer === t && addition > read)
+          this.#report('future-read', [t], `read ${h.showValue(item)} before adding it.`)
+      }
+    }
+    const key = h.key[read]!
+    const needsRw = this.#rules.cycles.includes('G-single')
+    for (const addition of this.#additions[key]!) {
+      const value = h.value[addition]!
+      if (this.#seenIn[value] === read) continue
+      const writer = this.#transactionOf[addition]!
+      if (writer !== t && needsRw) this.edges.add(t, writer, RW, addition)
+      if (writer === t && addition < read)
+        this.#report(
+          'internal',
+          [t],
+          `added ${h.showValue(value)} and then read ${h.showKey(key)} without it.`,
+        )
+    }
+  }
+
+  #indexAdditions(t: number): void {
+    const h = this.#history
+    for (let op = h.first[t]!; op < h.first[t + 1]!; op++) {
+      this.#transactionOf[op] = t
+      if (h.kind[op] !== WRITE) continue
+      const value = h.value[op]!
+      const other = this.#additionOf[value]!
+      if (other === -1 || h.status[this.#transactionOf[other]!] === FAIL) this.#additionOf[value] = op
+      else if (h.status[t] !== FAIL && this.#transactionOf[other] !== t)
+        this.#repeated.set(value, [...(this.#repeated.get(value) ?? [other]), op])
+    }
+  }
+
+  /** Marks `t` as committed, and also each transaction with an unknown outcome whose addition `t` read. */
+  #markCommitted(t: number): void {
+    const h = this.#history
+    this.committed[t] = 1
+    for (const item of itemsRead(h, t)) {
+      const addition = this.#additionOf[item]!
+      const writer = addition === -1 ? -1 : this.#transactionOf[addition]!
+      if (writer === -1) this.#report('garbage', [t], `read ${h.showValue(item)}, which nobody added.`)
+      else if (h.status[writer] === FAIL) {
+        const text = `read ${h.showValue(item)}, which ${h.showTransaction(writer)} added and rolled back.`
+        this.#report('G1a', [writer, t], text)
+      } else if (h.status[writer] === INFO && !this.#repeated.has(item)) this.committed[writer] = 1
+    }
+  }
+
+  /** The explanation is the name of the last transaction in the list, followed by `text`. */
+  #report(type: string, transactions: readonly number[], text: string): void {
+    if (!this.#rules.findings.includes(type)) return
+    if (this.anomalies.filter((anomaly) => anomaly.type === type).length >= EXAMPLES_MAX) return
+    const explanation = `${this.#history.showTransaction(transactions.at(-1)!)} ${text}`
+    this.anomalies.push({ type, transactions, explanation })
+  }
+}
+
+function describeStep(h: TransactionHistory, { from, to, kind, via }: CycleEdge): string {
+  const [a, b] = [h.showTransaction(from), h.showTransaction(to)]
+  if (kind === WR) return `${b} read ${h.showValue(h.value[via]!)}, which ${a} added.`
+  if (kind === RW) return `${a} did not see ${h.showValue(h.value[via]!)}, which ${b} added.`
+  return `${a} came before ${b}.`
+}
+
 function* itemsRead(h: TransactionHistory, t: number): Generator<number> {
-  for (let op = h.first[t] as number; op < (h.first[t + 1] as number); op++) {
+  for (let op = h.first[t]!; op < h.first[t + 1]!; op++) {
     if (h.kind[op] !== READ_LIST) continue
-    const list = h.value[op] as number
-    for (let i = h.listFirst[list] as number; i < (h.listFirst[list + 1] as number); i++)
-      yield h.items[i] as number
+    const list = h.value[op]!
+    for (let i = h.listFirst[list]!; i < h.listFirst[list + 1]!; i++) yield h.items[i]!
   }
 }

@@ -1,27 +1,29 @@
 import { type Alternatives, chooseAcyclic } from './acyclic-solver.ts'
 
-/** Searches that shrinking may cost, and their size together: a search over n nodes takes time and memory of n. */
+/** Limits the number of solver runs and their total size. Each run costs at least one step per node. */
 const SEARCHES_MAX = 400
 const NODES_SEARCHED_MAX = 20_000_000
-/** A part that is harder than this is taken for one that has a choice. */
+/** A subset that is undecided after this many conflicts is treated as solvable. */
 const CONFLICTS_MAX = 5_000
 
 /**
- * Shrinks a set of pairs for which no choice is acyclic, by delta debugging (Zeller and Hildebrandt 2002): parts are left
- * out, halves first, as long as what remains has no choice either. `met` are the pairs that contradictions were found
- * in, the likeliest first.
+ * Shrinks an unsolvable set of pairs by delta debugging (Zeller and Hildebrandt 2002). It removes pairs,
+ * large blocks first, as long as the rest stays unsolvable. `candidates` lists the most likely causes first.
  *
- * Guarantee: no choice for the answer is acyclic. It is minimal (each pair is needed) unless a bound or the time ended
- * the shrinking. Undefined when not even `met` as a whole could be shown to have no choice.
+ * The result is always unsolvable. It is also minimal, unless a limit or the timeout ended the shrinking.
+ * Returns undefined if not even the whole of `candidates` could be proved unsolvable.
  */
-export function smallestCore(problem: Alternatives, met: readonly number[]): readonly number[] | undefined {
+export function smallestCore(
+  problem: Alternatives,
+  candidates: readonly number[],
+): readonly number[] | undefined {
   let searches = Math.min(SEARCHES_MAX, Math.floor(NODES_SEARCHED_MAX / Math.max(1, problem.nodes)))
   const impossible = (pairs: readonly number[]): boolean => {
     if (pairs.length === 0 || searches <= 0 || problem.expired()) return false
     searches -= 1
-    return chooseAcyclic({ ...part(problem, pairs), conflictsMax: CONFLICTS_MAX }).kind === 'impossible'
+    return chooseAcyclic({ ...restrictTo(problem, pairs), conflictsMax: CONFLICTS_MAX }).kind === 'impossible'
   }
-  let core = firstThatHolds(met, impossible)
+  let core = unsolvablePrefix(candidates, impossible)
   if (core === undefined) return undefined
   for (let size = core.length >> 1; size >= 1; size >>= 1) {
     for (let at = 0; at < core.length; ) {
@@ -33,20 +35,20 @@ export function smallestCore(problem: Alternatives, met: readonly number[]): rea
   return core
 }
 
-/** The first of `met` that suffice: few when the contradiction is a small one. */
-function firstThatHolds(
-  met: readonly number[],
+/** Returns a short prefix of `candidates` that is unsolvable. */
+function unsolvablePrefix(
+  candidates: readonly number[],
   impossible: (pairs: readonly number[]) => boolean,
 ): readonly number[] | undefined {
   for (let size = 8; ; size *= 4) {
-    const first = met.slice(0, size)
+    const first = candidates.slice(0, size)
     if (impossible(first)) return first
-    if (size >= met.length) return undefined
+    if (size >= candidates.length) return undefined
   }
 }
 
-/** The same problem with these pairs only, numbered anew. */
-function part(problem: Alternatives, pairs: readonly number[]): Alternatives {
+/** Restricts the problem to the given pairs and renumbers them. */
+function restrictTo(problem: Alternatives, pairs: readonly number[]): Alternatives {
   return {
     ...problem,
     pairs: pairs.length,

@@ -18,7 +18,7 @@ describe('JSON lines', () => {
     ])
   })
 
-  it('reads all events from one array too, as elle-cli does, however it is laid out', () => {
+  it('reads one JSON array of events with any layout, as elle-cli does', () => {
     const events = parseJsonLines(
       '\uFEFF[ {"process":0,"type":"invoke","f":"write","value":"},\\"["},\n{"process":0,\n"type":"ok","f":"write","value":[1,{"a":[]}]}\n, {"process":1,"type":"info","f":"read"}]\n',
     )
@@ -30,20 +30,20 @@ describe('JSON lines', () => {
   })
 
   it.each([
-    ['', /line 1: the history holds no operation/],
+    ['', /line 1: the history contains no operations/],
     ['{"process":0,"type":"invoke","f":"read"}\n{"process":0,', /line 2: not JSON/],
     ['[1]', /line 1: expected an object/],
     ['\n{"process":0,"type":"done","f":"read"}', /line 2: type must be invoke, ok, fail or info, got "done"/],
-    ['{"type":"ok","f":"read"}', /line 1: process must be a number or a text, got nothing/],
+    ['{"type":"ok","f":"read"}', /line 1: process must be a number or a string, got nothing/],
     ['{"process":0,"type":"ok"}', /line 1: f must name the operation/],
-    ['[]', /line 1: the history holds no operation/],
+    ['[]', /line 1: the history contains no operations/],
     [
       '[{"process":0,"type":"ok","f":"read"},\n{"process":1,"type":"ok"}]',
       /line 2: f must name the operation/,
     ],
     ['[{"process":0,\n"type":"ok","f":"read"}\n,]', /line 3: an event is missing before "\]"/],
     ['[{"process":0,"type":"ok","f":"read"},\n', /line 2: "\]" is missing: the array of events is cut off/],
-    ['[{"process":0,"type":"ok","f":"read"}]\n{}', /line 2: more follows the array of events/],
+    ['[{"process":0,"type":"ok","f":"read"}]\n{}', /line 2: unexpected text follows the array of events/],
     ['[{"process":0,"type":"ok","f":"re]d}"', /line 1: "\]" is missing/],
   ])('%j is malformed', (text, problem) => {
     expect(() => parseJsonLines(text)).toThrow(problem)
@@ -83,14 +83,14 @@ describe('EDN', () => {
 
   it.each([
     ['[1\n 2', /line 1: "\]" is missing/],
-    ['1\n ]', /line 2: "\]" closes nothing/],
+    ['1\n ]', /line 2: "\]" has no opening bracket/],
     ['\n{:a}', /line 2: a map has a key without a value/],
-    ['"open', /line 1: a text is not closed/],
-    ['"\\q"', /line 1: \\q is no escape/],
-    ['12x', /line 1: 12x is no number/],
-    ['0x', /line 1: 0x is no number/],
-    ['##Infinite', /line 1: ##Infinite is no value/],
-    ['#"open', /line 1: a text is not closed/],
+    ['"open', /line 1: a string is not closed/],
+    ['"\\q"', /line 1: \\q is not a valid escape sequence/],
+    ['12x', /line 1: 12x is not a number/],
+    ['0x', /line 1: 0x is not a number/],
+    ['##Infinite', /line 1: ##Infinite is not a value/],
+    ['#"open', /line 1: a string is not closed/],
     [':', /line 1: a keyword has no name/],
     ['['.repeat(300), /nested deeper than 256/],
   ])('%j is malformed', (text, problem) => {
@@ -113,7 +113,7 @@ describe('EDN', () => {
   })
 })
 
-it('reads what Clojure prints beside the operations: objects, expressions, numbers without an end', () => {
+it('accepts Clojure objects, regular expressions and infinity in fields that are not compared', () => {
   const aside =
     '{:process :nemesis, :type :info, :f :bump, :value {"n1" ##Inf, "n2" ##NaN}, :by #object[user$f 0x2b6 "user$f@2b6"]}\n' +
     '{:process 0, :type :info, :f :read, :value nil, :latency ##-Inf, :exception {:of #"a\\"b\n"}}\n'
@@ -122,7 +122,7 @@ it('reads what Clojure prints beside the operations: objects, expressions, numbe
     ['bump', 1],
     ['read', 2],
   ])
-  expect(() => parseEdnHistory(aside + read)).toThrow(/line 5: ##Inf is no value that can be compared/)
+  expect(() => parseEdnHistory(aside + read)).toThrow(/line 5: ##Inf is not a value that can be compared/)
 })
 
 describe('logs of Porcupine', () => {

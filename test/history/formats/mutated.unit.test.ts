@@ -1,4 +1,4 @@
-/** Histories that were cut, mixed up and overwritten: each has a verdict or is refused with a reason. Nothing else happens. */
+/** Fuzz test: a corrupted history must produce a verdict or a HoldfastError, never another exception. */
 import { expect, it } from 'vitest'
 import { isHoldfastError } from '../../../src/core/errors.ts'
 import { checkHistory, LEVELS, MODELS } from '../../../src/history/index.ts'
@@ -129,7 +129,7 @@ function mutate(bytes: Uint8Array, below: (n: number) => number): Uint8Array {
 
 const runs = casesOf(1_600)
 
-it('a mutated history has a verdict or a reason, whatever it is taken for', () => {
+it('returns a verdict or a documented error for a corrupted history, with any model', () => {
   const random = seededRandom(SEED)
   const below = (n: number): number => Math.floor(random() * n)
   const seen = { valid: 0, invalid: 0, unknown: 0, refused: 0 }
@@ -143,7 +143,7 @@ it('a mutated history has a verdict or a reason, whatever it is taken for', () =
       seen[verdict.verdict]++
       if (verdict.verdict === 'invalid') expect(verdict.anomalies.length).toBeGreaterThan(0)
       if (verdict.verdict === 'unknown') expect(verdict.reason).toBeTruthy()
-      JSON.stringify(verdict) // what --json prints holds no bigint
+      JSON.stringify(verdict) // throws if the verdict contains a bigint, which --json cannot print
     } catch (error) {
       if (!isHoldfastError(error)) {
         throw new Error(`${model} ${level} of ${JSON.stringify(decoder.decode(bytes))}`, { cause: error })
@@ -165,7 +165,7 @@ it.each([
   [6, 'cas-register'],
   [7, 'kv'],
   [8, 'rw-register'],
-] as const)('line ends of Windows and a byte order mark change no verdict (history %i)', (number, model) => {
+] as const)('ignores Windows line endings and a byte order mark (history %i)', (number, model) => {
   const text = HISTORIES[number] as string
   const verdict = (of: string) => {
     const { verdict, operations, anomalies } = checkHistory({ bytes: encoder.encode(of) }, { model })

@@ -1,11 +1,11 @@
-/** Histories that say something that cannot be: refused with the line, and never taken for something else. */
+/** Malformed histories must be rejected with a line number, and similar values must not be confused. */
 import { describe, expect, it } from 'vitest'
 import { type CheckHistoryOptions, checkHistory } from '../../../src/history/index.ts'
 
 type Model = CheckHistoryOptions['model']
 const encoder = new TextEncoder()
 
-/** `\xff` in a text stands for that byte, which is no UTF-8. */
+/** Encodes text as UTF-8, except that `\xff` and `\xfe` become single invalid bytes. */
 function bytesOf(text: string): Uint8Array {
   return new Uint8Array(
     [...text].flatMap((c) => (c === '\xff' || c === '\xfe' ? c.charCodeAt(0) : [...encoder.encode(c)])),
@@ -15,8 +15,8 @@ function bytesOf(text: string): Uint8Array {
 const check = (text: string, model: Model, options: Partial<CheckHistoryOptions> = {}) =>
   checkHistory({ bytes: bytesOf(text) }, { model, ...options })
 
-/** `0 write 1` invoked and answered: two lines. */
-function asked(f: string, value: unknown, answer: object = { value }, key: object = {}): string {
+/** Returns two JSON lines: an invocation by process 0 and its response. */
+function operation(f: string, value: unknown, answer: object = { value }, key: object = {}): string {
   const line = (type: string, more: object): string =>
     JSON.stringify({ process: 0, type, f, ...more, ...key })
   return `${line('invoke', { value })}\n${line('ok', answer)}\n`
@@ -27,66 +27,71 @@ const WRITTEN = txn('ok', '[["w","x",1]]')
 
 const refused: readonly (readonly [what: string, model: Model, text: string, problem: RegExp])[] = [
   [
-    'bytes that are no text',
+    'invalid UTF-8',
     'register',
-    `${asked('write', 1)}{"f":"\xff"}`,
-    /line 3: this is no text in UTF-8/,
+    `${operation('write', 1)}{"f":"\xff"}`,
+    /line 3: the text is not valid UTF-8/,
   ],
   [
-    'the same in EDN',
+    'invalid UTF-8 in EDN',
     'register',
     `{:process 0 :type :invoke :f :read}\n{:value "\xff"}`,
-    /line 2: this is no text/,
+    /line 2: the text is not valid UTF-8/,
   ],
   [
-    'the same in a key of a transaction',
+    'invalid UTF-8 in a key of a transaction',
     'rw-register',
     `${WRITTEN}${txn('ok', '[["r","\xff",null]]')}`,
-    /line 2: this is no text/,
+    /line 2: the text is not valid UTF-8/,
   ],
   [
-    'the same in a transaction without an answer',
+    'invalid UTF-8 in a transaction without a response',
     'rw-register',
     `${WRITTEN}\n${txn('invoke', '[["w","\xff",1]]')}`,
-    /line 3: this is no text/,
+    /line 3: the text is not valid UTF-8/,
   ],
-  ['UTF-16', 'register', '\xff\xfe{\0', /line 1: this is text in UTF-16/],
-  ['nothing', 'register', '', /line 1: the history is empty/],
+  ['UTF-16', 'register', '\xff\xfe{\0', /line 1: the file is encoded in UTF-16/],
+  ['an empty file', 'register', '', /line 1: the history is empty/],
   ['blank lines', 'register', '\uFEFF\n  \n', /line 1: the history is empty/],
   [
-    'only the nemesis, where transactions are expected',
+    'only nemesis events instead of transactions',
     'rw-register',
     '{"process":"nemesis","type":"info","f":"kill"}',
-    /line 1: the history holds no operation/,
+    /line 1: the history contains no operations/,
   ],
   [
-    'the same in EDN',
+    'only nemesis events in EDN',
     'list-append',
     '{:process :nemesis, :type :info, :f :kill}',
-    /line 1: the history holds no operation/,
+    /line 1: the history contains no operations/,
   ],
   [
-    'only the nemesis',
+    'only nemesis events',
     'register',
     '{"process":"nemesis","type":"info","f":"kill"}',
-    /line 1: the history holds no operation/,
+    /line 1: the history contains no operations/,
   ],
   [
-    'a number too large to be told from others',
+    'a number that overflows a double',
     'register',
-    asked('write', 1).replace('1}', '1e400}'),
+    operation('write', 1).replace('1}', '1e400}'),
     /line 1: not JSON: a number is too large/,
   ],
   [
-    'a type of which only the beginning is right',
+    'a type that only starts with "ok"',
     'rw-register',
     txn('okay', '[["w","x",1]]'),
     /line 1: type must be .* got "okay"/,
   ],
-  ['another', 'rw-register', txn('invite', '[["w","x",1]]'), /line 1: type must be .* got "invite"/],
-  ['a null that is none', 'rw-register', txn('ok', '[["r","x",nulx]]'), /line 1: not JSON/],
   [
-    'a number with a zero before it',
+    'a type that resembles "invoke"',
+    'rw-register',
+    txn('invite', '[["w","x",1]]'),
+    /line 1: type must be .* got "invite"/,
+  ],
+  ['a misspelled null', 'rw-register', txn('ok', '[["r","x",nulx]]'), /line 1: not JSON/],
+  [
+    'a number with a leading zero',
     'rw-register',
     `${WRITTEN}${txn('ok', '[["w","x",01]]')}`,
     /line 2: not JSON/,
@@ -111,121 +116,136 @@ const refused: readonly (readonly [what: string, model: Model, text: string, pro
     /line 1: not JSON/,
   ],
   [
-    'a process that is none',
+    'a process that is an object',
     'rw-register',
     WRITTEN.replace(':0', ':{"a":1}'),
-    /line 1: process must be a number or a text/,
+    /line 1: process must be a number or a string/,
   ],
   [
-    'a version that is no exact number',
+    'a version above 2^53',
     'rw-register',
     txn('ok', '[["w","x",1,9007199254740993]]'),
     /line 1: a version must be a number below 2\^53/,
   ],
   [
-    'no number in EDN',
+    'NaN in EDN',
     'register',
     '{:process 0 :type :invoke :f :write\n :value ##NaN}',
-    /line 2: ##NaN is no value/,
+    /line 2: ##NaN is not a value/,
   ],
   [
-    'a key twice in EDN',
+    'a duplicate map key in EDN',
     'register',
     '{:process 0 :type :invoke :f :write :value 1 :value 2}',
-    /line 1: a map has a key twice/,
+    /line 1: a map has a duplicate key/,
   ],
   [
-    'an answer of another key',
+    'a response for another key',
     'register',
-    asked('write', 1, { value: 1 }, { key: 'x' }).replace(/x(?="}\n$)/, 'y'),
-    /line 2: process 0 ends write of key y, but it had invoked it of key x/,
+    operation('write', 1, { value: 1 }, { key: 'x' }).replace(/x(?="}\n$)/, 'y'),
+    /line 2: process 0 ends write of key y, but the invocation had key x/,
   ],
   [
-    'the same in pairs',
+    'a response for another key in a pair [key, value]',
     'register',
-    `${asked('write', ['x', 1], { value: ['y', 1] })}${asked('read', ['x', null])}`,
+    `${operation('write', ['x', 1], { value: ['y', 1] })}${operation('read', ['x', null])}`,
     /line 2: process 0 ends write of key y/,
   ],
-  ['a cas of no pair', 'cas-register', asked('cas', 3), /line 1: cas takes a pair/],
+  ['a cas without a pair', 'cas-register', operation('cas', 3), /line 1: cas takes a pair/],
   [
-    'an amount that is no whole number',
+    'an amount that is not an integer',
     'counter',
-    asked('add', 1.5),
+    operation('add', 1.5),
     /line 1: add takes a whole number, got 1.5/,
   ],
   [
-    'a count that is none',
+    'a read without a number',
     'counter',
-    asked('read', null, {}),
-    /line 2: a read must answer a whole number, got nil/,
+    operation('read', null, {}),
+    /line 2: a read must return a whole number, got nil/,
   ],
-  ['nothing put in a queue', 'queue', asked('enqueue', null), /line 1: enqueue takes a value/],
-  ['nothing put on a stack', 'stack', asked('push', null), /line 1: push takes a value/],
+  ['an enqueue of null', 'queue', operation('enqueue', null), /line 1: enqueue takes a value/],
+  ['a push of null', 'stack', operation('push', null), /line 1: push takes a value/],
   [
-    'elements that are no list',
+    'a read that does not return a list',
     'set',
-    asked('read', null, { value: 'abc' }),
-    /line 2: a read must answer a list of the elements/,
+    operation('read', null, { value: 'abc' }),
+    /line 2: a read must return a list of the elements/,
   ],
-  ['neither true nor false', 'set', asked('contains', 1, {}), /line 2: contains must answer true or false/],
-  ['no token', 'fenced-lock', asked('acquire', null, {}), /line 2: acquire must answer the fencing token/],
-  ['a transaction that is no list', 'multi-register', asked('txn', 3), /line 1: txn takes a list of/],
-  ['one without a key', 'multi-register', asked('txn', [['r']]), /line 1: txn takes a list of/],
   [
-    'an answer of another key in a transaction',
+    'a contains without a boolean result',
+    'set',
+    operation('contains', 1, {}),
+    /line 2: contains must return true or false/,
+  ],
+  [
+    'an acquire without a token',
+    'fenced-lock',
+    operation('acquire', null, {}),
+    /line 2: acquire must return the fencing token/,
+  ],
+  ['a transaction that is not a list', 'multi-register', operation('txn', 3), /line 1: txn takes a list of/],
+  [
+    'a micro-operation without a key',
     'multi-register',
-    asked('txn', [['r', 'x', null]], { value: [['r', 'y', 1]] }),
-    /line 2: a txn must answer what it was asked/,
+    operation('txn', [['r']]),
+    /line 1: txn takes a list of/,
   ],
   [
-    'an answer with another write',
+    'a response for another key in a transaction',
     'multi-register',
-    asked('txn', [['w', 'x', 1]], { value: [['w', 'x', 2]] }),
-    /line 2: a txn must answer what it was asked/,
+    operation('txn', [['r', 'x', null]], { value: [['r', 'y', 1]] }),
+    /line 2: the response of a txn must match its invocation/,
   ],
-  ['an append of no text', 'kv', asked('append', { a: 1 }), /line 1: append takes a text/],
   [
-    'an operation that is no delivery',
+    'a response with a different write',
+    'multi-register',
+    operation('txn', [['w', 'x', 1]], { value: [['w', 'x', 2]] }),
+    /line 2: the response of a txn must match its invocation/,
+  ],
+  ['an append of an object', 'kv', operation('append', { a: 1 }), /line 1: append takes a string/],
+  [
+    'an unknown operation',
     'delivery',
-    asked('delivered', 'm'),
+    operation('delivered', 'm'),
     /line 1: the model delivery has no operation "delivered"/,
   ],
   [
-    'a publish inside a publish',
+    'two concurrent publishes of one process',
     'delivery',
     '{"process":0,"type":"invoke","f":"publish","value":"a"}\n{"process":0,"type":"invoke","f":"publish","value":"b"}',
     /line 2: process 0 publishes before the publish of a has ended/,
   ],
   [
-    'the end of another publish',
+    'a response for another message',
     'delivery',
-    asked('publish', 'a', { value: 'b' }),
+    operation('publish', 'a', { value: 'b' }),
     /line 2: process 0 ends the publish of b/,
   ],
 ]
 
-describe('is refused with its line', () => {
+describe('rejects malformed input with its line', () => {
   it.each(refused)('%s (%s)', (_, model, text, problem) => {
     const jsonl = /^\s*$|^\{"/.test(text) && text.trim() !== '' ? { format: 'jsonl' as const } : {}
     expect(() => check(text, model, jsonl)).toThrow(problem)
   })
 })
 
-const REGISTER = `${asked('write', 1)}${asked('read', null, { value: 1 })}`
+const REGISTER = `${operation('write', 1)}${operation('read', null, { value: 1 })}`
 const bank = (...reads: string[]): string =>
   reads.map((read) => `{"process":0,"type":"ok","f":"read","value":${read}}`).join('\n')
 
-const told: readonly (readonly [what: string, model: Model, text: string, verdict: string])[] = [
+const edgeCases: readonly (readonly [what: string, model: Model, text: string, verdict: string])[] = [
   [
-    'a text that looks like a mark of ours',
+    'a string that resembles the internal bigint marker',
     'register',
     REGISTER.replaceAll(':1}', ':"\\u0001big:x","t":12345678901234567}'),
     'valid',
   ],
   [
-    'a key that is a list and one that is its text',
+    'the keys [1] and "[1]"',
     'register',
-    `${asked('write', 1, {}, { key: [1] })}${asked('read', null, {}, { key: '[1]' })}`,
+    `${operation('write', 1, {}, { key: [1] })}${operation('read', null, {}, { key: '[1]' })}`,
     'valid',
   ],
   [
@@ -235,7 +255,7 @@ const told: readonly (readonly [what: string, model: Model, text: string, verdic
     'valid',
   ],
   [
-    'a number and the text of it',
+    'a large number and the same digits as a string',
     'rw-register',
     `${txn('ok', '[["w","x",9007199254740993]]')}${txn('ok', '[["r","x","9007199254740993"]]')}`,
     'invalid',
@@ -266,13 +286,13 @@ const told: readonly (readonly [what: string, model: Model, text: string, verdic
     'valid',
   ],
   [
-    'balances in tenths',
+    'decimal balances with a tiny negative balance',
     'bank',
     bank('{"a":0.1,"b":0.2}', '{"a":0.3,"b":0}', '{"a":-1e-7,"b":0.3000001}'),
     'invalid',
   ],
   [
-    'balances in tenths that add up',
+    'decimal balances with equal totals',
     'bank',
     bank('{"a":0.1,"b":0.2}', '{"a":0.3,"b":0}', '{"a":1e-7,"b":0.2999999}'),
     'valid',
@@ -284,33 +304,33 @@ const told: readonly (readonly [what: string, model: Model, text: string, verdic
     'invalid',
   ],
   [
-    'balances that are each below 2^53',
+    'balances below 2^53 whose total is above it',
     'bank',
     bank('{"a":9007199254740991,"b":2}', '{"a":9007199254740990,"b":2}'),
     'invalid',
   ],
   [
-    'an acquire that was told that the lock is held',
+    'a refused acquire of a held lock',
     'fenced-lock',
-    `${asked('acquire', null, { value: 5 })}${asked('acquire', null, { result: false }).replaceAll(':0', ':1')}`,
+    `${operation('acquire', null, { value: 5 })}${operation('acquire', null, { result: false }).replaceAll(':0', ':1')}`,
     'valid',
   ],
   [
-    'the same of a lock that nobody holds',
+    'a refused acquire of a free lock',
     'fenced-lock',
-    asked('acquire', null, { result: false }),
+    operation('acquire', null, { result: false }),
     'invalid',
   ],
   [
-    'a publish of the nemesis',
+    'a nemesis event before a publish',
     'delivery',
-    `{"process":"nemesis","type":"info","f":"heal"}\n${asked('publish', 'a')}{"process":1,"type":"ok","f":"deliver","value":"a"}`,
+    `{"process":"nemesis","type":"info","f":"heal"}\n${operation('publish', 'a')}{"process":1,"type":"ok","f":"deliver","value":"a"}`,
     'valid',
   ],
 ]
 
-describe('is told apart', () => {
-  it.each(told)('%s (%s)', (_, model, text, verdict) => {
+describe('returns the correct verdict for edge cases', () => {
+  it.each(edgeCases)('%s (%s)', (_, model, text, verdict) => {
     expect(check(text, model).verdict).toBe(verdict)
   })
 })

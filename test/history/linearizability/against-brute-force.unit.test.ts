@@ -1,13 +1,13 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import type { HistoryEvent } from '../../../src/history/event.ts'
 import { checkLinearizable } from '../../../src/history/linearizability/check.ts'
 import { type LinearizableModel, linearizableModel } from '../../../src/history/linearizability/models.ts'
 import { type Operation, pairOperations } from '../../../src/history/linearizability/operation.ts'
-import type { HistoryEvent } from '../../../src/history/operation.ts'
 import { casesOf, SEED } from '../../support/random-cases.ts'
 import { linearizableByForce } from './brute-force.ts'
 
-/** Drawn for one operation: who, what, with what answer, and how it ends. */
+/** A random operation with its result. If `info` is true, its response is lost. */
 interface Drawn {
   readonly f: string
   readonly value: unknown
@@ -17,7 +17,7 @@ interface Drawn {
 
 interface Case {
   readonly model: LinearizableModel
-  /** Each added, enqueued or written value once, which is what the fast ways are for. */
+  /** Whether all written values are distinct, which enables the fast checks. */
   readonly unique: boolean
   readonly operations: fc.Arbitrary<{ f: string; value: unknown; answer: unknown }>
 }
@@ -32,7 +32,7 @@ const op = (
   fc.record({ f: fc.constant(f), value, answer: answer ?? fc.constant(undefined) })
 const none = fc.constant(null)
 const subset = fc.subarray([1, 2, 3, 4])
-/** Asks and answers of a transaction over two registers. */
+/** The invocation and response of a transaction on two registers. */
 const txn = fc
   .array(fc.tuple(fc.constantFrom('r', 'w'), fc.constantFrom('x', 'y'), small, maybe), {
     minLength: 1,
@@ -120,11 +120,11 @@ const cases: readonly Case[] = [
 
 const PROCESSES = 3
 
-/** Draws who is next over and over; a process that has an operation under way ends it. */
+/** Builds a history. In each turn of `order`, a process completes its operation or starts a new one. */
 function build(drawn: readonly Drawn[], order: readonly number[], unique: boolean): HistoryEvent[] {
   const events: HistoryEvent[] = []
-  const under = new Map<number, Drawn>()
-  // A process whose operation has no answer is gone; another takes its place.
+  const inFlight = new Map<number, Drawn>()
+  // After a lost response, a new process replaces the old process, as in Jepsen.
   const names = Array.from({ length: PROCESSES }, (_, i) => i)
   let fresh = PROCESSES
   let next = 0
@@ -132,15 +132,15 @@ function build(drawn: readonly Drawn[], order: readonly number[], unique: boolea
   for (const turn of order) {
     const slot = turn % PROCESSES
     const process = names[slot] as number
-    const current = under.get(slot)
+    const current = inFlight.get(slot)
     if (current === undefined) {
       let begun = drawn[next++]
       if (begun === undefined) continue
       if (unique && begun.value !== null) begun = { ...begun, value: ++values }
-      under.set(slot, begun)
+      inFlight.set(slot, begun)
       events.push({ type: 'invoke', process, f: begun.f, value: begun.value })
     } else {
-      under.delete(slot)
+      inFlight.delete(slot)
       if (current.info) {
         events.push({ type: 'info', process, f: current.f })
         names[slot] = fresh++
@@ -177,21 +177,21 @@ describe('the checker agrees with trying every order', () => {
             const { verdict, anomalies } = checkLinearizable(paired, { model, fast })
             expect(verdict).toBe(expected)
             for (const { prefix } of anomalies) {
-              // Elements of a set are checked each for itself, so of those only the order with the answer says something.
+              // Set elements are checked separately, so another element may make the prefix invalid.
               const until = prefix?.before.completedAt
               if (until === undefined) continue
               if (model !== 'set') expect(byForce(until)).toBe(true)
               expect(byForce(until + 1)).toBe(false)
             }
           }
-          // Where the search gives up, what is seen without it must hold all the same.
+          // Even if the search reaches its limit immediately, the verdict must not be wrong.
           expect([expected, 'unknown']).toContain(
             checkLinearizable(paired, { model, configurationsMax: 1 }).verdict,
           )
         }),
         { seed: SEED, numRuns: runs },
       )
-      // Neither answer may be rare, or the comparison says little.
+      // Both verdicts must be frequent, or the comparison proves little.
       expect(Math.min(seen.valid, seen.invalid)).toBeGreaterThan(runs / 30)
     },
   )

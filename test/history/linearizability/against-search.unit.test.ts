@@ -1,15 +1,15 @@
-/** The fast ways against the general search, on histories of simulated servers, as they are and with answers changed. */
+/** Compares the fast checks with the general search, on correct and mutated random histories. */
 import { describe, expect, it } from 'vitest'
+import type { HistoryEvent } from '../../../src/history/event.ts'
 import { checkLinearizable } from '../../../src/history/linearizability/check.ts'
 import type { LinearizableModel } from '../../../src/history/linearizability/models.ts'
 import { pairOperations } from '../../../src/history/linearizability/operation.ts'
-import type { HistoryEvent } from '../../../src/history/operation.ts'
 import { seeded } from '../../../src/race/random.ts'
 import { casesOf, SEED } from '../../support/random-cases.ts'
 import { mutate, objects, simulate } from './simulated.ts'
 
 const runs = casesOf(30)
-/** Beyond this the search is given up: a queue under heavy load has too many orders to be looked at here. */
+/** Limits the search, because a busy queue has too many orders for a unit test. */
 const BOUNDS = { configurationsMax: 3_000 }
 
 function drawn(model: string, seed: number): { events: HistoryEvent[]; changes: number } {
@@ -25,7 +25,7 @@ function drawn(model: string, seed: number): { events: HistoryEvent[]; changes: 
 }
 
 describe.each(Object.keys(objects) as LinearizableModel[])('%s', (model) => {
-  it('the fast way and the search say the same, and a server that is correct is valid', () => {
+  it('the fast check agrees with the search and accepts a correct server', () => {
     const seen = { valid: 0, invalid: 0, unknown: 0 }
     for (let seed = SEED; seed < SEED + runs; seed += 1) {
       const { events, changes } = drawn(model, seed)
@@ -39,7 +39,7 @@ describe.each(Object.keys(objects) as LinearizableModel[])('%s', (model) => {
     expect(Math.min(seen.valid, seen.invalid)).toBeGreaterThan(runs / 10)
   })
 
-  it('the longest prefix is linearizable, and with one more answer it is not', () => {
+  it('the longest prefix is linearizable, but not with one more response', () => {
     let ended = 0
     for (let seed = SEED; seed < SEED + runs; seed += 1) {
       const { events } = drawn(model, seed)

@@ -1,7 +1,7 @@
 import type { Model } from '../../../src/history/linearizability/model.ts'
 import type { Operation } from '../../../src/history/linearizability/operation.ts'
 
-/** Tries every order, with no cleverness and no memory. For a handful of operations. */
+/** Tries every order, without pruning or caching. It is practical only for a few operations. */
 export function linearizableByForce(operations: readonly Operation[], model: Model): boolean {
   const go = (left: readonly Operation[], state: unknown): boolean => {
     if (left.every((o) => !o.known)) return true

@@ -1,8 +1,9 @@
-import type { HistoryEvent } from '../../../src/history/operation.ts'
+import type { HistoryEvent } from '../../../src/history/event.ts'
 
 /**
- * A history in one line: `0>write:1` process 0 invokes, `0=` it is answered, `0=3` with a value, `0=!false` with a result,
- * `0?` nobody knows, `0-` it did not happen. A value is JSON without spaces; `0>write@x:1` names the key.
+ * Parses a one-line history. `0>write:1` is an invocation by process 0, and `0>write@x:1` adds the key x.
+ * The responses are `0=` (ok), `0=3` (ok with a value), `0=!false` (ok with a result), `0?` (info) and `0-`
+ * (fail). Values are JSON without spaces.
  */
 export function history(line: string): HistoryEvent[] {
   return line
@@ -10,7 +11,7 @@ export function history(line: string): HistoryEvent[] {
     .split(/\s+/)
     .map((token): HistoryEvent => {
       const match = /^(\d+)(?:>([\w-]+)(?:@(\w+))?(?::(.+))?|(=)(!?)(.*)|([?-]))$/.exec(token)
-      if (match === null) throw new Error(`no event: ${token}`)
+      if (match === null) throw new Error(`cannot parse the event ${token}`)
       const [, process, f, key, value, ok, no, answer, other] = match
       const at = { process: Number(process) }
       if (f !== undefined) {

@@ -1,73 +1,85 @@
 /** Jepsen's `drain`: one operation of a queue that dequeues until it is empty. */
 import { describe, expect, it } from 'vitest'
 import { checkHistory } from '../../../src/history/check-history.ts'
+import type { HistoryEvent } from '../../../src/history/event.ts'
 import { checkLinearizable } from '../../../src/history/linearizability/check.ts'
 import { type Operation, pairOperations } from '../../../src/history/linearizability/operation.ts'
-import type { HistoryEvent } from '../../../src/history/operation.ts'
 import { seeded } from '../../../src/race/random.ts'
 import { casesOf, SEED } from '../../support/random-cases.ts'
 import { history } from './notation.ts'
 import { mutate } from './simulated.ts'
 
 const table: readonly (readonly [title: string, verdict: 'valid' | 'invalid', line: string])[] = [
-  ['all that is there, in order', 'valid', '0>enqueue:1 0= 0>enqueue:2 0= 1>drain 1=[1,2]'],
-  ['an empty queue', 'valid', '1>drain 1=[]'],
-  ['in another order', 'invalid', '0>enqueue:1 0= 0>enqueue:2 0= 1>drain 1=[2,1]'],
-  ['not all that was there', 'invalid', '0>enqueue:1 0= 0>enqueue:2 0= 1>drain 1=[1]'],
-  ['what nobody put in', 'invalid', '0>enqueue:1 0= 1>drain 1=[1,2]'],
-  ['a value twice', 'invalid', '0>enqueue:1 0= 1>drain 1=[1,1]'],
-  ['one enqueued meanwhile, or not', 'valid', '1>drain 0>enqueue:1 0= 2>drain 1=[] 2=[1]'],
-  ['one enqueued meanwhile and taken', 'valid', '1>drain 0>enqueue:1 0= 1=[1]'],
+  ['returns all values in order', 'valid', '0>enqueue:1 0= 0>enqueue:2 0= 1>drain 1=[1,2]'],
+  ['finds an empty queue', 'valid', '1>drain 1=[]'],
+  ['returns values in the wrong order', 'invalid', '0>enqueue:1 0= 0>enqueue:2 0= 1>drain 1=[2,1]'],
+  ['misses a value', 'invalid', '0>enqueue:1 0= 0>enqueue:2 0= 1>drain 1=[1]'],
+  ['returns a value that was never enqueued', 'invalid', '0>enqueue:1 0= 1>drain 1=[1,2]'],
+  ['returns a value twice', 'invalid', '0>enqueue:1 0= 1>drain 1=[1,1]'],
+  ['misses a concurrent enqueue', 'valid', '1>drain 0>enqueue:1 0= 2>drain 1=[] 2=[1]'],
+  ['sees a concurrent enqueue', 'valid', '1>drain 0>enqueue:1 0= 1=[1]'],
   [
-    'others take in between',
+    'interleaves with a dequeue',
     'valid',
     '0>enqueue:1 0= 0>enqueue:2 0= 0>enqueue:3 0= 1>drain 2>dequeue 2=2 1=[1,3]',
   ],
-  ['two that share', 'valid', '0>enqueue:1 0= 0>enqueue:2 0= 0>enqueue:3 0= 1>drain 2>drain 1=[2] 2=[1,3]'],
   [
-    'two that share, one out of order',
+    'interleaves with another drain',
+    'valid',
+    '0>enqueue:1 0= 0>enqueue:2 0= 0>enqueue:3 0= 1>drain 2>drain 1=[2] 2=[1,3]',
+  ],
+  [
+    'interleaves with another drain, in the wrong order',
     'invalid',
     '0>enqueue:1 0= 0>enqueue:2 0= 0>enqueue:3 0= 1>drain 2>drain 1=[2] 2=[3,1]',
   ],
-  ['enqueued at the same time', 'valid', '0>enqueue:1 3>enqueue:2 0= 3= 1>drain 1=[2,1]'],
+  ['returns concurrent enqueues in either order', 'valid', '0>enqueue:1 3>enqueue:2 0= 3= 1>drain 1=[2,1]'],
   [
-    'the order of one drain tells that of the enqueues',
+    'reverses two ordered enqueues around a concurrent enqueue',
     'invalid',
     '0>enqueue:1 3>enqueue:2 0= 4>enqueue:3 3= 4= 1>drain 1=[3,2,1]',
   ],
-  ['it saw the queue empty before it ended', 'invalid', '0>enqueue:1 0= 1>drain 1=[] 2>dequeue 2=1'],
-  ['values alike', 'valid', '0>enqueue:1 0= 0>enqueue:1 0= 1>drain 1=[1,1]'],
+  ['returns nothing although a value remains', 'invalid', '0>enqueue:1 0= 1>drain 1=[] 2>dequeue 2=1'],
+  ['returns repeated values', 'valid', '0>enqueue:1 0= 0>enqueue:1 0= 1>drain 1=[1,1]'],
   [
-    'values alike, taken by one that ends first',
+    'shares repeated values with a dequeue that completes first',
     'valid',
     '0>enqueue:1 0= 0>enqueue:1 0= 1>drain 2>dequeue 2=1 1=[1]',
   ],
-  ['values alike, too many', 'invalid', '0>enqueue:1 0= 0>enqueue:1 0= 1>drain 1=[1,1,1]'],
+  ['returns a repeated value too often', 'invalid', '0>enqueue:1 0= 0>enqueue:1 0= 1>drain 1=[1,1,1]'],
   [
-    'values alike, in two drains',
+    'shares repeated values with another drain',
     'valid',
     '0>enqueue:1 0= 0>enqueue:2 0= 0>enqueue:1 0= 1>drain 2>drain 1=[1] 2=[1,2]',
   ],
   [
-    'it took one that came late, and after that the queue was never empty',
+    'returns a late value after which the queue was never empty',
     'invalid',
     '1>drain 0>enqueue:1 0= 2>enqueue:9 0>enqueue:2 0= 3>dequeue 3=1 2= 1=[9] 3>dequeue 3=2',
   ],
   [
-    'a lost answer: it took some',
+    'without a response removes some values',
     'valid',
     '0>enqueue:1 0= 0>enqueue:2 0= 0>enqueue:3 0= 1>drain 1? 2>dequeue 2=3',
   ],
-  ['a lost answer: it took them later', 'valid', '1>drain 1? 0>enqueue:1 0= 0>enqueue:2 0= 2>dequeue 2=null'],
-  ['a lost answer: it took nothing', 'valid', '0>enqueue:1 0= 1>drain 1? 2>drain 2=[1]'],
-  ['a lost answer does not put values in', 'invalid', '0>enqueue:1 0= 1>drain 1? 2>drain 2=[2]'],
-  ['nor does one take what went before it was sent', 'invalid', '0>enqueue:1 0= 2>dequeue 2=null 1>drain 1?'],
-  ['one that did not happen', 'invalid', '0>enqueue:1 0= 1>drain 1- 2>dequeue 2=null'],
+  [
+    'without a response removes values that are enqueued later',
+    'valid',
+    '1>drain 1? 0>enqueue:1 0= 0>enqueue:2 0= 2>dequeue 2=null',
+  ],
+  ['without a response removes nothing', 'valid', '0>enqueue:1 0= 1>drain 1? 2>drain 2=[1]'],
+  ['without a response cannot add values', 'invalid', '0>enqueue:1 0= 1>drain 1? 2>drain 2=[2]'],
+  [
+    'without a response cannot remove a value before its invocation',
+    'invalid',
+    '0>enqueue:1 0= 2>dequeue 2=null 1>drain 1?',
+  ],
+  ['that failed removes nothing', 'invalid', '0>enqueue:1 0= 1>drain 1- 2>dequeue 2=null'],
 ]
 
 /**
- * Every order of every step, with no model and no memory. A drain is what it says: dequeues until the queue is empty, and
- * whoever did not hear of the end may have taken any number.
+ * Tries every order of all steps, independently of the model. A drain dequeues until the queue is empty.
+ * A drain without a response may have removed any number of values.
  */
 function allowedByForce(operations: readonly Operation[]): boolean {
   const go = (
@@ -96,8 +108,8 @@ function allowedByForce(operations: readonly Operation[]): boolean {
   return go(operations, [], new Map())
 }
 
-/** Clients of a correct queue, and what they see; each draws what it does and a drain takes one value at a time. */
-function simulate(random: () => number, values: 'unique' | 'alike'): HistoryEvent[] {
+/** Simulates clients that run random operations on a correct queue. A drain removes one value at a time. */
+function simulate(random: () => number, values: 'unique' | 'repeated'): HistoryEvent[] {
   interface Client {
     process: number
     f?: string
@@ -137,7 +149,7 @@ function simulate(random: () => number, values: 'unique' | 'alike'): HistoryEven
   return events
 }
 
-/** Another list in one of the drains. */
+/** Changes the result of a random drain. */
 function changeDrain(events: readonly HistoryEvent[], random: () => number): HistoryEvent[] {
   const drains = events.flatMap(({ f, type }, at) => (f === 'drain' && type === 'ok' ? at : []))
   const at = drains[Math.floor(random() * drains.length)]
@@ -150,8 +162,8 @@ function changeDrain(events: readonly HistoryEvent[], random: () => number): His
   return events.with(at, { ...(events[at] as HistoryEvent), value: list })
 }
 
-/** A list in place of a value, or the reverse: no queue's answer, and refused. */
-function isOdd({ f, type, value }: HistoryEvent): boolean {
+/** Returns whether a drain returned a single value or a dequeue returned a list. */
+function hasWrongShape({ f, type, value }: HistoryEvent): boolean {
   return type === 'ok' && f !== 'enqueue' && Array.isArray(value) !== (f === 'drain')
 }
 
@@ -165,27 +177,30 @@ describe('a drain', () => {
     expect(checkLinearizable(operations, { model: 'queue', fast: false }).verdict).toBe(verdict)
   })
 
-  it.each(['unique', 'alike'] as const)('is as trying every order says, values %s', (values) => {
-    const seen = { valid: 0, invalid: 0 }
-    for (let seed = SEED; seed < SEED + runs; seed++) {
-      const random = seeded(seed)
-      let events = simulate(random, values)
-      for (let n = Math.floor(random() * 3); n > 0; n--) {
-        const changed = random() < 0.5 ? changeDrain(events, random) : mutate(events, random)
-        if (!changed.some(isOdd)) events = changed
+  it.each(['unique', 'repeated'] as const)(
+    'gets the same verdict as a brute-force search, with %s values',
+    (values) => {
+      const seen = { valid: 0, invalid: 0 }
+      for (let seed = SEED; seed < SEED + runs; seed++) {
+        const random = seeded(seed)
+        let events = simulate(random, values)
+        for (let n = Math.floor(random() * 3); n > 0; n--) {
+          const changed = random() < 0.5 ? changeDrain(events, random) : mutate(events, random)
+          if (!changed.some(hasWrongShape)) events = changed
+        }
+        const operations = pairOperations(events)
+        const expected = allowedByForce(operations) ? 'valid' : 'invalid'
+        seen[expected]++
+        expect(checkLinearizable(operations, { model: 'queue' }).verdict, `seed ${seed}`).toBe(expected)
+        expect(checkLinearizable(operations, { model: 'queue', fast: false }).verdict, `seed ${seed}`).toBe(
+          expected,
+        )
       }
-      const operations = pairOperations(events)
-      const expected = allowedByForce(operations) ? 'valid' : 'invalid'
-      seen[expected]++
-      expect(checkLinearizable(operations, { model: 'queue' }).verdict, `seed ${seed}`).toBe(expected)
-      expect(checkLinearizable(operations, { model: 'queue', fast: false }).verdict, `seed ${seed}`).toBe(
-        expected,
-      )
-    }
-    expect(Math.min(seen.valid, seen.invalid)).toBeGreaterThan(runs / 10)
-  })
+      expect(Math.min(seen.valid, seen.invalid)).toBeGreaterThan(runs / 10)
+    },
+  )
 
-  it('is read from Jepsen’s EDN, with keys of its own where values are pairs', () => {
+  it('is parsed from Jepsen’s EDN with independent keys', () => {
     const text = `{:process 0, :type :invoke, :f :enqueue, :value [x 1]}
 {:process 0, :type :ok, :f :enqueue, :value [x 1]}
 {:process :nemesis, :type :info, :f :start, :value nil}
@@ -202,14 +217,14 @@ describe('a drain', () => {
       anomalies: [
         {
           explanation: expect.stringMatching(
-            /^Key "?x"?: drain → \[\] of process 1 \(lines 4 to 5\): It answered that the queue was empty/,
+            /^Key "?x"?: drain → \[\] of process 1 \(lines 4 to 5\): It reported that the queue was empty/,
           ),
         },
       ],
     })
   })
 
-  it('without a list is refused with its line', () => {
+  it('is rejected with its line if its result is not a list', () => {
     const lines = (value: string): string =>
       `{"process":1,"type":"invoke","f":"drain"}\n{"process":1,"type":"ok","f":"drain"${value}}\n`
     const verdict = (text: string): string =>
@@ -224,12 +239,12 @@ describe('a drain', () => {
       ',"result":false',
     ]) {
       expect(() => verdict(lines(value)), value).toThrow(
-        /^malformed history, line 2: a drain must answer the list/,
+        /^malformed history, line 2: a drain must return the list/,
       )
     }
   })
 
-  it('that was under way is no answer to the longest prefix, and its steps are told as one operation', () => {
+  it('is reported as one operation, and ends the longest prefix only at its response', () => {
     const events = history('0>enqueue:1 0= 0>enqueue:2 0= 1>drain 2>dequeue 2=null 1=[2,1]')
     for (const fast of [true, false]) {
       const { anomalies } = checkLinearizable(pairOperations(events), {

@@ -1,8 +1,8 @@
-import type { HistoryEvent } from '../../../src/history/operation.ts'
+import type { HistoryEvent } from '../../../src/history/event.ts'
 
-/** Draws an operation and answers it on the real object: what a correct server does. */
+/** A correct server for one object. */
 export interface Simulated {
-  /** Gives the request, and what does it at the moment at which it takes effect. */
+  /** Returns a random request, and a function that applies it and returns its result. */
   next(random: () => number, fresh: () => number): { f: string; value: unknown; apply: () => unknown }
 }
 
@@ -45,11 +45,11 @@ export const objects: Record<string, () => Simulated> = {
 export interface SimulatedRun {
   readonly processes: number
   readonly operations: number
-  /** Share of operations whose answer is lost, half of which did nothing. */
+  /** The fraction of operations whose response is lost. Half of them have no effect. */
   readonly lost: number
 }
 
-/** A history of clients of a correct object: each operation takes effect between its invocation and its answer. */
+/** Generates a linearizable history: each operation takes effect between its invocation and its response. */
 export function simulate(model: string, random: () => number, run: SimulatedRun): HistoryEvent[] {
   const object = (objects[model] as () => Simulated)()
   const events: HistoryEvent[] = []
@@ -91,7 +91,7 @@ export function simulate(model: string, random: () => number, run: SimulatedRun)
   return events
 }
 
-/** One change to a history: an answer of another read, an answer that comes earlier or later, an answer that is lost. */
+/** Makes one random change: copies another read's result, moves a response earlier, or loses a response. */
 export function mutate(events: readonly HistoryEvent[], random: () => number): HistoryEvent[] {
   const pick = (from: readonly number[]): number => from[Math.floor(random() * from.length)] as number
   const changed = [...events]
@@ -102,7 +102,7 @@ export function mutate(events: readonly HistoryEvent[], random: () => number): H
     const [to, from] = [pick(reads), pick(reads)]
     changed[to] = { ...(changed[to] as HistoryEvent), value: (changed[from] as HistoryEvent).value }
   } else if (how < 0.9 && oks.length > 0) {
-    // Earlier, but not before it was sent.
+    // Move a response earlier, but not before its invocation.
     const at = pick(oks)
     const [event] = changed.splice(at, 1) as [HistoryEvent]
     const sent = changed.findLastIndex((e, i) => i < at && e.type === 'invoke' && e.process === event.process)

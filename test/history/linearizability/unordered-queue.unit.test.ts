@@ -1,8 +1,8 @@
-/** A queue that keeps no order, against a program that tries what each dequeue without an answer may have taken. */
+/** Tests the model `unordered-queue` with examples and against a brute-force search. */
 import { expect, it } from 'vitest'
+import type { HistoryEvent } from '../../../src/history/event.ts'
 import { checkLinearizable } from '../../../src/history/linearizability/check.ts'
 import { type Operation, pairOperations } from '../../../src/history/linearizability/operation.ts'
-import type { HistoryEvent } from '../../../src/history/operation.ts'
 import { seeded } from '../../../src/race/random.ts'
 import { casesOf, SEED } from '../../support/random-cases.ts'
 import { history } from './notation.ts'
@@ -10,24 +10,36 @@ import { history } from './notation.ts'
 const model = 'unordered-queue'
 
 it.each([
-  ['in another order', 'valid', '0>enqueue:1 0= 0>enqueue:2 0= 1>dequeue 1=2 1>dequeue 1=1'],
-  ['before it was put in', 'invalid', '1>dequeue 1=1 0>enqueue:1 0='],
-  ['beside', 'valid', '1>dequeue 0>enqueue:1 1=1'],
-  ['twice', 'invalid', '0>enqueue:1 0= 1>dequeue 1=1 1>dequeue 1=1'],
-  ['alike', 'valid', '0>enqueue:1 0= 0>enqueue:1 0= 1>dequeue 1=1 1>dequeue 1=1'],
-  ['what nobody put in', 'invalid', '0>enqueue:1 0= 1>dequeue 1=2'],
-  ['empty though something was inside', 'invalid', '0>enqueue:1 0= 1>dequeue 1=null 2>dequeue 2=1'],
-  ['a lost dequeue took it', 'valid', '0>enqueue:1 0= 3>dequeue 3? 1>dequeue 1=null'],
-  ['it cannot take two', 'invalid', '0>enqueue:1 0= 0>enqueue:2 0= 3>dequeue 3? 1>dequeue 1=null'],
-  ['nor what another took', 'invalid', '0>enqueue:1 0= 3>dequeue 3? 1>dequeue 1=null 1>dequeue 1=1'],
-  ['drained in another order', 'valid', '0>enqueue:1 0= 0>enqueue:2 0= 1>drain 1=[2,1]'],
-  ['not all that was there', 'invalid', '0>enqueue:1 0= 0>enqueue:2 0= 1>drain 1=[2]'],
-  ['keys do not depend on each other', 'invalid', '0>enqueue@x:1 0= 1>dequeue@y 1=1'],
+  ['dequeuing in another order', 'valid', '0>enqueue:1 0= 0>enqueue:2 0= 1>dequeue 1=2 1>dequeue 1=1'],
+  ['a dequeue before its enqueue', 'invalid', '1>dequeue 1=1 0>enqueue:1 0='],
+  ['a dequeue during its enqueue', 'valid', '1>dequeue 0>enqueue:1 1=1'],
+  ['dequeuing a value twice', 'invalid', '0>enqueue:1 0= 1>dequeue 1=1 1>dequeue 1=1'],
+  [
+    'enqueuing and dequeuing a value twice',
+    'valid',
+    '0>enqueue:1 0= 0>enqueue:1 0= 1>dequeue 1=1 1>dequeue 1=1',
+  ],
+  ['dequeuing a value that was never enqueued', 'invalid', '0>enqueue:1 0= 1>dequeue 1=2'],
+  ['"empty" although the queue has a value', 'invalid', '0>enqueue:1 0= 1>dequeue 1=null 2>dequeue 2=1'],
+  ['"empty" after a dequeue without a response', 'valid', '0>enqueue:1 0= 3>dequeue 3? 1>dequeue 1=null'],
+  [
+    '"empty" after two enqueues and one dequeue without a response',
+    'invalid',
+    '0>enqueue:1 0= 0>enqueue:2 0= 3>dequeue 3? 1>dequeue 1=null',
+  ],
+  [
+    '"empty" although the value is dequeued later',
+    'invalid',
+    '0>enqueue:1 0= 3>dequeue 3? 1>dequeue 1=null 1>dequeue 1=1',
+  ],
+  ['draining in another order', 'valid', '0>enqueue:1 0= 0>enqueue:2 0= 1>drain 1=[2,1]'],
+  ['a drain that misses a value', 'invalid', '0>enqueue:1 0= 0>enqueue:2 0= 1>drain 1=[2]'],
+  ['dequeuing a value of another key', 'invalid', '0>enqueue@x:1 0= 1>dequeue@y 1=1'],
 ])('%s is %s: %s', (_, verdict, line) => {
   expect(checkLinearizable(pairOperations(history(line)), { model }).verdict).toBe(verdict)
 })
 
-/** Every order of every step, every value that a lost dequeue can have taken, with no model and no memory. */
+/** Tries every order of all steps, and every value that a dequeue without a response could have removed. */
 function allowedByForce(operations: readonly Operation[]): boolean {
   const go = (
     left: readonly Operation[],
@@ -87,7 +99,7 @@ function drawn(random: () => number, unique: boolean): HistoryEvent[] {
   return events
 }
 
-it.each([true, false])('agrees with trying everything (values unique: %s)', (unique) => {
+it.each([true, false])('agrees with a brute-force search (unique values: %s)', (unique) => {
   const runs = casesOf(800)
   const seen = { valid: 0, invalid: 0 }
   for (let seed = SEED; seed < SEED + runs; seed++) {

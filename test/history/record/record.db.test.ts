@@ -25,7 +25,7 @@ beforeEach(async () => {
   await pool.query("insert into account values ('a', 100, 1), ('b', 100, 1)")
 })
 
-/** The README's withdraw, kept in one transaction, which does not help: both read before either writes. */
+/** Causes a lost update: both transactions read the balance before either writes it. */
 async function withdrawTwice(): Promise<void> {
   const [one, two] = [await pool.connect(), await pool.connect()]
   try {
@@ -43,7 +43,7 @@ async function withdrawTwice(): Promise<void> {
   }
 }
 
-it('a lost update is found in what was recorded', async () => {
+it('records a history that reveals a lost update', async () => {
   const recording = await record(pool, { versions: { account: 'version' } })
   await withdrawTwice()
   recording.stop()
@@ -55,7 +55,7 @@ it('a lost update is found in what was recorded', async () => {
   expect(verdict.anomalies[0]?.explanation).toMatch(/account\/a/)
 })
 
-it('the same with a row lock is serializable', async () => {
+it('records withdrawals with a row lock as serializable', async () => {
   const recording = await record(pool, { versions: { account: 'version' } })
   const withdraw = async (amount: number): Promise<void> => {
     const client = await pool.connect()
@@ -83,7 +83,7 @@ it('the same with a row lock is serializable', async () => {
 const ok = (events: readonly { type: string; value?: unknown }[]): unknown[] =>
   events.filter((e) => e.type === 'ok').map((e) => e.value)
 
-it('sees reads and writes behind aliases, joins, arrays, callbacks and statements of their own', async () => {
+it('records statements with aliases, joins, array rows and callbacks outside transactions', async () => {
   const recording = await record(pool, { versions: { account: 'version' } })
   await pool.query('select x.version as v, x.id as who from account x order by 2')
   await pool.query({ text: "select version, id from account where id = 'b'", rowMode: 'array' })
@@ -105,7 +105,7 @@ it('sees reads and writes behind aliases, joins, arrays, callbacks and statement
   ])
 })
 
-it('what was rolled back did not happen, also to a savepoint or by a failure', async () => {
+it('handles ROLLBACK, ROLLBACK TO SAVEPOINT and failed transactions', async () => {
   const recording = await record(pool, { versions: { account: 'version' } })
   const write = (v: number): string =>
     `update account set version = ${v} where id = 'a' returning id, version`
@@ -133,7 +133,7 @@ it('what was rolled back did not happen, also to a savepoint or by a failure', a
   ])
 })
 
-it('a COMMIT without an answer is unknown', async () => {
+it('records a COMMIT without a response as info', async () => {
   const recording = await record(pool, { versions: { account: 'version' } })
   const client = await pool.connect()
   client.on('error', () => {})
@@ -153,7 +153,7 @@ describe('transactions of a Holdfast store', () => {
   const write = (v: number): string =>
     `update account set version = ${v} where id = 'a' returning id, version`
 
-  it('are whole, though BEGIN and COMMIT travel with other statements', async () => {
+  it('are recorded completely, although BEGIN and COMMIT are pipelined', async () => {
     const store = postgres(pool)
     await migrate(store, allTables)
     const outbox = createOutbox(store, { topics: { t: {} } })
@@ -161,7 +161,7 @@ describe('transactions of a Holdfast store', () => {
     await store.transaction(async (tx) => {
       await tx.query("select id, version from account where id = 'a'")
       await tx.query(write(2))
-      // The insert of what was published goes out with COMMIT.
+      // The store sends the outbox INSERT together with COMMIT.
       await outbox.publish(tx, { topic: 't', key: 'k', payload: 1 })
     })
     await store
@@ -190,7 +190,7 @@ describe('transactions of a Holdfast store', () => {
     expect(recording.unrecordedWrites).toBe(0)
   })
 
-  it('fail where the statement that travels with COMMIT fails', async () => {
+  it('are recorded as failed if a deferred constraint fails at COMMIT', async () => {
     const store = postgres(pool)
     const recording = await record(pool, { versions: { account: 'version' } })
     await pool.query('create table deferred (id int unique deferrable initially deferred)')
@@ -209,7 +209,7 @@ describe('transactions of a Holdfast store', () => {
   })
 })
 
-it('several statements in one text, chains, and a transaction that is prepared', async () => {
+it('records multi-statement queries, chained transactions and prepared transactions', async () => {
   const recording = await record(pool, { versions: { account: 'version' } })
   const write = (v: number): string =>
     `update account set version = ${v} where id = 'a' returning id, version`
@@ -253,7 +253,7 @@ it('counts writes whose version is not known', async () => {
 })
 
 it.each([
-  [{ nowhere: 'version' }, /there is no table nowhere/],
+  [{ nowhere: 'version' }, /table nowhere does not exist/],
   [{ account: 'revision' }, /table account has no column revision/],
   [{ account: { version: 'version', key: 'dish' } }, /table account has no column dish/],
   [{}, /versions must name at least one table/],
@@ -261,7 +261,7 @@ it.each([
   await expect(record(pool, { versions })).rejects.toThrow(problem)
 })
 
-describe('kindOf', () => {
+describe('statementKindOf', () => {
   it.each([
     ['BEGIN isolation level serializable', 'begin'],
     ['-- why\n /* x */ start transaction', 'begin'],

@@ -1,8 +1,8 @@
 import { expect, it } from 'vitest'
+import { checkTransactions, parseText } from '../../../src/history/index.ts'
 import { drawAnomaly } from '../../../src/history/report/draw-anomaly.ts'
-import { checkTransactions, parseText } from '../../../src/history/transactions/index.ts'
 
-it('an anomaly is drawn as one SVG that needs nothing else', () => {
+it('draws an anomaly as a self-contained SVG', () => {
   const h = parseText('r <x> nil\nw <y> 1\n=\nr <y> nil\nw <x> 1')
   const [anomaly] = checkTransactions(h, { model: 'rw-register' }).anomalies
   const svg = drawAnomaly(anomaly as NonNullable<typeof anomaly>)

@@ -1,6 +1,6 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { checkIsolationLevel } from '../../../src/history/transactions/check.ts'
+import { checkIsolationLevel } from '../../../src/history/transactions/check-isolation-level.ts'
 import {
   type Definition,
   FAIL,
@@ -69,7 +69,7 @@ function arbitrary(shape: Shape): fc.Arbitrary<SmallTransaction[]> {
           written.set(KEYS[o.key] as string, list)
         }
       }
-      // Version numbers: any order of a key's writes.
+      // Assign version numbers to the writes of each key in random order.
       const version = new Map<number, number>()
       for (const values of written.values()) {
         const shuffled = [...values].sort(
@@ -125,7 +125,7 @@ function build(txns: readonly SmallTransaction[], definition: Definition) {
   return builder.finish({ definition, unit: 'transaction' })
 }
 
-/** Both verdicts must turn up, or the comparison proves little. */
+/** Compares the checker with an oracle. Both verdicts must occur, or the comparison proves little. */
 function compare(
   level: Level,
   definition: Definition,

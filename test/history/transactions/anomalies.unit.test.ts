@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { checkIsolationLevel } from '../../../src/history/transactions/check.ts'
+import { checkIsolationLevel } from '../../../src/history/transactions/check-isolation-level.ts'
 import { checkTransactions } from '../../../src/history/transactions/check-transactions.ts'
 import { LEVELS, type Level } from '../../../src/history/transactions/levels.ts'
 import { history } from './notation.ts'
@@ -8,12 +8,12 @@ const types = (lines: readonly string[], level: Level): string[] => [
   ...new Set(checkIsolationLevel(history(lines), { level }).anomalies.map((a) => a.type)),
 ]
 
-describe('each anomaly is found by its name, at the weakest level that forbids it and not below', () => {
+describe('reports each anomaly at a level that forbids it, and accepts it at a weaker level', () => {
   const cases: [name: string, lines: readonly string[], forbiddenAt: Level, allowedAt: Level | undefined][] =
     [
       ['G0', ['A: w x 1@1, w y 1@2', 'B: w x 2@2, w y 2@1'], 'read-uncommitted', undefined],
       [
-        'G0', // nobody saw 1 in y: it came after all that was seen there, and in x before
+        'G0', // A precedes B in x. In y, A must follow B, because a read saw only B's append.
         ['A: a x 1, a y 1', 'B: a x 2, a y 2', 'C: l x [1 2]', 'D: l y [2]', 'E: a y 3'],
         'read-uncommitted',
         undefined,
@@ -64,35 +64,37 @@ describe('each anomaly is found by its name, at the weakest level that forbids i
   })
 })
 
-it('what nobody read of a list comes after what was read, at every level', () => {
+it('orders unread appends after the appends that were read, at every level', () => {
   const lines = ['A: a x 1, a y 1', 'B: a x 2, a y 2', 'C: l x [1 2]', 'D: l y [2]', 'E: a y 3']
   for (const level of LEVELS)
     expect(checkIsolationLevel(history(lines), { level }), level).toMatchObject({ verdict: 'invalid' })
 })
 
-describe('what is not known is not called valid', () => {
-  it('a value that two transactions wrote makes the answer unknown, unless the version tells whose it was', () => {
+describe('insufficient information', () => {
+  it('returns unknown if two transactions wrote the value that was read, unless versions are recorded', () => {
     const twice = ['A: w x 1', 'B: w x 1', 'C: r x 1']
     expect(checkIsolationLevel(history(twice), { level: 'serializable' })).toMatchObject({
       verdict: 'unknown',
       reason: expect.stringContaining('several transactions wrote'),
     })
-    const told = ['A: w x 1@1', 'B: w x 1@2', 'C: r x 1@2']
-    expect(checkIsolationLevel(history(told), { level: 'serializable' })).toMatchObject({ verdict: 'valid' })
+    const versioned = ['A: w x 1@1', 'B: w x 1@2', 'C: r x 1@2']
+    expect(checkIsolationLevel(history(versioned), { level: 'serializable' })).toMatchObject({
+      verdict: 'valid',
+    })
   })
-  it('strict serializability without times is unknown, and invalid where no order explains the history', () => {
+  it('without times, can refute strict serializability but not prove it', () => {
     expect(
       checkIsolationLevel(history(['A: w x 1', 'B: r x 1']), { level: 'strict-serializable' }),
     ).toMatchObject({
       verdict: 'unknown',
-      reason: expect.stringContaining('does not tell when'),
+      reason: expect.stringContaining('does not record when'),
     })
     const skew = ['A: r x nil, w y 1', 'B: r y nil, w x 1']
     expect(checkIsolationLevel(history(skew), { level: 'strict-serializable' })).toMatchObject({
       verdict: 'invalid',
     })
   })
-  it('when time is up in the search, the answer says so', () => {
+  it('returns unknown if time is up during the search', () => {
     const lines = ['A: w x 1, w y 1', 'B: w x 2, w y 2', 'C: r x 1, r y 2', 'D: r x 2, r y 1']
     expect(checkIsolationLevel(history(lines), { level: 'serializable', expired: () => true })).toMatchObject(
       {
@@ -103,8 +105,8 @@ describe('what is not known is not called valid', () => {
   })
 })
 
-describe('unanswered transactions', () => {
-  it('count as committed once somebody saw a write of theirs', () => {
+describe('transactions without a response', () => {
+  it('count as committed if one of their writes was read', () => {
     expect(types(['A?: w x 1, w y 1', 'B: r x 1, r y nil'], 'serializable')).toContain('G-single')
   })
   it('may have had no effect', () => {
@@ -114,7 +116,7 @@ describe('unanswered transactions', () => {
       verdict: 'valid',
     })
   })
-  it('tell nothing by their reads', () => {
+  it('have their reads ignored', () => {
     expect(
       checkIsolationLevel(history(['A?: r x ?, w y 1', 'B: r y 1, w x 1']), { level: 'serializable' }),
     ).toMatchObject({ verdict: 'valid' })
@@ -122,7 +124,7 @@ describe('unanswered transactions', () => {
 })
 
 describe('explanations', () => {
-  it('tell the cycle in words, with keys and values', () => {
+  it('describe the cycle with its keys and values', () => {
     const { anomalies } = checkIsolationLevel(history(['A: w x 1, w y 1', 'B: r x nil, r y 1']), {
       level: 'snapshot-isolation',
     })
@@ -131,7 +133,7 @@ describe('explanations', () => {
     expect(single?.explanation).toContain('transaction 1 wrote y = 1, which transaction 2 read')
     expect(single?.steps?.map((s) => s.kind).sort()).toEqual(['rw', 'wr'])
   })
-  it('give the shortest cycle', () => {
+  it('show the shortest cycle', () => {
     const long = [
       'A: r a nil, w b 1',
       'B: r b nil, w c 1',
@@ -170,7 +172,7 @@ describe('set', () => {
       anomalies: [expect.objectContaining({ type: 'G-nonadjacent' })],
     })
   })
-  it('an element that nobody added, or that was rolled back, is told', () => {
+  it('reports an element that was never added or was rolled back', () => {
     expect(check(['A: a x 1', 'B: l x [1 7]']).anomalies[0]?.type).toBe('garbage')
     expect(check(['A!: a x 1', 'B: l x [1]']).anomalies[0]?.type).toBe('G1a')
   })
@@ -178,7 +180,7 @@ describe('set', () => {
 
 describe('long-fork', () => {
   const fork = ['A: w x 1', 'B: w y 1', 'C: r x 1, r y nil', 'D: r x nil, r y 1']
-  it('two reads that miss what the other saw', () => {
+  it('finds two readers that each miss a write that the other saw', () => {
     const { verdict, anomalies } = checkTransactions(history(fork), { model: 'long-fork' })
     expect(verdict).toBe('invalid')
     expect(anomalies[0]).toMatchObject({
@@ -186,7 +188,7 @@ describe('long-fork', () => {
       explanation: expect.stringContaining('saw the write of x and not that of y'),
     })
   })
-  it('is allowed by causal consistency, and absent where reads agree', () => {
+  it('is allowed by causal consistency, and not reported if the reads agree', () => {
     expect(checkTransactions(history(fork), { model: 'long-fork', level: 'causal' })).toMatchObject({
       verdict: 'valid',
     })
@@ -194,7 +196,7 @@ describe('long-fork', () => {
       verdict: 'valid',
     })
   })
-  it('does not answer for keys that are written twice', () => {
+  it('returns unknown if a key is written twice', () => {
     expect(
       checkTransactions(history(['A: w x 1', 'B: w x 2', 'C: r x 1']), { model: 'long-fork' }),
     ).toMatchObject({ verdict: 'unknown' })
@@ -206,7 +208,7 @@ describe('bank', () => {
     { type: 'invoke', process: 0, f: 'read', value: null },
     { type: 'ok', process: 0, f: 'read', value },
   ]
-  it('a total that changes is told, with the read', () => {
+  it('reports a read with a different total', () => {
     const ops = [
       ...read({ a: 10, b: 90 }),
       { type: 'ok', process: 1, f: 'transfer', value: { from: 'a', to: 'b', amount: 5 } },
@@ -229,7 +231,7 @@ describe('bank', () => {
     })
     expect(checkTransactions(ops, { model: 'bank', total: 120 }).anomalies[0]?.type).toBe('wrong-total')
   })
-  it('a negative balance is told unless it is allowed', () => {
+  it('reports a negative balance unless it is allowed', () => {
     expect(checkTransactions(read({ a: -5, b: 105 }), { model: 'bank' }).anomalies[0]?.type).toBe(
       'negative-balance',
     )
@@ -237,7 +239,7 @@ describe('bank', () => {
       checkTransactions(read({ a: -5, b: 105 }), { model: 'bank', negativeBalances: true }),
     ).toMatchObject({ verdict: 'valid' })
   })
-  it('without a read nothing is known', () => {
+  it('returns unknown if the history has no read', () => {
     expect(
       checkTransactions([{ type: 'ok', process: 0, f: 'transfer', value: {} }], { model: 'bank' }),
     ).toMatchObject({ verdict: 'unknown' })

@@ -8,9 +8,9 @@ import {
 } from '../../../src/history/transactions/history.ts'
 
 /**
- * One transaction a line: `A: w x 1, r y nil`. The name before the colon is the session; `A!` rolled back, `A?` was
- * never answered, `A[2,5]` was sent at 2 and answered at 5. `w x 1@3` wrote version 3; `a x 1` appends, `l x [1 2]`
- * reads a list.
+ * Parses one transaction per line, such as `A: w x 1, r y nil`. The name before the colon is the session.
+ * `A!` rolled back, `A?` got no response, and `A[2,5]` started at 2 and completed at 5.
+ * `w x 1@3` writes version 3, `a x 1` appends, and `l x [1 2]` reads a list.
  */
 export function history(
   lines: readonly string[],

@@ -1,6 +1,6 @@
 /**
- * The slow truth: every serial order, every interleaving of starts and commits, every order of versions. Written from
- * the definitions, without a graph, to compare the checker with on small histories.
+ * Brute-force reference checkers for small histories. They follow the definitions of the levels directly and
+ * try every order, so they share no graph code with the real checker.
  */
 export interface SmallOp {
   readonly f: 'r' | 'w' | 'a' | 'l' | 'add' | 'set'
@@ -36,7 +36,7 @@ export function serializable(all: readonly SmallTransaction[], rules: OracleRule
   )
 }
 
-/** Snapshots are any earlier committed state; two that overlap must not write one key. */
+/** Each transaction reads the committed state at its start. Concurrent writers must not share a key. */
 export function snapshotIsolated(all: readonly SmallTransaction[], rules: OracleRules): boolean {
   return someWorld(all, (txns) => {
     const before = precedence(txns, rules)
@@ -79,7 +79,7 @@ export function snapshotIsolated(all: readonly SmallTransaction[], rules: Oracle
   })
 }
 
-/** Biswas and Enea's axioms, by trying every commit order. For transactions that write a key once, after reading it. */
+/** Tests Biswas and Enea's axioms on every commit order. Transactions must read first and write keys once. */
 export function axiomatic(
   all: readonly SmallTransaction[],
   level: 'read-committed' | 'read-atomic' | 'causal',
@@ -132,9 +132,9 @@ export function axiomatic(
   })
 }
 
-/** Adya: some order of versions without a cycle of ww edges (and wr edges, for read committed). */
+/** Returns whether some version order has no cycle of ww edges or, with `withReads`, of ww and wr edges. */
 export function withoutCycles(all: readonly SmallTransaction[], withReads: boolean): boolean {
-  // A cycle-free graph of ww (and wr) edges has a topological order, and orders the versions of every key along it.
+  // A graph is acyclic exactly if it has a topological order, so it is enough to try all serial orders.
   const txns = all.filter((t) => t.status === 'ok')
   const wr: [number, number][] = []
   txns.forEach((t, i) => {
@@ -155,7 +155,7 @@ function keysWritten(t: SmallTransaction): string[] {
   return t.ops.filter((op) => op.f === 'w' || op.f === 'a').map((op) => op.key)
 }
 
-/** Runs a transaction on a state; false when it could not have read what it says. */
+/** Applies a transaction to the state. Returns false if one of its reads does not match. */
 function run(t: SmallTransaction, state: State): boolean {
   for (const op of t.ops) {
     if (op.f === 'w') state.set(op.key, op.value)

@@ -1,14 +1,14 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
+import { checkTransactions } from '../../../src/history/index.ts'
 import { type Alternatives, chooseAcyclic } from '../../../src/history/transactions/acyclic-solver.ts'
-import { checkIsolationLevel } from '../../../src/history/transactions/check.ts'
+import { checkIsolationLevel } from '../../../src/history/transactions/check-isolation-level.ts'
 import { Edges, outgoing, topologicalOrder } from '../../../src/history/transactions/graph.ts'
 import {
   OK,
   type TransactionHistory,
   TransactionHistoryBuilder,
 } from '../../../src/history/transactions/history.ts'
-import { checkTransactions } from '../../../src/history/transactions/index.ts'
 import { smallestCore } from '../../../src/history/transactions/smallest-core.ts'
 import { seededRandom } from '../../../src/testing/seeded-random.ts'
 import { casesOf, SEED } from '../../support/random-cases.ts'
@@ -20,7 +20,7 @@ describe('choosing between alternatives', () => {
   const acyclic = (edges: readonly Edge[]): boolean => {
     let left = edges
     for (;;) {
-      // An edge whose end leads nowhere is on no cycle.
+      // An edge whose target has no outgoing edge cannot be part of a cycle.
       const kept = left.filter(([, v]) => left.some(([u]) => u === v))
       if (kept.length === left.length) return kept.length === 0
       left = kept
@@ -28,7 +28,7 @@ describe('choosing between alternatives', () => {
   }
   const edge = fc.tuple(fc.nat(NODES - 1), fc.nat(NODES - 1))
   const problem = fc.record({
-    // Certain edges point upwards, so that they are acyclic.
+    // Certain edges point from lower to higher nodes, so they are acyclic.
     certain: fc.array(
       edge.map(([a, b]): Edge => [Math.min(a, b), Math.max(a, b)]).filter(([a, b]) => a !== b),
       { maxLength: 5 },
@@ -60,7 +60,7 @@ describe('choosing between alternatives', () => {
       expired: () => false,
     }
   }
-  it('shrinks what has no choice until each pair is needed', () => {
+  it('shrinks an unsolvable problem until each pair is needed', () => {
     let shrunk = 0
     fc.assert(
       fc.property(problem, ({ certain, pairs }) => {
@@ -84,7 +84,7 @@ describe('choosing between alternatives', () => {
     )
     expect(shrunk).toBeGreaterThan(casesOf(2))
   })
-  it('finds a choice exactly when there is one, and what it chooses is acyclic', () => {
+  it('finds an acyclic choice exactly if one exists', () => {
     const seen = { true: 0, false: 0 }
     fc.assert(
       fc.property(problem, ({ certain, pairs }) => {
@@ -107,7 +107,7 @@ describe('choosing between alternatives', () => {
   })
 })
 
-/** A database with snapshots and first-committer-wins; with `serial`, one transaction after the other. */
+/** Simulates a database with snapshot isolation. With `serial`, transactions do not overlap. */
 function run(
   seed: number,
   options: { sessions: number; transactions: number; keys: number; serial: boolean },
@@ -188,9 +188,9 @@ describe('histories of a simulated database, without recorded versions or times'
 })
 
 describe('hot keys whose order was not recorded', () => {
-  // So many pairs of versions are open that no search takes them up: an imagined run has to find an order.
+  // These histories have too many pairs of versions for the solver, so a simulated run must find the order.
   const size = { sessions: 8, transactions: 400, keys: 3 }
-  /** Enough for a run, which asks now and then, and too little for a search. */
+  /** Expires after 40 calls, which is enough for a simulated run but not for the solver. */
   const patience = (): (() => boolean) => {
     let asked = 0
     return () => ++asked > 40
@@ -210,9 +210,9 @@ describe('hot keys whose order was not recorded', () => {
       verdict: 'valid',
     })
   })
-  it('a contradiction beside them that needs no search is found', () => {
+  it('an anomaly on other keys is still found', () => {
     const all = run(7, { ...size, serial: true })
-    // Two readers that saw two blind writes of different keys in different orders, among the rest.
+    // Add a long fork: two readers see two independent writes in opposite orders.
     const [x, y] = [100, 101]
     const odd: Transactions = [
       {
@@ -262,7 +262,7 @@ describe('a contradiction in every order of versions', () => {
       expect(found.explanation).toMatch(/If .* comes before .*: .* If .* comes before .*: /)
       const part = found.transactions.map((t) => all[t] as Transactions[number])
       const values = new Set(part.flatMap(({ ops }) => ops.filter(([f]) => f === 'w').map(([, , v]) => v)))
-      // What nobody in this part wrote is not known to it.
+      // Remove the reads whose writer is outside this part.
       const alone = part.map(({ session, ops }) => ({
         session,
         ops: ops.filter(([f, , v]) => f === 'w' || v === null || values.has(v)),
@@ -279,13 +279,13 @@ describe('a contradiction in every order of versions', () => {
   })
 })
 
-describe('sets against trying every order', () => {
+describe('transactions on sets', () => {
   const op = fc.record({ add: fc.boolean(), key: fc.nat(1), pick: fc.nat(63) })
   const transaction = fc.record({
     session: fc.constantFrom('A', 'B'),
     ops: fc.array(op, { minLength: 1, maxLength: 3 }),
   })
-  it('the verdict of serializability is the same', () => {
+  it('get the same serializability verdict as a brute-force search', () => {
     const seen = { true: 0, false: 0 }
     fc.assert(
       fc.property(fc.array(transaction, { minLength: 2, maxLength: 4 }), (drafts) => {

@@ -1,4 +1,4 @@
-/** Values that several transactions wrote: what was read does not tell who wrote it, so only what cannot be wrong is said. */
+/** If several transactions write the same value, the verdict may be `unknown`, but it must never be wrong. */
 import { describe, expect, it } from 'vitest'
 import { checkTransactions } from '../../../src/history/transactions/check-transactions.ts'
 import { FAIL, INFO, OK, TransactionHistoryBuilder } from '../../../src/history/transactions/history.ts'
@@ -15,11 +15,11 @@ interface Transaction {
   readonly session: number
   readonly status: 'ok' | 'info' | 'fail'
   readonly operations: readonly Operation[]
-  /** When it was sent, and when it was answered. */
+  /** The times of the invocation and the response. */
   readonly interval?: readonly [number, number]
 }
 
-/** Is there an order in which each read answers what was last written? Those without an answer may have happened. */
+/** Searches for an order in which each read returns the last write. `info` transactions are optional. */
 function serializable(all: readonly Transaction[], session: boolean, realTime = false): boolean {
   const go = (left: readonly Transaction[], state: ReadonlyMap<number, unknown>): boolean => {
     if (left.every(({ status }) => status === 'info')) return true

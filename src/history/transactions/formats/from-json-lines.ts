@@ -1,19 +1,18 @@
 import { checkArguments, isBytes, show as shownArgument } from '../../../core/arguments.ts'
-import { parseExact } from '../../formats/exact-json.ts'
-import { shown } from '../../formats/jsonl.ts'
+import { malformedHistory } from '../../errors.ts'
+import { isClient } from '../../event.ts'
+import { parseJsonObject, shortJson } from '../../formats/jsonl.ts'
 import { decodeUtf8 } from '../../formats/utf8.ts'
-import { isClient } from '../../operation.ts'
 import type { TransactionHistory } from '../history.ts'
-import { MalformedHistoryError } from '../malformed.ts'
 import { type MicroOpModel, type OperationLike, transactionsFromOperations } from './from-operations.ts'
 
 const NEWLINE = 10
 
 /**
- * Reads transactions from JSON lines (`{"process":0,"type":"ok","f":"txn","value":[["r","x",1]]}`) as
- * `transactionsFromOperations` does. `chunks` are the pieces of a file, cut anywhere. No more than one piece, one line and
- * the result are in memory, so the file can be of any size.
- * @throws MalformedHistoryError with the line
+ * Reads transactions from JSON lines, such as `{"process":0,"type":"ok","f":"txn","value":[["r","x",1]]}`.
+ * See `transactionsFromOperations` for their meaning. The file may be split into `chunks` at any byte. Only
+ * one chunk, one line and the result are kept in memory.
+ * @throws HISTORY_MALFORMED with the line
  */
 export function transactionsFromJsonLines(
   chunks: Iterable<Uint8Array>,
@@ -37,7 +36,7 @@ function* operationsIn(chunks: Iterable<Uint8Array>): Generator<OperationLike> {
   }
 }
 
-/** A newline is never part of another character in UTF-8, so the bytes can be split before they are decoded. */
+/** Splits bytes before decoding. In UTF-8, the newline byte is never part of another character. */
 function* linesOf(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
   let rest = new Uint8Array(0)
   for (const chunk of chunks) {
@@ -59,19 +58,10 @@ function* linesOf(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
 }
 
 function operationOf(text: string, line: number): OperationLike {
-  let value: unknown
-  try {
-    value = parseExact(text)
-  } catch (error) {
-    throw new MalformedHistoryError(line, `not JSON: ${(error as Error).message}`)
-  }
-  if (typeof value !== 'object' || value === null || Array.isArray(value)) {
-    throw new MalformedHistoryError(line, `expected an object, got ${text.trim().slice(0, 60)}`)
-  }
-  const operation = value as OperationLike & { line?: number }
+  const operation = parseJsonObject(text, line)
   const { process } = operation
   if (isClient(process) && !['number', 'string', 'undefined'].includes(typeof process) && process !== null) {
-    throw new MalformedHistoryError(line, `process must be a number or a text, got ${shown(process)}`)
+    throw malformedHistory(line, `process must be a number or a string, got ${shortJson(process)}`)
   }
   return { type: operation.type, process, value: operation.value, line }
 }

@@ -1,8 +1,8 @@
 import { type Check, checkArguments, show as shown } from '../../../core/arguments.ts'
-import { isClient } from '../../operation.ts'
+import { malformedEvent, malformedHistory, placeOfEvent } from '../../errors.ts'
+import { isClient } from '../../event.ts'
 import { FAIL, INFO, OK, type TransactionHistory, TransactionHistoryBuilder } from '../history.ts'
 import type { Datum } from '../intern.ts'
-import { MalformedHistoryError } from '../malformed.ts'
 
 /** An operation as Jepsen's tools write it, read from EDN or JSON. Other fields are ignored. */
 export interface OperationLike {
@@ -20,18 +20,20 @@ export const NO_PROCESS = 'none'
 const MICRO_OP_MODELS = ['list-append', 'rw-register', 'set'] as const
 export type MicroOpModel = (typeof MICRO_OP_MODELS)[number]
 
-export function isMicroOpModel(model: unknown): Check {
+function isMicroOpModel(model: unknown): Check {
   const known: readonly unknown[] = MICRO_OP_MODELS
   return known.includes(model) || `model must be one of ${MICRO_OP_MODELS.join(', ')}, got ${shown(model)}`
 }
 
 /**
- * Turns invocations and answers into transactions. `value` is a list of micro-operations: `["r", key, value]`,
- * `["w", key, value]`, `["append", key, value]`, for sets `["add", key, value]`. An optional fourth element is the
- * database's version number of the value that was read or written. `ok` means that the transaction committed, `fail` that
- * it did not. After `info`, or without an answer, it may have committed, and only its writes are used. The order in the
- * array is real time. Operations of `nemesis` and `log` are skipped.
- * @throws MalformedHistoryError with the line, or with the index if operations have no line
+ * Builds transactions from invocations and responses, which must be in real-time order.
+ *
+ * `value` is a list of micro-operations: `["r", key, value]`, `["w", key, value]`, `["append", key, value]`
+ * or, for sets, `["add", key, value]`. An optional fourth element is the database's version number.
+ *
+ * `ok` means that the transaction committed, and `fail` that it did not. After `info` or without a response,
+ * it may have committed, and only its writes are used. Operations of `nemesis` and `log` are skipped.
+ * @throws HISTORY_MALFORMED with the line, or with the index if operations have no line
  */
 export function transactionsFromOperations(
   operations: Iterable<OperationLike>,
@@ -44,83 +46,91 @@ export function transactionsFromOperations(
     isMicroOpModel(model),
   )
   const builder = new TransactionHistoryBuilder()
-  const pending = new Map<Datum, { op: OperationLike; at: number; where: number }>()
+  const pending = new Map<Datum, IndexedEvent>()
   let index = 0
-  let found = false
-  let lines = false
-  let last = 0
+  let hasClients = false
+  let unit = 'operation'
+  let lastPlace = 0
   for (const op of operations) {
     const at = index++
-    lines ||= op.line !== undefined
-    const where = op.line ?? at
-    last = where
+    if (op.line !== undefined) unit = 'line'
+    lastPlace = op.line ?? at
     const type = wordOf(op.type)
     const process = plain(op.process) ?? NO_PROCESS
     if (!isClient(process)) continue
-    found = true
+    hasClients = true
+    const invocation = pending.get(process)
     if (type === 'invoke') {
-      const other = pending.get(process)
-      if (other !== undefined && process !== NO_PROCESS) {
-        throw malformed(
-          where,
+      if (invocation !== undefined && process !== NO_PROCESS) {
+        const other = placeOfEvent(invocation.op, invocation.at)
+        throw malformedEvent(
           op,
-          `process ${process} sends an operation while another (${unitOf(other.op)} ${other.where}) has no answer`,
+          at,
+          `process ${process} sends an operation while another (${other}) is in flight`,
         )
       }
-      if (process === NO_PROCESS && other !== undefined) add(INFO, other, undefined, process)
-      pending.set(process, { op, at, where })
+      if (invocation !== undefined) addTransaction(builder, model, { status: INFO, process, invocation })
+      pending.set(process, { op, at })
       continue
     }
     if (type !== 'ok' && type !== 'fail' && type !== 'info') {
-      throw malformed(
-        where,
-        op,
-        `type must be invoke, ok, fail or info, got ${JSON.stringify(op.type) ?? 'nothing'}`,
-      )
+      const problem = `type must be invoke, ok, fail or info, got ${JSON.stringify(op.type) ?? 'nothing'}`
+      throw malformedEvent(op, at, problem)
     }
-    const sent = pending.get(process)
     pending.delete(process)
-    add(type === 'ok' ? OK : type === 'fail' ? FAIL : INFO, sent, { op, at, where }, process)
+    addTransaction(builder, model, { status: STATUS_OF[type], process, invocation, response: { op, at } })
   }
-  for (const [process, sent] of pending) add(INFO, sent, undefined, process)
-  const unit = lines ? 'line' : 'operation'
-  if (!found) throw new MalformedHistoryError(last, 'the history holds no operation', unit)
+  for (const [process, invocation] of pending)
+    addTransaction(builder, model, { status: INFO, process, invocation })
+  if (!hasClients) throw malformedHistory(lastPlace, 'the history contains no operations', unit)
   return builder.finish({ definition: 'adya', unit, unordered: model === 'set' })
-
-  function add(
-    status: number,
-    sent: { op: OperationLike; at: number; where: number } | undefined,
-    answered: { op: OperationLike; at: number; where: number } | undefined,
-    process: Datum,
-  ): void {
-    const told = answered ?? (sent as { op: OperationLike; at: number; where: number })
-    let value = told.op.value
-    if (status !== OK && !Array.isArray(value)) value = sent?.op.value
-    if (value === undefined || value === null) {
-      if (status !== OK) return
-      throw malformed(told.where, told.op, 'an ok operation has no value')
-    }
-    if (!Array.isArray(value))
-      throw malformed(told.where, told.op, `value must be a list of micro-operations, got ${show(value)}`)
-    builder.begin({
-      session: process === NO_PROCESS ? `unnamed ${told.where}` : process,
-      status,
-      invokedAt: sent?.at ?? -1,
-      completedAt: status === OK ? (answered?.at ?? -1) : -1,
-      at: told.where,
-    })
-    for (const micro of value)
-      microOp(builder, micro, model, status, (problem) => malformed(told.where, told.op, problem))
-  }
 }
 
-/** Adds one micro-operation; `fail` creates the error. */
-export function microOp(
+const STATUS_OF = { ok: OK, fail: FAIL, info: INFO } as const
+const WRITE_NAMES = { 'rw-register': 'w', set: 'add', 'list-append': 'append' } as const
+
+interface IndexedEvent {
+  readonly op: OperationLike
+  readonly at: number
+}
+
+/** The events of one transaction. At least one of `invocation` and `response` exists. */
+interface TransactionEvents {
+  readonly status: number
+  readonly process: Datum
+  readonly invocation: IndexedEvent | undefined
+  readonly response?: IndexedEvent
+}
+
+function addTransaction(
+  builder: TransactionHistoryBuilder,
+  model: MicroOpModel,
+  { status, process, invocation, response }: TransactionEvents,
+): void {
+  const { op, at } = response ?? (invocation as IndexedEvent)
+  const fail = (problem: string): Error => malformedEvent(op, at, problem)
+  const value = status === OK || Array.isArray(op.value) ? op.value : invocation?.op.value
+  if (value === undefined || value === null) {
+    if (status !== OK) return
+    throw fail('an ok operation has no value')
+  }
+  if (!Array.isArray(value)) throw fail(`value must be a list of micro-operations, got ${show(value)}`)
+  const place = op.line ?? at
+  builder.begin({
+    session: process === NO_PROCESS ? `unnamed ${place}` : process,
+    status,
+    invokedAt: invocation?.at ?? -1,
+    completedAt: status === OK ? at : -1,
+    at: place,
+  })
+  const context = { model, status, fail }
+  for (const micro of value) addMicroOp(builder, micro, context)
+}
+
+function addMicroOp(
   builder: TransactionHistoryBuilder,
   micro: unknown,
-  model: MicroOpModel,
-  status: number,
-  fail: (problem: string) => Error,
+  { model, status, fail }: { model: MicroOpModel; status: number; fail: (problem: string) => Error },
 ): void {
   if (!Array.isArray(micro) || micro.length < 2)
     throw fail(`expected a micro-operation like ["r", "x", 1], got ${show(micro)}`)
@@ -138,7 +148,7 @@ export function microOp(
     throw fail(`a version must be a number, got ${show(version)}`)
   }
   const v = version === undefined || version === null ? undefined : Number(version)
-  // Two versions must not become one.
+  // Above 2^53, two different versions could round to the same number.
   if (v !== undefined && !(Math.abs(v) <= Number.MAX_SAFE_INTEGER)) {
     throw fail(`a version must be a number below 2^53, got ${show(version)}`)
   }
@@ -148,7 +158,7 @@ export function microOp(
     else {
       const list = value === null || value === undefined ? [] : listOf(value)
       if (list === undefined)
-        throw fail(`a read of a ${model === 'set' ? 'set' : 'list'} must hold one, got ${show(value)}`)
+        throw fail(`a read must return a ${model === 'set' ? 'set' : 'list'}, got ${show(value)}`)
       builder.readList(
         key,
         list.map((item) => plain(item) ?? 'nil'),
@@ -156,7 +166,7 @@ export function microOp(
     }
     return
   }
-  const wanted = model === 'rw-register' ? 'w' : model === 'set' ? 'add' : 'append'
+  const wanted = WRITE_NAMES[model]
   if (f !== wanted && !(f === 'write' && wanted === 'w')) {
     throw fail(`micro-operation ${show(micro[0])} does not belong to ${model}, which has r and ${wanted}`)
   }
@@ -165,7 +175,7 @@ export function microOp(
   builder.write(key, written, v)
 }
 
-/** The text of a string or of an EDN keyword, in any form that a reader returns. */
+/** Returns the text of a string or an EDN keyword. Parsers return keywords as `":ok"` or `{ name: "ok" }`. */
 function wordOf(value: unknown): string {
   const text = plain(value)
   return typeof text === 'string' ? text.replace(/^:/, '') : ''
@@ -181,14 +191,6 @@ function listOf(value: unknown): readonly unknown[] | undefined {
   if (Array.isArray(value)) return value
   if (value instanceof Set) return [...value]
   return undefined
-}
-
-function unitOf(op: OperationLike): string {
-  return op.line === undefined ? 'operation' : 'line'
-}
-
-function malformed(where: number, op: OperationLike, problem: string): MalformedHistoryError {
-  return new MalformedHistoryError(where, problem, unitOf(op))
 }
 
 function show(value: unknown): string {

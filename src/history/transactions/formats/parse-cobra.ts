@@ -1,6 +1,6 @@
 import { checkArguments } from '../../../core/arguments.ts'
+import { malformedHistory } from '../../errors.ts'
 import { INFO, OK, type TransactionHistory, TransactionHistoryBuilder } from '../history.ts'
-import { MalformedHistoryError } from '../malformed.ts'
 
 /** The log of one client. */
 export interface CobraLog {
@@ -13,10 +13,12 @@ const NULL = 0xdeadbeefn
 const COLLECTED = [0x23332333n, 0x66666666n]
 
 /**
- * Cobra's logs, one per client (`*.log` of a folder), which is a session. Big-endian records: `S id` begins and `C id`
- * commits a transaction, `W writeId key value` and `R writerId writeId key value` are its operations; write ids name
- * values. A transaction that was begun and not committed may or may not have happened.
- * @throws MalformedHistoryError with the log and the byte.
+ * Parses Cobra's logs. Each `*.log` file belongs to one client and becomes one session.
+ *
+ * Records are big-endian. `S id` starts a transaction and `C id` commits it. Its operations are
+ * `W writeId key value` and `R writerId writeId key value`. Values are identified by their write id.
+ * A transaction without a commit record has an unknown outcome.
+ * @throws HISTORY_MALFORMED with the name of the log and the byte offset
  */
 export function parseCobra(logs: readonly CobraLog[]): TransactionHistory {
   checkArguments(
@@ -32,9 +34,9 @@ export function parseCobra(logs: readonly CobraLog[]): TransactionHistory {
     let at = 0
     let current: { id: bigint; at: number; ops: { write: boolean; key: bigint; id: bigint }[] } | undefined
     const fail = (where: number, problem: string): never => {
-      throw new MalformedHistoryError(where, `${problem} (in ${name})`, 'byte')
+      throw malformedHistory(where, `${problem} (in ${name})`, 'byte')
     }
-    const whole = (): bigint => {
+    const readInt64 = (): bigint => {
       if (at + 8 > bytes.length) fail(at, 'the log ends in the middle of a record')
       const value = view.getBigInt64(at)
       at += 8
@@ -56,31 +58,31 @@ export function parseCobra(logs: readonly CobraLog[]): TransactionHistory {
       const record = String.fromCharCode(bytes[at++] as number)
       if (record === 'S') {
         if (current !== undefined) fail(start, 'a transaction begins inside another')
-        current = { id: whole(), at: start, ops: [] }
+        current = { id: readInt64(), at: start, ops: [] }
       } else if (record === 'C') {
-        const id = whole()
-        if (current === undefined) return fail(start, `transaction ${id} commits and did not begin`)
+        const id = readInt64()
+        if (current === undefined) return fail(start, `transaction ${id} commits but never started`)
         if (current.id !== id) fail(start, `transaction ${id} commits inside transaction ${current.id}`)
         close(OK)
       } else if (record === 'W') {
-        const id = whole()
-        const key = whole()
-        whole()
-        if (current === undefined) return fail(start, 'a write outside of a transaction')
+        const id = readInt64()
+        const key = readInt64()
+        readInt64()
+        if (current === undefined) return fail(start, 'found a write outside of a transaction')
         current.ops.push({ write: true, key, id })
       } else if (record === 'R') {
-        whole()
-        const id = whole()
-        const key = whole()
-        whole()
-        if (current === undefined) return fail(start, 'a read outside of a transaction')
+        readInt64()
+        const id = readInt64()
+        const key = readInt64()
+        readInt64()
+        if (current === undefined) return fail(start, 'found a read outside of a transaction')
         if (!COLLECTED.includes(id)) current.ops.push({ write: false, key, id })
       } else if (record === 'A') {
-        fail(start, 'an aborted transaction, which Cobra does not log')
+        fail(start, 'found an aborted transaction, but Cobra logs must not contain aborts')
       } else fail(start, `expected a record S, C, W or R, got byte ${bytes[start]}`)
     }
     close(INFO)
   }
-  if (operations === 0) throw new MalformedHistoryError(0, 'the logs hold no operation', 'byte')
+  if (operations === 0) throw malformedHistory(0, 'the logs contain no operations', 'byte')
   return builder.finish({ definition: 'axiomatic', unit: 'transaction' })
 }

@@ -1,17 +1,19 @@
 import { checkArguments, isBytes } from '../../../core/arguments.ts'
+import { malformedHistory } from '../../errors.ts'
 import { decodeUtf8 } from '../../formats/utf8.ts'
 import { FAIL, OK, type TransactionHistory, TransactionHistoryBuilder } from '../history.ts'
 import type { Datum } from '../intern.ts'
-import { MalformedHistoryError } from '../malformed.ts'
 
 /**
- * Histories of dbcop, in each of its forms: the binary file (`history.bincode`), the JSON of either generation
- * (`{ "data": [[{ "events": [{ "write", "variable", "value", "success" }], "success" }]] }` and sessions of
- * `{ "events": [{ "Read": { "variable", "version" } } or ["r", variable, version]], "committed" }`), and the text
- * notation (`[x:=1 y==2] [z==?]!`, sessions parted by dashes, `!` not committed).
+ * Parses a dbcop history in any of its formats:
+ * - binary (`history.bincode`);
+ * - old JSON: `{ "data": [[{ "events": [{ "write", "variable", "value", "success" }], "success" }]] }`;
+ * - new JSON: sessions of `{ "events": [{ "Read": { "variable", "version" } }], "committed" }`, in which an
+ *   event can also be `["r", variable, version]`;
+ * - text: `[x:=1 y==2] [z==?]!`, in which `!` means "not committed" and dashes separate sessions.
  *
- * A read of 0 that nobody wrote to the variable is a read of the initial state, and so is a missing version.
- * @throws MalformedHistoryError with the line (text), the byte (binary) or the path (JSON).
+ * A read without a version saw the initial state. So did a read of 0, unless 0 was written to that variable.
+ * @throws HISTORY_MALFORMED with the line (text), the byte (binary) or the path (JSON).
  */
 export function parseDbcop(bytes: Uint8Array): TransactionHistory {
   checkArguments('parseDbcop', isBytes('bytes', bytes))
@@ -48,7 +50,7 @@ function build(sessions: readonly (readonly Transaction[])[], unit: string): Tra
       }
     }
   }
-  if (operations === 0) throw new MalformedHistoryError(1, 'the history holds no operation')
+  if (operations === 0) throw malformedHistory(1, 'the history contains no operations')
   const builder = new TransactionHistoryBuilder()
   sessions.forEach((session, s) => {
     for (const { events, committed, at } of session) {
@@ -68,29 +70,30 @@ function parseBincode(bytes: Uint8Array): TransactionHistory {
   let at = 0
   const need = (count: number, what: string): void => {
     if (at + count > bytes.length) {
-      throw new MalformedHistoryError(at, `the file ends in the middle of ${what}`, 'byte')
+      throw malformedHistory(at, `the file ends in the middle of ${what}`, 'byte')
     }
   }
-  const whole = (what: string): number | bigint => {
+  const readUint64 = (what: string): number | bigint => {
     need(8, what)
     const value = view.getBigUint64(at, true)
     at += 8
     return value <= BigInt(Number.MAX_SAFE_INTEGER) ? Number(value) : value
   }
   const count = (what: string): number => {
-    const value = whole(what)
+    const value = readUint64(what)
     if (typeof value === 'bigint' || value > bytes.length) {
-      throw new MalformedHistoryError(at - 8, `${what}: ${value} is more than the file can hold`, 'byte')
+      throw malformedHistory(at - 8, `${what}: ${value} is more than the file can hold`, 'byte')
     }
     return value
   }
   const flag = (what: string): boolean => {
     need(1, what)
     const value = bytes[at++] as number
-    if (value > 1) throw new MalformedHistoryError(at - 1, `${what} must be 0 or 1, got ${value}`, 'byte')
+    if (value > 1) throw malformedHistory(at - 1, `${what} must be 0 or 1, got ${value}`, 'byte')
     return value === 1
   }
-  for (const what of ['the id', 'the nodes', 'the variables', 'the transactions', 'the events']) whole(what)
+  for (const what of ['the id', 'the nodes', 'the variables', 'the transactions', 'the events'])
+    readUint64(what)
   for (const what of ['the description', 'the start', 'the end']) {
     const length = count(`the length of ${what}`)
     need(length, what)
@@ -104,8 +107,8 @@ function parseBincode(bytes: Uint8Array): TransactionHistory {
       const events: Event[] = []
       for (let e = count('the number of events'); e > 0; e--) {
         const write = flag('the kind of an event')
-        const key = whole('a variable')
-        const value = whole('a value')
+        const key = readUint64('a variable')
+        const value = readUint64('a value')
         if (flag('the success of an event')) events.push({ write, key, value })
       }
       session.push({ events, committed: flag('the success of a transaction'), at: ++number })
@@ -113,7 +116,7 @@ function parseBincode(bytes: Uint8Array): TransactionHistory {
     sessions.push(session)
   }
   if (at !== bytes.length)
-    throw new MalformedHistoryError(at, `${bytes.length - at} bytes follow the history`, 'byte')
+    throw malformedHistory(at, `${bytes.length - at} bytes follow the end of the history`, 'byte')
   return build(sessions, 'transaction')
 }
 
@@ -122,7 +125,7 @@ function parseJson(text: string): TransactionHistory {
   try {
     root = JSON.parse(text)
   } catch (error) {
-    throw new MalformedHistoryError(1, `not JSON: ${(error as Error).message}`)
+    throw malformedHistory(1, `not JSON: ${(error as Error).message}`)
   }
   const data = Array.isArray(root) ? root : field(root, ['data', 'sessions', 'history'])
   const sessions = arrayAt(data, 'the history')
@@ -155,19 +158,19 @@ function eventOf(event: unknown, where: string): Event | undefined {
     const [f, key, value] = event
     if ((f !== 'r' && f !== 'w') || event.length !== 3)
       fail(`${where}: expected ["r" or "w", variable, version]`)
-    return made(f === 'w', key, value, where)
+    return toEvent(f === 'w', key, value, where)
   }
   if (typeof event !== 'object' || event === null) fail(`${where}: expected an object or an array`)
   const map = event as Record<string, unknown>
   const body = map.Read ?? map.Write
   if (body !== undefined)
-    return made(map.Write !== undefined, field(body, ['variable']), field(body, ['version']), where)
+    return toEvent(map.Write !== undefined, field(body, ['variable']), field(body, ['version']), where)
   if (typeof map.write !== 'boolean') fail(`${where}: expected "Read", "Write" or "write"`)
   if (map.success === false) return undefined
-  return made(map.write as boolean, map.variable, map.value ?? map.version, where)
+  return toEvent(map.write as boolean, map.variable, map.value ?? map.version, where)
 }
 
-function made(write: boolean, key: unknown, value: unknown, where: string): Event {
+function toEvent(write: boolean, key: unknown, value: unknown, where: string): Event {
   const isDatum = (x: unknown): boolean => typeof x === 'string' || typeof x === 'number'
   if (!isDatum(key)) fail(`${where}: the variable is missing`)
   if (!isDatum(value) && (write || (value !== null && value !== undefined)))
@@ -187,7 +190,7 @@ function arrayAt(value: unknown, where: string): readonly unknown[] {
 }
 
 function fail(problem: string): never {
-  throw new MalformedHistoryError(1, problem)
+  throw malformedHistory(1, problem)
 }
 
 function parseNotation(text: string): TransactionHistory {
@@ -205,7 +208,7 @@ function parseNotation(text: string): TransactionHistory {
     while (rest !== '') {
       const match = /^\[([^\]]*)\](!?)\s*/.exec(rest)
       if (match === null)
-        throw new MalformedHistoryError(
+        throw malformedHistory(
           number,
           `expected "[variable:=version variable==version]", got ${JSON.stringify(rest.slice(0, 40))}`,
         )
@@ -217,10 +220,7 @@ function parseNotation(text: string): TransactionHistory {
         .map((event): Event => {
           const parts = /^(\w+)(:=|==)(\d+|\?)$/.exec(event)
           if (parts === null || (parts[2] === ':=' && parts[3] === '?')) {
-            throw new MalformedHistoryError(
-              number,
-              `expected "x:=1", "x==1" or "x==?", got ${JSON.stringify(event)}`,
-            )
+            throw malformedHistory(number, `expected "x:=1", "x==1" or "x==?", got ${JSON.stringify(event)}`)
           }
           return {
             write: parts[2] === ':=',

@@ -1,17 +1,18 @@
 import { checkArguments, isText } from '../../../core/arguments.ts'
+import { malformedHistory } from '../../errors.ts'
 import { FAIL, OK, type TransactionHistory, TransactionHistoryBuilder } from '../history.ts'
-import { MalformedHistoryError } from '../malformed.ts'
 
 /**
- * Text histories of sessions, in either of two notations.
+ * Parses a text history in one of two notations.
  *
- * AWDIT's own: `r key value` or `w key value` a line, `---` (any number of dashes) ends a transaction, `===` a session.
+ * AWDIT: each line is `r key value` or `w key value`. A line of dashes ends a transaction, and a line of
+ * equals signs ends a session.
  *
- * Plume's, also used by PolySI and IsoVista: `r(key,value,session,transaction)`. Transaction -1 is one that rolled
- * back. A value 0 (or `null`) that nobody wrote to the key is its initial state.
+ * Plume, PolySI and IsoVista: each line is `r(key,value,session,transaction)` or `w(...)`. Transaction -1
+ * marks rolled-back writes. `null` is the initial state. So is 0, unless 0 was written to that key.
  *
  * Empty lines and lines that begin with `#` or `//` are skipped.
- * @throws MalformedHistoryError with the line and what is wrong with it.
+ * @throws HISTORY_MALFORMED with the line
  */
 export function parseText(text: string): TransactionHistory {
   checkArguments('parseText', isText('text', text))
@@ -45,7 +46,7 @@ function parseBlocks(text: string): TransactionHistory {
     const parts = line.split(/\s+/)
     const [op, key, value] = parts
     if ((op !== 'r' && op !== 'w') || key === undefined || value === undefined || parts.length !== 3) {
-      throw new MalformedHistoryError(
+      throw malformedHistory(
         number,
         `expected "r KEY VALUE", "w KEY VALUE", "---" or "===", got ${JSON.stringify(cut(line))}`,
       )
@@ -58,7 +59,7 @@ function parseBlocks(text: string): TransactionHistory {
     else builder.read(datum(key), isNil(value) ? null : datum(value))
     operations++
   }
-  if (operations === 0) throw new MalformedHistoryError(number, 'the history holds no operation')
+  if (operations === 0) throw malformedHistory(number, 'the history contains no operations')
   return builder.finish({ definition: 'axiomatic', unit: 'the transaction at line' })
 }
 
@@ -81,19 +82,12 @@ function parsePlume(text: string): TransactionHistory {
       line,
     )
     if (match === null) {
-      throw new MalformedHistoryError(
+      throw malformedHistory(
         number,
         `expected "r(KEY,VALUE,SESSION,TRANSACTION)", got ${JSON.stringify(cut(line))}`,
       )
     }
-    const [, op, key, value, session, id] = match as unknown as [
-      string,
-      string,
-      string,
-      string,
-      string,
-      string,
-    ]
+    const [op, key, value, session, id] = match.slice(1) as [string, string, string, string, string]
     const write = op === 'w' || op === 'W'
     if (write) written.add(`${key} ${value}`)
     if (id === '-1') {
@@ -110,8 +104,7 @@ function parsePlume(text: string): TransactionHistory {
     }
     transaction.ops.push({ write, key, value })
   }
-  if (transactions.size === 0)
-    throw new MalformedHistoryError(number, 'the history holds no committed operation')
+  if (transactions.size === 0) throw malformedHistory(number, 'the history contains no committed operations')
   const builder = new TransactionHistoryBuilder()
   for (const list of sessions.values()) {
     for (const { session, line, ops } of list) {

@@ -1,9 +1,9 @@
 import { describe, expect, it } from 'vitest'
-import { checkTransactions, parseCobra } from '../../../../src/history/transactions/index.ts'
+import { checkTransactions, parseCobra } from '../../../../src/history/index.ts'
 import { verdict } from './verdict.ts'
 
 describe('cobra', () => {
-  it('one log per client', () => {
+  it('parses one log per client', () => {
     const logs = [
       {
         name: 'T1.log',
@@ -26,7 +26,7 @@ describe('cobra', () => {
     ]
     expect(verdict(parseCobra(logs))).toBe('valid')
   })
-  it('write skew between two clients', () => {
+  it('finds write skew between two clients', () => {
     const client = (id: number, reads: number, writes: number) =>
       cobra([
         ['S', id],
@@ -54,7 +54,7 @@ describe('cobra', () => {
       0,
       /byte 9: transaction 2 commits inside transaction 1/,
     ],
-    ['a write outside', [['W', 1, 2, 3]], 0, /outside of a transaction/],
+    ['a write outside a transaction', [['W', 1, 2, 3]], 0, /outside of a transaction/],
     [
       'an abort',
       [
@@ -65,7 +65,7 @@ describe('cobra', () => {
       /aborted/,
     ],
   ] as [string, [string, ...number[]][], number, RegExp][])(
-    '%s is refused with the byte',
+    'rejects %s with the byte offset',
     (_, records, cut, problem) => {
       const bytes = cobra(records)
       expect(() => parseCobra([{ name: 'a.log', bytes: bytes.subarray(0, bytes.length + cut) }])).toThrow(

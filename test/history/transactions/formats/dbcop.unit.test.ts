@@ -1,5 +1,5 @@
 import { describe, expect, it } from 'vitest'
-import { parseDbcop } from '../../../../src/history/transactions/index.ts'
+import { parseDbcop } from '../../../../src/history/index.ts'
 import { utf8, verdict } from './verdict.ts'
 
 describe('dbcop', () => {
@@ -23,7 +23,7 @@ describe('dbcop', () => {
       },
     ],
   ]
-  it('JSON of the second generation, compact and tagged', () => {
+  it('parses the new JSON format, with compact or tagged events', () => {
     expect(verdict(parseDbcop(utf8(JSON.stringify(skew))))).toBe('invalid')
     const tagged = [
       [
@@ -35,7 +35,7 @@ describe('dbcop', () => {
     ]
     expect(verdict(parseDbcop(utf8(JSON.stringify({ data: tagged }))))).toBe('valid')
   })
-  it('JSON of the first generation', () => {
+  it('parses the old JSON format', () => {
     const event = (write: boolean, variable: number, value: number) => ({
       write,
       variable,
@@ -51,12 +51,12 @@ describe('dbcop', () => {
     data[2]?.[0]?.events.push(event(false, 1, 2))
     expect(verdict(parseDbcop(utf8(JSON.stringify({ params: {}, data }))))).toBe('invalid')
   })
-  it('its text notation', () => {
+  it('parses the text notation', () => {
     expect(verdict(parseDbcop(utf8('// s1\n[x:=1 y:=1] [z==?]\n---\n[x==1 y==1]\n')))).toBe('valid')
     expect(verdict(parseDbcop(utf8('[x:=1 y:=1]\n---\n[x==1 y==?]\n')))).toBe('invalid')
     expect(verdict(parseDbcop(utf8('[x:=1]!\n---\n[x==1]\n')), { level: 'read-committed' })).toBe('invalid')
   })
-  it('the binary file', () => {
+  it('parses the binary format', () => {
     expect(
       verdict(
         parseDbcop(
@@ -74,7 +74,7 @@ describe('dbcop', () => {
     ).toBe('valid')
     expect(verdict(parseDbcop(bincode([[[[true, 1, 7]]], [[[false, 1, 8]]]])))).toBe('invalid')
   })
-  it('a binary file that is cut short is refused with the byte', () => {
+  it('rejects a truncated or overlong binary file with the byte offset', () => {
     const whole = bincode([[[[true, 1, 7]]]])
     expect(() => parseDbcop(whole.subarray(0, whole.length - 3))).toThrow(
       /malformed history, byte \d+: the file ends/,

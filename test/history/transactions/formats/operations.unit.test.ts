@@ -1,19 +1,19 @@
 import { describe, expect, it } from 'vitest'
-import { checkHistory as checkAnyHistory } from '../../../../src/history/index.ts'
 import {
+  checkHistory as checkAnyHistory,
   checkTransactions,
   type Level,
   type MicroOpModel,
   type TransactionHistory,
   transactionsFromJsonLines,
   transactionsFromOperations,
-} from '../../../../src/history/transactions/index.ts'
+} from '../../../../src/history/index.ts'
 import { utf8, verdict } from './verdict.ts'
 
 /** Reads the lines from JSON and from an array, which must result in the same history. */
 function both(lines: readonly object[], model: MicroOpModel): TransactionHistory[] {
   const text = lines.map((l) => `${JSON.stringify(l)}\n`).join('')
-  // In pieces of seven bytes, so that lines are cut anywhere.
+  // Use chunks of seven bytes, so that chunk boundaries fall inside lines.
   const bytes = utf8(text)
   const pieces = Array.from({ length: Math.ceil(bytes.length / 7) }, (_, i) => bytes.slice(i * 7, i * 7 + 7))
   const numbered = lines.map((l, i) => ({ ...(l as { type: string }), line: i + 1 }))
@@ -43,7 +43,7 @@ const shown = (h: TransactionHistory): unknown =>
 describe('EDN, from the file to the verdict', () => {
   const edn = (text: string, options: { model: 'list-append' | 'rw-register'; level: Level }) =>
     checkAnyHistory({ bytes: utf8(text) }, options)
-  it("Elle's example without processes and names of operations", () => {
+  it("checks Elle's example, which omits process and f", () => {
     const text = `; the example of the paper, shortened
 {:index 0 :type :invoke :value [[:append 253 1] [:append 255 2]]}
 {:index 1 :type :ok :value [[:append 253 1] [:append 255 2]]}
@@ -55,7 +55,7 @@ describe('EDN, from the file to the verdict', () => {
     expect([verdict, anomalies[0]?.type]).toEqual(['invalid', 'G-single'])
     expect(edn(text, { model: 'list-append', level: 'read-committed' }).verdict).toBe('valid')
   })
-  it('a vector of tagged operations, with a nemesis and a crash', () => {
+  it('checks a vector of tagged operations with a nemesis and a crash', () => {
     const text = `[#jepsen.history.Op{:index 0, :type :invoke, :process 0, :f :txn, :value [[:r :x nil] [:w :y 1]]}
  #jepsen.history.Op{:index 1, :type :invoke, :process 1, :f :txn, :value [[:r :y nil] [:w :x 1]]}
  #jepsen.history.Op{:index 2, :type :info, :process :nemesis, :f :start, :value {"n1" #{"n2"}}}
@@ -137,7 +137,7 @@ describe('operations as Jepsen records them', () => {
     { index: 10, process: 3, type: 'ok', f: 'txn', value: [['r', 'z', 3, 1]] },
     { index: 11, process: 4, type: 'invoke', f: 'txn', value: [['w', 'z', 4, 2]] },
   ]
-  it('are read alike from an array and from JSON lines in pieces', () => {
+  it('produce the same history from an array and from chunks of JSON lines', () => {
     const [scanned, converted] = both(registers, 'rw-register') as [TransactionHistory, TransactionHistory]
     expect(shown(scanned)).toEqual(shown(converted))
     expect(Array.from(scanned.status)).toEqual([0, 0, 1, 2, 0, 2])
@@ -180,11 +180,11 @@ describe('operations as Jepsen records them', () => {
       const { anomalies } = checkTransactions(h, { model: 'list-append' })
       expect(anomalies.map((a) => a.type)).toContain('G-single')
       expect(verdict(h, { model: 'list-append', level: 'read-committed' })).toBe('valid')
-      // Operations that name no process are no session.
+      // Each operation without a process is a separate session.
       expect(h.sessions).toBe(4)
     }
   })
-  it('a history of Elle that snapshot isolation allows and serializability does not', () => {
+  it('list-append: a history from Elle satisfies snapshot isolation but is not serializable', () => {
     const lines = [
       [2, [['append', 9, 2]]],
       [
@@ -215,7 +215,7 @@ describe('operations as Jepsen records them', () => {
       expect(checkTransactions(h, { model: 'list-append' }).anomalies.map((a) => a.type)).toEqual(['G2-item'])
     }
   })
-  it('keywords and sets of an EDN reader are understood', () => {
+  it('may contain the keywords and sets of an EDN parser', () => {
     const keyword = (name: string) => ({ name })
     const ops = [
       { type: keyword('ok'), process: 0, f: keyword('txn'), value: [[keyword('add'), keyword('x'), 1]] },
@@ -234,8 +234,7 @@ describe('operations as Jepsen records them', () => {
     const good = { type: 'ok', process: 5, f: 'txn', value: [['w', 1, 1]] }
     const expected = expect.objectContaining({
       code: 'HISTORY_MALFORMED',
-      line: 2,
-      problem: expect.stringContaining(problem),
+      details: expect.objectContaining({ line: 2, problem: expect.stringContaining(problem) }),
     })
     const text = utf8(`${JSON.stringify(good)}\n${JSON.stringify(line)}\n`)
     expect(() => transactionsFromJsonLines([text], 'rw-register')).toThrow(expected)
@@ -246,7 +245,7 @@ describe('operations as Jepsen records them', () => {
       ),
     ).toThrow(expected)
   })
-  it('numbers beyond 2^53 are kept whole', () => {
+  it('keep the exact value of integers beyond 2^53', () => {
     const line = (f: string, value: string) =>
       utf8(
         `{"type":"ok","process":1,"f":"txn","value":[["${f}",1,${value}]],"note":"1234567890123456789, "}\n`,
@@ -258,7 +257,7 @@ describe('operations as Jepsen records them', () => {
       'Line 2 read 1 = 9007199254740992, which nobody wrote.',
     ])
   })
-  it('refuses a line that is not JSON, and a process that sends twice', () => {
+  it('are rejected if a line is not JSON or a process has two operations in flight', () => {
     const scan = (text: string) => () => transactionsFromJsonLines([utf8(text)], 'rw-register')
     expect(scan('{"type":"ok"\n')).toThrow(/line 1: not JSON/)
     expect(scan('')).toThrow(/no operation/)
@@ -267,7 +266,7 @@ describe('operations as Jepsen records them', () => {
   })
 })
 
-it('a client may be called catalog', () => {
+it('treats a process as a client if its name only contains "log" or "nemesis"', () => {
   const value = [['w', 'x', 1]]
   const lines = [
     { process: 'catalog', type: 'ok', f: 'txn', value },

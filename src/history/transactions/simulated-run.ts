@@ -1,42 +1,46 @@
-// biome-ignore-all lint/style/noNonNullAssertion: indices into typed arrays are bounded by construction, and `a[i]! += 1` has no other short form
+// biome-ignore-all lint/style/noNonNullAssertion: array indices in this file are always in range
+/**
+ * Guesses a version order by replaying the transactions on a simulated database, in session order and
+ * real-time order. A hot key has too many pairs of versions for the solver, but a replay often succeeds in
+ * one pass.
+ *
+ * A transaction can run if the versions that it read are current, and if it replaces no version that another
+ * transaction still has to read. If several transactions can run, the search tries them by rank and
+ * backtracks at a dead end (Wing and Gong, 1993, with Lowe's memoization).
+ *
+ * The caller must verify the result. A failed replay proves nothing, because the level may ignore sessions
+ * and real time. The cost is linear if few transactions were concurrent.
+ */
 import { realTimeEdges, sessionEdges } from './dependencies.ts'
 import { Edges, RW } from './graph.ts'
 import { NIL, type TransactionHistory } from './history.ts'
 import type { Reads } from './reads.ts'
 import type { Versions } from './versions.ts'
 
-export interface ImaginedRunInput {
+export interface SimulatedRunInput {
   readonly history: TransactionHistory
   readonly reads: Reads
   readonly versions: Versions
-  /** What is certain. */
+  /** The dependencies that hold in every version order. */
   readonly edges: Edges
-  /** Transactions, then nodes that stand for instants and keys. */
+  /** The number of nodes, including instant nodes and key nodes. */
   readonly nodes: number
-  /** True runs transactions on snapshots, the first committer winning; false one after the other. */
+  /** If true, transactions run on snapshots and the first committer wins. If false, they run serially. */
   readonly snapshots: boolean
-  /** When each transaction likely took effect. */
+  /** The estimated commit time of each transaction. */
   readonly rank: Float64Array
   expired(): boolean
 }
 
-/** Looks at an event that a search may cost: per event, and in all. */
-const LOOKS_PER_EVENT = 2_000
-const LOOKS_MAX = 100_000_000
-/** States that are remembered as leading nowhere. */
+/** Limits how often the search examines events: on average per event, and in total. */
+const VISITS_PER_EVENT = 2_000
+const VISITS_MAX = 100_000_000
+/** The search remembers at most this many dead-end states. */
 const FAILED_MAX = 500_000
 
-/**
- * Runs the transactions on an imagined database, in the order of their sessions and of real time: each when what it read
- * is what is there, and no version is replaced that somebody has still to read. Of those that could run next the likely
- * order decides, and a choice that leads nowhere is taken back (the search of Wing and Gong, 1993, with Lowe's memory).
- *
- * The order in which a run that came to its end wrote is a good guess at the order of versions. It is a guess, so the
- * caller verifies it, and `undefined` proves nothing: real time and sessions need not count at the level that is asked.
- * Answers for each transaction the moment at which it wrote. Cost: linear where few transactions were under way at once.
- */
-export function imaginedRun(input: ImaginedRunInput): Int32Array | undefined {
-  return new Stage(input).search()
+/** Returns the commit position of each transaction, or undefined if no complete run was found. */
+export function simulateRun(input: SimulatedRunInput): Int32Array | undefined {
+  return new Simulation(input).search()
 }
 
 interface ChoicePoint {
@@ -47,37 +51,40 @@ interface ChoicePoint {
 }
 
 /**
- * Events are the transactions and nodes, or with snapshots the beginnings (their numbers) and ends (those plus `#nodes`)
- * of transactions.
+ * Each node of the graph is one event. With snapshots, transaction t has two events: its start is `t`, and
+ * its commit is `t + #nodes`.
  */
-class Stage {
-  readonly #input: ImaginedRunInput
+class Simulation {
+  readonly #input: SimulatedRunInput
   readonly #nodes: number
   readonly #events: number
-  /** What is certain between events, grouped by where it begins, and how many come before each. */
+  /** The known order between events, as adjacency lists. `#before` counts predecessors that have not run. */
   readonly #start: Int32Array
   readonly #to: Int32Array
   readonly #before: Int32Array
-  /** Per transaction, on open keys: what it reads and what it writes. Versions are writes, or `writes + key` at first. */
+  /**
+   * The versions of open keys that each transaction reads and writes. A version is identified by its write.
+   * The initial version of a key is `ops + key`, where `ops` is the number of micro-operations.
+   */
   readonly #readsOf: readonly (readonly number[])[]
   readonly #writesOf: readonly (readonly number[])[]
   readonly #keyOf: Int32Array
-  readonly #toRead: Int32Array
-  /** Events that hold nobody up: nobody else has to see what they write. */
+  readonly #pendingReads: Int32Array
+  /** 1 for events that cannot block other events, so the search never needs to try an alternative. */
   readonly #safe: Uint8Array
   readonly #current: Int32Array
-  readonly #gone: Uint8Array
+  readonly #overwritten: Uint8Array
   readonly #claimedBy: Int32Array
-  /** Events that could be next by what is certain, and where each stands among them. */
-  readonly #front: number[] = []
+  /** The events whose predecessors have all run. `#place` has the index of each event in this list. */
+  readonly #ready: number[] = []
   readonly #place: Int32Array
   readonly #done: number[] = []
   readonly #replaced: number[] = []
-  #looks = 0
+  #visits = 0
   #hash = 0
   #hash2 = 0
 
-  constructor(input: ImaginedRunInput) {
+  constructor(input: SimulatedRunInput) {
     this.#input = input
     const { history: h, reads, versions, snapshots } = input
     const ops = reads.source.length
@@ -87,45 +94,45 @@ class Stage {
     }
     sessionEdges(h, reads.committed, edges)
     this.#nodes = input.nodes + realTimeEdges(h, reads.committed, edges, input.nodes)
-    // Only transactions have an end of their own.
+    // Only transactions have a separate commit event.
     this.#events = this.#nodes + (snapshots ? h.transactions : 0)
     const isOpen = new Uint8Array(h.keys)
     for (const { key } of versions.open) isOpen[key] = 1
     const readsOf: number[][] = Array.from({ length: this.#nodes }, () => [])
     const writesOf: number[][] = Array.from({ length: this.#nodes }, () => [])
-    this.#toRead = new Int32Array(ops + h.keys)
+    this.#pendingReads = new Int32Array(ops + h.keys)
     this.#keyOf = new Int32Array(ops + h.keys)
     this.#current = Int32Array.from({ length: h.keys }, (_, key) => ops + key)
-    this.#gone = new Uint8Array(ops + h.keys)
+    this.#overwritten = new Uint8Array(ops + h.keys)
     this.#claimedBy = new Int32Array(h.keys).fill(-1)
     for (let key = 0; key < h.keys; key++) this.#keyOf[ops + key] = key
     for (let op = 0; op < ops; op++) {
-      const key = h.key[op] as number
+      const key = h.key[op]!
       this.#keyOf[op] = key
       if (isOpen[key] === 0) continue
-      const t = reads.transactionOf[op] as number
+      const t = reads.transactionOf[op]!
       if (reads.installed[op] === 1) writesOf[t]!.push(op)
-      const seen = reads.source[op] as number
+      const seen = reads.source[op]!
       if (seen < NIL || reads.committed[t] === 0) continue
       const version = seen === NIL ? ops + key : seen
       if (readsOf[t]!.includes(version)) continue
       readsOf[t]!.push(version)
-      this.#toRead[version]! += 1
+      this.#pendingReads[version]! += 1
     }
     this.#readsOf = readsOf
     this.#writesOf = writesOf
     this.#safe = Uint8Array.from({ length: this.#events }, (_, event) => {
       const writes = writesOf[event % this.#nodes]!
-      const holdsUp =
-        snapshots && event < this.#nodes ? writes.length > 0 : writes.some((w) => this.#toRead[w]! > 0)
-      return holdsUp ? 0 : 1
+      const canBlock =
+        snapshots && event < this.#nodes ? writes.length > 0 : writes.some((w) => this.#pendingReads[w]! > 0)
+      return canBlock ? 0 : 1
     })
     ;[this.#start, this.#to, this.#before] = this.#arcs(edges)
     this.#place = new Int32Array(this.#events).fill(-1)
     for (let event = 0; event < this.#events; event++) if (this.#before[event] === 0) this.#enter(event)
   }
 
-  /** Who saw or replaced begins after the other's end; who did not see begins before it. */
+  /** An rw edge u → v means that u starts before v commits. For other edges, u commits before v starts. */
   #arcs(edges: Edges): [Int32Array, Int32Array, Int32Array] {
     const { snapshots, history: h } = this.#input
     const end = (u: number): number => (snapshots && u < h.transactions ? u + this.#nodes : u)
@@ -139,31 +146,31 @@ class Stage {
     const start = new Int32Array(this.#events + 1)
     const before = new Int32Array(this.#events)
     for (let i = 0; i < pairs.length; i += 2) {
-      start[(pairs[i] as number) + 1]! += 1
-      before[pairs[i + 1] as number]! += 1
+      start[pairs[i]! + 1]! += 1
+      before[pairs[i + 1]!]! += 1
     }
-    for (let u = 0; u < this.#events; u++) start[u + 1]! += start[u] as number
+    for (let u = 0; u < this.#events; u++) start[u + 1]! += start[u]!
     const place = start.slice(0, this.#events)
     const to = new Int32Array(pairs.length / 2)
-    for (let i = 0; i < pairs.length; i += 2) to[place[pairs[i] as number]!++] = pairs[i + 1] as number
+    for (let i = 0; i < pairs.length; i += 2) to[place[pairs[i]!]!++] = pairs[i + 1]!
     return [start, to, before]
   }
 
   search(): Int32Array | undefined {
     const choices: ChoicePoint[] = []
     const failed = new Set<string>()
-    const looksMax = Math.min(LOOKS_MAX, LOOKS_PER_EVENT * this.#events)
+    const visitsMax = Math.min(VISITS_MAX, VISITS_PER_EVENT * this.#events)
     for (let steps = 0; this.#done.length < this.#events; steps++) {
-      if (this.#looks > looksMax || ((steps & 1023) === 0 && this.#input.expired())) return undefined
+      if (this.#visits > visitsMax || ((steps & 1023) === 0 && this.#input.expired())) return undefined
       const options = this.#options()
-      if (options.length === 1 && this.#safe[options[0] as number] === 1) {
-        this.#do(options[0] as number)
+      if (options.length === 1 && this.#safe[options[0]!] === 1) {
+        this.#run(options[0]!)
         continue
       }
       const state = `${this.#hash} ${this.#hash2}`
       if (options.length > 0 && !failed.has(state)) {
         choices.push({ done: this.#done.length, options, next: 1, state })
-        this.#do(options[0] as number)
+        this.#run(options[0]!)
         continue
       }
       for (;;) {
@@ -172,7 +179,7 @@ class Stage {
         while (this.#done.length > choice.done) this.#undo()
         const option = choice.options[choice.next++]
         if (option !== undefined) {
-          this.#do(option)
+          this.#run(option)
           break
         }
         if (failed.size < FAILED_MAX) failed.add(choice.state)
@@ -182,22 +189,22 @@ class Stage {
     const moments = new Int32Array(this.#input.history.transactions)
     this.#done.forEach((event, moment) => {
       const t = event % this.#nodes
-      // Of the beginning and the end of a transaction the end counts, and comes later.
+      // A transaction's commit event comes after its start event and overwrites the entry.
       if (t < moments.length) moments[t] = moment
     })
     return moments
   }
 
-  /** What could run now: one event that holds nobody up, else all, the likeliest first. None when the run is lost. */
+  /** Returns one safe event if possible, otherwise all runnable events by rank. Empty at a dead end. */
   #options(): number[] {
     const options: number[] = []
-    for (const event of this.#front) {
-      this.#looks++
+    for (const event of this.#ready) {
+      this.#visits++
       const t = event % this.#nodes
       if (event < this.#nodes) {
         const missing = this.#readsOf[t]!.find((v) => this.#current[this.#keyOf[v]!] !== v)
         if (missing !== undefined) {
-          if (this.#gone[missing] === 1) return []
+          if (this.#overwritten[missing] === 1) return []
           continue
         }
       }
@@ -209,7 +216,7 @@ class Stage {
     return options.sort((a, b) => rank[a % this.#nodes]! - rank[b % this.#nodes]! || a - b)
   }
 
-  /** Whether the event may write the key, or with snapshots claim it at its beginning. */
+  /** Returns whether the event may write the key or, at the start of a snapshot, claim the key. */
   #isFree(key: number, event: number): boolean {
     const t = event % this.#nodes
     const claim = this.#claimedBy[key]!
@@ -217,82 +224,82 @@ class Stage {
     if (this.#input.snapshots && event < this.#nodes) return true
     const version = this.#current[key]!
     const own = !this.#input.snapshots && this.#readsOf[t]!.includes(version) ? 1 : 0
-    return this.#toRead[version]! <= own
+    return this.#pendingReads[version]! <= own
   }
 
-  #do(event: number): void {
+  #run(event: number): void {
     this.#leave(event)
     this.#done.push(event)
     this.#step(event, -1)
-    for (let k = this.#start[event] as number; k < (this.#start[event + 1] as number); k++) {
-      const next = this.#to[k] as number
+    for (let k = this.#start[event]!; k < this.#start[event + 1]!; k++) {
+      const next = this.#to[k]!
       if (--this.#before[next]! === 0) this.#enter(next)
     }
   }
 
   #undo(): void {
     const event = this.#done.pop() as number
-    for (let k = this.#start[event] as number; k < (this.#start[event + 1] as number); k++) {
-      const next = this.#to[k] as number
+    for (let k = this.#start[event]!; k < this.#start[event + 1]!; k++) {
+      const next = this.#to[k]!
       if (this.#before[next]!++ === 0) this.#leave(next)
     }
     this.#step(event, 1)
     this.#enter(event)
   }
 
-  /** What an event does to the database, or with `by` 1 undoes. */
+  /** Applies an event to the database if `by` is -1, and undoes the event if `by` is 1. */
   #step(event: number, by: 1 | -1): void {
     const t = event % this.#nodes
     const { snapshots } = this.#input
-    this.#mix(event)
+    this.#toggleHash(event)
     if (event < this.#nodes) {
-      for (const version of this.#readsOf[t]!) this.#toRead[version]! += by
+      for (const version of this.#readsOf[t]!) this.#pendingReads[version]! += by
       if (snapshots)
         for (const write of this.#writesOf[t]!) this.#claimedBy[this.#keyOf[write]!] = by === -1 ? t : -1
       if (snapshots) return
     }
     const writes = this.#writesOf[t]!
     if (by === -1) for (const write of writes) this.#install(write, snapshots)
-    else for (let i = writes.length - 1; i >= 0; i--) this.#restore(writes[i] as number, snapshots ? t : -1)
+    else for (let i = writes.length - 1; i >= 0; i--) this.#restore(writes[i]!, snapshots ? t : -1)
   }
 
   #install(write: number, snapshots: boolean): void {
     const key = this.#keyOf[write]!
     const old = this.#current[key]!
     this.#replaced.push(old)
-    this.#gone[old] = 1
+    this.#overwritten[old] = 1
     this.#current[key] = write
-    this.#mix(this.#events + old)
-    this.#mix(this.#events + write)
+    this.#toggleHash(this.#events + old)
+    this.#toggleHash(this.#events + write)
     if (snapshots) this.#claimedBy[key] = -1
   }
 
   #restore(write: number, claim: number): void {
     const key = this.#keyOf[write]!
     const old = this.#replaced.pop() as number
-    this.#gone[old] = 0
+    this.#overwritten[old] = 0
     this.#current[key] = old
-    this.#mix(this.#events + old)
-    this.#mix(this.#events + write)
+    this.#toggleHash(this.#events + old)
+    this.#toggleHash(this.#events + write)
     this.#claimedBy[key] = claim
   }
 
-  /** Puts a number in or out of what tells states apart; two states with the same mark only cost a guess. */
-  #mix(n: number): void {
+  /** Toggles a number in the state hash. A collision can make the guess fail, but never a verdict wrong. */
+  #toggleHash(n: number): void {
     this.#hash ^= scrambled(n)
     this.#hash2 ^= scrambled(n ^ 0x5bd1e995)
   }
 
   #enter(event: number): void {
-    this.#place[event] = this.#front.length
-    this.#front.push(event)
+    this.#place[event] = this.#ready.length
+    this.#ready.push(event)
   }
 
   #leave(event: number): void {
     const at = this.#place[event]!
-    const last = this.#front.pop() as number
+    const last = this.#ready.pop() as number
     if (last !== event) {
-      this.#front[at] = last
+      this.#ready[at] = last
       this.#place[last] = at
     }
     this.#place[event] = -1

@@ -1,18 +1,16 @@
 import { type Check, show } from '../core/arguments.ts'
-/**
- * Whether a process is a client: the nemesis and the log of Jepsen's tests write into the same history, and what they
- * write is no operation. A client may have any other name.
- */
+
+/** Returns false for Jepsen's `nemesis` and `log`, whose events are in the history but are not operations. */
 export function isClient(process: unknown): boolean {
   return typeof process !== 'string' || !/^:?(nemesis|log)$/.test(process)
 }
 
 /**
- * One line of a history, as Jepsen's tools write it: `invoke` begins an operation of a process, and `ok` (it happened),
- * `fail` (it did not) or `info` (nobody knows) ends it.
+ * One line of a history in Jepsen's format, such as `{"process":0,"type":"invoke","f":"write","value":3}`.
+ * `invoke` starts an operation. It ends with `ok` (it happened), `fail` (it did not) or `info` (unknown).
+ * `key` selects the object if there are several.
  *
- * Shape in JSON lines: `{"process":0,"type":"invoke","f":"write","value":3}`, and `key` where there are several objects.
- * The position in the history is its place in real time; `time` is only shown.
+ * The order of the events defines real time. The field `time` does not affect the verdict.
  */
 export interface HistoryEvent {
   readonly type: 'invoke' | 'ok' | 'fail' | 'info'
@@ -21,15 +19,15 @@ export interface HistoryEvent {
   readonly value?: unknown
   readonly key?: unknown
   readonly time?: number
-  /** An answer that says no: `false` when a compare-and-set compared unequal. */
+  /** The result, if it is separate from `value`. For example, `false` if a compare-and-set did not match. */
   readonly result?: unknown
-  /** Of a delivery: who consumes, where several do. */
+  /** The consumer group of a delivery. */
   readonly group?: string
   /** Line in the source, from 1. */
   readonly line?: number
 }
 
-/** The events of a history that callers have at hand. */
+/** Validates an `events` argument. */
 export function areEvents(events: unknown): Check {
   return (
     (Array.isArray(events) && events.every((event) => typeof event === 'object' && event !== null)) ||
