@@ -4,7 +4,7 @@ import { measureLinearizability } from './linearizability.ts'
 import { measureRecording } from './recording.ts'
 import { measureTransactions } from './transactions.ts'
 
-/** The history checkers: from a file to a verdict, time and peak memory; and what recording costs. */
+/** Measures the time and peak memory of the history checkers, and the overhead of recording. */
 export const bench: Bench = {
   withoutServer: true,
   async run(options) {

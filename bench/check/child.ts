@@ -1,6 +1,6 @@
 /**
- * One measurement in a process of its own, so that its peak of memory is its own: reads a JSON lines file of
- * transactions and checks it. Arguments: FILE LEVEL. Prints one JSON object.
+ * Checks one JSON lines file of transactions. It runs in a separate process, so that its peak memory can be
+ * measured. Arguments: FILE LEVEL. Prints one JSON object.
  */
 import { openSync, readSync } from 'node:fs'
 import { checkTransactions, type Level, transactionsFromJsonLines } from 'holdfast/history'

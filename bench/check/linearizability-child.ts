@@ -1,4 +1,4 @@
-/** One measurement in a process of its own. Arguments: `etcd FOLDER`, or `one-key`, `unique` or `queue` with COUNT. Prints JSON. */
+/** Runs one measurement and prints it as JSON. Arguments: `etcd FOLDER` or `one-key|unique|queue COUNT`. */
 import { readFileSync } from 'node:fs'
 import { join } from 'node:path'
 import {
@@ -29,7 +29,7 @@ function etcd(folder: string): number {
   return (performance.now() - startMs) / 1000
 }
 
-/** From operations to a verdict. */
+/** Returns the duration of the check in seconds, without the time to generate the history. */
 function operations(count: number, kind: Kind): number {
   const object = kind === 'queue' ? queue() : register(kind === 'unique')
   const paired: Operation[] = pairOperations(record(count, object))
@@ -42,13 +42,13 @@ function operations(count: number, kind: Kind): number {
 
 interface Simulated {
   readonly model: LinearizableModel
-  /** The next request; `begun` differs from one to the next. */
+  /** Returns a random request. `begun` is unique for each request. */
   draw(below: (n: number) => number, begun: number): { f: string; value: unknown }
-  /** The answer, at the moment at which the operation takes effect. */
+  /** Applies the operation to the object and returns its response. */
   apply(f: string, value: unknown): { value: unknown; result?: false }
 }
 
-/** Reads, and writes that are each of their own value; or reads, writes and compare-and-set of five values. */
+/** With `unique`, each write has a new value. Otherwise writes and compare-and-set use five values. */
 function register(unique: boolean): Simulated {
   const names = unique ? ['read', 'write'] : ['read', 'write', 'cas']
   let state: unknown = null
@@ -56,8 +56,9 @@ function register(unique: boolean): Simulated {
     model: 'cas-register',
     draw(below, begun) {
       const f = names[below(names.length)] as string
-      const value = f === 'read' ? null : f === 'cas' ? [below(5), below(5)] : unique ? begun : below(5)
-      return { f, value }
+      if (f === 'read') return { f, value: null }
+      if (f === 'cas') return { f, value: [below(5), below(5)] }
+      return { f, value: unique ? begun : below(5) }
     },
     apply(f, value) {
       if (f === 'read') return { value: state }
@@ -69,7 +70,7 @@ function register(unique: boolean): Simulated {
   }
 }
 
-/** Each value is put in once; half of the operations take one out, or find the queue empty. */
+/** Half of the operations enqueue a unique value, and the other half dequeue. */
 function queue(): Simulated {
   const inside: unknown[] = []
   let first = 0
@@ -84,7 +85,7 @@ function queue(): Simulated {
   }
 }
 
-/** A run of ten clients on one object, in which each operation takes effect at some moment. The same for the same arguments. */
+/** Generates a deterministic, linearizable history of ten clients on one object. */
 function record(count: number, object: Simulated): HistoryEvent[] {
   let random = 1
   const below = (n: number): number => {
@@ -92,19 +93,22 @@ function record(count: number, object: Simulated): HistoryEvent[] {
     return Math.floor((random / 2 ** 32) * n)
   }
   const events: HistoryEvent[] = []
-  const under = new Map<number, { f: string; value: unknown; answer?: { value: unknown; result?: false } }>()
-  for (let begun = 0; begun < count || under.size > 0; ) {
+  const inFlight = new Map<
+    number,
+    { f: string; value: unknown; answer?: { value: unknown; result?: false } }
+  >()
+  for (let begun = 0; begun < count || inFlight.size > 0; ) {
     const process = below(10)
-    const operation = under.get(process)
+    const operation = inFlight.get(process)
     if (operation === undefined) {
       if (begun >= count) continue
       begun++
       const { f, value } = object.draw(below, begun)
-      under.set(process, { f, value })
+      inFlight.set(process, { f, value })
       events.push({ type: 'invoke', process, f, value })
     } else if (operation.answer === undefined) operation.answer = object.apply(operation.f, operation.value)
     else {
-      under.delete(process)
+      inFlight.delete(process)
       events.push({ type: 'ok', process, f: operation.f, ...operation.answer })
     }
   }

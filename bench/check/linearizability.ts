@@ -14,8 +14,8 @@ interface Measured {
 }
 
 /**
- * Linearizability: the 102 etcd logs of Porcupine from file to verdict, one key under ten clients (reads, writes and
- * compare-and-set of five values), a register and a queue with unique values. Each in a process of its own, cold.
+ * Measures four workloads: Porcupine's 102 etcd logs, a compare-and-set register with five values, a register
+ * with unique values, and a queue with unique values. Each run starts a new process, without warm-up.
  */
 export function measureLinearizability(options: BenchOptions): { samples: Sample[]; targets: BenchTarget[] } {
   const samples: Sample[] = []
@@ -34,7 +34,7 @@ export function measureLinearizability(options: BenchOptions): { samples: Sample
   if (existsSync(join(folder, 'expected.json'))) measure('102 etcd logs', 'etcd', folder)
   else
     options.progress(
-      `etcd logs are left out: there is no ${folder} (HOLDFAST_BENCH_HISTORIES names another folder)`,
+      `skipping the etcd logs: ${folder} does not exist (set HOLDFAST_BENCH_HISTORIES to use another folder)`,
     )
   for (const count of [10_000, 100_000, 1_000_000]) {
     const scaled = Math.max(100, Math.round(count * options.scale))

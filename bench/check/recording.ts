@@ -10,9 +10,8 @@ const METRIC = 'recording: read, write and commit'
 const CPU = 'recording: processor time of this process'
 
 /**
- * What recording costs: transactions that lock, read and write one row, on a server with default durability, with and
- * without it in turn. The server and other programs make transactions a second drift, so the time that this process
- * itself takes for a transaction is measured, too.
+ * Measures the overhead of recording. Each transaction locks, reads and writes one row, with default
+ * durability. Throughput varies with the load on the machine, so CPU time per transaction is measured too.
  */
 export async function measureRecording(
   options: BenchOptions,
@@ -29,7 +28,7 @@ export async function measureRecording(
     const overheads: number[] = []
     for (let round = 0; round < options.rounds * 2; round++) {
       const reached: Record<string, number> = {}
-      // Turn and turn about, so that neither always comes first.
+      // Alternate the order, so that neither variant always runs first.
       for (const recorded of round % 2 === 0 ? [false, true] : [true, false]) {
         const system = recorded ? 'recorded' : 'bare pg'
         const recording = recorded ? await record(pool, { versions: { recorded: 'version' } }) : undefined

@@ -8,33 +8,33 @@ import type { BenchOptions } from '../main.ts'
 
 const child = fileURLToPath(new URL('./child.ts', import.meta.url))
 
-interface Way {
+interface Scenario {
   readonly name: string
   readonly versions: boolean
   readonly level: string
 }
 
-const WAYS: readonly Way[] = [
+const SCENARIOS: readonly Scenario[] = [
   { name: 'versions known, serializable', versions: true, level: 'serializable' },
   { name: 'versions known, snapshot isolation', versions: true, level: 'snapshot-isolation' },
   { name: 'versions known, causal', versions: true, level: 'causal' },
   { name: 'versions unknown, serializable', versions: false, level: 'serializable' },
 ]
 
-/** Histories of 4 operations a transaction, 10 sessions, one key for every 20 transactions; from JSON lines to verdict. */
+/** Measures parsing and checking with 10 sessions, 4 operations per transaction, 20 transactions per key. */
 export function measureTransactions(options: BenchOptions): { samples: Sample[]; targets: BenchTarget[] } {
   const samples: Sample[] = []
   const folder = mkdtempSync(join(tmpdir(), 'holdfast-bench-'))
   try {
     for (const count of [10_000, 100_000, 1_000_000]) {
       const transactions = Math.max(100, Math.round(count * options.scale))
-      for (const way of WAYS) {
-        const metric = `${transactions} transactions, ${way.name}`
+      for (const scenario of SCENARIOS) {
+        const metric = `${transactions} transactions, ${scenario.name}`
         if (options.only !== undefined && !metric.includes(options.only)) continue
-        const file = join(folder, `${transactions}-${way.versions}.jsonl`)
-        writeHistory(file, transactions, way.versions)
+        const file = join(folder, `${transactions}-${scenario.versions}.jsonl`)
+        writeHistory(file, transactions, scenario.versions)
         for (let round = 0; round < options.rounds; round++) {
-          const { status, stdout, stderr } = spawnSync(process.execPath, [child, file, way.level], {
+          const { status, stdout, stderr } = spawnSync(process.execPath, [child, file, scenario.level], {
             encoding: 'utf8',
           })
           if (status !== 0) throw new Error(stderr)
@@ -47,7 +47,7 @@ export function measureTransactions(options: BenchOptions): { samples: Sample[];
             samples.push({ system: 'holdfast', metric: `${metric}: ${what}`, unit, value })
           }
           add('from JSON lines to verdict', 's', seconds)
-          add('of it reading', 's', readSeconds)
+          add('parsing only', 's', readSeconds)
           add('peak memory', 'MB', mb)
           options.progress(
             `${metric}: ${seconds.toFixed(2)} s (reading ${readSeconds.toFixed(2)}), ${mb.toFixed(0)} MB`,
@@ -59,22 +59,22 @@ export function measureTransactions(options: BenchOptions): { samples: Sample[];
   } finally {
     rmSync(folder, { recursive: true })
   }
-  const of = (what: string): number[] =>
+  const valuesOf = (what: string): number[] =>
     samples
-      .filter((s) => s.metric === `1000000 transactions, ${(WAYS[0] as Way).name}: ${what}`)
+      .filter((s) => s.metric === `1000000 transactions, ${(SCENARIOS[0] as Scenario).name}: ${what}`)
       .map((s) => s.value)
-  const seconds = of('from JSON lines to verdict')
+  const seconds = valuesOf('from JSON lines to verdict')
   const targets =
     seconds.length === 0
       ? []
       : [
           atMost('check.txn1mSeconds', median(seconds), 5),
-          atMost('check.txn1mMb', median(of('peak memory')), 1024),
+          atMost('check.txn1mMb', median(valuesOf('peak memory')), 1024),
         ]
   return { samples, targets }
 }
 
-/** A serial run: what each transaction reads is the latest. The same text for the same arguments. */
+/** Writes a deterministic serial history, in which every read returns the latest value. */
 function writeHistory(file: string, transactions: number, versions: boolean): void {
   const keys = Math.max(10, Math.floor(transactions / 20))
   const value = new Int32Array(keys)
