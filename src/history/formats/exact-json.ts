@@ -8,7 +8,8 @@ const MARK = '\u0001big:'
 export function parseExact(text: string): unknown {
   if (!/\d{16}|[eE]\+?\d{3}/.test(text)) return JSON.parse(text)
   // The pattern also matches whole strings, so that digits inside a string stay unchanged.
-  const marked = text.replace(/"(?:[^"\\]|\\.)*"|-?\d{16,}(?![\d.eE])/g, (token) =>
+  // The lookbehind skips the digits of fractions and exponents.
+  const marked = text.replace(/"(?:[^"\\]|\\.)*"|(?<![\d.eE+-])-?\d{16,}(?![\d.eE])/g, (token) =>
     token[0] === '"' || Number.isSafeInteger(Number(token)) ? token : `"\\u0001big:${token}"`,
   )
   return JSON.parse(marked, (_, value) => {

@@ -181,3 +181,8 @@ it.each([
 ])('the format of %j is %s', (text, format) => {
   expect(detectFormat(bytes(text))).toBe(format)
 })
+
+it('does not mistake a long decimal fraction for a large integer', () => {
+  const text = '{"process":0,"type":"ok","f":"read","value":[0.30000000000000004,-9007199254740993]}'
+  expect(parseJsonLines(text)[0]?.value).toEqual([0.1 + 0.2, -9007199254740993n])
+})
