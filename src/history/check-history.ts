@@ -289,7 +289,7 @@ function bytesOf(source: HistorySource): Uint8Array {
   if ('bytes' in source) return source.bytes
   // Copy each chunk, because the next chunk may reuse its buffer.
   const chunks: Uint8Array[] = []
-  for (const chunk of chunksOf(source)) chunks.push(chunk.slice())
+  for (const chunk of chunksOf(source)) chunks.push(new Uint8Array(chunk))
   const bytes = new Uint8Array(chunks.reduce((sum, chunk) => sum + chunk.length, 0))
   let at = 0
   for (const chunk of chunks) {

@@ -52,7 +52,8 @@ function* linesOf(chunks: Iterable<Uint8Array>): Generator<Uint8Array> {
       yield bytes.subarray(start, end)
       start = end + 1
     }
-    rest = bytes.slice(start) // a copy, because the caller may fill its buffer again
+    // Copy the rest, because the caller may reuse its buffer. On a Buffer, `slice` would not copy.
+    rest = new Uint8Array(bytes.subarray(start))
   }
   if (rest.length > 0) yield rest
 }

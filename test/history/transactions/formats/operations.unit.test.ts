@@ -277,3 +277,15 @@ it('treats a process as a client if its name only contains "log" or "nemesis"', 
     expect(shown(h)).toMatchObject([{ session: 'catalog' }, { session: 'nemesis-free' }])
   }
 })
+
+it.each([
+  ['JSON lines', '{"process":0,"type":"ok","f":"txn","value":[["w","x",1]]}\n'],
+  ['EDN', '{:process 0 :type :ok :f :txn :value [[:w :x 1]]}\n'],
+])('reads %s from chunks that reuse one Buffer', (_, text) => {
+  function* chunks(): Generator<Uint8Array> {
+    const buffer = Buffer.alloc(7)
+    for (let at = 0; at < text.length; at += 7) yield buffer.subarray(0, buffer.write(text.slice(at)))
+  }
+  const result = checkAnyHistory({ head: utf8(text), chunks: chunks() }, { model: 'rw-register' })
+  expect(result).toMatchObject({ verdict: 'valid', operations: 1 })
+})
