@@ -19,7 +19,8 @@ const EXAMPLES_MAX = 8
  * element's addition, and a read that lacks it comes before. Additions commute, so no version order is
  * needed. The verdict is `unknown` if a read contains an element that several transactions added.
  *
- * Below snapshot isolation, the check finds only direct violations and cycles without rw edges.
+ * Below snapshot isolation, the check finds only direct violations and cycles without rw edges. That does
+ * not prove read atomic or causal, so these levels are valid only if snapshot isolation holds too.
  * The cost is the number of reads times the number of additions to the same key.
  */
 export function checkSets(h: TransactionHistory, options: IsolationOptions): TransactionVerdict {
@@ -54,6 +55,13 @@ export function checkSets(h: TransactionHistory, options: IsolationOptions): Tra
     )
   if (rules.realTime && !hasRealTimes(h, committed))
     return unknown('the history does not record when transactions started and completed')
+  if (rules.method === 'read-atomic' || rules.method === 'causal') {
+    const sessionOrder = usesSessionOrder(h, options)
+    if (checkSets(h, { ...options, level: 'snapshot-isolation', sessionOrder }).verdict !== 'valid')
+      return unknown(
+        `for sets, ${options.level} can be proved only if the history also passes snapshot-isolation`,
+      )
+  }
   return { verdict: 'valid', anomalies }
 }
 

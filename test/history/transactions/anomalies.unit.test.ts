@@ -172,6 +172,10 @@ describe('set', () => {
       anomalies: [expect.objectContaining({ type: 'G-nonadjacent' })],
     })
   })
+  it.each(['read-atomic', 'causal'] as const)('does not call a fractured read valid at %s', (level) => {
+    expect(check(['A: a x 1, a y 1', 'B: l x [1], l y []'], level).verdict).toBe('unknown')
+    expect(check(['A: a x 1, a y 1', 'B: l x [1], l y [1]'], level).verdict).toBe('valid')
+  })
   it('reports an element that was never added or was rolled back', () => {
     expect(check(['A: a x 1', 'B: l x [1 7]']).anomalies[0]?.type).toBe('garbage')
     expect(check(['A!: a x 1', 'B: l x [1]']).anomalies[0]?.type).toBe('G1a')
