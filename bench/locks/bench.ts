@@ -9,7 +9,7 @@ import { etcdWays, postgresWays, redisWays, type Way } from './ways.ts'
 const CONTENDERS = 16
 const TURNS = 10
 
-/** Acquire and release, without contention and with 16 contenders for one name, per engine and beside its peers. */
+/** Compares each engine with other lock implementations, without contention and with 16 contenders. */
 export const bench: Bench = {
   async run({ serverUrl, rounds, scale, only, progress }) {
     const samples: Sample[] = []
@@ -78,7 +78,7 @@ export const bench: Bench = {
   },
 }
 
-/** One client; short turns, so that a machine whose speed drifts treats every way alike. */
+/** Measures one client. The implementations take short turns, so that machine noise affects them equally. */
 async function uncontended({
   engine,
   ways,
@@ -90,7 +90,7 @@ async function uncontended({
   readonly ways: readonly Way[]
   readonly durationMs: number
   readonly note: (sample: Sample) => void
-  /** What the server spent, where it tells. */
+  /** Measures the cost on the server, if the server reports it. */
   readonly gauge: Gauge | undefined
 }): Promise<void> {
   const sums = new Map<string, { perSecond: number; cpuMicros: number; gauged: number; held: number }>()
@@ -153,8 +153,8 @@ async function contended(
 }
 
 /**
- * What one contender meets: the 99th percentile of its own waits, of which the median over the contenders. All waits in one
- * heap would show the few of a contender that takes the lock again and again, while the others starve.
+ * Returns the median of the contenders' p99 waits. A p99 over all waits would hide starvation, because a
+ * contender that keeps winning the lock contributes most of the samples.
  */
 function typicalP99(waits: readonly (readonly number[])[]): number {
   return median(waits.map((own) => (own.length === 0 ? Number.POSITIVE_INFINITY : quantile(own, 0.99))))

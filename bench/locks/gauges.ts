@@ -2,14 +2,14 @@ import { Redis } from 'ioredis'
 import type pg from 'pg'
 import { walBytes } from '../lib/costs.ts'
 
-/** A counter of the server's that only grows. */
+/** A cumulative counter on the server. */
 export interface Gauge {
   readonly what: string
   readonly unit: string
   read(): Promise<number>
 }
 
-/** What Redis itself has spent of its processor; reading it costs it a command. */
+/** Measures the CPU time of the Redis server. Each reading costs one command. */
 export function redisCpu(url: string): Gauge & { close(): void } {
   const client = new Redis(url)
   return {

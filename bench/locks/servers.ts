@@ -10,7 +10,9 @@ export interface RunningServer {
   stop(): void
 }
 
-/** HOLDFAST_BENCH_REDIS_URL, else an installed redis-server in memory; undefined where there is none. */
+/**
+ * Uses HOLDFAST_BENCH_REDIS_URL, or starts an in-memory Redis. Returns undefined if Redis is not installed.
+ */
 export async function startRedis(): Promise<RunningServer | undefined> {
   const given = process.env.HOLDFAST_BENCH_REDIS_URL
   if (given) return { url: given, stop: () => {} }
@@ -18,7 +20,7 @@ export async function startRedis(): Promise<RunningServer | undefined> {
   return start('redis-server', ['--bind', '127.0.0.1', '--port', `${port}`, '--save', ''], port, 'redis')
 }
 
-/** HOLDFAST_BENCH_ETCD_URL, else an installed etcd, one node. */
+/** Uses HOLDFAST_BENCH_ETCD_URL, or starts one etcd node. Returns undefined if etcd is not installed. */
 export async function startEtcd(): Promise<RunningServer | undefined> {
   const given = process.env.HOLDFAST_BENCH_ETCD_URL
   if (given) return { url: given, stop: () => {} }

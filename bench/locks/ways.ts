@@ -9,10 +9,10 @@ import { Redis } from 'ioredis'
 import type pg from 'pg'
 import Redlock from 'redlock'
 
-/** Takes the lock `name`, runs `inside`, gives the lock back. */
+/** A lock implementation to measure. `hold` acquires the lock, runs `inside` and releases the lock. */
 export interface Way {
   readonly system: string
-  /** Undefined where this way cannot wait: it is then measured without contention only. */
+  /** False if the implementation cannot wait for a lock. It is then measured only without contention. */
   readonly waits: boolean
   hold(name: string, inside: () => void): Promise<void>
   close(): Promise<void>

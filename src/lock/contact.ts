@@ -1,6 +1,7 @@
 /**
- * Receives the result of each request and renewal of one lock, in place of the log. `acquire` and the keeper retry by
- * themselves, so a background part that waits for a lock or holds it would otherwise not notice an outage.
+ * Receives the result of each request and renewal of one lock. Failures go to the observer instead of the
+ * log. Requests and renewals are retried internally, so an election candidate could not otherwise report an
+ * outage.
  */
 export interface Contact {
   succeeded(): void

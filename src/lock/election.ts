@@ -1,10 +1,15 @@
 /**
- * Elects one leader among the processes that campaign for a name: an exclusive lock that is kept.
+ * Elects one leader among the processes that campaign for a name. The leader is the holder of an exclusive
+ * lock.
  *
- * following ── lock granted ──► leading ── work ended, resigned, lost, stopped ──► winding up ── released ──► pause ──► following
+ * A candidate cycles through these states:
+ * - Following: it waits in the lock's queue until the lock is granted.
+ * - Leading: the work runs until it ends, the leader resigns or stops, or the lock is lost.
+ * - Draining: `term.signal` has fired. The candidate waits for the work, and then releases the lock.
+ * - Pausing: it waits for `pauseMs`, and then joins the queue again.
  *
- * Invariant: the lock is released only after the work has ended or `drainMs` has passed, so the next leader does not start
- * while this one winds up.
+ * Invariant: the lock is released only after the work has ended or `drainMs` has passed. If `resign` released
+ * it immediately, the next leader would start while the old work still runs.
  */
 import * as v from 'valibot'
 import { aborted } from '../core/abort.ts'
@@ -31,14 +36,14 @@ import type { Locks } from './locks.ts'
 export interface ElectionOptions {
   /** How long a killed leader remains the leader. Default 10,000. */
   readonly ttlMs?: number | undefined
-  /** The interval of `observe`. Default 1,000. */
+  /** How often `observe` polls. Default 1,000. */
   readonly lookEveryMs?: number | undefined
   readonly log?: Logger | undefined
 }
 
-/** One leadership. `fence(tx, term)` presents its token with a write. */
+/** One period of leadership. Call `fence(tx, term)` to protect a write against former leaders. */
 export interface Term extends FencedLock {
-  /** Fires when the leadership is lost or given up, and always before it can expire at the engine. */
+  /** Fires when the term ends, and always before the lock can expire at the engine. */
   readonly signal: AbortSignal
   isHeld(): boolean
   /** Fires `signal`. The leadership is released when the work has ended. */
@@ -52,7 +57,7 @@ export interface Leader {
 
 export interface CampaignOptions {
   readonly autostart?: boolean | undefined
-  /** Calls `stop()` if it fires. */
+  /** Aborting this signal calls `stop()`. */
   readonly signal?: AbortSignal | undefined
   /** How long `stop` and `resign` wait for the work before they release the leadership. Default 5,000. */
   readonly drainMs?: number | undefined
@@ -60,23 +65,26 @@ export interface CampaignOptions {
   readonly pauseMs?: number | undefined
 }
 
-/** `ready` resolves when the candidate takes part in the election, as leader or not. */
+/** A participant in an election. `ready` resolves when it has become the leader or a follower. */
 export interface Candidate extends Background {
-  /** The present leadership of this candidate. */
+  /** The current term, or undefined if this candidate is not the leader. */
   readonly term: Term | undefined
 }
 
 export interface Election {
   /**
-   * Campaigns until `stop`. While this candidate leads, `work` runs. When `work` ends, by itself or after `term.signal`
-   * fired, the leadership is released and the candidate that has waited longest leads. If `work` throws, the error is
-   * logged, and this candidate campaigns again after `pauseMs`.
+   * Campaigns until `stop`. While this candidate leads, `work` runs. When `work` ends, by itself or after
+   * `term.signal` fired, the leadership is released and the candidate that has waited longest leads. If
+   * `work` throws, the error is logged, and this candidate campaigns again after `pauseMs`.
    */
   run(work: (term: Term) => Promise<void>, options?: CampaignOptions): Candidate
   leader(): Promise<Leader | undefined>
-  /** Yields the present leader and then each change. Ends when `signal` fires. */
+  /** Yields the current leader and then each change. Ends when `signal` fires. */
   observe(options?: { readonly signal?: AbortSignal }): AsyncGenerator<Leader | undefined, void, undefined>
-  /** Lets `candidate` resign and returns the next leader, or undefined if there is none within `timeoutMs` (default 10,000). */
+  /**
+   * Makes `candidate` resign and returns the next leader. Returns undefined if no leader is elected within
+   * `timeoutMs` (default 10,000).
+   */
   handOver(candidate: Candidate, options?: { readonly timeoutMs?: number }): Promise<Leader | undefined>
 }
 
@@ -99,8 +107,8 @@ const HandOverOptions = v.object({ timeoutMs: v.optional(durationMs(), 10_000) }
 /**
  * Elects one leader among the processes that campaign for `name`, on any lock engine.
  *
- * The guarantee is that of the engine's exclusive lock. A leader that was paused beyond its lease does not know that
- * another one leads; `fence(tx, term)` rejects its writes.
+ * An election has the same guarantee as the engine's exclusive lock. A leader that was paused beyond its
+ * lease does not know that it was replaced, so protect its writes with `fence(tx, term)`.
  */
 export function election(locks: Locks, name: string, options: ElectionOptions = {}): Election {
   checkArguments(
@@ -150,7 +158,7 @@ export function election(locks: Locks, name: string, options: ElectionOptions = 
   }
 }
 
-/** A follower renews its place in the queue of the lock after this time. */
+/** The time limit of one `acquire`. After it, a follower joins the queue again at the end. */
 const WAIT_MS = 600_000
 
 interface CampaignParts {
@@ -236,7 +244,7 @@ class Campaign implements Candidate {
     }
   }
 
-  /** Releases the lock when the work has ended or `drainMs` has passed. */
+  /** Runs one term. Releases the lock when the work has ended, or `drainMs` after `term.signal` fired. */
   async #lead(lock: ExclusiveLock, life: Life): Promise<void> {
     const resigned = new AbortController()
     const signal = AbortSignal.any([lock.signal, resigned.signal, life.stopping])
@@ -252,7 +260,7 @@ class Campaign implements Candidate {
     this.#term = term
     const ended = new AbortController()
     const late = aborted(signal, ended.signal).then(() =>
-      // `stop` has a limit of its own.
+      // During a stop, the worker enforces the time limit itself by firing `aborting`.
       Promise.race([
         aborted(life.aborting, ended.signal),
         life.stopping.aborted
@@ -266,9 +274,9 @@ class Campaign implements Candidate {
         late,
       ])
     } catch (error) {
-      // Node's own functions wrap the reason of a signal.
+      // Node's built-in functions throw an AbortError whose `cause` is the signal's reason.
       const isAbort = signal.aborted && [error, (error as Error | undefined)?.cause].includes(signal.reason)
-      if (!isAbort) life.log.error('the work of the leader has thrown', { error })
+      if (!isAbort) life.log.error("the leader's work threw an error", { error })
     } finally {
       if (lock.signal.aborted && !life.stopping.aborted)
         life.log.warn('lost the leadership; campaigning again', { error: lock.signal.reason })

@@ -13,23 +13,25 @@ export interface LockRequest {
   readonly ttlMs: number
 }
 
-/** The terms under which a lock is held. */
+/** The token and lease of a granted lock. */
 export interface Grant {
-  /** Higher than the token of every holder before, for exclusive locks of one name. */
+  /** For an exclusive lock, this token is higher than the tokens of all earlier holders. */
   readonly token: bigint
   /** The time to live that the engine granted. */
   readonly ttlMs: number
-  /** The holder's own deadline on `clock.monotonic()`: before it, the lease cannot have ended at the engine. */
+  /**
+   * The holder's deadline, on `clock.monotonic()`. The lease cannot expire at the engine before this time.
+   */
   readonly validUntilMs: number
 }
 
 export type LockAnswer =
   | ({ readonly kind: 'held' } & Grant)
-  /** In the queue. The caller repeats the request after `lookInMs` at the latest. */
+  /** The request is queued. The caller must repeat it within `lookInMs`. */
   | { readonly kind: 'waiting'; readonly ahead: number; readonly lookInMs: number }
-  /** Not free, and not in the queue since `wait` was false. */
+  /** The lock is not free. The request was not queued, because `wait` was false. */
   | { readonly kind: 'refused' }
-  /** Not free, and the queue has no room. */
+  /** The lock is not free, and its queue is full. */
   | { readonly kind: 'full'; readonly entriesMax: number }
 
 export interface LockEntryInfo {
@@ -49,10 +51,11 @@ export interface LockInfo {
 }
 
 /**
- * Stores the queues of locks: `storeLocks`, `redisLocks`, `etcdLocks` or `zookeeperLocks`. `createLocks` builds the rest.
+ * Stores the queues of locks. The implementations are `storeLocks`, `redisLocks`, `etcdLocks` and
+ * `zookeeperLocks`. `createLocks` adds waiting, retries and renewal.
  *
- * An entry holds the lock if all entries before it have its mode and are fewer than its limit (src/lock/queue.ts).
- * Every call may be repeated. A call that throws may have taken effect.
+ * `holdsAt` in queue.ts decides which entries hold the lock. Every call may be repeated. A call that throws
+ * may have taken effect.
  */
 export interface LockEngine {
   readonly name: string
@@ -66,16 +69,22 @@ export interface LockEngine {
   /** Removes the entry of a holder or waiter. Returns whether it existed. */
   release(request: Pick<LockRequest, 'name' | 'holder'>): Promise<boolean>
   /**
-   * Calls `wake` if the lock may be free, with a grant if the engine has handed it over. Returns a function that stops this.
-   * It is called in the same tick as the first `ask`. A wake-up may be lost, so waiters also poll.
+   * Calls `wake` when the lock may be free, and passes a grant if the engine has already handed the lock
+   * over. Returns a function that stops watching. Callers start watching in the same tick as their first
+   * `ask`. A wake-up can be lost, so waiters also poll.
    */
   watch(request: LockRequest, wake: (grant?: Grant) => void): () => void
   /** Returns the locks that have holders, sorted by name. */
   list(options: { readonly limit: number }): Promise<LockInfo[]>
   show(name: string): Promise<LockInfo | undefined>
-  /** Removes all current holders, or `only` this holder, and returns the previous state of the lock. */
+  /**
+   * Removes all current holders, or just the holder named by `only`. Returns the previous state of the lock.
+   */
   expel(name: string, only?: string): Promise<LockInfo | undefined>
-  /** Receives an error of another method. If a retry cannot fix it, returns an error with the remedy. */
+  /**
+   * Classifies an error that another method threw. If a retry cannot fix it, returns an error with the
+   * remedy.
+   */
   diagnose?(error: unknown): Error | undefined
   /** Closes the connections that the engine opened itself. */
   close(): Promise<void>

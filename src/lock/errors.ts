@@ -1,7 +1,7 @@
 import { HoldfastError, isPermanent } from '../core/errors.ts'
 import type { LockEngine } from './engine.ts'
 
-/** Returns the error for the caller if a retry cannot fix `error`, and otherwise undefined. */
+/** Returns the error to report if a retry cannot fix `error`. Returns undefined if a retry may succeed. */
 export function lastingError(engine: LockEngine, error: unknown): Error | undefined {
   return isPermanent(error) ? (error as Error) : engine.diagnose?.(error)
 }

@@ -11,11 +11,11 @@ export interface HeldLock extends AsyncDisposable {
   /** The time to live that the engine granted. A killed holder's lock is free after it. */
   readonly ttlMs: number
   /**
-   * Fires with LOCK_LOST if the lock is lost or released, and always a tenth of `ttlMs` before it can expire at the engine.
-   * Timers of a process that was paused fire late. Only `fence` refuses the writes of such a process.
+   * Fires with LOCK_LOST when the lock is lost or released, at least a tenth of `ttlMs` before it can expire
+   * at the engine. In a paused process the signal fires late, so protect writes with `fence`.
    */
   readonly signal: AbortSignal
-  /** The deadline on the monotonic clock up to which the lock is used; moves with each renewal. */
+  /** The holder's deadline, on the monotonic clock. Each renewal extends it. */
   readonly usableUntilMs: number
   /** Returns false after the deadline, even if no timer has fired yet. */
   isHeld(): boolean
@@ -26,28 +26,28 @@ export interface HeldLock extends AsyncDisposable {
   release(): Promise<boolean>
 }
 
-/** Has one holder at a time, so its token orders the holders and `fence` accepts it. */
+/** A lock with one holder at a time. Its tokens order the holders, so `fence` accepts it. */
 export interface ExclusiveLock extends HeldLock, FencedLock {
   readonly mode: 'exclusive'
 }
 
-/** Held together with other readers. `fence` does not accept it. */
+/** A lock that several readers can hold together. `fence` does not accept it. */
 export interface SharedLock extends HeldLock {
   readonly mode: 'shared'
 }
 
-/** One of the permits of a semaphore. `fence` does not take it. */
+/** One permit of a semaphore. `fence` does not accept it. */
 export interface SemaphorePermit extends HeldLock {
   readonly mode: 'semaphore'
 }
 
-/** Several exclusive locks, held together. `fence(tx, set.locks)` presents them all. */
+/** Several exclusive locks that are held together. `fence(tx, set.locks)` checks all their tokens. */
 export interface LockSet extends AsyncDisposable {
-  /** In the order in which they were acquired: ascending by name. */
+  /** Sorted by name, which is the order in which they were acquired. */
   readonly locks: readonly ExclusiveLock[]
-  /** Fires with the first of the locks' signals. */
+  /** Fires as soon as any of the locks is lost or released. */
   readonly signal: AbortSignal
   isHeld(): boolean
-  /** Releases all. True when all were still held. */
+  /** Releases all locks. Returns true if all of them were still held. */
   release(): Promise<boolean>
 }

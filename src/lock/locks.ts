@@ -24,10 +24,13 @@ import type { ExclusiveLock, HeldLock, LockSet, SemaphorePermit, SharedLock } fr
 import { toLockSet } from './lock-set.ts'
 import type { LockKeeper } from './renewal.ts'
 import { storeLocks } from './store/store-engine.ts'
-import { take } from './take.ts'
+import { type LockWait, take } from './take.ts'
 
 export interface LocksOptions {
-  /** A label that the names of holders begin with. Two processes with the same label are different holders. Default: host and process id. */
+  /**
+   * The prefix of this process's holder names. Two processes with the same prefix are still different
+   * holders. Default: host and process id.
+   */
   readonly owner?: string
   readonly log?: Logger
 }
@@ -51,21 +54,27 @@ export interface SemaphoreOptions extends AcquireLockOptions {
 /**
  * Locks that many processes share through one engine.
  *
- * Guarantee: within the limits of the engine, an exclusive lock has one holder at a time, and each holder has a higher token
- * than the previous holders. Requests are served in the order of arrival. A killed holder's lock is free within its `ttlMs`.
- * A holder that was paused beyond its lease is stopped only by `fence(tx, lock)` in the transaction that writes.
+ * Guarantee: within the limits of the engine, an exclusive lock has one holder at a time, and each holder has
+ * a higher token than the previous holders. Requests are served in the order of arrival. A killed holder's
+ * lock is free within its `ttlMs`. A holder that was paused beyond its lease is stopped only by
+ * `fence(tx, lock)` in the transaction that writes.
  */
 export interface Locks extends AsyncDisposable {
   readonly engine: LockEngine
   /**
-   * Waits for the exclusive lock. Several names are acquired in ascending order, so that two callers cannot deadlock.
-   * @throws LOCK_NOT_ACQUIRED, LOCK_QUEUE_FULL, LOCK_ENGINE_UNAVAILABLE, LOCK_ENGINE_UNUSABLE, CONFIG_INVALID, the signal's reason
+   * Waits for the exclusive lock. Several names are acquired in ascending order, so that two callers cannot
+   * deadlock.
+   * @throws LOCK_NOT_ACQUIRED, LOCK_QUEUE_FULL, LOCK_ENGINE_UNAVAILABLE, LOCK_ENGINE_UNUSABLE,
+   *   CONFIG_INVALID, the signal's reason
    */
   acquire(name: string, options?: AcquireLockOptions): Promise<ExclusiveLock>
   acquire(names: readonly string[], options?: AcquireLockOptions): Promise<LockSet>
   /** Returns the exclusive lock if it has no holder and no waiter. */
   tryAcquire(name: string, options?: TryAcquireOptions): Promise<ExclusiveLock | undefined>
-  /** Waits for a lock that other readers may hold too. A waiting exclusive request goes before later shared requests. */
+  /**
+   * Waits for a lock that other readers may hold too. A waiting exclusive request goes before later shared
+   * requests.
+   */
   acquireShared(name: string, options?: AcquireLockOptions): Promise<SharedLock>
   tryAcquireShared(name: string, options?: TryAcquireOptions): Promise<SharedLock | undefined>
   acquirePermit(name: string, options: SemaphoreOptions): Promise<SemaphorePermit>
@@ -74,14 +83,15 @@ export interface Locks extends AsyncDisposable {
     options: Omit<SemaphoreOptions, 'waitMs'>,
   ): Promise<SemaphorePermit | undefined>
   /**
-   * Returns the held locks of all processes, sorted by name: at most `limit` (default 1,000). `list`, `show` and
-   * `forceRelease` take ten seconds at most.
+   * Returns the held locks of all processes, sorted by name: at most `limit` (default 1,000). `list`, `show`
+   * and `forceRelease` take ten seconds at most.
    * @throws LOCK_ENGINE_UNAVAILABLE, LOCK_ENGINE_UNUSABLE
    */
   list(options?: { readonly limit?: number }): Promise<LockInfo[]>
   show(name: string): Promise<LockInfo | undefined>
   /**
-   * Removes all current holders, or only `holder`. Their `signal` fires at the next renewal. Until then only `fence` stops them.
+   * Removes all current holders, or only `holder`. A removed holder's `signal` fires at its next renewal.
+   * Until then, only `fence` can stop its writes.
    * @throws LOCK_ENGINE_UNAVAILABLE with outcome `unknown`, LOCK_ENGINE_UNUSABLE
    */
   forceRelease(name: string, options?: { readonly holder?: string }): Promise<LockInfo | undefined>
@@ -117,7 +127,7 @@ function isEngine(engine: unknown): Check {
   return (
     hasMethods('', engine, '', 'ask', 'release') === true ||
     isStore(engine) === true ||
-    `the first argument must be a store, or an engine as redisLocks, etcdLocks and zookeeperLocks make, got ${show(engine)}`
+    `the first argument must be a store, or an engine from redisLocks, etcdLocks or zookeeperLocks, got ${show(engine)}`
   )
 }
 
@@ -223,7 +233,7 @@ class LocksOn implements Locks {
     checkArguments(
       'locks.acquire',
       ...Array.from(names, (name) => isName('each name', name)), // `map` would skip holes.
-      new Set(names).size === names.length || 'names must be without duplicates',
+      new Set(names).size === names.length || 'names must not contain duplicates',
     )
     const endMs = clock.monotonic() + options.waitMs
     const locks: ExclusiveLock[] = []
@@ -246,26 +256,25 @@ class LocksOn implements Locks {
     { ttlMs, waitMs, signal }: Waiting,
     contact?: Contact,
   ): Promise<L> {
-    const lock = await this.#take(this.#request('locks.acquire', name, kind, ttlMs), waitMs, signal, contact)
+    const lock = await this.#take(this.#request('locks.acquire', name, kind, ttlMs), {
+      waitMs,
+      signal,
+      contact,
+    })
     if (lock === undefined) throw new HoldfastError('LOCK_NOT_ACQUIRED', { name, waitMs })
     return lock as L
   }
 
   #try<L extends HeldLock>(name: string, kind: Kind, { ttlMs, signal }: Omit<Waiting, 'waitMs'>) {
-    return this.#take(this.#request('locks.tryAcquire', name, kind, ttlMs), 0, signal) as Promise<
+    return this.#take(this.#request('locks.tryAcquire', name, kind, ttlMs), { waitMs: 0, signal }) as Promise<
       L | undefined
     >
   }
 
-  #take(
-    request: LockRequest,
-    waitMs: number,
-    signal: AbortSignal | undefined,
-    contact?: Contact,
-  ): Promise<HeldLock | undefined> {
-    const run = () => asOwnWork(() => take(this.#keeper, request, waitMs, signal, contact))
-    // A candidate waits for as long as another one leads, which is not contention.
-    if (contact !== undefined) return run()
+  #take(request: LockRequest, options: LockWait): Promise<HeldLock | undefined> {
+    const run = () => asOwnWork(() => take(this.#keeper, request, options))
+    // Election candidates are not traced: they wait for a whole term, which would look like contention.
+    if (options.contact !== undefined) return run()
     const call = { name: request.name, mode: request.mode, engine: this.engine.name }
     return channels.lock.trace(call, run, (lock) => ({ acquired: lock !== undefined }))
   }

@@ -22,29 +22,34 @@ import type { Store } from '../store/store.ts'
 export interface OwnershipOptions {
   /** Processes with the same name divide the keys among themselves. */
   readonly name: string
-  /** At most 4,096 keys, the same in every process. Alternatively, `partitions` creates the keys 0, 1, 2, … */
+  /**
+   * At most 4,096 keys, the same in every process. Alternatively, `partitions` creates the keys 0, 1, 2, …
+   */
   readonly keys?: readonly string[]
   readonly partitions?: number
   /** Called for each gained key. Start the work here, but do not wait for its end. */
   readonly onGained: (owned: Owned) => void
-  /** Called before a key moves to another process. Accept no new work, and resolve when the work in flight has ended. */
+  /**
+   * Called before a key moves to another process. Accept no new work, and resolve when the work in flight has
+   * ended.
+   */
   readonly onDrain?: (owned: Owned) => void | Promise<void>
   readonly onLost?: (owned: Owned) => void
-  /** Default 10,000. A killed owner's keys are taken over within this time and one poll. */
+  /** Default 10,000. A killed owner's keys are taken over within this time plus one polling interval. */
   readonly ttlMs?: number
-  /** Limit of `onDrain`. Default 5,000. */
+  /** The time limit of `onDrain`. Default 5,000. */
   readonly drainMs?: number
   readonly autostart?: boolean
   readonly log?: Logger
   readonly signal?: AbortSignal
 }
 
-/** A key that this process owns. `fence(tx, owned)` presents its epoch where a write lands. */
+/** A key that this process owns. Call `fence(tx, owned)` to protect a write against former owners. */
 export interface Owned extends FencedLock {
   readonly key: string
   /** The epoch of the lease. Each takeover raises it. */
   readonly token: bigint
-  /** Fires before the lease can have ended at the store, and when the key is given up. */
+  /** Fires when the key is released or lost, and always before its lease can expire in the store. */
   readonly signal: AbortSignal
   isHeld(): boolean
 }
@@ -57,9 +62,9 @@ export interface Ownership extends Omit<LeaseKeeper, 'held'> {
 /**
  * Spreads keys or partitions fairly over the live processes, and rebalances when one joins or leaves.
  *
- * Guarantee: that of the base's lease, which relays and consumers use too. A key has one owner by the store's clock, each
- * under a higher epoch; of two that both believe to own it, the writes of the older one are refused by `fence(tx, owned)`
- * once the newer one has written. Migrate `leaseTables`.
+ * Each key is a lease, so the store needs `leaseTables`. A key has at most one owner according to the store's
+ * clock, and each new owner has a higher epoch. After the new owner has written through `fence(tx, owned)`,
+ * the fence refuses the former owner.
  */
 export function ownership(store: Store, options: OwnershipOptions): Ownership {
   checkArguments('ownership', isStore(store))
@@ -125,6 +130,6 @@ const Options = v.pipe(
   } satisfies EntriesOf<OwnershipOptions>),
   v.check(
     ({ keys, partitions }) => (keys === undefined) !== (partitions === undefined),
-    'give either keys or partitions',
+    'pass either keys or partitions',
   ),
 )

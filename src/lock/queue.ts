@@ -1,21 +1,28 @@
+/**
+ * A lock is a queue of requests in arrival order. One rule, `holdsAt`, decides which entries hold the lock.
+ * It covers exclusive locks (limit 1), semaphores (limit = permits) and shared locks (no limit).
+ *
+ * The rule considers earlier waiters as well as holders. Otherwise a steady stream of readers could overtake
+ * a waiting writer forever. See docs/design/0003-locks.md.
+ */
 import type { LockEntryInfo, LockInfo, LockMode } from './engine.ts'
 
-/** An entry as the rule needs it. */
 export interface QueueEntry {
   readonly holder: string
   readonly mode: LockMode
   readonly limit: number
 }
 
-/** The most entries of one queue that an engine rewrites as a whole. */
+/** The maximum length of a queue in the store and in Redis, which rewrite the whole queue on a change. */
 export const ENTRIES_MAX = 1_000
-/** What an engine writes down for a limit of `Infinity`. */
+/** Engines store this number in place of a limit of `Infinity`. */
 export const LIMIT_MAX = 1_000_000_000
 
 /**
- * True when the entry at `index` holds: all before it have its mode, and they are fewer than its limit.
+ * Returns true if the entry at `index` holds the lock: all earlier entries have the same mode, and their
+ * number is below the entry's limit.
  *
- * Then each of those before holds as well, as long as one name is used with one limit. Pure.
+ * The earlier entries then hold the lock too, provided that all callers use the same limit.
  */
 export function holdsAt(queue: readonly QueueEntry[], index: number): boolean {
   const me = queue[index]
@@ -24,18 +31,18 @@ export function holdsAt(queue: readonly QueueEntry[], index: number): boolean {
   return true
 }
 
-/** The entry to wait for: when it goes, asking again is worth it. Undefined when `index` holds. */
+/** Returns the index of the entry that a waiter should watch, or undefined if it already holds the lock. */
 export function predecessorOf(queue: readonly QueueEntry[], index: number): number | undefined {
   if (holdsAt(queue, index)) return undefined
   const me = queue[index]
   if (me?.mode === 'shared') {
-    // The last that is not a reader: readers before this one come and go without changing anything for it.
+    // Watch the nearest earlier entry of another mode, because readers do not block each other.
     for (let i = index - 1; i >= 0; i--) if (queue[i]?.mode !== 'shared') return i
   }
   return index - 1
 }
 
-/** Parts a queue into those who hold and those who wait. */
+/** Splits a queue into holders and waiters. */
 export function describeQueue(name: string, queue: readonly (QueueEntry & LockEntryInfo)[]): LockInfo {
   const info = queue.map(({ holder, mode, token, ageMs, leftMs }) => ({ holder, mode, token, ageMs, leftMs }))
   return {
@@ -45,7 +52,10 @@ export function describeQueue(name: string, queue: readonly (QueueEntry & LockEn
   }
 }
 
-/** Returns the lock with only this holder, or undefined if it does not hold the lock. Without `holder`, returns `info`. */
+/**
+ * Narrows `info` to one holder. Returns undefined if `holder` does not hold the lock, and `info` unchanged if
+ * `holder` is undefined.
+ */
 export function heldBy(info: LockInfo | undefined, holder: string | undefined): LockInfo | undefined {
   if (info === undefined || holder === undefined) return info
   const holders = info.holders.filter((entry) => entry.holder === holder)

@@ -1,3 +1,27 @@
+/**
+ * Renews a held lock, and decides when it is lost.
+ *
+ * The holder's process renews its locks automatically. All locks of one `createLocks` share a timer
+ * (`Tenures`). When a third of `ttlMs` has passed, the timer calls `onDue`, which sends `engine.renew`. A
+ * renewal times out after another third of `ttlMs`. Failed renewals are retried with back-off until the
+ * deadline.
+ *
+ * The deadline (`usableUntilMs`) is 90% of `ttlMs` after the last successful request or renewal was sent. It
+ * is measured on the local monotonic clock. The holder therefore stops before the engine can expire the lock.
+ *
+ * A lock ends in one of three ways:
+ * - The deadline passes, because renewals failed or the process was paused or busy.
+ * - A renewal finds that the entry is gone: it expired, an operator released it, or the engine lost it.
+ * - The application calls `release` or `locks.close`.
+ *
+ * In each case `signal` fires with LOCK_LOST, `isHeld` returns false, and renewals stop. This is final: a
+ * late reply to a renewal does not revive the lock. If the process is killed, the engine frees the lock
+ * within `ttlMs`.
+ *
+ * A process can be paused between `isHeld` and a write, while another process acquires the lock. Only `fence`
+ * can refuse that write. The base class `Tenure`, which leases use too, implements the deadline and the
+ * signal.
+ */
 import { backoffMs } from '../core/backoff.ts'
 import { asOwnWork } from '../core/channels.ts'
 import { HoldfastError } from '../core/errors.ts'
@@ -57,7 +81,7 @@ export class KeptLock extends Tenure implements HeldLock {
     return this.#releasing
   }
 
-  /** Never rejects, so that it does not hide an error of the block. */
+  /** Never rejects, so that a failed release cannot hide an error from the `await using` block. */
   async [Symbol.asyncDispose](): Promise<void> {
     await this.release().catch((error: unknown) => {
       this.#keeper.log.warn('could not release a lock; it expires by itself', { lock: this.name, error })
@@ -95,7 +119,7 @@ export class KeptLock extends Tenure implements HeldLock {
     this.end('it was released')
     const { engine } = this.#keeper
     try {
-      // A lock that has ended here may still exist at the engine.
+      // Send the release even if the lock was lost, because its entry may still exist at the engine.
       const existed = await within(
         engine.clock,
         Math.min(ANSWER_MS, this.ttlMs),

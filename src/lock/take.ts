@@ -11,21 +11,29 @@ import type { HeldLock } from './held-lock.ts'
 import { KeptLock, type LockKeeper } from './renewal.ts'
 import { ANSWER_MS, withdraw } from './withdraw.ts'
 
-/** A request has this long for its reply, even if `waitMs` ends sooner. */
+/** The minimum time to wait for a reply, even if `waitMs` ends sooner. */
 const ANSWER_LEAST_MS = 1_000
 
+export interface LockWait {
+  readonly waitMs: number
+  readonly signal: AbortSignal | undefined
+  readonly contact?: Contact | undefined
+}
+
 /**
- * Requests the lock until it is held or `waitMs` has passed: after each wake-up, and when an earlier entry may have expired.
+ * Requests the lock until it is granted or `waitMs` has passed. With `waitMs` 0, sends only one request.
  *
- * Returns undefined if the lock was not free in time. No entry is then left at the engine. With `waitMs` 0 it sends one request.
+ * The first request joins the queue. It is repeated after a wake-up, after an error, and when an earlier
+ * entry may have expired. Repeating is safe, because the engine recognizes the holder and keeps its position.
+ *
+ * Returns undefined if the lock was not free in time. An unsuccessful call withdraws its entry, which would
+ * otherwise block later requests until it expires.
  * @throws LOCK_ENGINE_UNAVAILABLE, LOCK_QUEUE_FULL, errors that a retry cannot fix, the signal's reason
  */
 export async function take(
   keeper: LockKeeper,
   request: LockRequest,
-  waitMs: number,
-  signal: AbortSignal | undefined,
-  contact?: Contact,
+  { waitMs, signal, contact }: LockWait,
 ): Promise<HeldLock | undefined> {
   throwIfAborted(signal)
   const { engine, log, tenures } = keeper
@@ -72,7 +80,7 @@ export async function take(
         } else if (answer.kind === 'refused') return undefined
         else if (answer.kind === 'full')
           throw new HoldfastError('LOCK_QUEUE_FULL', { name: request.name, entriesMax: answer.entriesMax })
-        // Asking again also keeps the place in the queue.
+        // Repeating the request also renews the waiter's entry.
         else pauseMs = Math.max(1, Math.min(answer.lookInMs, request.ttlMs / 3))
       } catch (error) {
         if (signal?.aborted) break

@@ -9,9 +9,9 @@ export const ANSWER_MS = 5_000
 /** How long a failed `acquire` waits for the removal of its entry before it reports the outcome `unknown`. */
 const WITHDRAW_MS = 2_000
 
-/** The state in which an `acquire` ended. */
+/** The state of an `acquire` that ended without the lock. */
 export interface UnfinishedAcquire {
-  /** The error of its last request. */
+  /** The error of the last request, if it failed. */
   readonly failure: unknown
   /** The request that may still be in flight. */
   readonly asking: Promise<unknown> | undefined
@@ -19,8 +19,11 @@ export interface UnfinishedAcquire {
 }
 
 /**
- * Removes the entry of an `acquire` that did not get the lock. Returns undefined if only the time had run out.
- * @throws the signal's reason; an error that a retry cannot fix; LOCK_ENGINE_UNAVAILABLE, `not-applied` if the entry is gone
+ * Removes the entry of an `acquire` that did not get the lock. Returns undefined if `waitMs` passed without
+ * an error.
+ * @throws the signal's reason, or an error that a retry cannot fix
+ * @throws LOCK_ENGINE_UNAVAILABLE, with outcome `not-applied` if the entry was removed and otherwise
+ *   `unknown`
  */
 export async function withdraw(
   engine: LockEngine,
@@ -43,8 +46,8 @@ export async function withdraw(
 }
 
 /**
- * Retries until the entry would have expired, even after the caller has stopped waiting. A request in flight may reach the
- * engine after the first removal, so the removal is repeated when that request has ended.
+ * Retries until the entry would have expired, even after the caller has stopped waiting. A request in flight
+ * may reach the engine after the first removal, so the removal is repeated when that request has ended.
  */
 async function remove(
   engine: LockEngine,

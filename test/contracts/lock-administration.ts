@@ -1,20 +1,20 @@
 import type { Locks } from '../../src/lock/index.ts'
 import type { TestKit } from '../../src/testing/test-kit.ts'
 
-/** What the suite around it has opened: two engines on one server, as two processes would, and a name of this test's own. */
+/** The fixture of one test: two clients of the same server, and a unique lock name. */
 export interface AdministeredLocks {
   readonly a: Locks
   readonly b: Locks
   readonly lockName: string
   readonly options: { readonly ttlMs: number; readonly waitMs: number }
-  /** Waits until so many wait for the lock. */
+  /** Resolves when the lock has `count` waiters. */
   waiting(count: number): Promise<void>
   until(what: string, condition: () => Promise<boolean>): Promise<void>
 }
 
-/** What those who operate may ask of every engine: list, show, release by force. */
+/** Registers the tests of the operator functions: `list`, `show` and `forceRelease`. */
 export function describeLockAdministration({ it, expect }: TestKit, opened: () => AdministeredLocks): void {
-  it('shows who holds and who waits, in the order of arrival, with token, mode, age and what is left', async () => {
+  it('shows holders and waiters in arrival order, with token, mode, age and remaining time', async () => {
     const { a, b, lockName, options, waiting } = opened()
     const lock = await a.acquire(lockName, options)
     const next = b.acquire(lockName, options)
@@ -38,7 +38,7 @@ export function describeLockAdministration({ it, expect }: TestKit, opened: () =
     await (await reader).release()
   })
 
-  it('lists locks ascending by name, as many as asked for', async () => {
+  it('lists locks sorted by name, up to the limit', async () => {
     const { a, b, lockName, options } = opened()
     const names = ['c', 'a', 'b'].map((end) => `${lockName} ${end}`)
     const locks = await Promise.all(names.map((one) => a.acquire(one, options)))
@@ -49,7 +49,7 @@ export function describeLockAdministration({ it, expect }: TestKit, opened: () =
     expect((await b.list()).filter(({ name }) => names.includes(name))).toEqual([])
   })
 
-  it('a lock that is taken away by force is lost to its holder and goes to the next', async () => {
+  it('forceRelease aborts the holder and grants the lock to the next waiter', async () => {
     const { a, b, lockName, options, waiting, until } = opened()
     const lock = await a.acquire(lockName, options)
     const next = b.acquire(lockName, options)
@@ -62,7 +62,7 @@ export function describeLockAdministration({ it, expect }: TestKit, opened: () =
     await (await next).release()
   })
 
-  it('all who hold together lose it together by force', async () => {
+  it('forceRelease removes all holders of a shared lock', async () => {
     const { a, b, lockName, options, waiting } = opened()
     const readers = [await a.acquireShared(lockName, options), await b.acquireShared(lockName, options)]
     const writer = a.acquire(lockName, options)
@@ -104,7 +104,7 @@ export function describeLockAdministration({ it, expect }: TestKit, opened: () =
     expect(await (await next).release()).toBe(true)
   })
 
-  it('what nobody holds is neither shown nor released', async () => {
+  it('show and forceRelease return undefined for a free lock', async () => {
     const { a, b, lockName, options } = opened()
     expect(await b.show(lockName)).toBeUndefined()
     expect(await b.forceRelease(lockName)).toBeUndefined()

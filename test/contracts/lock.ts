@@ -1,5 +1,4 @@
 import { randomUUID } from 'node:crypto'
-import { checkArguments, isDuration, optionsOf } from '../../src/core/arguments.ts'
 import {
   createLocks,
   type HeldLock,
@@ -12,27 +11,27 @@ import { checkSuite, type TestKit } from '../../src/testing/test-kit.ts'
 import { codeOf } from './code-of.ts'
 import { describeLockAdministration } from './lock-administration.ts'
 
-/** One set-up of a lock engine, made for one test. */
+/** The fixture of one test. */
 export interface LockSetup {
-  /** One more engine on the same server, as another process would make one. The suite closes it. */
+  /** Opens another engine on the same server, to simulate another process. The suite closes the engine. */
   open(): Promise<LockEngine>
   dispose(): Promise<void>
 }
 
 export interface LockContractOptions {
-  /** A time to live that the engine grants exactly, as short as it can. */
+  /** A short time to live that the engine grants without rounding. */
   readonly ttlMs: number
-  /** False where the bound of `ttlMs` below which it is refused does not exist or is 1. */
+  /** A time to live that the engine refuses as too short. */
   readonly tooShortMs: number
   /** How many times each of eight contenders acquires the lock. */
   readonly rounds: number
-  /** False where the lease belongs to the session of the client, so that one that is not renewed goes on. Default true. */
+  /** Whether a lock expires without renewals. False if the client's session keeps it alive. Default true. */
   readonly endsUnrenewed?: boolean
 }
 
 const WAIT_MS = 20_000
 
-/** What every lock engine must do, run against a real server. Names are random, so a shared server is fine. */
+/** Registers the contract tests of a lock engine. Lock names are random, so tests can share a server. */
 export function describeLockContract(
   kit: TestKit,
   name: string,
@@ -40,8 +39,7 @@ export function describeLockContract(
   options: LockContractOptions,
 ): void {
   checkSuite('describeLockContract', kit, name, setUp, 'beforeEach', 'afterEach')
-  const { ttlMs, tooShortMs, rounds, endsUnrenewed = true } = optionsOf('describeLockContract', options)
-  checkArguments('describeLockContract', isDuration('ttlMs', ttlMs))
+  const { ttlMs, tooShortMs, rounds, endsUnrenewed = true } = options
   const { it, expect } = kit
   kit.describe(`lock contract: ${name}`, () => {
     let setup: LockSetup
@@ -63,7 +61,7 @@ export function describeLockContract(
       until(`${count} waiters`, async () => (await a.show(lockName))?.waiters.length === count)
     const options = { ttlMs, waitMs: WAIT_MS }
 
-    it('an exclusive lock has one holder; the next has a higher token', async () => {
+    it('grants an exclusive lock to one holder at a time, with increasing tokens', async () => {
       const first = await a.acquire(lockName, options)
       expect(first.isHeld()).toBe(true)
       expect(first.mode).toBe('exclusive')
@@ -79,7 +77,7 @@ export function describeLockContract(
       await second?.release()
     })
 
-    it('a throw releases at once', async () => {
+    it('releases the lock immediately if the block throws', async () => {
       const work = async (): Promise<void> => {
         await using _lock = await a.acquire(lockName, options)
         throw new Error('work failed')
@@ -90,7 +88,7 @@ export function describeLockContract(
       await lock?.release()
     })
 
-    it('those who wait are served in the order in which they came', async () => {
+    it('serves waiters in arrival order', async () => {
       let lock: HeldLock = await a.acquire(lockName, options)
       const served: number[] = []
       const tokens: bigint[] = [lock.token]
@@ -114,7 +112,7 @@ export function describeLockContract(
       expect(tokens).toEqual([...tokens].sort((x, y) => (x < y ? -1 : 1)))
     })
 
-    it('a wait that passes leaves nothing behind', async () => {
+    it('removes a waiter from the queue when it times out', async () => {
       const lock = await a.acquire(lockName, options)
       expect(await codeOf(b.acquire(lockName, { ttlMs, waitMs: 60 }))).toBe('LOCK_NOT_ACQUIRED')
       expect(await codeOf(b.acquire(lockName, { ttlMs, waitMs: 0 }))).toBe('LOCK_NOT_ACQUIRED')
@@ -122,7 +120,7 @@ export function describeLockContract(
       await lock.release()
     })
 
-    it('an aborted wait rejects with the reason and leaves nothing behind', async () => {
+    it('rejects an aborted wait with the reason of the signal, and removes the waiter', async () => {
       const lock = await a.acquire(lockName, options)
       const abort = new AbortController()
       const reason = new Error('enough')
@@ -135,7 +133,7 @@ export function describeLockContract(
       await lock.release()
     })
 
-    it('an abort while the question is under way leaves nothing behind', async () => {
+    it('leaves no entry after an abort while the request is in flight', async () => {
       const abort = new AbortController()
       const acquiring = codeOf(a.acquire(lockName, { ...options, signal: abort.signal }))
       abort.abort(new Error('at once'))
@@ -143,7 +141,7 @@ export function describeLockContract(
       expect(await a.show(lockName)).toBeUndefined()
     })
 
-    it('readers hold together; a writer waits for them and goes before later readers', async () => {
+    it('lets readers share the lock, and serves a waiting writer before later readers', async () => {
       const [one, two] = [await a.acquireShared(lockName, options), await b.acquireShared(lockName, options)]
       expect(await b.tryAcquire(lockName, { ttlMs })).toBeUndefined()
       const order: string[] = []
@@ -177,7 +175,7 @@ export function describeLockContract(
       await two.release()
     })
 
-    it('several names are taken together without a deadlock', async () => {
+    it('acquires several locks without a deadlock', async () => {
       const names = [`${lockName} x`, `${lockName} y`, `${lockName} z`]
       const turn = async (locks: Locks, order: readonly string[]): Promise<void> => {
         for (let i = 0; i < 3; i++) {
@@ -208,7 +206,7 @@ export function describeLockContract(
     })
 
     if (endsUnrenewed) {
-      it('who does not renew loses the lock, to the next with a higher token, and cannot renew it any more', async () => {
+      it('grants an expired lock to the next waiter, and refuses a late renewal', async () => {
         const request = requestOf(lockName, ttlMs)
         const answer = await a.engine.ask(request, { wait: true })
         if (answer.kind !== 'held') throw new Error(answer.kind)
@@ -222,7 +220,7 @@ export function describeLockContract(
       })
     }
 
-    it('asking twice is asking once, and a release takes back whatever stands', async () => {
+    it('treats a repeated request as one entry, and releases both holders and waiters', async () => {
       const request = requestOf(lockName, ttlMs)
       const first = await a.engine.ask(request, { wait: true })
       const again = await a.engine.ask(request, { wait: true })
@@ -240,7 +238,7 @@ export function describeLockContract(
 
     describeLockAdministration(kit, () => ({ a, b, lockName, options, waiting, until }))
 
-    it('any name will do', async () => {
+    it('accepts special characters in lock names', async () => {
       const names = ['a\'b"c\\d', 'a/b', 'a', 'a/', '../x', '%2F', 'ключ 🔒', '{x}', '*', 'a\nb', ' ']
       for (const odd of names.map((text) => `${lockName}${text}`)) {
         const lock = await a.acquire(odd, options)
@@ -303,7 +301,7 @@ function requestOf(name: string, ttlMs: number): LockRequest {
 async function until(what: string, condition: () => Promise<boolean>): Promise<void> {
   const endMs = performance.now() + WAIT_MS
   while (!(await condition())) {
-    if (performance.now() > endMs) throw new Error(`gave up waiting for ${what}`)
+    if (performance.now() > endMs) throw new Error(`timed out waiting for ${what}`)
     await new Promise((resolve) => setTimeout(resolve, 5))
   }
 }

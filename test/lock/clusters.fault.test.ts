@@ -1,10 +1,11 @@
 /**
- * Three contenders with one lock in a cluster of three nodes, while its leader is killed, a node is cut off, a holder is
- * stopped beyond its lease, and the wall clock of one contender is an hour ahead. What was written through the guard is the
- * history that is checked. HOLDFAST_TEST_LOCK_ROUNDS repeats the faults; one round is the short form.
+ * Three processes compete for one lock on a three-node cluster. The test kills the cluster's leader, isolates
+ * a node and pauses a holder beyond its lease. The wall clocks of two processes are wrong by an hour. At the
+ * end, the test checks the order of all fenced writes. HOLDFAST_TEST_LOCK_ROUNDS repeats the faults (default
+ * 1).
  *
- * The clusters are those that HOLDFAST_TEST_ETCD_CLUSTER and HOLDFAST_TEST_ZOOKEEPER_CLUSTER name, else they are started
- * here. What cannot be done to a given cluster is reported as skipped.
+ * The test starts its own clusters, unless HOLDFAST_TEST_ETCD_CLUSTER or HOLDFAST_TEST_ZOOKEEPER_CLUSTER is
+ * set. Faults that cannot be injected into an external cluster are reported as skipped.
  */
 import { randomUUID } from 'node:crypto'
 import { postgres } from 'holdfast/postgres'
@@ -26,8 +27,8 @@ describe.each(['etcd', 'zookeeper'] as const)('%s', (kind) => {
   describeWithCluster(kind, `three nodes of ${kind}`, ({ breakable, ttlMs, open }) => {
     const faults = breakable ? 'kills, a partition, a pause' : 'a pause'
     if (!breakable)
-      it.skip('keep them through kills and a partition (skipped: HOLDFAST_TEST_CLUSTER_COMMAND is not set)', () => {})
-    it(`keep guarded writes in the order of tokens through ${faults} and a skewed clock`, {
+      it.skip('keep fenced writes in token order through kills and a partition (skipped: HOLDFAST_TEST_CLUSTER_COMMAND is not set)', () => {})
+    it(`keep fenced writes in token order through ${faults} and a skewed clock`, {
       timeout: 240_000 + 120_000 * ROUNDS,
     }, async () => {
       await using database = await freshPool()
@@ -51,7 +52,7 @@ describe.each(['etcd', 'zookeeper'] as const)('%s', (kind) => {
             sql`select token, holder from written order by n`,
           )
         ).map((row) => ({ token: BigInt(row.token), holder: row.holder }))
-      /** Each of them, from now on. */
+      /** Waits until every contender has written again. */
       const progress = async (what: string): Promise<void> => {
         const before = contenders.map(({ lines }) => lines.length)
         try {
@@ -81,7 +82,7 @@ describe.each(['etcd', 'zookeeper'] as const)('%s', (kind) => {
           },
         )) as { token: string }
         await until(async () => (await written()).some((write) => write.token > BigInt(token)), {
-          what: 'a successor of the holder that is stopped to write',
+          what: 'the next holder to write',
         })
         expect(others.some(({ lines }) => lines.length > 0)).toBe(true)
         sleeper.thaw()
@@ -98,7 +99,7 @@ describe.each(['etcd', 'zookeeper'] as const)('%s', (kind) => {
 
       const history = await written()
       expect(checkGuardedWrites(history)).toEqual([])
-      // Each was confirmed once, and none that was refused is there.
+      // No token was written twice, and every confirmed write is stored.
       const confirmed = contenders.flatMap(({ lines }) => lines.filter((line) => line.did === 'wrote'))
       expect(new Set(history.map((write) => write.token)).size).toBe(history.length)
       const tokens = new Set(history.map((write) => `${write.token}`))
@@ -108,7 +109,7 @@ describe.each(['etcd', 'zookeeper'] as const)('%s', (kind) => {
   })
 })
 
-/** One node after the other: the majority goes on. */
+/** Kills one node and later isolates one node, so that a majority is always available. */
 async function breakNodes(cluster: Cluster, progress: (what: string) => Promise<void>): Promise<void> {
   const leader = await cluster.leader()
   await leader.kill()

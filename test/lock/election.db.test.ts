@@ -19,7 +19,7 @@ describe.each(stores)('on $name', ({ open }) => {
   const untilAborted = (term: Term) =>
     new Promise<void>((resolve) => term.signal.addEventListener('abort', () => resolve(), { once: true }))
 
-  it('work that is no function is refused, and not tried again and again', () => {
+  it('throws immediately if the work is not a function', () => {
     expect(() => election(createLocks(store), 'reports').run(undefined as never)).toThrow(
       'work must be a function',
     )
@@ -34,7 +34,7 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(write).not.toHaveBeenCalled()
   })
 
-  it('reports the outage of a follower in its health and in one line', async () => {
+  it('a follower reports an outage in its health and logs it once', async () => {
     await using leader = election(createLocks(store), 'reports').run(untilAborted)
     await until(() => leader.term)
     const write = vi.fn()
@@ -50,14 +50,14 @@ describe.each(stores)('on $name', ({ open }) => {
     await until(() => follower.health().state === 'working')
   })
 
-  it('treats the owner of another part as a label', async () => {
+  it('creates a distinct owner even if the label is the owner of another keeper', async () => {
     const options = { scope: 's', names: ['0'], onGained: () => {}, autostart: false }
     await using first = keepLeases(store, options)
     await using second = keepLeases(store, { ...options, owner: first.owner })
     expect(second.owner).not.toBe(first.owner)
   })
 
-  it('one candidate leads at a time; resigning and handing over go to the next, under a higher token', async () => {
+  it('elects one leader at a time, and each new leader has a higher token', async () => {
     const locks = createLocks(store)
     const vote = election(locks, 'reports', { lookEveryMs: 20 })
     const terms: string[] = []
@@ -100,11 +100,11 @@ describe.each(stores)('on $name', ({ open }) => {
     const tokens = terms.filter((line) => !line.includes('ends')).map((line) => Number(line.split(' ')[1]))
     expect(new Set(tokens).size).toBe(3)
     expect(tokens).toEqual([Number(first.token), Number(next?.token), Math.max(...tokens)])
-    // Nobody began before the one before had ended.
+    // Each term started after the previous term had ended.
     expect(terms.map((line) => line.includes('ends'))).toEqual([false, true, false, true, false])
   })
 
-  it('a leader whose lock is taken away is told; work that throws ends the term', async () => {
+  it('ends a term if the lock is released by force or the work throws', async () => {
     const locks = createLocks(store)
     const vote = election(locks, 'e', { ttlMs: 300 })
     await using a = vote.run(untilAborted, { pauseMs: 1 })
@@ -126,7 +126,7 @@ describe.each(stores)('on $name', ({ open }) => {
     expect(await vote.leader()).toBeUndefined()
   })
 
-  it('partitions are shared out, rebalanced on join and leave, and no two owners pass the guard', async () => {
+  it('rebalances partitions when a process joins or leaves, and fences out former owners', async () => {
     const gained: Owned[] = []
     const join = (): ReturnType<typeof ownership> =>
       ownership(store, { name: 'mail', partitions: 4, ttlMs: 2_000, onGained: (owned) => gained.push(owned) })

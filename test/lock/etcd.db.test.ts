@@ -29,7 +29,7 @@ describeWith(await etcdServer(), 'etcd', (url) => {
     { ttlMs: 2_000, tooShortMs: 1_999, rounds: 4 },
   )
 
-  it('tells what is left of each lease, in whole seconds rounded up, of one lock and in the list', async () => {
+  it('show and list report the remaining time of each lease, rounded up to whole seconds', async () => {
     const client = new Etcd3({ hosts: url })
     const locks = createLocks(etcdLocks(client, { prefix: `left/${randomUUID()}/` }))
     try {

@@ -1,4 +1,4 @@
-/** The guard: in TypeScript, as SQL, and over HTTP, on both stores. */
+/** Tests fencing in TypeScript, in SQL and over HTTP, on both stores. */
 import { readFileSync } from 'node:fs'
 import express from 'express'
 import { type Store, sql } from 'holdfast'
@@ -14,7 +14,7 @@ import { createLocks, type ExclusiveLock, type Locks } from 'holdfast/lock'
 import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { stores } from '../inbox/stores.ts'
 
-describe.each(stores)('the guard on $name', ({ name, open }) => {
+describe.each(stores)('fence on $name', ({ name, open }) => {
   let opened: Awaited<ReturnType<typeof open>>
   let store: Store
   let locks: Locks
@@ -41,7 +41,7 @@ describe.each(stores)('the guard on $name', ({ name, open }) => {
     )
 
   it('refuses a holder once its successor has written, and accepts the successor again', async () => {
-    expect(old.isHeld()).toBe(true) // it has not heard yet
+    expect(old.isHeld()).toBe(true) // the holder notices only at its next renewal
     expect(await codeOf(present(old))).toBe('fulfilled')
     expect(await codeOf(present(next))).toBe('fulfilled')
     expect(await codeOf(present(old))).toBe('STALE_FENCE')
@@ -50,37 +50,37 @@ describe.each(stores)('the guard on $name', ({ name, open }) => {
     expect(rows.map((row) => BigInt(row.token))).toEqual([next.token])
   })
 
-  it('refuses an equal token from another holder, as after lost data of an engine', async () => {
+  it('refuses an equal token from another holder, which can occur if an engine loses writes', async () => {
     await present(next)
     expect(
       await codeOf(present({ ...next, mode: 'exclusive', name: next.name, token: next.token, holder: 'b' })),
     ).toBe('STALE_FENCE')
   })
 
-  it('a token of another lock guards another resource', async () => {
+  it('treats each lock name as a separate resource', async () => {
     await present(next)
     await using other = await locks.acquire('invoice:43')
     expect(await codeOf(present(other))).toBe('fulfilled')
     expect(await codeOf(present(next))).toBe('fulfilled')
   })
 
-  it('takes several locks at once, and none that is shared', async () => {
+  it('accepts a list of exclusive locks and refuses a shared lock', async () => {
     await using set = await locks.acquire(['b', 'a'])
     await store.transaction((tx) => fence(tx, set.locks))
     await using reader = await locks.acquireShared('c')
-    // @ts-expect-error: a shared lock is not for the guard
+    // @ts-expect-error: fence does not accept a shared lock
     expect(await codeOf(store.transaction((tx) => fence(tx, reader)))).toBe('CONFIG_INVALID')
   })
 
   it.each([
-    ['none', []],
-    ['nothing among them', [null]],
-    ['nothing after a name', [{ mode: 'exclusive', name: 'a', token: 1n, holder: 'h' }, null]],
-  ])('a list with %s is refused, since it would guard nothing', async (_, list) => {
+    ['no locks', []],
+    ['only null', [null]],
+    ['null after a lock', [{ mode: 'exclusive', name: 'a', token: 1n, holder: 'h' }, null]],
+  ])('refuses a list with %s', async (_, list) => {
     expect(await codeOf(store.transaction((tx) => fence(tx, list as never)))).toBe('CONFIG_INVALID')
   })
 
-  it('is the same as SQL', async () => {
+  it('behaves the same when called through fenceSql', async () => {
     for (const text of fenceSql(store)) await store.execute(text)
     const call = (lock: FencedLock) =>
       store.transaction<unknown>((tx) =>
@@ -135,7 +135,7 @@ describe.each(stores)('the guard on $name', ({ name, open }) => {
   })
 })
 
-it('the SQL of docs/how-to/locks.md is what fenceSql gives', async () => {
+it('the SQL in docs/how-to/locks.md matches the output of fenceSql', async () => {
   const opened = await (stores[1] as (typeof stores)[1]).open()
   try {
     const page = readFileSync(new URL('../../docs/how-to/locks.md', import.meta.url), 'utf8')

@@ -81,7 +81,7 @@ describeWith(installed('redis-server'), 'acquire on Redis', () => {
     await expectNoRetry(redisLocks(connect(url)), message)
   })
 
-  it('leaves the queue if it may not subscribe', async () => {
+  it('leaves the queue if the user lacks the permission to subscribe', async () => {
     const client = connect(await forThisTest(ownRedis()))
     await client.call('acl', 'setuser', 'default', 'resetchannels')
     await using locks = createLocks(redisLocks(client))

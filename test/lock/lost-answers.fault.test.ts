@@ -1,6 +1,6 @@
 /**
- * The engine did what was asked, and its answer never came. Whatever `acquire` or `release` then says, nothing may be
- * left at the engine for longer than a lease, and nobody may be told of a lock that is not held.
+ * The engine executes a request, but its reply is lost. No entry may then remain for longer than its lease,
+ * and `acquire` must never return a lock that is not held.
  */
 import { randomUUID } from 'node:crypto'
 import { Etcd3 } from 'etcd3'
@@ -22,7 +22,7 @@ import { until } from '../support/wait.ts'
 interface Way {
   readonly name: string
   readonly server: Server
-  /** An engine over this address; `end` closes what belongs to it. */
+  /** Connects an engine to this address. `end` closes its client. */
   connect(address: string): Promise<{ engine: LockEngine; end: () => unknown }>
 }
 
@@ -63,7 +63,7 @@ const ways: Way[] = [
 ]
 const TTL_MS = 2_000
 
-/** The store has no server of its own among the shared ones: it is the tests' database. */
+/** Opens one client through a proxy and one direct client. PostgreSQL gets a fresh test database. */
 async function throughProxy(
   way: Way | 'PostgreSQL',
 ): Promise<{ locks: Locks; direct: Locks; proxy: TcpProxy }> {
@@ -109,19 +109,19 @@ function describeLostAnswers(
   isOneQuestion: boolean,
 ): void {
   describe(name, () => {
-    it('an acquire whose answer was lost with its connection is asked for again, and held once', async () => {
+    it('acquire retries after a lost reply and creates only one entry', async () => {
       const { locks, direct, proxy } = await open()
       const lockName = `lost ${randomUUID()}`
       await (await locks.acquire(lockName, bounds)).release()
       proxy.blackHole('down')
       const acquiring = locks.acquire(lockName, bounds)
-      acquiring.catch(() => {}) // seen below
+      acquiring.catch(() => {}) // awaited below
       if (isOneQuestion) {
         await until(async () => (await direct.show(lockName)) !== undefined, {
           what: 'the engine to grant it',
         })
       } else {
-        await new Promise((resolve) => setTimeout(resolve, 300)) // one of several questions has gone unanswered
+        await new Promise((resolve) => setTimeout(resolve, 300)) // lets the first request lose its reply
       }
       proxy.heal()
       proxy.cut()
@@ -136,7 +136,7 @@ function describeLostAnswers(
       expect(await direct.tryAcquire(lockName, { ttlMs: TTL_MS })).toBeDefined()
     })
 
-    it('an acquire that never hears says unknown, and leaves nothing beyond a lease', async () => {
+    it('acquire reports an unknown outcome if no reply arrives, and its entry expires', async () => {
       const { locks, direct, proxy } = await open()
       const lockName = `lost ${randomUUID()}`
       await (await locks.acquire(lockName, bounds)).release()
@@ -147,7 +147,7 @@ function describeLostAnswers(
       await next.release()
     })
 
-    it('a holder that has lost its connection is told before another can hold', async () => {
+    it('the signal of a disconnected holder fires before the next holder gets the lock', async () => {
       const { locks, direct, proxy } = await open()
       const lockName = `lost ${randomUUID()}`
       const lock = await locks.acquire(lockName, bounds)
@@ -159,7 +159,7 @@ function describeLostAnswers(
         toldBefore = lock.signal.aborted
         return got
       })
-      next.catch(() => {}) // seen below
+      next.catch(() => {}) // awaited below
       proxy.refuse()
       proxy.cut()
       expect(await told).toMatchObject({ code: 'LOCK_LOST' })
@@ -169,7 +169,7 @@ function describeLostAnswers(
       await (await next).release()
     })
 
-    it('a release whose answer was lost says unknown, and the lock is free', async () => {
+    it('release reports an unknown outcome after a lost reply, and the lock becomes free', async () => {
       const { locks, direct, proxy } = await open()
       const lockName = `lost ${randomUUID()}`
       const lock = await locks.acquire(lockName, bounds)

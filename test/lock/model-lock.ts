@@ -8,7 +8,7 @@ export interface ModelEntry {
   leftMs: number
 }
 
-/** A lock by the rule of docs/design/0003-locks.md, as a plain list. */
+/** An in-memory reference model of the queue that docs/design/0003-locks.md describes. */
 export class ModelLock {
   token = 0n
   #entries: ModelEntry[] = []

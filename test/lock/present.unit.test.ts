@@ -5,7 +5,7 @@ import { fence } from '../../src/fence/index.ts'
 
 const lock = { mode: 'exclusive', name: 'invoice:42', token: 7n, holder: 'host:1/3' } as const
 
-/** None of the three gets as far as a store, Redis or a header. */
+/** Validation must fail before these stubs are called. */
 const tx = { query: unreached, store: {} }
 const client = { eval: unreached, evalsha: unreached }
 const GUARDS = {
@@ -15,7 +15,7 @@ const GUARDS = {
 }
 
 function unreached(): never {
-  throw new Error('it was asked')
+  throw new Error('the stub must not be called')
 }
 
 describe.each(Object.entries(GUARDS))('%s', (_name, show) => {
@@ -29,11 +29,11 @@ describe.each(Object.entries(GUARDS))('%s', (_name, show) => {
     [{ ...lock, name: 'a\0b' }],
     [undefined],
     [null],
-  ])('refuses what orders nothing: case %#', async (given) => {
+  ])('refuses an invalid or non-exclusive lock: case %#', async (given) => {
     await expect(show(given)).rejects.toMatchObject({ code: 'CONFIG_INVALID', outcome: 'not-applied' })
   })
 })
 
-it('a lock of the right kind has its header', () => {
+it('fencingHeader encodes an exclusive lock', () => {
   expect(fencingHeader(lock)['Fencing-Token']).toBe('7; name="invoice%3A42"; holder="host%3A1%2F3"')
 })

@@ -1,6 +1,6 @@
 /**
- * Redis alone loses mutual exclusion on a failover to a replica that lacks the last grant. Both holders then believe that
- * they hold. The second has the higher token, so the guard refuses the first once the second has written.
+ * After a failover to a Redis replica that lacks the last grant, a lock has two holders. The second holder
+ * has the higher token. After it has written, the fence refuses the first holder.
  */
 import { fence } from 'holdfast/fence'
 import { createLocks } from 'holdfast/lock'
@@ -11,13 +11,13 @@ import { stores } from '../inbox/stores.ts'
 import { describeWith, findBinary, ownRedis, type Server } from '../support/servers.ts'
 import { until } from '../support/wait.ts'
 
-/** A server that the environment names is not ours to kill. */
+/** The test kills Redis, so it must start its own servers. */
 const server: Server =
   findBinary('redis-server') === undefined ? { missing: 'redis-server is not installed' } : { url: '' }
 
 describeWith(server, 'Redis with a replica', () => {
   it.each(['the first', 'the second'])(
-    'has two holders after a failover, and the guard then refuses the first when %s writes first',
+    'has two holders after a failover, and fences out the former holder (%s holder writes first)',
     async (first) => {
       const [primaryServer, replicaServer] = await Promise.all([ownRedis(), ownRedis()])
       if (primaryServer === undefined || replicaServer === undefined)
@@ -34,7 +34,7 @@ describeWith(server, 'Redis with a replica', () => {
         await until(async () => (await replica.info('replication')).includes('master_link_status:up'))
         await until(async () => (await replica.get('{holdfast}:token')) !== null)
 
-        // The replica no longer follows, as when the network between them fails a moment before the primary does.
+        // Stop the replication, as if the network failed shortly before the primary.
         await replica.replicaof('NO', 'ONE')
         const one = await before.acquire('account', { ttlMs: 60_000 })
         await primaryServer.kill()

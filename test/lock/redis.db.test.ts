@@ -58,7 +58,7 @@ describeWith(await redisServer(), 'Redis', (url) => {
     expect((await calls()) - before).toBe(2)
   })
 
-  it('after all data is lost, tokens are higher still, and a lost lock is noticed', async () => {
+  it('issues higher tokens after Redis has lost all data, and the former holder notices the loss', async () => {
     const [client, at] = [connect(), prefix()]
     const locks = createLocks(redisLocks(client, { prefix: at }))
     const lock = await locks.acquire('a', { ttlMs: 300 })
@@ -69,9 +69,9 @@ describeWith(await redisServer(), 'Redis', (url) => {
     await next.release()
   })
 
-  it('who is alone has a plain key with the lease as its expiry; a second request makes a queue of it', async () => {
+  it('stores a single holder as an expiring string, and converts it to a list for a second request', async () => {
     const [client, at] = [connect(), prefix()]
-    // A holder's name ends an entry, so one that ends like another is told apart.
+    // The scripts match holders by suffix, so use one label that ends with the other.
     const [locks, others] = ['b', 'a% b'].map((owner) =>
       createLocks(redisLocks(client, { prefix: at }), { owner }),
     ) as [Locks, Locks]
@@ -100,7 +100,7 @@ describeWith(await redisServer(), 'Redis', (url) => {
     expect(await client.exists(key)).toBe(0)
   })
 
-  it('a holder that asks again is answered as before, also when it is alone', async () => {
+  it('returns the same grant if the only holder repeats its request', async () => {
     const [client, at] = [connect(), prefix()]
     const engine = redisLocks(client, { prefix: at })
     const request = { name: 'a', holder: 'x', mode: 'exclusive', limit: 1, ttlMs: 500 } as const
@@ -118,7 +118,7 @@ describeWith(await redisServer(), 'Redis', (url) => {
     expect(await engine.release(request)).toBe(false)
   })
 
-  it('works on when the server has forgotten the scripts', async () => {
+  it('reloads its scripts after SCRIPT FLUSH', async () => {
     const client = connect()
     const locks = createLocks(redisLocks(client, { prefix: prefix() }))
     await (await locks.acquire('a')).release()
@@ -126,7 +126,7 @@ describeWith(await redisServer(), 'Redis', (url) => {
     await (await locks.acquire('a')).release()
   })
 
-  it('the guard for writes to Redis refuses a lower token and an equal one of another holder', async () => {
+  it('redisGuard refuses a lower token, and an equal token from another holder', async () => {
     const [client, at] = [connect(), prefix()]
     const guard = redisGuard(client, { prefix: at })
     const lock = (token: bigint, holder: string): FencedLock => ({

@@ -29,7 +29,7 @@ it.each([1, 10])('requests, renews and releases locks while transactions fill a 
 })
 
 function itForgetsRefusals(open: () => Promise<LockEngine>): void {
-  it('a refused tryAcquire leaves its holder in no map or set', async () => {
+  it('a refused tryAcquire does not leak its holder in a Map or Set', async () => {
     const [engine, name] = [await open(), randomUUID()]
     await using locks = createLocks(engine, { owner: 'refused' })
     for (let i = 0; i < 2; i++) await engine.ask(request(name), { wait: true })
@@ -72,7 +72,10 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) =>
   ),
 )
 
-/** Finds private collections too. Measuring the heap instead would need thousands of requests. */
+/**
+ * Returns every Map and Set that `work` adds to, including private fields. Finding a leak by measuring the
+ * heap would need thousands of requests.
+ */
 async function collectionsChangedBy(work: () => Promise<void>) {
   const changed: (Map<unknown, unknown> | Set<unknown>)[] = []
   const [set, add] = [Map.prototype.set, Set.prototype.add]

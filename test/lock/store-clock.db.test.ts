@@ -1,4 +1,4 @@
-/** A store whose clock is set back: no lease that the store has granted may end before its holder's own deadline. */
+/** If the store's clock is set back, a lock must not expire before its holder's deadline. */
 import { sql } from 'holdfast'
 import { storeLocks } from 'holdfast/lock'
 import { describe, expect, it } from 'vitest'
@@ -7,7 +7,7 @@ import { stores } from '../inbox/stores.ts'
 const HOUR_MS = 3_600_000
 
 describe.each(stores)('the clock of $name is set back by an hour', ({ open }) => {
-  it('and a lease that is renewed afterwards runs on', async () => {
+  it('a lock that is acquired and renewed afterwards stays held', async () => {
     await using opened = await open()
     const { store } = opened
     const engine = storeLocks(store)
@@ -15,7 +15,7 @@ describe.each(stores)('the clock of $name is set back by an hour', ({ open }) =>
       ({ name: 'a', holder, mode: 'exclusive', limit: 1, ttlMs: 10_000 }) as const
     await engine.ask(request('before'), { wait: true })
     await engine.release(request('before'))
-    // What the row looks like then: it was last changed in what is now the future.
+    // After the clock is set back, the row's last change lies in the future.
     await store.execute(sql`update ${store.table('lock')} set changed_ms = changed_ms + ${HOUR_MS}`)
 
     expect((await engine.ask(request('holder'), { wait: true })).kind).toBe('held')

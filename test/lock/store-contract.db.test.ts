@@ -1,4 +1,4 @@
-/** One database for all tests of a store, since their locks have random names. */
+/** The tests of each store share one database, because their locks have random names. */
 import { lockTables, storeLocks } from 'holdfast/lock'
 import { postgres } from 'holdfast/postgres'
 import { sqlite } from 'holdfast/sqlite'

@@ -1,6 +1,6 @@
 /**
- * Two statements on one lock at the same instant, from two pools. Both wait for the row, which a third connection has
- * locked, and PostgreSQL lets them in as they came: each pair runs in both orders.
+ * Runs two concurrent statements on one lock. A third connection locks the row until both statements wait for
+ * it. PostgreSQL then runs them in arrival order, so each pair can be tested in both orders.
  */
 import { randomUUID } from 'node:crypto'
 import { type Sql, type Store, sql } from 'holdfast'
@@ -39,7 +39,7 @@ beforeEach(async () => {
 
 type Call = () => Promise<unknown>
 
-/** Starts `first`, then `second` when that waits for the row; gives both answers. */
+/** Starts `first`, and starts `second` as soon as `first` waits for the row. Returns both results. */
 async function inOrder(first: Call, second: Call): Promise<[unknown, unknown]> {
   const blocker = await other.connect()
   try {
@@ -67,7 +67,9 @@ async function inOrder(first: Call, second: Call): Promise<[unknown, unknown]> {
 }
 
 const join = { wait: true }
-/** Returns the kind of the reply. A grant also has the rank of its token among those of this test. */
+/**
+ * Requests the lock. Returns the kind of the reply, and for a grant the rank of its token, as in `held 2`.
+ */
 const take = async (engine: LockEngine, asked: LockRequest): Promise<string> => {
   const answer = await engine.ask(asked, join)
   if (answer.kind !== 'held') return answer.kind
@@ -76,12 +78,15 @@ const take = async (engine: LockEngine, asked: LockRequest): Promise<string> => 
 }
 
 interface Meeting {
-  /** What one does to whom it is (`mine`), after `before`; the other takes the lock beside it. */
+  /** The operation of client `a`. It races with a new request (`theirs`) from client `b`. */
   readonly what: (mine: LockRequest) => Promise<unknown>
-  /** Brings the lock to where they meet; the answer of the one who has it by then. */
+  /** Prepares the lock before the race. */
   readonly before: (mine: LockRequest) => Promise<unknown>
-  /** Answers and row, with `mine` and `theirs` for the holders: what was asked first, and then the other. */
+  /**
+   * The expected result of `operation`, the reply to `b` and the stored holders, if `operation` runs first.
+   */
   readonly first: readonly [unknown, string, readonly string[]]
+  /** The same expectations if `operation` runs second. */
   readonly second: readonly [unknown, string, readonly string[]]
 }
 
@@ -92,13 +97,13 @@ const free = async (mine: LockRequest) => {
 }
 
 const meetings: Record<string, Meeting> = {
-  'another one, for a free lock': {
+  'another request for a free lock': {
     before: free,
     what: (mine) => take(a, mine),
     first: ['held 2', 'waiting', ['mine', 'theirs']],
     second: ['waiting', 'held 2', ['theirs', 'mine']],
   },
-  'another one, for a lock whose lease has ended': {
+  'another request for an expired lock': {
     before: async () => {
       await take(a, request(name))
       await passTime(store, TTL_MS + 1)
@@ -107,19 +112,19 @@ const meetings: Record<string, Meeting> = {
     first: ['held 2', 'waiting', ['mine', 'theirs']],
     second: ['waiting', 'held 2', ['theirs', 'mine']],
   },
-  'the release by its only holder': {
+  'a release by the only holder': {
     before: hold,
     what: (mine) => a.release(mine),
     first: [true, 'held 2', ['theirs']],
     second: [true, 'waiting', ['theirs']],
   },
-  'the renewal by its only holder': {
+  'a renewal by the only holder': {
     before: hold,
     what: async (mine) => (await a.renew(mine)) !== undefined,
     first: [true, 'waiting', ['mine', 'theirs']],
     second: [true, 'waiting', ['mine', 'theirs']],
   },
-  'the question of its only holder that is asked again': {
+  'a repeated request by the only holder': {
     before: hold,
     what: (mine) => take(a, mine),
     first: ['held 1', 'waiting', ['mine', 'theirs']],
@@ -133,26 +138,29 @@ const meetings: Record<string, Meeting> = {
   },
 }
 
-describe.each(Object.entries(meetings))('a second request meets %s', (_, { before, what, first, second }) => {
-  it.each(['comes after it', 'comes before it'])('and %s', async (order) => {
-    const [mine, theirs] = [request(name), request(name)]
-    await before(mine)
-    const one = () => what(mine)
-    const two = () => take(b, theirs)
-    const after = order === 'comes after it'
-    const answers = after ? await inOrder(one, two) : (await inOrder(two, one)).reverse()
-    const holders = await storedHolders(store, name)
-    const names = { [mine.holder]: 'mine', [theirs.holder]: 'theirs' }
-    expect([...answers, holders.map((holder) => names[holder] ?? holder)]).toEqual(after ? first : second)
-    // Whoever is left has the lock, or gets it: nobody was lost.
-    if (holders.includes(mine.holder)) await a.release(mine)
-    expect(await take(b, theirs)).toMatch(/^held/)
-    expect(await b.release(theirs)).toBe(true)
-    expect(await storedHolders(store, name)).toEqual([])
-  })
-})
+describe.each(Object.entries(meetings))(
+  'a new request races with %s',
+  (_, { before, what, first, second }) => {
+    it.each(['comes after it', 'comes before it'])('and %s', async (order) => {
+      const [mine, theirs] = [request(name), request(name)]
+      await before(mine)
+      const one = () => what(mine)
+      const two = () => take(b, theirs)
+      const after = order === 'comes after it'
+      const answers = after ? await inOrder(one, two) : (await inOrder(two, one)).reverse()
+      const holders = await storedHolders(store, name)
+      const names = { [mine.holder]: 'mine', [theirs.holder]: 'theirs' }
+      expect([...answers, holders.map((holder) => names[holder] ?? holder)]).toEqual(after ? first : second)
+      // The new request was not lost: it gets the lock after the other holder has left.
+      if (holders.includes(mine.holder)) await a.release(mine)
+      expect(await take(b, theirs)).toMatch(/^held/)
+      expect(await b.release(theirs)).toBe(true)
+      expect(await storedHolders(store, name)).toEqual([])
+    })
+  },
+)
 
-it('of two that take a new name at once, one has it and the other waits', async () => {
+it('grants a new lock to one of two concurrent requests and queues the other', async () => {
   name = randomUUID()
   const [mine, theirs] = [request(name), request(name)]
   const answers = await Promise.all([take(a, mine), take(b, theirs)])

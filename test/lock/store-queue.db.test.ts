@@ -9,7 +9,7 @@ import { AHEAD, lockAhead, passTime, request, storedHolders, TTL_MS } from './st
 describe.each(storeKinds)('a lock on %s', (kind) => {
   let opened: Awaited<ReturnType<typeof freshStore>>
   let store: Store
-  /** As two processes have them. */
+  /** Two engines simulate two processes. */
   let a: LockEngine
   let b: LockEngine
   let name: string
@@ -70,7 +70,7 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
     expect(await a.list({ limit: 1 })).toMatchObject([{ name }])
   })
 
-  it('names the revision if a newer version has changed the table', async () => {
+  it('throws SCHEMA_REVISION if a newer version has changed the table', async () => {
     await using newer = await freshStore(kind)
     await newer.store.execute('alter table holdfast_lock rename column entries to other')
     await newer.store.execute(
@@ -82,7 +82,7 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
   })
 
   const seeds = kind === 'sqlite' ? 60 : 25
-  it(`answers as the rule says, whatever is asked in which order (${seeds} random sequences)`, async () => {
+  it(`matches the reference model in ${seeds} random sequences of operations`, async () => {
     for (let seed = 1; seed <= seeds; seed++) await sequence(seed)
   })
 

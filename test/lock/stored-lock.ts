@@ -30,7 +30,7 @@ export async function lockAhead(store: Store): Promise<string> {
 
 export const TTL_MS = 60_000
 
-/** An exclusive request for `name`, unless told otherwise. */
+/** Creates a request with a random holder. The default mode is exclusive. */
 export function request(name: string, more: Partial<LockRequest> = {}): LockRequest {
   return { name, holder: randomUUID(), mode: 'exclusive', limit: 1, ttlMs: TTL_MS, ...more }
 }

@@ -1,4 +1,6 @@
-/** The server's clock was wrong and is correct again. The tests move the stored times instead of the clock. */
+/**
+ * The server's clock was wrong and is correct again. The tests move the stored times instead of the clock.
+ */
 import { randomUUID } from 'node:crypto'
 import { sql } from 'holdfast'
 import { acquireLease, keepLeases } from 'holdfast/lease'
@@ -22,9 +24,9 @@ interface Scene extends AsyncDisposable {
   readonly engine: LockEngine
   /** Makes the lock look as if it had been written an hour ahead. */
   wasAhead(): Promise<unknown>
-  /** Makes the last token look as if it had been drawn while the clock showed 1970. */
+  /** Makes the last token look as if it had been issued while the clock showed 1970. */
   wasBehind(): Promise<unknown>
-  /** Returns a function that loses all later writes. */
+  /** Takes a snapshot and returns a function that restores it. */
   keep(): Promise<() => Promise<unknown>>
 }
 
@@ -101,7 +103,7 @@ describe.each(storeKinds)('after the clock of %s was wrong', (kind) => {
   it('the clock catches up with the tokens', async () => {
     await using scene = await storeScene(kind)
     const first = await nextToken(scene.engine)
-    // The token of three hours ago was an hour ahead.
+    // Simulate a token that was issued three hours ago, while the clock was an hour ahead.
     await scene.store.execute(sql`update holdfast_lock set token = token - ${2 * HOUR_MS * 1_000}`)
     await passTime(scene.store, 3 * HOUR_MS)
     expect((await nextToken(scene.engine)) - first).toBeLessThan(60_000_000n)

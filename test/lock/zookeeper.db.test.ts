@@ -8,7 +8,7 @@ import { describeWith, zookeeperServer } from '../support/servers.ts'
 import { until } from '../support/wait.ts'
 
 const kit = { describe, it, expect, beforeEach, afterEach }
-/** Longer than the least that the test server grants, which is two of its ticks. */
+/** Above the test server's minimum session timeout of two ticks. */
 const SESSION_MS = 2_000
 
 describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
@@ -28,7 +28,7 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
     { ttlMs: SESSION_MS, tooShortMs: SESSION_MS - 1, rounds: 6, endsUnrenewed: false },
   )
 
-  it('reads a new connection from its start when the last one was lost in the middle of a packet', async () => {
+  it('recovers if the connection is lost in the middle of a packet', async () => {
     let cutNext = false
     await using proxy = await proxyTo(url, (bytes, near) => {
       if (!cutNext) return void near.write(bytes)
@@ -47,7 +47,7 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
     }
   })
 
-  it('reads a new connection from its start when the last ones were lost in the middle of the greeting', async () => {
+  it('recovers if connections are lost in the middle of the handshake', async () => {
     let cuts = 3
     await using proxy = await proxyTo(url, (bytes, near) => {
       if (cuts === 0) return void near.write(bytes)
@@ -60,7 +60,7 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
     expect(await lock.release()).toBe(true)
   })
 
-  it('closed while it connects, takes the greeting that comes then for nothing, and connects no more', async () => {
+  it('ignores a late handshake and does not reconnect if it is closed while connecting', async () => {
     let greeting: (() => void) | undefined
     await using proxy = await proxyTo(url, (bytes, near) => {
       greeting = () => near.write(bytes)
@@ -75,7 +75,7 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
     await until(async () => proxy.connections() === 0, { what: 'the end of the connections' })
   })
 
-  it('reports the timeout of the session as what was granted', async () => {
+  it('reports the session timeout as the granted ttlMs', async () => {
     await using locks = createLocks(zookeeperLocks(open))
     await using lock = await locks.acquire('granted', { ttlMs: 60_000 })
     expect(lock.ttlMs).toBe(SESSION_MS)
@@ -84,14 +84,14 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
     })
   })
 
-  it('refuses a time to live below what the server grants the session, also before it is connected', async () => {
+  it('refuses a ttlMs below the negotiated session timeout, even on the first request', async () => {
     const fresh = zookeeperLocks(() => zookeeper.createClient(url, { sessionTimeout: 10 }))
     await using locks = createLocks(fresh)
     await expect(locks.acquire('x', { ttlMs: 50 })).rejects.toMatchObject({ code: 'CONFIG_INVALID' })
   })
 })
 
-/** A way to the server that lets `answer` say what becomes of what the server says. */
+/** Starts a TCP proxy that passes the server's bytes to `answer`, which can forward or drop them. */
 async function proxyTo(url: string, answer: (bytes: Buffer, near: Socket) => void) {
   const [host = '', port] = url.split(':')
   const ends = new Set<Socket>()

@@ -1,4 +1,4 @@
-/** The parts of an `etcd3` client that the engine calls. The application brings it. */
+/** The parts of an `etcd3` client that the engine calls. The application supplies the client. */
 export interface EtcdLike {
   readonly kv: {
     // biome-ignore lint/suspicious/noExplicitAny: the driver's requests are generated types with enums

@@ -11,7 +11,7 @@ import type { EtcdLike, EtcdRangeResponse, EtcdWatcher } from './etcd-client.ts'
 import { ETCD_DIAGNOSES, FOREIGN_VALUE } from './etcd-errors.ts'
 
 export interface EtcdLocksOptions {
-  /** The beginning of the keys. Default `holdfast/locks/`. */
+  /** The prefix of all keys. Default `holdfast/locks/`. */
   readonly prefix?: string
   /** The time limit of one request. The next request goes to another node. Default 4,000. */
   readonly answerMs?: number
@@ -24,16 +24,17 @@ const Options = v.object({
   clock: v.optional(clock, systemClock),
 } satisfies EntriesOf<EtcdLocksOptions>)
 
-/** The server counts in whole seconds, and grants no less than one and a half election timeouts. */
+/** etcd grants leases in whole seconds, and for at least 1.5 election timeouts. */
 const TTL_MIN_MS = 2_000
-/** Leases that `list` asks about at the same time. */
+/** The number of leases that `list` queries concurrently. */
 const ASK_AT_ONCE = 100
 
 /**
  * Stores locks in etcd. An entry is a key under a lease, and its create revision is the token.
  *
- * With three nodes, locks survive the loss of one node, and a partition on the side of the majority. Wall clocks do not
- * affect leases or tokens. `ttlMs` is rounded up to whole seconds and must be at least two seconds.
+ * With three nodes, locks survive the loss of one node. During a network partition, they keep working on the
+ * majority side. Wall clocks do not affect leases or tokens. `ttlMs` is rounded up to whole seconds and must
+ * be at least two seconds.
  */
 export function etcdLocks(client: EtcdLike, options: EtcdLocksOptions = {}): LockEngine {
   checkArguments('etcdLocks', hasMethods('client', client, 'an etcd3 client', 'watch'))
@@ -87,7 +88,7 @@ class EtcdEngine implements LockEngine {
     const index = entries.findIndex((entry) => entry.holder === holder)
     const mine = entries[index]
     if (mine === undefined) {
-      // The lease ended between the two calls.
+      // The lease expired between the two calls.
       this.#leased.delete(request)
       return { kind: 'waiting', ahead: entries.length, lookInMs: 1 }
     }
@@ -109,7 +110,10 @@ class EtcdEngine implements LockEngine {
     return ttlMs === undefined ? undefined : { validUntilMs: sentAtMs + ttlMs }
   }
 
-  /** Revoking the lease removes its key; the lease's number follows from the holder, so a lost answer hinders nothing. */
+  /**
+   * Revokes the lease, which deletes its key. The lease id is derived from the holder, so this works even if
+   * the reply to the grant was lost.
+   */
   async release({ holder }: Pick<LockRequest, 'name' | 'holder'>): Promise<boolean> {
     try {
       await this.#client.leaseClient.leaseRevoke({ ID: this.#leaseOf(holder) }, this.#deadline())
@@ -147,13 +151,7 @@ class EtcdEngine implements LockEngine {
 
   async expel(name: string, only?: string): Promise<LockInfo | undefined> {
     const info = heldBy(await this.show(name), only)
-    for (const { holder } of info?.holders ?? []) {
-      await this.#client.leaseClient
-        .leaseRevoke({ ID: this.#leaseOf(holder) }, this.#deadline())
-        .catch((error: unknown) => {
-          if (!isGone(error)) throw error
-        })
-    }
+    for (const { holder } of info?.holders ?? []) await this.release({ name, holder })
     return info
   }
 
@@ -170,7 +168,7 @@ class EtcdEngine implements LockEngine {
     return `${this.#prefix}${encodeURIComponent(name)}/`
   }
 
-  /** 62 bits of a digest: positive, and not 0. */
+  /** Derives the holder's lease id from a hash. The id has 62 bits and is always positive. */
   #leaseOf(holder: string): string {
     const digest = createHash('sha256').update(`${this.#prefix}\0${holder}`).digest()
     return ((digest.readBigUInt64BE() >> 2n) | 1n).toString()
@@ -183,14 +181,14 @@ class EtcdEngine implements LockEngine {
       const granted = await this.#client.leaseClient.leaseGrant({ ID, TTL }, this.#deadline())
       return Number(granted.TTL) * 1_000
     } catch (error) {
-      // An answer was lost: the lease is there.
+      // The lease already exists if the reply to an earlier grant was lost.
       const kept = /already exists/i.test(String(error)) ? await this.#keepAlive(holder) : undefined
       if (kept === undefined) throw error
       return kept
     }
   }
 
-  /** Undefined when the lease is gone. */
+  /** Renews the lease and returns its time to live in milliseconds, or undefined if it no longer exists. */
   async #keepAlive(holder: string): Promise<number | undefined> {
     const stream = await within(
       this.clock,
@@ -212,7 +210,7 @@ class EtcdEngine implements LockEngine {
     }
   }
 
-  /** Writes the key unless it is there, and reads the queue, in one transaction. */
+  /** Creates the holder's key if it is missing and reads the queue, in one transaction. */
   async #join({
     name,
     holder,
@@ -238,7 +236,7 @@ class EtcdEngine implements LockEngine {
     return { entries: toEntries(await this.#client.kv.range(rangeOf(prefix), this.#deadline())) }
   }
 
-  /** From the revision after the one that was read, so that nothing is missed between reading and watching. */
+  /** Watches `key` from the revision after the read, so that no change in between is missed. */
   #watch(holder: string, key: string, revision: string): void {
     const waiter = this.#waiters.get(holder)
     if (waiter === undefined || waiter.watching?.key === key) return
@@ -287,21 +285,21 @@ class EtcdEngine implements LockEngine {
     )
   }
 
-  /** For unary calls only: on a stream it would end the stream. */
+  /** Returns the gRPC deadline for a unary call. Do not use it for a stream, which it would close. */
   #deadline() {
     return { deadline: this.clock.now() + this.#answerMs }
   }
 }
 
 function noAnswer(): Error {
-  return new Error('etcd gave no answer in time')
+  return new Error('etcd did not reply in time')
 }
 
 function isGone(error: unknown): boolean {
   return /lease not found|not found/i.test(String(error))
 }
 
-/** All keys with the prefix, which ends with a slash: up to the prefix with the next byte. */
+/** Returns the range of all keys with this prefix. Its end is the prefix with the last byte incremented. */
 function rangeOf(prefix: string): { key: Buffer; range_end: Buffer } {
   const end = Buffer.from(prefix)
   end[end.length - 1] = (end.at(-1) as number) + 1
@@ -317,7 +315,7 @@ function toEntries(response: EtcdRangeResponse | undefined): KeyEntry[] {
     .sort((a, b) => (a.token < b.token ? -1 : 1))
 }
 
-/** Holder, mode, limit and time of arrival. */
+/** The value of an entry's key: holder, mode, limit and arrival time. */
 const Value = v.pipe(
   v.string(),
   v.parseJson(),

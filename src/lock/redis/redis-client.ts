@@ -7,7 +7,7 @@ export interface RedisLike {
   duplicate(): RedisSubscriberLike
 }
 
-/** A connection of its own, opened by the engine for the first waiter and closed with it. */
+/** A separate connection for pub/sub. It opens for the first waiter, and closes when the engine closes. */
 export interface RedisSubscriberLike {
   subscribe(channel: string): Promise<unknown>
   // biome-ignore lint/suspicious/noExplicitAny: ioredis declares one overload per event

@@ -20,7 +20,7 @@ import { REDIS_DIAGNOSES } from './redis-errors.ts'
 import { ASK, READ_QUEUE, REMOVE, RENEW, SCAN } from './scripts.ts'
 
 export interface RedisLocksOptions {
-  /** The beginning of keys and channels. On a cluster it must contain a hash tag. Default `{holdfast}:`. */
+  /** The prefix of keys and channels. On a cluster it must contain a hash tag. Default `{holdfast}:`. */
   readonly prefix?: string
   readonly clock?: Clock
 }
@@ -36,11 +36,12 @@ const POLL_MS = 200
 const READ_AT_ONCE = 100
 
 /**
- * Stores locks in a Redis instance or in one slot of a cluster. `acquire` and `release` are one script call each.
+ * Stores locks in a Redis instance or in one slot of a cluster. `acquire` and `release` are one script call
+ * each.
  *
- * Locks survive a restart with `appendfsync always`. After a failover the last grants may be missing, so a lock can have two
- * holders. The second has the higher token if the clocks agree, and `fence` then refuses the first. If Redis's wall clock
- * is set forward, locks expire early.
+ * Locks survive a restart with `appendfsync always`. After a failover the last grants may be missing, so a
+ * lock can have two holders. The second has the higher token if the clocks agree, and `fence` then refuses
+ * the first. If Redis's wall clock is set forward, locks expire early.
  */
 export function redisLocks(client: RedisLike, options: RedisLocksOptions = {}): LockEngine {
   checkArguments(
@@ -54,7 +55,7 @@ export function redisLocks(client: RedisLike, options: RedisLocksOptions = {}): 
 interface Waiter {
   readonly ttlMs: number
   readonly wake: (grant?: Grant) => void
-  /** One moment on both clocks: the local one is from before the question, so not after it. */
+  /** Relates the two clocks: the local time just before the last request, and Redis's time in its reply. */
   seen: { readonly localMs: number; readonly redisMs: number } | undefined
 }
 
@@ -246,8 +247,9 @@ class RedisEngine implements LockEngine {
   }
 
   /**
-   * The text is the grant. When it was made is known on Redis's clock only; the waiter's last answer ties that to the
-   * local one, so that a message which was long on its way is not taken for a fresh lease.
+   * Passes a grant message to its waiter. The message contains the time of the grant on Redis's clock, which
+   * is converted to local time. If the lease counted from the arrival of the message, a delayed message would
+   * make the lock appear valid for too long.
    */
   #hear(text: string): void {
     const heardAtMs = this.clock.monotonic()
@@ -264,7 +266,7 @@ class RedisEngine implements LockEngine {
   }
 }
 
-/** Encodes a holder without spaces. */
+/** Escapes the spaces in a holder's name, because spaces separate the fields of an entry. */
 function wire(holder: string): string {
   return holder.includes(' ') || holder.includes('%')
     ? holder.replaceAll('%', '%25').replaceAll(' ', '%20')

@@ -1,6 +1,9 @@
 import type { Diagnoses } from '../errors.ts'
 
-/** LOADING, BUSY, CLUSTERDOWN, TRYAGAIN, MASTERDOWN, NOREPLICAS and OOM can end by themselves, so they are retried. */
+/**
+ * LOADING, BUSY, CLUSTERDOWN, TRYAGAIN, MASTERDOWN, NOREPLICAS and OOM can end by themselves, so they are
+ * retried.
+ */
 export const REDIS_DIAGNOSES: Diagnoses = [
   [/^(NOAUTH|WRONGPASS|DENIED)\b|^ERR invalid password/, 'the login was refused', 'check user and password'],
   [
@@ -18,7 +21,7 @@ export const REDIS_DIAGNOSES: Diagnoses = [
     'another node of the cluster has the keys (MOVED)',
     'connect with Redis.Cluster, or to that node',
   ],
-  // Sentinel disconnects the clients of a former primary, and a cluster redirects them. Other clients stay on the replica.
+  // A retry would reach the same replica. Sentinel and cluster clients are moved to the new primary instead.
   [/\bREADONLY\b/, 'the server is a read-only replica', 'connect to the primary'],
   [/\bMISCONF\b/, 'the server refuses writes because it cannot save (MISCONF)', 'check its disk and its log'],
   [

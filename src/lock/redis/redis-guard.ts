@@ -9,11 +9,12 @@ import type { RedisLike } from './redis-client.ts'
 import { Script } from './script.ts'
 
 export interface RedisGuard {
-  /** Presents the token and writes the value, in one step. @throws STALE_FENCE */
+  /** Atomically checks the token and writes the value. @throws STALE_FENCE */
   set(lock: FencedLock, key: string, value: string): Promise<void>
   /**
-   * Presents the token and then runs `script`, in one step: nothing of it runs for a stale holder. The script sees `KEYS`
-   * and `ARGV` as `keys` and `args`. @throws STALE_FENCE
+   * Atomically checks the token and runs `script`. The script does not run for a stale holder. It receives
+   * `keys` as `KEYS` and `args` as `ARGV`.
+   * @throws STALE_FENCE
    */
   eval(
     lock: FencedLock,
@@ -38,7 +39,7 @@ const DIAGNOSES: Diagnoses = [
   ],
 ]
 
-/** Tokens are compared as decimal text, since Lua's numbers end at 2^53. */
+/** Tokens are compared as decimal strings, because Lua numbers are exact only up to 2^53. */
 const CHECK = `
 local accepted = redis.call('HMGET', KEYS[1], 'token', 'holder')
 local function higher(a, b) if #a ~= #b then return #a > #b end return a > b end
@@ -50,8 +51,8 @@ local KEYS, ARGV = {unpack(KEYS, 2)}, {unpack(ARGV, 3)}
 `
 
 /**
- * Guards writes to Redis, as `fence` guards writes to a store. The accepted token is in the hash `holdfast:fence:NAME`, in
- * the same instance as the guarded keys, and is lost with them.
+ * Guards writes to Redis, as `fence` guards writes to a store. The accepted token is in the hash
+ * `holdfast:fence:NAME`, in the same instance as the guarded keys, and is lost with them.
  */
 export function redisGuard(client: RedisLike, options: { readonly prefix?: string } = {}): RedisGuard {
   checkArguments('redisGuard', hasMethods('client', client, 'an ioredis client', 'eval', 'evalsha'))

@@ -1,7 +1,7 @@
 import { createHash } from 'node:crypto'
 import type { RedisLike } from './redis-client.ts'
 
-/** A Lua script, sent by its digest and whole when the server does not know it (after a restart). */
+/** A Lua script that is called by its hash. The full text is sent only if the server has not cached it. */
 export class Script {
   readonly #text: string
   readonly #sha: string

@@ -4,15 +4,18 @@ import { Script } from './script.ts'
 /**
  * A lock has one key, in one of two forms.
  *
- * **Alone**: a string, `token mode limit ttl arrived channel holder`, that expires with the lease. An uncontended request
- * costs only a counter and SET NX. `arrived` is `-` until the first renewal computes it from the remaining time.
+ * **A single entry** is the string `token mode limit ttl arrived channel holder`, and expires with its lease.
+ * An uncontended request therefore costs only a counter update and SET NX. `arrived` is `-` until the first
+ * renewal computes it from the remaining time.
  *
- * **A queue**, from the second request on: a list of `until token mode limit ttl arrived channel holder` in the order of
- * arrival, which expires with its longest lease. Times are milliseconds on Redis's clock. The holder's process listens on
- * `channel`, and `holder` has no spaces. Exclusive requests parse only the head, and drop expired entries when they reach
- * it. The other modes rewrite the whole queue.
+ * **A queue** replaces the string when a second request arrives. It is a list of
+ * `until token mode limit ttl arrived channel holder` in arrival order, and expires with its longest lease.
+ * Times are milliseconds on Redis's clock. The holder's process listens on `channel`, and `holder` has no
+ * spaces. New exclusive requests parse only the head of the list, and drop expired entries there. Other
+ * requests rewrite the whole queue.
  *
- * An entry that has more than its `ttl` left was written while the clock was ahead. The next request shortens it to `ttl`.
+ * An entry that has more than its `ttl` left was written while the clock was ahead. The next request shortens
+ * it to `ttl`.
  */
 const ALONE = `
 -- GET fails on a queue, which is a list.
@@ -82,7 +85,7 @@ local function write(key, queue, now)
   end
   if #queue > 0 then redis.call('PEXPIRE', key, last - now) end
 end
--- The rule of src/lock/queue.ts: all before it have its mode, and are fewer than its limit.
+-- The same rule as holdsAt in src/lock/queue.ts.
 local function holds(queue, i)
   if i > queue[i].limit then return false end
   for k = 1, i - 1 do if queue[k].mode ~= queue[i].mode then return false end end
@@ -91,12 +94,12 @@ end
 `
 
 /**
- * KEYS: lock, counter. ARGV: ` mode limit ttl - channel holder`, ttl, and `try` if the caller does not wait. Returns the token
- * if the lock was free, or {kind, ahead, token, now, the first expiry of an earlier entry}.
+ * KEYS: lock, counter. ARGV: ` mode limit ttl - channel holder`, ttl, and `try` if the caller does not wait.
+ * Returns the token if the lock was free, or {kind, ahead, token, now, the first expiry of an earlier entry}.
  *
- * One counter, `token time`, serves all names, so a released lock leaves no key. Tokens are at least the time in microseconds,
- * so that they still grow after Redis has lost writes. A counter that is ahead of the clock advances at half its speed, as
- * in ../store/statements.ts.
+ * One counter, `token time`, serves all names, so a released lock leaves no key. Tokens are at least the time
+ * in microseconds, so that they still grow after Redis has lost writes. A counter that is ahead of the clock
+ * advances at half its speed, as in ../store/statements.ts.
  */
 export const ASK = new Script(
   `local time = redis.call('TIME')
@@ -127,7 +130,7 @@ if text then
   redis.call('RPUSH', key, string.format('%.0f ', now + left) .. entry)
   redis.call('PEXPIRE', key, left)
 end
--- Drivers send again what was lost with its connection, so the holder may be in the queue already.
+-- Drivers resend commands after a reconnection, so the holder may already be in the queue.
 local function is_new()
   for _, text in ipairs(redis.call('LRANGE', key, 0, -1)) do
     if is_of(text, holder) then return false end
@@ -202,12 +205,12 @@ return 0
 )
 
 /**
- * KEYS: lock. ARGV: `channel prefix-of-channels`, holders… Removes their entries and grants the lock to the next holders,
- * with the message `now token holder` on their channel. Grants for the caller's own channel are part of the reply.
- * Returns the number of removed entries, or {number, grants…}.
+ * KEYS: lock. ARGV: `channel prefix-of-channels`, holders… Removes their entries and grants the lock to the
+ * next holders, with the message `now token holder` on their channel. Grants for the caller's own channel are
+ * part of the reply. Returns the number of removed entries, or {number, grants…}.
  */
 export const REMOVE = new Script(
-  `-- Alone, before anything is defined: a function costs as much as the command.
+  `-- Handle a single entry first, because defining a Lua function costs as much as running a command.
 local key, text = KEYS[1], redis.pcall('GET', KEYS[1])
 if type(text) ~= 'table' then
   for i = 2, text and #ARGV or 0 do
@@ -276,5 +279,7 @@ return {now, string.format('%.0f ', now + left) .. entry}
   1,
 )
 
-/** KEYS: counter. ARGV: cursor, pattern. The key routes the call to the node of a cluster that has the locks. */
+/**
+ * KEYS: counter. ARGV: cursor, pattern. The key routes the call to the node of a cluster that has the locks.
+ */
 export const SCAN = new Script("return redis.call('SCAN', ARGV[1], 'MATCH', ARGV[2], 'COUNT', 1000)", 1)

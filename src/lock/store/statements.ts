@@ -1,16 +1,18 @@
 /**
- * Each change of a lock is one statement that reads only the lock's row. On PostgreSQL, a statement that waited for a row
- * sees the newest version of that row, but all other rows as they were before the wait.
+ * Each change of a lock is one statement that reads only the lock's row. On PostgreSQL, a statement that
+ * waited for a row sees the newest version of that row, but all other rows as they were before the wait.
  *
- * **Time.** Entries store durations that count from `changed_ms`. Each request and renewal subtracts the elapsed time from
- * them and sets `changed_ms` to the present. If the clock was set back, the elapsed time counts as zero: no entry expires
- * early, and the wrong time is gone from the row. The clock must be read after a wait for the row. An older reading would
- * look like a clock that was set back, and the wait would be subtracted twice.
+ * **Time.** Entries store durations that count from `changed_ms`. Each request and renewal subtracts the
+ * elapsed time from them and sets `changed_ms` to the present. If the clock was set back, the elapsed time
+ * counts as zero: no entry expires early, and the wrong time is gone from the row. The clock must be read
+ * after a wait for the row. An older reading would look like a clock that was set back, and the wait would be
+ * subtracted twice.
  *
- * **Tokens** are at least the store's time in microseconds, so that they exceed tokens that a failover or a restore has
- * lost. A token from a clock that was ahead cannot be lowered, because fences have accepted it. It then advances at half
- * the speed of the clock: it still exceeds lost tokens, and the clock catches up with it. This rule applies only while
- * the token is ahead. Otherwise the correction of a clock that was years behind would move the token years ahead.
+ * **Tokens** are at least the store's time in microseconds, so that they exceed tokens that a failover or a
+ * restore has lost. A token from a clock that was ahead cannot be lowered, because fences have accepted it.
+ * It then advances at half the speed of the clock: it still exceeds lost tokens, and the clock catches up
+ * with it. This rule applies only while the token is ahead. Otherwise the correction of a clock that was
+ * years behind would move the token years ahead.
  */
 import { type Sql, sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
@@ -25,7 +27,7 @@ export interface LockRow {
 
 const ROW = sql.raw('cast(token as text) as token, cast(entries as text) as entries')
 
-/** Does the same as `askStatement` for an existing row with an empty queue, but is cheaper. Otherwise returns no row. */
+/** The fast path of `askStatement` for an existing row with an empty queue. Returns no row in other cases. */
 export function askEmptyStatement(store: Store, request: LockRequest): Sql {
   const { greatest, nowMs } = store.dialect
   return sql`update ${store.table('lock')}
@@ -35,14 +37,15 @@ export function askEmptyStatement(store: Store, request: LockRequest): Sql {
     where name = ${request.name} and entries = '[]' returning cast(token as text) as token`
 }
 
-/** Does the same as `removeStatement` if the holder has the only entry. Otherwise changes no row. */
+/** The fast path of `removeStatement` if the holder has the only entry. Changes no row in other cases. */
 export function removeOnlyStatement(store: Store, name: string, holder: string): Sql {
   return sql`update ${store.table('lock')} set entries = '[]'
     where name = ${name} and entries -> 0 ->> 'holder' = ${holder} and entries -> 1 is null`
 }
 
 /**
- * Joins the queue or renews the holder's entry, and returns a `LockRow`. Without `wait` it joins only if it then holds.
+ * Joins the queue or renews the holder's entry, and returns a `LockRow`. If `wait` is false, the request
+ * joins only if it gets the lock immediately.
  * @see PostgreSQL manual, INSERT, ON CONFLICT Clause: the row is locked before SET is computed
  */
 export function askStatement(store: Store, request: LockRequest, wait: boolean): Sql {
@@ -57,7 +60,10 @@ export function askStatement(store: Store, request: LockRequest, wait: boolean):
     on conflict (name) do update set ${advance(store, request, joins)} returning ${ROW}`
 }
 
-/** Renews the holder's entry unless it has expired, and returns a `LockRow`. After a wait, PostgreSQL computes SET again. */
+/**
+ * Renews the holder's entry unless it has expired, and returns a `LockRow`. If the statement waits for
+ * another update of the row, PostgreSQL evaluates SET again.
+ */
 export function renewStatement(store: Store, request: LockRequest): Sql {
   return sql`update ${store.table('lock')} as l set ${advance(store, request, sql`false`)}
     where name = ${request.name} returning ${ROW}`
@@ -72,7 +78,9 @@ export function removeStatement(store: Store, name: string, holders: readonly st
     where name = ${name} and exists (select 1 from ${json.entries} where ${isTheirs}) returning ${ROW}`
 }
 
-/** Returns locks with an entry that has not expired, sorted by name: a `LockRow` with `name` and `elapsed_ms`. */
+/**
+ * Returns locks with an entry that has not expired, sorted by name: a `LockRow` with `name` and `elapsed_ms`.
+ */
 export function readStatement(store: Store, where: Sql, limit: number): Sql {
   const { greatest, nowMs } = store.dialect
   const elapsed = sql`${greatest}(0, ${nowMs} - changed_ms)`
@@ -81,7 +89,10 @@ export function readStatement(store: Store, where: Sql, limit: number): Sql {
     order by name limit ${limit}`
 }
 
-/** Moves row `l` to the present, drops expired entries and renews the holder's entry. Appends an entry if `joins` is true. */
+/**
+ * Builds the SET clause for row `l`. It subtracts the elapsed time, drops expired entries and renews the
+ * holder's entry. It appends a new entry if the condition `joins` is true.
+ */
 function advance(store: Store, request: LockRequest, joins: Sql): Sql {
   const { greatest, nowMs } = store.dialect
   const json = jsonSql(store)

@@ -27,9 +27,9 @@ import { wakersOf } from './wakers.ts'
 
 export interface StoreLocksOptions {
   /**
-   * PostgreSQL: opens a client for LISTEN, so that waiters learn immediately of releases in other processes. Without it they
-   * poll every 200 ms. Set it in all processes or in none, because only processes with this option send notifications. The
-   * client must bypass transaction-pooling proxies.
+   * PostgreSQL: opens a client for LISTEN, so that waiters learn immediately of releases in other processes.
+   * Without it they poll every 200 ms. Set it in all processes or in none, because only processes with this
+   * option send notifications. The client must bypass transaction-pooling proxies.
    */
   readonly listen?: OpenListenClient
   /** Receives a warning if the client of `listen` fails. Default: the console. */
@@ -45,9 +45,10 @@ const Options = v.object({
 const POLL_MS = 200
 
 /**
- * Locks in the store: durable, and safe behind transaction-pooling proxies, since nothing is bound to a connection.
+ * Stores locks in the database, where they are as durable as any other row. Locks are not tied to a
+ * connection, so they work behind transaction-pooling proxies.
  *
- * `acquire` of a free lock is one statement and so is its `release`, each committed by itself. A lock survives what its row survives.
+ * Acquiring and releasing an uncontended lock cost one autocommit statement each.
  */
 export function storeLocks(store: Store, options: StoreLocksOptions = {}): LockEngine {
   checkArguments('storeLocks', isStore(store))
@@ -65,7 +66,7 @@ class StoreEngine implements LockEngine {
   readonly #store: Store
   readonly #listener: NotificationListener | undefined
   readonly #channel: string
-  /** Requests that met other entries. They skip the statements for an uncontended lock. */
+  /** Requests that found other entries in the queue. They skip the fast path for uncontended locks. */
   readonly #contended = new WeakSet<object>()
 
   constructor(store: Store, listen: OpenListenClient | undefined, log: Log) {
@@ -200,7 +201,7 @@ class StoreEngine implements LockEngine {
     return row !== undefined
   }
 
-  /** Wakes the new holders, and the first waiter in case they have expired. */
+  /** Wakes the new holders. Also wakes the first waiter, because the holders' entries may have expired. */
   #wake(name: string, queue: readonly Entry[]): void {
     const next = queue
       .filter((_, i) => holdsAt(queue, i) || holdsAt(queue, i - 1))
@@ -208,7 +209,8 @@ class StoreEngine implements LockEngine {
     wakersOf(this.#store).wake(name, next)
     const { notify } = this.#store.dialect
     if (this.#listener === undefined || notify === undefined) return
-    // A NOTIFY within the release would hold a database-wide lock during its commit. If it is lost, the waiters poll.
+    // NOTIFY is a separate statement, because it would hold a database-wide lock while the release commits.
+    // If the notification is lost, the waiters still poll.
     this.#store.autocommit(notify.send(this.#channel, name), URGENT).catch(() => {})
   }
 }
@@ -240,7 +242,7 @@ function isLasting(error: unknown): error is Error {
   return LASTING_CODE.test(String(code)) || LASTING_MESSAGE.test(String(message))
 }
 
-/** A refused login, a missing database, a malformed address. */
+/** The codes for a refused login, a missing database and a malformed address. */
 const LASTING_CODE = /^(28...|3D000|ERR_INVALID_URL)$/
 /** Errors for which the drivers have no common code. */
 const LASTING_MESSAGE = /^SASL|does not support SSL|certificate|unable to open|not a database|is malformed/i

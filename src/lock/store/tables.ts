@@ -4,8 +4,9 @@ import type { TableSet } from '../../store/migrations.ts'
 import type { QueueEntry } from '../queue.ts'
 
 /**
- * One row per lock name. `entries` is the queue: an array of `StoredEntry` in the order of arrival. `token` is at least the
- * highest token that was granted. It must not decrease, so the row is never deleted. `changed_ms` is on the store's clock.
+ * One row per lock name. `entries` is the queue: an array of `StoredEntry` in the order of arrival. `token`
+ * is at least the highest token that was granted. It must not decrease, so the row is never deleted.
+ * `changed_ms` is on the store's clock.
  */
 export const lockTables: TableSet = {
   capability: 'lock',
@@ -21,7 +22,7 @@ export const lockTables: TableSet = {
   ],
 }
 
-/** Times and token are relative to the row. */
+/** An element of `entries`. Its times and token are relative to the row's `changed_ms` and `token`. */
 export interface StoredEntry extends QueueEntry {
   /** The time that the entry had left at `changed_ms`. */
   readonly leftMs: number

@@ -1,6 +1,6 @@
 import type { Store } from '../../store/store.ts'
 
-/** Who in this process waits for which lock of one store: a release here wakes them without the database. */
+/** The lock waiters of one store in this process. A local release wakes them without a database call. */
 export class Wakers {
   readonly #byName = new Map<string, Map<string, () => void>>()
 
@@ -13,7 +13,7 @@ export class Wakers {
     }
   }
 
-  /** Wakes these holders, or all who wait for the name. */
+  /** Wakes the waiters that are listed in `holders`. By default, wakes all waiters of the lock. */
   wake(name: string, holders?: readonly string[]): void {
     const waiting = this.#byName.get(name)
     if (waiting === undefined) return

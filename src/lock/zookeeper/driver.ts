@@ -1,6 +1,6 @@
 import type { ZookeeperLike } from './zookeeper-client.ts'
 
-/** What node-zookeeper-client 1.1.3 keeps inside, as far as it has to be mended. Each is left alone where it is missing. */
+/** The private fields of node-zookeeper-client 1.1.3 that this file uses. Other versions may lack them. */
 interface Inside {
   readonly connectionManager?: {
     on?(event: 'state', listener: (state: number) => void): void
@@ -14,9 +14,10 @@ interface Inside {
 const [DISCONNECTED, CLOSING] = [0, -1]
 
 /**
- * The driver keeps what it has of a packet when its connection is lost, and takes what the next one says for the rest of it: its
- * answers are then noise, and it throws where nobody can catch, which ends the process. The client itself says
- * `disconnected` only of a connection whose greeting it had read.
+ * Discards a partly received packet when the connection is lost. Otherwise the bytes of the next connection
+ * would be appended to it, and the resulting parse error could not be caught.
+ *
+ * Listens to the connection manager, because the client emits `disconnected` only after a complete handshake.
  */
 export function forgetHalfPackets(client: ZookeeperLike): void {
   const { connectionManager: manager } = client as Inside
@@ -26,8 +27,8 @@ export function forgetHalfPackets(client: ZookeeperLike): void {
 }
 
 /**
- * Ends a client that is not connected. Its own `close` then sends the end of the session before its beginning, takes the
- * server's greeting for the answer, and throws where nobody can catch.
+ * Shuts down a client that is not connected. Calling `close` in this state would send the close request
+ * before the handshake. The handshake's reply would then cause an error that cannot be caught.
  */
 export function abandon(client: ZookeeperLike): void {
   const { connectionManager: manager } = client as Inside
@@ -36,6 +37,6 @@ export function abandon(client: ZookeeperLike): void {
     return
   }
   if (manager.connectTimeoutHandler) clearTimeout(manager.connectTimeoutHandler)
-  manager.setState(CLOSING) // it does not connect again
+  manager.setState(CLOSING) // prevents a reconnection
   manager.socket?.destroy()
 }

@@ -1,28 +1,28 @@
 import type { LockMode, LockRequest } from '../engine.ts'
 import { LIMIT_MAX, type QueueEntry } from '../queue.ts'
 
-/** An entry of a queue, and the node that it is. */
+/** A queue entry with the path and sequence number of its node. */
 export interface NodeEntry extends QueueEntry {
   readonly path: string
   readonly sequence: number
 }
 
-/** The node below which the queue of a lock stands. `n-` because a node may not be called `.` or `..`. */
+/** Returns the parent node of a lock's queue. The prefix `n-` avoids the invalid node names `.` and `..`. */
 export function nodeOf(root: string, name: string): string {
   return `${root}/n-${encodeURIComponent(name)}`
 }
 
-/** The lock that a child of `root` belongs to. */
+/** Returns the lock name for a child node of `root`. */
 export function lockNameOf(node: string): string {
   return decodeURIComponent(node.slice(2))
 }
 
-/** What the name of an entry's node begins with; ZooKeeper adds the number. */
+/** Returns the prefix of an entry's node name. ZooKeeper appends the sequence number. */
 export function entryStart({ mode, limit, holder }: LockRequest): string {
   return `${mode}_${Math.min(limit, LIMIT_MAX)}_${encodeURIComponent(holder)}_`
 }
 
-/** The entries among the children of a lock's node, in the order of arrival; what is none of ours is left out. */
+/** Parses the children of a lock's node into entries, in arrival order. Skips nodes with other names. */
 export function toEntries(parent: string, children: readonly string[]): NodeEntry[] {
   return children
     .flatMap((node) => {

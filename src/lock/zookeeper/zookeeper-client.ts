@@ -1,4 +1,4 @@
-/** The part of a `node-zookeeper-client` client that the engine calls. The application makes it. */
+/** The part of a `node-zookeeper-client` client that the engine calls. The application creates the client. */
 export interface ZookeeperLike {
   connect(): void
   close(): void

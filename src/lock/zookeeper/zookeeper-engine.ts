@@ -30,9 +30,11 @@ const Options = v.object({
 /**
  * Stores locks in ZooKeeper. An entry is an ephemeral sequential node, and its czxid is the token.
  *
- * With three servers, locks survive the loss of one server, and a partition on the side of the majority. The time to live
- * is the session's timeout, and a lower `ttlMs` is refused. `open` returns a new client, and is called again when the
- * session has expired. The engine connects and closes these clients.
+ * With three servers, locks survive the loss of one server. During a network partition, they keep working on
+ * the majority side. The time to live is the session timeout, and a lower `ttlMs` is refused.
+ *
+ * `open` must return a new client, and is called again when the session has expired. The engine connects and
+ * closes these clients.
  */
 export function zookeeperLocks(open: () => ZookeeperLike, options: ZookeeperLocksOptions = {}): LockEngine {
   checkArguments('zookeeperLocks', isFunction('the first argument, which opens a client,', open))
@@ -51,9 +53,15 @@ class ZookeeperEngine implements LockEngine {
   readonly #open: () => ZookeeperLike
   readonly #root: string
   readonly #waiters = new Map<string, Waiter>()
-  /** The session in which each holder asked. A node of an earlier session may end at any moment, so it counts for nothing. */
+  /**
+   * The session of each holder's request. Nodes of earlier sessions are not trusted: they can vanish any
+   * time.
+   */
   readonly #asked = new Map<string, ZookeeperSession>()
-  /** Lock names by holder, for releases that failed. They are retried, because a node lives as long as its session. */
+  /**
+   * Lock names by holder, for releases that failed. They are retried, because a node lives as long as its
+   * session.
+   */
   readonly #leaving = new Map<string, string>()
   #sweeping = false
   #session: ZookeeperSession | undefined
@@ -77,7 +85,7 @@ class ZookeeperEngine implements LockEngine {
       throw new HoldfastError('CONFIG_INVALID', {
         subject: 'locks.acquire',
         problems: [
-          `ttlMs must be at least ${ttlMs}, the session's timeout, with ${this.name}, got ${request.ttlMs}`,
+          `ttlMs must be at least ${ttlMs} (the session timeout) with ${this.name}, got ${request.ttlMs}`,
         ],
       })
     }
@@ -123,7 +131,7 @@ class ZookeeperEngine implements LockEngine {
     return { kind: 'waiting', ahead: index, lookInMs: ttlMs }
   }
 
-  /** A question to the server also renews the session, if it still runs. */
+  /** Checks that the holder's node exists. Like any request, this also renews the session. */
   async renew({ name, holder }: LockRequest): Promise<{ validUntilMs: number } | undefined> {
     const sentAtMs = this.clock.monotonic()
     try {
@@ -171,7 +179,7 @@ class ZookeeperEngine implements LockEngine {
           await this.#remove(name, holder)
           this.#leaving.delete(holder)
         } catch {
-          // tried again below
+          // The outer loop retries.
         }
       }
       await this.clock.sleep(100)
@@ -205,7 +213,7 @@ class ZookeeperEngine implements LockEngine {
       const stat = await session.stat(entry.path)
       if (!stat) continue
       const ageMs = Math.max(0, nowMs - Number(stat.ctime.readBigInt64BE()))
-      // ZooKeeper does not say when it last heard of a session.
+      // ZooKeeper does not report the remaining time of a session.
       entries.push({ ...entry, token: stat.czxid.readBigInt64BE(), ageMs, leftMs: null })
     }
     return entries.length === 0 ? undefined : describeQueue(name, entries)
@@ -233,7 +241,7 @@ class ZookeeperEngine implements LockEngine {
     this.#session = undefined
   }
 
-  /** The session that runs, or a new one. */
+  /** Returns the current session, or opens a new session if it has ended. */
   async #connected(): Promise<ZookeeperSession> {
     if (this.#closed) throw new Error('the ZooKeeper locks were closed')
     if (this.#session === undefined || this.#session.over) {
@@ -260,7 +268,7 @@ class ZookeeperEngine implements LockEngine {
     return toEntries(parent, await session.children(parent))
   }
 
-  /** Asking whether it exists sets the watch in the same step, so its end cannot be missed. */
+  /** Checks the node and sets the watch in one request, so that its deletion cannot be missed. */
   async #watch(session: ZookeeperSession, holder: string, path: string): Promise<void> {
     const waiter = this.#waiters.get(holder)
     if (waiter === undefined || waiter.watching === path) return

@@ -4,7 +4,7 @@ import { abandon, forgetHalfPackets } from './driver.ts'
 import type { ZookeeperLike, ZookeeperStat } from './zookeeper-client.ts'
 
 const EPHEMERAL_SEQUENTIAL = 3
-/** Of ZooKeeper's protocol. */
+/** Error codes of the ZooKeeper protocol. */
 const [NO_NODE, SESSION_EXPIRED] = [-101, -112]
 const CONNECT_MS = 5_000
 
@@ -16,13 +16,13 @@ export interface ZookeeperSessionOptions {
 }
 
 /**
- * One session of one client, with a bound on every answer.
+ * Wraps one client session and puts a time limit on its requests.
  *
- * A session that does not answer within its own timeout is given up for a new one through another server: the driver does
- * not notice a server that was cut off and would wait for ever.
+ * If a reply takes longer than the session timeout, the session is closed, and the engine opens a new
+ * session. Without this limit, a request to an unreachable server could wait forever.
  */
 export class ZookeeperSession {
-  /** Rejects when no server was reached in time, or it is closed before. */
+  /** Resolves when connected. Rejects if connecting times out or the session is closed first. */
   readonly ready: Promise<void>
   readonly #client: ZookeeperLike
   readonly #clock: Clock
@@ -30,7 +30,7 @@ export class ZookeeperSession {
   #connected = false
   #refuse: (error: Error) => void = () => {}
   #over = false
-  /** Replaces the errors of all calls, which would only report a lost connection. */
+  /** After a refused login, calls throw this error instead of the driver's generic connection error. */
   #loginFailure: Error | undefined
 
   constructor({ client, clock, onInterrupted }: ZookeeperSessionOptions) {
@@ -49,7 +49,7 @@ export class ZookeeperSession {
       clock,
       CONNECT_MS,
       connected,
-      () => new Error(`ZooKeeper was not connected within ${CONNECT_MS} ms`),
+      () => new Error(`could not connect to ZooKeeper within ${CONNECT_MS} ms`),
     )
     this.ready.catch(() => this.close())
     client.on('expired', () => this.#giveUp())
@@ -64,7 +64,7 @@ export class ZookeeperSession {
     client.connect()
   }
 
-  /** True when it has ended, as far as is known here. */
+  /** True if this process knows that the session has ended. */
   get over(): boolean {
     return this.#over
   }
@@ -73,7 +73,10 @@ export class ZookeeperSession {
     return this.#client.getSessionTimeout()
   }
 
-  /** Ends the session. The server removes its nodes immediately if it is connected, and otherwise after the timeout. */
+  /**
+   * Ends the session. The server removes its nodes immediately if it is connected, and otherwise after the
+   * timeout.
+   */
   close(): void {
     this.#over = true
     if (this.#connected) this.#client.close()
@@ -81,7 +84,7 @@ export class ZookeeperSession {
     this.#refuse(new Error('the session was closed before it was connected'))
   }
 
-  /** Makes an ephemeral node whose name ends with the next number; its parent comes to be when it is missing. */
+  /** Creates an ephemeral sequential node. Creates its parent first if that is missing. */
   async createNumbered(parent: string, start: string): Promise<void> {
     for (;;) {
       try {
@@ -108,14 +111,14 @@ export class ZookeeperSession {
     }
   }
 
-  /** Null when it is not there. With `changed`, the same step sets a watch, so that nothing between is missed. */
+  /** Returns null if the node does not exist. If `changed` is passed, the same request sets it as a watch. */
   stat(path: string, changed?: () => void): Promise<ZookeeperStat | null> {
     return this.#call((done) =>
       changed === undefined ? this.#client.exists(path, done) : this.#client.exists(path, changed, done),
     )
   }
 
-  /** False when it was not there. */
+  /** Deletes a node. Returns false if it did not exist. */
   async remove(path: string): Promise<boolean> {
     try {
       await this.#call<void>((done) => this.#client.remove(path, done))
@@ -126,7 +129,7 @@ export class ZookeeperSession {
     }
   }
 
-  /** Removes a node that has no children; whether it did is not waited for. */
+  /** Deletes a node if it has no children. Does not wait for the result. */
   removeIfEmpty(path: string): void {
     this.#client.remove(path, () => {})
   }
@@ -142,7 +145,7 @@ export class ZookeeperSession {
     )
     return within(this.#clock, this.timeoutMs, answer, () => {
       this.#giveUp()
-      return new Error('ZooKeeper gave no answer within the time of the session')
+      return new Error('ZooKeeper did not reply within the session timeout')
     })
   }
 }
