@@ -13,8 +13,8 @@ const ROWS = 1_000_000
 const BATCH = 1_000
 
 /**
- * What an id costs as a primary key: a million rows inserted in transactions of a thousand, and the size of what they
- * fill. Only the inserts are timed; ids are made ahead.
+ * Compares kinds of ids as primary keys. Inserts a million rows, 1,000 per transaction, and reports the time
+ * and the table size. Generating the ids is not timed.
  */
 export const bench: Bench = {
   async run({ serverUrl, rounds, scale, only, progress }) {
@@ -43,7 +43,7 @@ export const bench: Bench = {
     return {
       bench: 'id-index',
       rows: toRows(samples),
-      // no target, but what the recipe of docs/how-to/ids.md rests on
+      // This ratio is not a performance goal. It verifies the advice in docs/how-to/ids.md.
       targets: Number.isFinite(value)
         ? [
             {
@@ -62,7 +62,7 @@ interface Key {
   readonly type: 'integer' | 'uuid'
   /** The key of row `n`, counted from 0: a bigint, or the text of a UUID. */
   readonly make: (n: number) => bigint | string
-  /** What is done to the key when a row goes out. */
+  /** Converts the key to the id that an API would return. */
   readonly publish?: (key: bigint) => bigint
 }
 
@@ -80,7 +80,7 @@ const KEYS: Readonly<Record<string, Key>> = {
   UUIDv4: { type: 'uuid', make: () => v4() },
 }
 
-/** As the signed number that a column holds. */
+/** Generates permuted ids as signed integers, because the columns are signed. */
 function permuted(permutation: Permutation): (n: number) => bigint {
   return (n) => BigInt.asIntN(64, permutation.encode((1n << 48n) | BigInt(n + 1)))
 }

@@ -6,7 +6,7 @@ import { v7 } from 'uuid'
 import { atLeast, median, type Sample, toRows } from '../lib/report.ts'
 import type { Bench } from '../main.ts'
 
-/** Ids per second on one core. Peers make text; ours are 64 bits, as halves, as bigints, and as text of base62. */
+/** Measures ids per second on one core. Holdfast generates 64-bit integers, and the other libraries text. */
 export const bench: Bench = {
   withoutServer: true,
   async run({ rounds, scale, only, progress }) {
@@ -15,7 +15,7 @@ export const bench: Bench = {
     for (let round = 1; round <= rounds; round++) {
       for (const [system, metric, make] of WAYS) {
         if (only !== undefined && !metric.includes(only) && !system.includes(only)) continue
-        await make(Math.min(count, 50_000)) // compiled before it is timed
+        await make(Math.min(count, 50_000)) // warms up the JIT compiler
         global.gc?.()
         const began = performance.now()
         const made = await make(count)
@@ -62,7 +62,7 @@ const WAYS: readonly Way[] = [
   ['sqids', 'text', (count) => text((n) => sqids.encode([n]), count)],
 ]
 
-/** `fill`, read as 32-bit halves: what a writer of binary protocols does. No bigint is made. */
+/** Reads the result of `fill` as 32-bit halves, as a binary protocol would. Allocates no bigints. */
 async function halves(permutation: Permutation, count: number): Promise<number> {
   await using ids = generator(permutation)
   const block = new BigUint64Array(65_536)
@@ -77,7 +77,7 @@ async function halves(permutation: Permutation, count: number): Promise<number> 
   return made
 }
 
-/** `fill`, each id read as a bigint that is dropped at once. */
+/** Reads each id from `fill` as a bigint and discards it immediately. */
 async function discarded(permutation: Permutation, count: number): Promise<number> {
   await using ids = generator(permutation)
   const block = new BigUint64Array(65_536)
@@ -91,7 +91,7 @@ async function discarded(permutation: Permutation, count: number): Promise<numbe
   return made
 }
 
-/** `fill`, each id kept as a bigint of its own. */
+/** Reads each id from `fill` as a bigint and keeps it in an array. */
 async function retained(permutation: Permutation, count: number): Promise<number> {
   await using ids = generator(permutation)
   const block = new BigUint64Array(65_536)
@@ -114,7 +114,7 @@ async function oneByOne(permutation: Permutation, count: number): Promise<number
   return count
 }
 
-/** A tenth as many: text is slower. */
+/** Generates only a tenth of `count`, because text ids are slower. */
 function text(make: (n: number) => string, count: number): number {
   let length = 0
   const some = Math.ceil(count / 10)
@@ -129,8 +129,8 @@ function generator(permutation: Permutation) {
 
 let kept: unknown
 
-/** What a loop made is used, so that it cannot be optimised away. */
+/** Uses the result of a loop, so that the compiler cannot remove the loop. */
 function keep(value: unknown): void {
   kept = value
-  if (kept === undefined) throw new Error('nothing was made')
+  if (kept === undefined) throw new Error('the benchmark produced no result')
 }

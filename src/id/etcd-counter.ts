@@ -29,8 +29,8 @@ export type EtcdCounterOptions = v.InferInput<typeof EtcdCounterOptions>
 const TRIES_MAX = 100
 
 /**
- * A counter per instance in etcd, advanced by compare-and-put. A block is durable on a majority of the nodes before it
- * is used. If the response to a put is lost, the block stays unused.
+ * A counter per instance in etcd, advanced by compare-and-put. A block is durable on a majority of the nodes
+ * before it is used. If the response to a put is lost, the block stays unused.
  * @throws CONFIG_INVALID
  */
 export function etcdCounter(client: EtcdCounterClient, options: EtcdCounterOptions = {}): SequenceSource {
@@ -67,6 +67,6 @@ async function reserve(
     if ((await unchanged.then(put).commit()).succeeded) return Number(first)
   }
   throw new HoldfastError('ID_IN_USE', {
-    reason: `etcd key ${key} was changed by others ${TRIES_MAX} times in a row; reserve larger blocks`,
+    reason: `etcd key ${key} was changed by other generators ${TRIES_MAX} times in a row; reserve larger blocks`,
   })
 }

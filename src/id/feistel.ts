@@ -17,8 +17,8 @@ export type FeistelKeys = v.InferInput<typeof FeistelKeys>
 const PUBLIC: FeistelKeys = { key: 0xdeadbeefcafebaben }
 
 /**
- * A Feistel network over two halves of 32 bits: consecutive ids look unrelated. This is not encryption, because the
- * round function is a fast mixer without cryptanalysis.
+ * A Feistel network over two halves of 32 bits: consecutive ids look unrelated. This is not encryption,
+ * because the round function is a fast mixer without cryptanalysis.
  *
  * Without keys, or with `'public'`, it uses the key of Python's permid64.
  * @throws CONFIG_INVALID for keys out of range
@@ -31,7 +31,7 @@ export function feistel(keys?: FeistelKeys | 'public'): Permutation {
   const one = new Uint32Array(2)
   const asBigint = (high: number, low: number): bigint => (BigInt(high >>> 0) << 32n) | BigInt(low >>> 0)
 
-  /** One loop for one id and for many, so that both are the same ids. */
+  /** `encode` uses this loop too, so that single ids and batches cannot differ. */
   const fill = (out: Uint32Array, at: number, count: number, high: number, low: number): void => {
     let rawHigh = high | 0
     let rawLow = low | 0
@@ -72,7 +72,7 @@ export function feistel(keys?: FeistelKeys | 'public'): Permutation {
   }
 }
 
-/** The round function, all modulo 2^32. `Math.imul` multiplies 32-bit integers without going through a double. */
+/** The round function, modulo 2^32. Unlike `*`, `Math.imul` does not round large products. */
 function mix(half: number, roundKey: number): number {
   let x = Math.imul(half ^ roundKey, 0x9e3779b1)
   x ^= x >>> 16
@@ -81,7 +81,10 @@ function mix(half: number, roundKey: number): number {
   return x ^ (x >>> 13)
 }
 
-/** The low halves of xorshift64*. @see Vigna, An experimental exploration of Marsaglia's xorshift generators, scrambled */
+/**
+ * Derives the round keys from the low 32 bits of successive xorshift64* values.
+ * @see Vigna, An experimental exploration of Marsaglia's xorshift generators, scrambled
+ */
 function roundKeysOf(key: bigint, rounds: number): Int32Array {
   const keys = new Int32Array(rounds)
   let state = key

@@ -11,10 +11,10 @@ import { checkFits, type OpenSource, type SequenceSource } from './source.ts'
 /**
  * A counter in a local file. The file is compatible with Python's permid64 in both directions.
  *
- * A block is synced to disk before its numbers are used, so neither kill -9 nor a power failure repeats an id. A
- * second generator on the file is refused, also in another process or container. A state that is behind the reserved
- * numbers (truncated, removed or restored) is refused. The folder may be a link, but the file must not be one.
- * Network file systems and Windows are not supported: use `storeCounter` there.
+ * A block is synced to disk before its numbers are used, so neither kill -9 nor a power failure repeats an
+ * id. A second generator on the file is refused, also in another process or container. A state that is behind
+ * the reserved numbers (truncated, removed or restored) is refused. The folder may be a link, but the file
+ * must not be one. Network file systems and Windows are not supported: use `storeCounter` there.
  */
 export function fileCounter(path: string): SequenceSource {
   checkArguments('fileCounter', isPath(path))
@@ -27,7 +27,7 @@ async function locate(given: string): Promise<string> {
   const found = await lstat(path).catch(() => undefined)
   if (found?.isSymbolicLink()) throw invalidState(path, 'is a link; pass the path of the file itself')
   if (found?.isFile() === false)
-    throw invalidState(path, 'is not a regular file; name one that only this generator writes')
+    throw invalidState(path, 'is not a regular file; pass a file that only this generator writes')
   return path
 }
 
@@ -43,7 +43,9 @@ async function openFile(path: string): Promise<OpenSource> {
     await owner.release()
     throw error
   }
-  /** After a failed write the content of the file is unknown, so reservations fail until it is opened again. */
+  /**
+   * After a failed write the content of the file is unknown, so reservations fail until it is opened again.
+   */
   let failed: unknown
   return {
     async reserve(count) {
@@ -68,13 +70,13 @@ async function openFile(path: string): Promise<OpenSource> {
 export interface FileCounterState {
   /** The next sequence number not yet reserved. */
   readonly next: bigint
-  /** True while a generator that is alive has the file. */
+  /** True while a running generator owns the file. */
   readonly inUse: boolean
-  /** False for a file that only permid64 has written. */
+  /** Whether `FILE.reserved` exists. False if only permid64 has written the state file. */
   readonly hasRecord: boolean
 }
 
-/** Reads a state file without touching it. @throws ID_STATE_INVALID */
+/** Reads a state file without changing it. @throws ID_STATE_INVALID */
 export async function inspectFileCounter(path: string): Promise<FileCounterState> {
   checkArguments('inspectFileCounter', isPath(path))
   const full = await locate(path)

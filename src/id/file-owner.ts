@@ -1,14 +1,14 @@
 /**
- * One running owner per file, among the threads, processes and containers of one machine.
+ * Ensures that a file has at most one owner among the threads, processes and containers of a machine.
  *
- * Node has no flock, and a process id in a lock file can be reused after kill -9 or in another container. So the owner
- * listens on a unix socket, which the kernel closes when the process ends. `connect` succeeds while the owner exists,
- * even if it is suspended or busy.
+ * Node has no flock, and a process id in a lock file can be reused after kill -9 or in another container. So
+ * the owner listens on a unix socket, which the kernel closes when the process ends. `connect` succeeds while
+ * the owner exists, even if it is suspended or busy.
  *
- * The name of a closed socket remains. Replacing it would race with other candidates, so the next owner creates the
- * next number (`FILE.owner.1`, `FILE.owner.2`, …) with `link`, which fails if the name exists. It then reads the
- * folder again and withdraws if there is a higher number. The highest name is never removed, so a delayed candidate
- * always notices that it is late.
+ * A closed socket leaves its file behind. Replacing that file would race with other candidates, so the socket
+ * files are numbered (`FILE.owner.1`, `FILE.owner.2`, …). A candidate creates the next number with `link`,
+ * which fails if the file exists. It then lists the folder again and withdraws if it finds a higher number.
+ * The file with the highest number is never removed, so a delayed candidate always notices that it is late.
  */
 
 import { randomUUID } from 'node:crypto'
@@ -34,13 +34,14 @@ export interface FileOwner {
 
 /**
  * Becomes the only owner of `path`, whose folder must exist.
- * @throws ID_IN_USE while another owner lives; UNSUPPORTED on Windows and on network file systems, where a
- *   socket cannot be asked from another machine; a system error when the folder cannot be written
+ * @throws ID_IN_USE if another owner is running
+ * @throws UNSUPPORTED on Windows, and on network file systems because other machines cannot reach the socket
+ * @throws a system error if the folder is not writable
  */
 export async function ownFile(path: string): Promise<FileOwner> {
   if (process.platform === 'win32')
     throw new HoldfastError('UNSUPPORTED', {
-      reason: 'id state files need unix sockets; on Windows reserve in the store instead',
+      reason: 'id state files need unix sockets; on Windows use storeCounter instead',
     })
   const folder = await realpath(dirname(path))
   await refuseNetworkFolder(folder)
@@ -64,7 +65,7 @@ export async function ownFile(path: string): Promise<FileOwner> {
   }
 }
 
-/** True while an owner of `path` lives. */
+/** Returns true if an owner of `path` is running. */
 export async function isOwned(path: string): Promise<boolean> {
   const folder = await realpath(dirname(path))
   const place = new Place(await open(folder, constants.O_RDONLY), folder, `${basename(path)}.owner.`)
@@ -87,7 +88,7 @@ class Place {
     this.#name = name
   }
 
-  /** A socket's path has at most 107 bytes on Linux, so a long one goes through the open folder. */
+  /** Linux limits a socket path to 107 bytes, so long paths go through the folder's file descriptor. */
   socketPath(name: string): string {
     const path = join(this.#folder, name)
     if (Buffer.byteLength(path) < 100 || process.platform !== 'linux') return path
@@ -122,7 +123,7 @@ class Place {
         throw error
       }
       if ((await this.highest()) === mine) return mine
-      await rm(join(this.#folder, `${this.#name}${mine}`), { force: true }) // there is a higher one
+      await rm(join(this.#folder, `${this.#name}${mine}`), { force: true }) // another candidate won
     }
     throw inUse(join(this.#folder, this.#name))
   }
@@ -146,7 +147,7 @@ class Place {
 
 function inUse(what: string): HoldfastError<'ID_IN_USE'> {
   return new HoldfastError('ID_IN_USE', {
-    reason: `another running generator owns ${what.replace(/\.owner\.$/, '')}; give each its own file and instance`,
+    reason: `another running generator owns ${what.replace(/\.owner\.$/, '')}; give each generator its own file and instance`,
   })
 }
 
@@ -183,7 +184,7 @@ async function end(server: net.Server, place: Place | undefined): Promise<void> 
   await place?.close()
 }
 
-/** NFS, SMB (three forms), AFS, Ceph, 9p. @see statfs(2) */
+/** The magic numbers of NFS, SMB (three variants), AFS, Ceph and 9p. @see statfs(2) */
 const NETWORK = new Set([0x6969, 0x517b, 0xff534d42, 0xfe534d42, 0x5346414f, 0x00c36400, 0x01021997])
 
 async function refuseNetworkFolder(folder: string): Promise<void> {
@@ -191,6 +192,6 @@ async function refuseNetworkFolder(folder: string): Promise<void> {
   const { type } = await statfs(folder)
   if (NETWORK.has(type >>> 0))
     throw new HoldfastError('UNSUPPORTED', {
-      reason: `${folder} is on a network file system, where machines cannot see each other's generators; reserve in the store instead`,
+      reason: `${folder} is on a network file system, where machines cannot see each other's generators; use storeCounter instead`,
     })
 }

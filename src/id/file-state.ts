@@ -1,7 +1,9 @@
 /**
- * The two files of a counter: the state, as Python's permid64 writes it (the next number not yet reserved, in ASCII
- * digits; absent or empty means 0), and beside it a record of how far it was, with a checksum. A state file that was
- * cut, emptied, removed or restored from a backup still looks like a good one; the record shows that it is behind.
+ * Reads and writes the two files of a counter.
+ *
+ * The state file has the format of Python's permid64: the first unreserved number in ASCII digits. A missing
+ * or empty file means 0. A state file that was truncated, removed or restored from a backup therefore still
+ * looks valid. To detect this, the record (`FILE.reserved`) keeps a copy of the number with a checksum.
  *
  * Other users may have write access to the folder, so no file is opened through a link.
  */
@@ -34,14 +36,17 @@ export function readCounterFile(path: string): bigint {
   if (text.length > DIGITS_MAX) throw invalidState(path, 'is too long for a number; is it the right file?')
   const trimmed = text.trim()
   if (!/^[0-9]*$/.test(trimmed))
-    throw invalidState(path, 'does not hold a number; restore it, never empty it')
+    throw invalidState(
+      path,
+      'does not hold a number; restore it, but do not empty it, because ids would repeat',
+    )
   const next = BigInt(trimmed || 0)
   if (next > SEQUENCE_MAX + 1n) throw invalidState(path, 'holds a number above 2^48; is it the right file?')
   const known = readRecord(path)
   if (next < known)
     throw invalidState(
       path,
-      `says ${trimmed === '' ? 'nothing' : next}, but numbers up to ${known - 1n} were reserved: it was cut, removed or ` +
+      `contains ${trimmed === '' ? 'nothing' : next}, but numbers up to ${known - 1n} were reserved: it was truncated, removed or ` +
         `restored from a backup. Write ${known} (or more) into it to continue.`,
     )
   return next
@@ -67,7 +72,10 @@ function readRecord(path: string): bigint {
     return digits !== undefined && sum === checksum(digits) ? [BigInt(digits)] : []
   })
   if (values.length === 0)
-    throw invalidState(recordPath(path), 'is damaged; remove it only if you are sure of the state file')
+    throw invalidState(
+      recordPath(path),
+      'is damaged; remove it only if you are sure that the state file is up to date',
+    )
   return values.reduce((a, b) => (a > b ? a : b))
 }
 
@@ -91,9 +99,9 @@ function checksum(digits: string): string {
 }
 
 /**
- * Advances the state durably: syncs a new file, renames it over the old one, and syncs the folder. Then updates the
- * record in place, alternating between two slots, so that a torn write leaves one valid. In this order the record is
- * never ahead of the state.
+ * Advances the state durably: syncs a new file, renames it over the old one, and syncs the folder. Then
+ * updates the record in place. The record has two slots that are written in turn, so one slot survives a torn
+ * write. Because the record is written last, it is never ahead of the state.
  * @throws ID_STATE_INVALID: the stored state is unknown, and the block must not be used
  */
 export function writeCounterFile(path: string, next: bigint): void {
@@ -139,7 +147,7 @@ function openRecord(path: string): { file: number; made: boolean } {
   }
 }
 
-/** Exclusive creation never follows a link. An entry that a crash or another user has left is removed first. */
+/** Creates the file exclusively, which never follows a link. Removes an existing file of that name first. */
 function createAnew(path: string): number {
   try {
     return openSync(path, 'wx', 0o644)
@@ -150,7 +158,10 @@ function createAnew(path: string): number {
   }
 }
 
-/** Checks the open file instead of its name, which can be replaced. Without O_NONBLOCK, opening a pipe would wait. */
+/**
+ * Checks the open file instead of its name, which can be replaced. Without O_NONBLOCK, opening a pipe would
+ * wait.
+ */
 function openRegular(path: string, access: number): number {
   const file = openSync(path, access | constants.O_NOFOLLOW | constants.O_NONBLOCK)
   try {
@@ -165,7 +176,7 @@ function openRegular(path: string, access: number): number {
   }
 }
 
-/** The slot that does not hold the highest number. */
+/** Returns the slot to overwrite, which is the damaged slot or the slot with the lower number. */
 function otherSlot(file: number): 0 | 1 {
   const numbers = [0, 1].map((slot) => {
     const bytes = Buffer.alloc(SLOT_BYTES)

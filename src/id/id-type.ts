@@ -6,7 +6,9 @@ import { base62, crockford32, notAnId } from './text.ts'
 
 declare const brand: unique symbol
 
-/** Text such as `ORD_0hwTUAmRwNk`. The compiler refuses the id of a customer in place of the id of an order. */
+/**
+ * Text such as `ORD_0hwTUAmRwNk`. The compiler refuses the id of a customer in place of the id of an order.
+ */
 export type TypedId<Prefix extends string> = `${Prefix}_${string}` & { readonly [brand]: Prefix }
 
 const IdTypeOptions = v.object({
@@ -17,12 +19,14 @@ const IdTypeOptions = v.object({
 })
 export type IdTypeOptions = v.InferInput<typeof IdTypeOptions>
 
-/** Ids of one kind of thing, as text with its prefix. Also a Standard Schema, for topics and request bodies. */
+/**
+ * Converts ids to and from text with a prefix. It is also a Standard Schema for topics and request bodies.
+ */
 export interface IdType<Prefix extends string> extends StandardSchemaV1<unknown, TypedId<Prefix>> {
   readonly prefix: Prefix
   /** @throws CONFIG_INVALID when `id` is not an unsigned 64-bit integer */
   encode(id: bigint): TypedId<Prefix>
-  /** @throws PAYLOAD_INVALID for another prefix, form or a check digit that does not fit */
+  /** @throws PAYLOAD_INVALID if the prefix, the format or the check digit is wrong */
   decode(text: string): bigint
   /** Validates the text and returns its canonical form. @throws PAYLOAD_INVALID */
   parse(text: string): TypedId<Prefix>
@@ -31,7 +35,7 @@ export interface IdType<Prefix extends string> extends StandardSchemaV1<unknown,
 }
 
 /**
- * `idType('ORD')` makes and reads `ORD_…`.
+ * Creates an id type. For example, `idType('ORD')` encodes and decodes ids of the form `ORD_…`.
  * @throws CONFIG_INVALID unless the prefix is a letter and up to 15 letters or digits
  */
 export function idType<const Prefix extends string>(

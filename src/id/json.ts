@@ -1,6 +1,6 @@
 /**
- * A replacer for `JSON.stringify` that writes bigints as strings of digits. A JSON number above 2^53 is rounded by most
- * readers, JavaScript's own among them, without a word; read them back with `decimal.decode`.
+ * A replacer for `JSON.stringify` that writes bigints as decimal strings. Most parsers, including
+ * `JSON.parse`, silently round numbers above 2^53. Use `decimal.decode` to parse the strings.
  */
 export function bigintsAsText(_key: string, value: unknown): unknown {
   return typeof value === 'bigint' ? value.toString() : value

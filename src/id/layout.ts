@@ -4,7 +4,7 @@ import { valueThat } from '../core/option-schemas.ts'
 
 /** The parts of a decoded id: its generator, and its position in that generator's sequence. */
 export interface IdParts {
-  /** 0 to 65 535. */
+  /** 0 to 65,535. */
   readonly instance: number
   /** 0 to 2^48 - 1. */
   readonly sequence: bigint
@@ -26,8 +26,8 @@ export const sequenceNumber = valueThat<bigint>(
 )
 
 /**
- * `instance << 48 | sequence`: the value that goes through the permutation.
- * @throws CONFIG_INVALID for a part out of range; nothing is ever cut off to fit
+ * Returns `instance << 48 | sequence`, the input of the permutation.
+ * @throws CONFIG_INVALID if a part is out of range
  */
 export function composeRaw(parts: IdParts): bigint {
   checkArguments('id', isObject('parts', parts))

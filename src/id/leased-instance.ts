@@ -11,10 +11,10 @@ import type { Store } from '../store/store.ts'
 import { background } from '../worker/background.ts'
 import { INSTANCE_MAX } from './layout.ts'
 
-/** An instance number that is held for as long as its lease runs. */
+/** An instance number that this process holds under a lease. */
 export interface HeldInstance {
   readonly instance: number
-  /** Fires before another machine can have the number. */
+  /** Fires before another process can acquire the number. */
   readonly signal: AbortSignal
   /** Reads the clock, so the result is correct even if timers are late. */
   isHeld(): boolean
@@ -38,8 +38,9 @@ const LeasedInstanceOptions = v.object({
 export type LeasedInstanceOptions = v.InferInput<typeof LeasedInstanceOptions>
 
 /**
- * Leases an instance number in the store and renews it. If the lease is lost, the generator stops. Requires a shared
- * counter (`storeCounter`, `redisCounter`, `etcdCounter`), because the next holder continues the sequence.
+ * Leases an instance number in the store and renews it. If the lease is lost, the generator stops. Requires a
+ * shared counter (`storeCounter`, `redisCounter`, `etcdCounter`), because the next holder continues the
+ * sequence.
  * @throws CONFIG_INVALID
  */
 export function leasedInstance(store: Store, options: LeasedInstanceOptions = {}): InstanceSource {
@@ -55,7 +56,7 @@ export function leasedInstance(store: Store, options: LeasedInstanceOptions = {}
   }
 }
 
-/** Starts at a random number, so that concurrent generators rarely compete for the same one. */
+/** Acquires a free number. The search starts at a random number, so that generators rarely compete. */
 async function findFree(
   store: Store,
   { scope, owner, count, ttlMs }: { scope: string; owner: string; count: number; ttlMs: number },
@@ -69,11 +70,11 @@ async function findFree(
     if (lease !== undefined) return instance
   }
   throw new HoldfastError('ID_IN_USE', {
-    reason: `all ${count} instance numbers of ${scope} are held; raise count, or wait for one`,
+    reason: `all ${count} instance numbers of ${scope} are held; raise count, or wait until a generator stops`,
   })
 }
 
-/** Starts a keeper with the same owner, which renews the lease. */
+/** Renews the acquired lease in the background until it is released. */
 async function hold(
   store: Store,
   given: { scope: string; owner: string; instance: number; ttlMs: number; log: Log },
@@ -106,7 +107,7 @@ async function hold(
     ])
     if (held === undefined)
       throw new HoldfastError('ID_IN_USE', {
-        reason: `instance ${instance} of ${scope} could not be held within ${ttlMs} ms`,
+        reason: `could not confirm the lease on instance ${instance} of ${scope} within ${ttlMs} ms`,
       })
     return { instance, signal: held.signal, isHeld: () => held.isHeld(), release: () => keeper.stop() }
   } catch (error) {

@@ -1,6 +1,6 @@
 import { checkFits, type SequenceSource } from './source.ts'
 
-/** A counter that begins at 0 with each call and forgets: for tests and benchmarks only. */
+/** Creates an in-memory counter that starts at 0. It is not durable, so ids repeat after a restart. */
 export function memoryCounter(): SequenceSource {
   let next = 0
   return {

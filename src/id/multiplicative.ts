@@ -17,10 +17,11 @@ export type MultiplicativeKeys = v.InferInput<typeof MultiplicativeKeys>
 const PUBLIC: MultiplicativeKeys = { multiplier: 0x9e3779b185ebca87n, offset: 0x6a09e667f3bcc909n }
 
 /**
- * `id = multiplier * raw + offset` modulo 2^64. The fastest and weakest permutation: the difference of two consecutive
- * ids reveals the multiplier.
+ * `id = multiplier * raw + offset` modulo 2^64. The fastest and weakest permutation: the difference of two
+ * consecutive ids reveals the multiplier.
  *
- * Without keys it uses the constants of Python's permid64, and the generator warns. `'public'` omits the warning.
+ * Without keys it uses the constants of Python's permid64, and the generator warns. `'public'` omits the
+ * warning.
  * @throws CONFIG_INVALID for an even multiplier, which has no inverse, and for keys out of range
  */
 export function multiplicative(keys?: MultiplicativeKeys | 'public'): Permutation {
@@ -43,7 +44,7 @@ export function multiplicative(keys?: MultiplicativeKeys | 'public'): Permutatio
     },
     fill(out, at, count, high, low) {
       const first = encode((BigInt(high) << 32n) | BigInt(low))
-      // The next id is this one plus the multiplier: one addition of 64 bits in two halves.
+      // Consecutive ids differ by the multiplier, so each id costs one 64-bit addition in two 32-bit halves.
       let idLow = Number(first & 0xffffffffn)
       let idHigh = Number(first >> 32n)
       for (let i = at, end = at + 2 * count; i < end; i += 2) {
@@ -57,7 +58,11 @@ export function multiplicative(keys?: MultiplicativeKeys | 'public'): Permutatio
   }
 }
 
-/** Newton's iteration doubles the number of right bits: 5 from the start, 80 after four rounds. @see Hacker's Delight, 10-16 */
+/**
+ * Returns the inverse modulo 2^64 by Newton's iteration. The start value has 5 correct bits, and each round
+ * doubles that number.
+ * @see Hacker's Delight, 10-16
+ */
 function inverseOf(odd: bigint): bigint {
   let inverse = (3n * odd) ^ 2n
   for (let i = 0; i < 4; i++) inverse = (inverse * (2n - odd * inverse)) & ID_MAX

@@ -1,20 +1,20 @@
 /**
  * A bijection of the unsigned 64-bit integers.
  *
- * This hides how many ids there are from people who look at them. It is not encryption: who has the keys, or a few
- * pairs of an id and its sequence, or simply enough ids of one generator, can undo it. Never let an id be the only
- * thing that guards what it names.
+ * A permutation hides the number of issued ids from a casual observer. It is not encryption: an attacker can
+ * reverse it with the keys, with a few pairs of id and sequence number, or with enough ids of one generator.
+ * Never use an id as the only access control for a resource.
  */
 export interface Permutation {
   readonly name: string
-  /** True where the keys are those that everybody has, and nobody said that this is wanted. */
+  /** True if the permutation uses the public default keys and the caller did not pass `'public'`. */
   readonly warnPublicKeys: boolean
-  /** Both take and give 0 to 2^64 - 1. @throws CONFIG_INVALID for anything else */
+  /** `encode` and `decode` accept and return 0 to 2^64 - 1. @throws CONFIG_INVALID for other values */
   encode(raw: bigint): bigint
   decode(id: bigint): bigint
   /**
-   * Writes the ids of `count` raw values that follow each other, from `high * 2^32 + low` on, into `out` from index
-   * `at` on: two halves of 32 bits each, the low one first. No bigint is made.
+   * Encodes `count` consecutive raw values, starting with `high * 2^32 + low`, and writes the ids to `out`
+   * from index `at`. Each id is written as two 32-bit halves, low half first, which avoids a bigint per id.
    */
   fill(out: Uint32Array, at: number, count: number, high: number, low: number): void
 }

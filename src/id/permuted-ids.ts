@@ -10,7 +10,10 @@ import type { Permutation } from './permutation.ts'
 import { type OpenSource, RESERVE_MAX, type SequenceSource } from './source.ts'
 
 const PermutedIdsOptions = v.object({
-  /** A number from 0 to 65,535 that no other generator with the same permutation has, or `leasedInstance(store)`. */
+  /**
+   * A number from 0 to 65,535 that no other generator with the same permutation has, or
+   * `leasedInstance(store)`.
+   */
   instance: valueThat<number | InstanceSource>(
     `a whole number from 0 to ${INSTANCE_MAX} or a leased instance`,
     (value) =>
@@ -20,7 +23,7 @@ const PermutedIdsOptions = v.object({
   source: objectWith<SequenceSource>('a counter, such as fileCounter(path),', 'open'),
   /** Default `multiplicative()`, with a warning that its keys are public. */
   permutation: v.optional(objectWith<Permutation>('a permutation', 'fill'), () => multiplicative()),
-  /** Numbers reserved at a time; a crash skips at most two blocks. Default 4,096. */
+  /** How many numbers are reserved at a time. A crash skips at most two blocks. Default 4,096. */
   blockSize: v.optional(count(1, RESERVE_MAX), 4096),
   /** True (the default) reserves the next block while the last quarter of a block is used. */
   prefetch: v.optional(flag, true),
@@ -32,24 +35,27 @@ export type PermutedIdsOptions = v.InferInput<typeof PermutedIdsOptions>
 /** Generates unsigned 64-bit ids. They are not secret: see `Permutation`. */
 export interface PermutedIds extends AsyncDisposable {
   /**
-   * The next id.
-   * @throws ID_STATE_INVALID, ID_IN_USE, ID_EXHAUSTED, IDS_STOPPED, ID_COUNTER_UNAVAILABLE, or an error of the store; no id was used
+   * Returns the next id. A failed call does not consume an id.
+   * @throws ID_STATE_INVALID, ID_IN_USE, ID_EXHAUSTED, IDS_STOPPED, ID_COUNTER_UNAVAILABLE, or a store error
    */
   next(): Promise<bigint>
 
-  /** The next id if one is reserved, without waiting; else undefined, and `next` will reserve. @throws IDS_STOPPED */
+  /**
+   * Returns the next id without waiting. Returns undefined if no reserved number is left: call `next` then.
+   * @throws IDS_STOPPED
+   */
   tryNext(): bigint | undefined
 
   /**
-   * Fills the whole array with ids; up to 2^24 at a time. Much faster than one by one: no bigint is made until you read
-   * one. For pairs of 32-bit halves look at its `buffer`.
+   * Fills the array with ids (at most 2^24). This is much faster than `next`, because a bigint is allocated
+   * only when you read an element. To read 32-bit halves instead, use the array's `buffer`.
    */
   fill(ids: BigUint64Array): Promise<void>
 
   /** @throws CONFIG_INVALID when `id` is not an unsigned 64-bit integer */
   decode(id: bigint): IdParts
 
-  /** The id of `parts`, for recipes that keep the sequence as the key and permute at the edge. @throws CONFIG_INVALID */
+  /** Returns the id for `parts`. Use it to publish a database sequence as an id. @throws CONFIG_INVALID */
   encode(parts: IdParts): bigint
 
   /** Fires when the lease on the instance number is lost or the generator is closed. */
@@ -60,13 +66,14 @@ export interface PermutedIds extends AsyncDisposable {
 }
 
 /**
- * Generates ids from a persistent counter and a permutation. They are unique without a clock, and do not show their
- * count.
+ * Generates ids from a persistent counter and a permutation. The ids need no clock, and do not reveal how
+ * many ids were issued.
  *
- * Ids are unique if the source keeps its reservations, and if generators with the same instance and permutation use
- * the same source. The first id opens the source.
- * As primary keys, the ids scatter inserts like random ids. Prefer the sequence as the key, and `encode` it in your
- * API.
+ * Ids are unique if the source keeps its reservations, and if generators with the same instance and
+ * permutation use the same source. The source is opened when the first id is requested.
+ *
+ * As primary keys, the ids scatter inserts like random ids. Prefer the sequence as the key, and `encode` it
+ * in your API.
  * @throws CONFIG_INVALID with all problems of the options
  */
 export function permutedIds(options: PermutedIdsOptions): PermutedIds {
@@ -103,7 +110,7 @@ class Generator implements PermutedIds {
   readonly #options: Resolved
   readonly #permutation: Permutation
   readonly #stop = new AbortController()
-  /** Ids ready to be handed out one by one, as bigints and, over the same memory, as halves. */
+  /** Precomputed ids for `next` and `tryNext`. `#windowHalves` is a 32-bit view of the same memory. */
   readonly #window = new BigUint64Array(WINDOW)
   readonly #windowHalves = new Uint32Array(this.#window.buffer)
   #windowAt = 0
@@ -235,7 +242,7 @@ class Generator implements PermutedIds {
     try {
       opened = await this.#opening
     } catch (error) {
-      this.#opening = undefined // a file that another has may be free later
+      this.#opening = undefined // the next call retries, because the file may be free by then
       throw error
     }
     const first = await this.#reserveUnused(opened, count)
@@ -243,7 +250,7 @@ class Generator implements PermutedIds {
     this.#nextBlock = { first, left: count }
   }
 
-  /** A counter that went back in time returns numbers again. Moves it past the blocks of this generator. */
+  /** Reserves a block above all earlier blocks of this generator, even if the counter has lost writes. */
   async #reserveUnused({ source, instance }: Opened, count: number): Promise<number> {
     let first = await source.reserve(count)
     if (first < this.#reservedEnd) {
@@ -280,7 +287,7 @@ class Generator implements PermutedIds {
     this.#closing ??= this.#close(
       new HoldfastError(
         'IDS_STOPPED',
-        { reason: 'the lease on the instance number is lost; make a new generator' },
+        { reason: 'the lease on the instance number was lost; create a new generator' },
         { cause },
       ),
     )
@@ -297,7 +304,7 @@ class Generator implements PermutedIds {
 
 const BIG_ENDIAN = new Uint8Array(new Uint32Array([1]).buffer)[0] === 0
 
-/** A BigUint64Array has the machine's order of bytes, and so of halves. */
+/** Swaps the halves of each id. On a big-endian machine, a BigUint64Array stores the high half first. */
 function swapPairs(halves: Uint32Array, from: number, count: number): void {
   for (let i = from; i < from + 2 * count; i += 2) {
     const low = halves[i] as number
@@ -309,7 +316,7 @@ function swapPairs(halves: Uint32Array, from: number, count: number): void {
 let warned = false
 
 function warnOfPublicKeys({ name }: Permutation, log: Logger | undefined): void {
-  const text = `${name}() uses the keys that every copy of permid64 has, so anyone can decode your ids: pass keys of your own, or ${name}('public') if that is wanted`
+  const text = `${name}() uses the public default keys, so anyone can decode your ids; pass your own keys, or use ${name}('public') to accept this`
   if (log !== undefined) {
     toLog(log).warn(text)
   } else if (!warned) {

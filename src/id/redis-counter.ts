@@ -19,8 +19,8 @@ const RedisCounterOptions = v.object({
 export type RedisCounterOptions = v.InferInput<typeof RedisCounterOptions>
 
 /**
- * Raises and advances the counter atomically. Lua numbers are exact below 2^48. Refuses a value such as '-5', which
- * would restart the counter at 0. Does not reserve a block that exceeds the range.
+ * Atomically raises the counter to `notBelow` and reserves a block, unless the block would exceed 2^48. Lua
+ * numbers are exact in this range. Refuses a stored value such as '-5', which would restart the counter at 0.
  */
 const RESERVE = `
 local stored = redis.call('get', KEYS[1]) or '0'
@@ -34,8 +34,9 @@ return string.format('%.0f', next)`
 /**
  * A counter per instance in Redis.
  *
- * Numbers are unique only if Redis loses no write. That requires `appendonly yes` with `appendfsync always`, a
- * `maxmemory-policy` without eviction, and no failover to a lagging replica. Otherwise use the store, etcd or a file.
+ * Numbers are unique only if Redis loses no write. That requires `appendonly yes` with `appendfsync always`,
+ * a `maxmemory-policy` without eviction, and no failover to a lagging replica. Otherwise use the store, etcd
+ * or a file.
  * @throws CONFIG_INVALID
  */
 export function redisCounter(client: RedisCounterClient, options: RedisCounterOptions = {}): SequenceSource {

@@ -1,9 +1,13 @@
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { SEQUENCE_MAX } from './layout.ts'
 
-/** A counter that advances before its numbers are used, so that a crash leaves a gap but never a duplicate. */
+/**
+ * A counter that advances before its numbers are used, so that a crash leaves a gap but never a duplicate.
+ */
 export interface SequenceSource {
-  /** True if all machines share one counter per instance, so that an instance number can move between them. */
+  /**
+   * True if all machines share one counter per instance, so that an instance number can move between them.
+   */
   readonly shared: boolean
   /** @throws ID_IN_USE, ID_STATE_INVALID, or an error of the store */
   open(instance: number): Promise<OpenSource>
@@ -11,8 +15,8 @@ export interface SequenceSource {
 
 export interface OpenSource {
   /**
-   * Durably reserves `count` consecutive numbers and returns the first. After an error the numbers may be reserved,
-   * but they are never used.
+   * Durably reserves `count` consecutive numbers and returns the first. After an error the numbers may be
+   * reserved, but they are never used.
    * @throws ID_EXHAUSTED
    */
   reserve(count: number): Promise<number>
@@ -21,7 +25,7 @@ export interface OpenSource {
 
 export const RESERVE_MAX = 2 ** 32
 
-/** Returns the result of a request to a server. @throws ID_COUNTER_UNAVAILABLE for errors of the driver */
+/** Sends a request to a counter's server, and converts driver errors to ID_COUNTER_UNAVAILABLE. */
 export async function answered<T>(server: string, ask: () => Promise<T>): Promise<T> {
   try {
     return await ask()
@@ -35,7 +39,7 @@ export async function answered<T>(server: string, ask: () => Promise<T>): Promis
   }
 }
 
-/** @throws ID_EXHAUSTED when the last of `count` numbers from `first` on would be past 2^48 - 1 */
+/** @throws ID_EXHAUSTED if the block of `count` numbers that starts at `first` exceeds 2^48 - 1 */
 export function checkFits(first: number | bigint, count: number): void {
   if (BigInt(first) + BigInt(count) - 1n > SEQUENCE_MAX)
     throw new HoldfastError('ID_EXHAUSTED', { first: Number(first), count })

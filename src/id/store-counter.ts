@@ -17,8 +17,8 @@ const StoreCounterOptions = v.object({
 export type StoreCounterOptions = v.InferInput<typeof StoreCounterOptions>
 
 /**
- * A counter per instance in the table `id_counter`, with one short transaction per block. Generators may share it,
- * even with one instance number, because each block is reserved once.
+ * A counter per instance in the table `id_counter`, with one short transaction per block. Generators may
+ * share it, even with one instance number, because each block is reserved once.
  *
  * If the reply to COMMIT is lost, the block stays unused. After a restore from a backup, pass `notBelow`.
  * @throws CONFIG_INVALID
@@ -46,7 +46,7 @@ interface Wanted {
   readonly notBelow: bigint
 }
 
-/** The update locks the row, so the number read after it in the same transaction is that of this block. */
+/** The UPDATE locks the row, so no other generator can advance the counter before the SELECT reads it. */
 async function reserve(tx: OwnTransaction, { name, instance, count, notBelow }: Wanted): Promise<number> {
   const table = tx.store.table('id_counter')
   const floor = notBelow + BigInt(count)

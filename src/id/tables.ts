@@ -1,7 +1,7 @@
 import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
-/** One row per counter and instance: `next_sequence` is the first number not yet reserved. It never goes back. */
+/** One row per counter and instance. `next_sequence` is the first unreserved number, and never decreases. */
 export const idTables: TableSet = {
   capability: 'id',
   migrations: [

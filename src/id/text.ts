@@ -2,16 +2,21 @@ import { checkArguments, isOneOf } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { checkId, ID_MAX } from './layout.ts'
 
-/** A way to write an id as text, of fixed length unless it is decimal. */
+/** A text encoding for ids. All encodings except decimal have a fixed length. */
 export interface IdText {
   readonly name: 'decimal' | 'base62' | 'crockford32'
   /** @throws CONFIG_INVALID when `id` is not an unsigned 64-bit integer */
   encode(id: bigint): string
-  /** As `encode`, and a check digit at the end. @throws CONFIG_INVALID for decimal, which has none */
+  /**
+   * Like `encode`, but appends a check digit. @throws CONFIG_INVALID for decimal, which has no check digit
+   */
   encodeChecked(id: bigint): string
-  /** @throws PAYLOAD_INVALID for any other length, character or a value above 2^64 - 1; the text is not repeated */
+  /**
+   * @throws PAYLOAD_INVALID for a wrong length, an invalid character or a value above 2^64 - 1. The message
+   *   does not contain the text.
+   */
   decode(text: string): bigint
-  /** @throws PAYLOAD_INVALID, also when the check digit does not fit the rest */
+  /** @throws PAYLOAD_INVALID if the text is invalid or its check digit does not match */
   decodeChecked(text: string): bigint
 }
 
@@ -22,29 +27,27 @@ export const decimal: IdText = {
     checkId('id', id)
     return id.toString()
   },
-  encodeChecked: () => {
-    throw new HoldfastError('CONFIG_INVALID', {
-      subject: 'id',
-      problems: ['decimal text has no check digit; use base62 or crockford32'],
-    })
-  },
+  encodeChecked: refuseCheckDigit,
   decode(text) {
     if (!/^(0|[1-9][0-9]{0,19})$/.test(asText(text))) throw notAnId('decimal digits without leading zeros')
     return inRange(BigInt(text))
   },
-  decodeChecked: () => {
-    throw new HoldfastError('CONFIG_INVALID', {
-      subject: 'id',
-      problems: ['decimal text has no check digit; use base62 or crockford32'],
-    })
-  },
+  decodeChecked: refuseCheckDigit,
+}
+
+function refuseCheckDigit(): never {
+  throw new HoldfastError('CONFIG_INVALID', {
+    subject: 'id',
+    problems: ['decimal text has no check digit; use base62 or crockford32'],
+  })
 }
 
 const BASE62 = '0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz'
 
 /**
- * 11 characters, 0-9 A-Z a-z; sorts as bytes like the number. Case matters. The check digit (12 characters) is that of
- * ISO/IEC 7064's hybrid systems, with 62 for their modulus: it finds every single wrong character.
+ * 11 case-sensitive characters (0-9, A-Z, a-z). Sorting the text by bytes sorts the ids numerically. The
+ * optional check digit follows the hybrid system of ISO/IEC 7064 with modulus 62, and detects any single
+ * wrong character.
  */
 export const base62: IdText = fixed({
   name: 'base62',
@@ -61,9 +64,9 @@ export const base62: IdText = fixed({
 const CROCKFORD = '0123456789ABCDEFGHJKMNPQRSTVWXYZ'
 
 /**
- * 13 characters of Crockford's base 32, in upper case. Decoding also accepts lower case, I and L for 1, O for 0, and
- * hyphens, but only ASCII. The check digit (14 characters, modulo 37) detects one wrong character or two swapped
- * neighbours.
+ * 13 characters of Crockford's base 32, in upper case. Decoding also accepts lower case, I and L for 1, O for
+ * 0, and hyphens, but only ASCII. The check digit (14 characters, modulo 37) detects one wrong character or
+ * two swapped neighbours.
  * @see https://www.crockford.com/base32.html
  */
 export const crockford32: IdText = fixed({
@@ -72,7 +75,8 @@ export const crockford32: IdText = fixed({
   length: 13,
   normalize: (text) =>
     text
-      // Only ASCII: `toUpperCase` also converts letters such as U+017F and U+0131 into letters of the alphabet.
+      // Only ASCII: `toUpperCase` also converts letters such as U+017F and U+0131 into letters of the
+      // alphabet.
       .replace(/[a-z]+/g, (letters) => letters.toUpperCase())
       .replace(/(?<=.)-(?=[^-])/g, '')
       .replace(/[IL]/g, '1')
@@ -130,7 +134,7 @@ function fixed(form: {
         throw notAnId(`${length} characters of ${name} and a check digit, got ${text.length}`)
       const { id, digits } = read(text.slice(0, -1))
       if (checkDigit(digits, id) !== text.at(-1))
-        throw notAnId('text whose check digit fits: one was mistyped')
+        throw notAnId('text with a matching check digit; check it for typing errors')
       return id
     },
   }
@@ -156,15 +160,15 @@ export function notAnId(wanted: string): HoldfastError<'PAYLOAD_INVALID'> {
 export interface ReadId {
   readonly id: bigint
   readonly text: 'decimal' | 'base62' | 'crockford32'
-  /** Without the underscore. */
+  /** The prefix without its underscore. */
   readonly prefix: string | undefined
   /** True if the text had a check digit. */
   readonly checked: boolean
 }
 
 /**
- * Reads an id as decimal, base62 (11 characters, 12 with check digit) or Crockford (13 or 14), with an optional prefix
- * such as `ORD_`. The length selects the form. Ambiguous text is refused.
+ * Reads an id as decimal, base62 (11 characters, 12 with check digit) or Crockford (13 or 14), with an
+ * optional prefix such as `ORD_`. The length selects the form. Ambiguous text is refused.
  * @throws PAYLOAD_INVALID
  */
 export function readId(given: string, form?: ReadId['text']): ReadId {
@@ -177,7 +181,7 @@ export function readId(given: string, form?: ReadId['text']): ReadId {
   if ((plain === 13 || plain === 14) && !forms.includes('base62')) forms.push('crockford32')
   const candidates = form === undefined ? forms : [form]
   if (candidates.length > 1)
-    throw notAnId(`clear: these digits are both ${candidates.join(' and ')}; say which form it is`)
+    throw notAnId(`unambiguous, but these digits could be ${candidates.join(' or ')}; say which form to use`)
   const [name] = candidates
   if (name === undefined)
     throw notAnId('decimal, 11 or 12 characters of base62, or 13 or 14 of Crockford base 32')

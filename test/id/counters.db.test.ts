@@ -1,4 +1,4 @@
-/** Counters that machines share, on real servers. */
+/** Tests the shared counters (store, Redis and etcd) on real servers. */
 import { type ChildProcess, spawn, spawnSync } from 'node:child_process'
 import { Etcd3 } from 'etcd3'
 import {
@@ -27,7 +27,7 @@ async function take(ids: PermutedIds, count: number): Promise<bigint[]> {
 }
 
 function describeCounter(make: () => { counter(options?: { notBelow?: bigint }): SequenceSource }): void {
-  it('gives each block once, to any number of generators under one instance', async () => {
+  it('reserves each block once, even if several generators use the same instance', async () => {
     const { counter } = make()
     const generators = Array.from({ length: 6 }, () =>
       permutedIds({ instance: 9, source: counter(), permutation, blockSize: 5, prefetch: false }),
@@ -36,7 +36,7 @@ function describeCounter(make: () => { counter(options?: { notBelow?: bigint }):
     expect(new Set(made).size).toBe(240)
     for (const ids of generators) await ids.close()
   })
-  it('goes on where it was, and counts each instance by itself', async () => {
+  it('continues a separate sequence for each instance', async () => {
     const { counter } = make()
     const at = async (instance: number, notBelow?: bigint) => {
       await using ids = permutedIds({
@@ -72,7 +72,7 @@ for (const { name, open } of stores) {
       return { counter: (options) => storeCounter(opened.store, { name: counterName, ...options }) }
     })
 
-    it('each generator leases a number of its own, and the next one goes on', async () => {
+    it('leases a different number to each generator, and the next holder continues its sequence', async () => {
       const { store } = opened
       const make = () =>
         permutedIds({
@@ -113,7 +113,7 @@ for (const { name, open } of stores) {
 
 const NO_NUMBERS = ['abc', '-5', '4096.5', '', ' 12', '9'.repeat(20)]
 
-/** The code of the error that a generator with `source` meets. */
+/** Requests one id from `source`. Returns the error code, or the id if the call succeeds. */
 async function codeOfNext(source: SequenceSource): Promise<unknown> {
   await using ids = permutedIds({ instance: 1, source, permutation, blockSize: 10, prefetch: false })
   return ids.next().then(
@@ -148,13 +148,13 @@ describe.skipIf(!has('redis-server'))('in Redis (skipped without redis-server)',
     return { counter: (options) => redisCounter(client, { key, ...options }) }
   })
 
-  it.each(NO_NUMBERS)('%j is no state: it is told, and left as it is', async (state) => {
+  it.each(NO_NUMBERS)('refuses the stored value %j and leaves it unchanged', async (state) => {
     await client.set('bad:{1}', state)
     expect(await codeOfNext(redisCounter(client, { key: 'bad' }))).toBe('ID_STATE_INVALID')
     expect(await client.get('bad:{1}')).toBe(state)
   })
 
-  it('neither is a key of another kind; and a server that is gone has a code', async () => {
+  it('reports a key of the wrong type and an unreachable server with their error codes', async () => {
     await client.lpush('list:{1}', 'x')
     expect(await codeOfNext(redisCounter(client, { key: 'list' }))).toBe('ID_STATE_INVALID')
     const gone = new Redis(1, '127.0.0.1', { maxRetriesPerRequest: 0, retryStrategy: () => null })
@@ -162,7 +162,7 @@ describe.skipIf(!has('redis-server'))('in Redis (skipped without redis-server)',
     expect(await codeOfNext(redisCounter(gone))).toBe('ID_COUNTER_UNAVAILABLE')
   })
 
-  it('what does not fit any more does not move the counter', async () => {
+  it('does not advance the counter if the block exceeds the range', async () => {
     await client.set('full:{1}', `${2 ** 48 - 5}`)
     expect(await codeOfNext(redisCounter(client, { key: 'full' }))).toBe('ID_EXHAUSTED')
     expect(await client.get('full:{1}')).toBe(`${2 ** 48 - 5}`)
@@ -209,13 +209,13 @@ describe.skipIf(!has('etcd'))('in etcd (skipped without etcd)', () => {
     return { counter: (options) => etcdCounter(client, { key, ...options }) }
   })
 
-  it.each(NO_NUMBERS)('%j is no state: it is told, and left as it is', async (state) => {
+  it.each(NO_NUMBERS)('refuses the stored value %j and leaves it unchanged', async (state) => {
     await client.put('bad/1').value(state)
     expect(await codeOfNext(etcdCounter(client, { key: 'bad' }))).toBe('ID_STATE_INVALID')
     expect(await client.get('bad/1').string()).toBe(state)
   })
 
-  it('a server that is gone has a code', async () => {
+  it('throws ID_COUNTER_UNAVAILABLE if the server is unreachable', async () => {
     const gone = new Etcd3({ hosts: 'http://127.0.0.1:1' })
     expect(await codeOfNext(etcdCounter(gone))).toBe('ID_COUNTER_UNAVAILABLE')
     gone.close()

@@ -54,7 +54,7 @@ async function next(ids: PermutedIds): Promise<bigint> {
 const state = (): string => readFileSync(path, 'latin1')
 
 describe('the state file', () => {
-  it('is moved on before a number is used, and continued', async () => {
+  it('advances before a number is used, and the next generator continues from it', async () => {
     const first = generator()
     expect(await next(first)).toBe(0n)
     expect(state()).toBe('10')
@@ -66,23 +66,23 @@ describe('the state file', () => {
   it.each([
     ['absent', undefined, 0n],
     ['empty', '', 0n],
-    ['one of permid64', '40960', 40960n],
-    ['with a line end', '40960\n', 40960n],
+    ['written by permid64', '40960', 40960n],
+    ['terminated by a newline', '40960\n', 40960n],
     ['above 2^32', '140737488355328', 2n ** 47n],
-  ])('%s is continued', async (_name, text, wanted) => {
+  ])('is accepted if it is %s', async (_name, text, wanted) => {
     if (text !== undefined) writeFileSync(path, text)
     expect(await next(generator())).toBe(wanted)
   })
 
   it.each([
-    ['no number', 'x'],
-    ['negative', '-1'],
+    ['a letter', 'x'],
+    ['a negative number', '-1'],
     ['a float', '1.5'],
     ['two numbers', '1 2'],
-    ['above 2^48', '281474976710657'],
+    ['a number above 2^48', '281474976710657'],
     ['a megabyte of digits', '1'.repeat(1_000_000)],
-    ['bytes', '\0\xff'],
-  ])('%s is refused and left as it is', async (_name, text) => {
+    ['binary data', '\0\xff'],
+  ])('is refused and left unchanged if it contains %s', async (_name, text) => {
     writeFileSync(path, text, 'latin1')
     await expect(generator().next()).rejects.toMatchObject({
       code: 'ID_STATE_INVALID',
@@ -91,7 +91,7 @@ describe('the state file', () => {
     expect(state()).toBe(text)
   })
 
-  it('is used up at 2^48 and not a number later', async () => {
+  it('is exhausted at exactly 2^48', async () => {
     writeFileSync(path, String(2 ** 48 - 10))
     const ids = generator(10)
     for (let i = 0; i < 10; i++) expect(await next(ids)).toBe(2n ** 48n - 10n + BigInt(i))
@@ -100,11 +100,11 @@ describe('the state file', () => {
   })
 
   it.each([
-    ['cut', (s: string) => writeFileSync(path, s.slice(0, -1))],
+    ['truncated', (s: string) => writeFileSync(path, s.slice(0, -1))],
     ['emptied', () => writeFileSync(path, '')],
     ['removed', () => rmSync(path)],
     ['restored from a backup', () => writeFileSync(path, '10')],
-  ])('%s, it is refused, and the message says what to write', async (_name, harm) => {
+  ])('is refused if it was %s, and the error names the number to restore', async (_name, harm) => {
     const first = generator(100)
     await first.next()
     await first.close()
@@ -117,7 +117,7 @@ describe('the state file', () => {
     expect(await next(generator())).toBe(200n)
   })
 
-  it('is one file, also through a link to its folder', async () => {
+  it('is recognized as in use through a link to its folder', async () => {
     symlinkSync(folder.path, folder.file('link'))
     expect(await next(generator(10, folder.file('link/ids.state')))).toBe(0n)
     await expect(generator().next()).rejects.toMatchObject({ code: 'ID_IN_USE' })
@@ -159,7 +159,7 @@ describe('the state file', () => {
   it.each([
     ['a pipe', () => execFileSync('mkfifo', [path])],
     ['a folder', () => mkdirSync(path)],
-  ])('%s is refused and left alone', async (_name, make) => {
+  ])('is refused and left unchanged if it is %s', async (_name, make) => {
     make()
     const before = lstatSync(path)
     const refused = { code: 'ID_STATE_INVALID', message: expect.stringContaining('is not a regular file') }
@@ -169,7 +169,7 @@ describe('the state file', () => {
     expect(readdirSync(dirname(path))).toEqual([basename(path)])
   })
 
-  it('may be moved on by another program', async () => {
+  it('may be advanced by another program', async () => {
     const first = generator()
     await first.next()
     await first.close()
@@ -177,7 +177,7 @@ describe('the state file', () => {
     expect(await next(generator())).toBe(500n)
   })
 
-  it('with a damaged record is refused; with half of one it goes on', async () => {
+  it('is accepted if one slot of the record is damaged, and refused if both are', async () => {
     for (let i = 0; i < 2; i++) {
       const ids = generator()
       await ids.next()
@@ -207,17 +207,17 @@ describe('the state file', () => {
     expect(await next(generator())).toBe(10n)
   })
 
-  it('in a folder that is missing, is a clear error', async () => {
+  it('causes ID_STATE_INVALID if its folder is missing', async () => {
     path = folder.file('none/ids.state')
     await expect(generator().next()).rejects.toMatchObject({ code: 'ID_STATE_INVALID' })
   })
 
-  it('on a read-only disk, is a clear error and gives no id', async () => {
+  it('causes ID_STATE_INVALID on a read-only disk', async () => {
     writeFileSync(path, '77')
     const argument = JSON.stringify({ path, count: 1, blockSize: 10 })
     const command = `exec "${process.execPath}" --import tsx "$2" "$3"`
     const root = process.getuid?.() === 0
-    // Rights do not stop root, so as root the folder is mounted read-only, in a namespace that ends with the process.
+    // File permissions do not apply to root, so root mounts the folder read-only in a temporary namespace.
     const mount = 'mount --bind "$1" "$1" && mount -o remount,ro,bind "$1" &&'
     if (!root) chmodSync(folder.path, 0o555)
     const script = `${root ? mount : ''} ${command}`
@@ -232,7 +232,7 @@ describe('the state file', () => {
 })
 
 describe('a second live generator on the file', () => {
-  it('is refused in the same process, and welcome once the first is closed', async () => {
+  it('is refused in the same process until the first generator is closed', async () => {
     const first = generator()
     await first.next()
     const second = generator()
@@ -279,7 +279,7 @@ describe('a second live generator on the file', () => {
     }
   })
 
-  it('is refused by a process that is alive or stopped, and not by one that was killed', async () => {
+  it('is refused while the owning process runs or is paused, and accepted after it is killed', async () => {
     const holder = startFixture<Line>(fixture, {
       args: [JSON.stringify({ path, count: 5, blockSize: 10, hold: true })],
     })
@@ -297,7 +297,7 @@ describe('a second live generator on the file', () => {
     ])
   })
 
-  it('is refused also when both found the former owner dead at the same moment', async () => {
+  it('is refused if several candidates concurrently find that the former owner is gone', async () => {
     const former = generator()
     await former.next()
     await former.close()
@@ -318,7 +318,7 @@ describe('a second live generator on the file', () => {
     expect(codes.sort()).toEqual([...Array(7).fill('ID_IN_USE'), 'given'])
   })
 
-  it('is refused to one that was delayed while others came and went', async () => {
+  it('is refused if it was delayed while the file changed owners several times', async () => {
     const former = generator()
     await former.next()
     await former.close()
@@ -337,7 +337,7 @@ describe('a second live generator on the file', () => {
     await expect(delayed).rejects.toMatchObject({ code: 'ID_IN_USE' })
   })
 
-  it('is seen in a folder whose path is longer than a socket name may be', async () => {
+  it('is refused in a folder whose path exceeds the length limit for sockets', async () => {
     const deep = `${'a'.repeat(100)}/${'b'.repeat(100)}`
     mkdirSync(folder.file(deep), { recursive: true })
     path = folder.file(`${deep}/ids.state`)

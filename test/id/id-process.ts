@@ -1,4 +1,4 @@
-/** Takes ids from a state file and writes each before it asks for the next: `count` of them, or until it is killed. */
+/** Generates `count` ids from a state file (default: until killed). Prints each id before taking the next. */
 import { feistel, fileCounter, permutedIds } from 'holdfast/id'
 import { failpoints } from 'holdfast/testing'
 
@@ -7,7 +7,7 @@ const { path, count, blockSize, killAt, hold } = JSON.parse(process.argv[2] as s
   count?: number
   blockSize: number
   killAt?: string
-  /** Stays alive, with the file, when all are written. */
+  /** Keeps the process running after the last id, so that it still owns the file. */
   hold?: boolean
 }
 const say = (line: object): Promise<unknown> =>

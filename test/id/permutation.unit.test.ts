@@ -24,7 +24,7 @@ const permutations: [string, Permutation][] = [
   ['feistel, own key, 9 rounds', feistel({ key: 12345n, rounds: 9 })],
 ]
 
-/** The definitions, written with bigints only, to compare with. */
+// Reference implementations that use only bigints.
 const M32 = 2n ** 32n - 1n
 const M64 = 2n ** 64n - 1n
 function feistelByDefinition(raw: bigint): bigint {
@@ -49,7 +49,7 @@ const multiplicativeByDefinition = (raw: bigint): bigint =>
   (0x9e3779b185ebca87n * raw + 0x6a09e667f3bcc909n) & M64
 
 describe('permutations', () => {
-  it('give the known answers', () => {
+  it('return the expected ids for known inputs', () => {
     expect(multiplicative('public').encode(0n)).toBe(0x6a09e667f3bcc909n)
     expect(multiplicative('public').encode(1n)).toBe((0x6a09e667f3bcc909n + 0x9e3779b185ebca87n) & M64)
     for (const raw of [0n, 1n, 1n << 48n, (42n << 48n) | 4096n, M64]) {
@@ -57,7 +57,7 @@ describe('permutations', () => {
     }
   })
 
-  it('agree with the definitions everywhere', () => {
+  it('match the reference implementations for random inputs', () => {
     fc.assert(
       fc.property(uint64, (raw) => {
         expect(feistel('public').encode(raw)).toBe(feistelByDefinition(raw))
@@ -75,7 +75,7 @@ describe('permutations', () => {
     )
   })
 
-  it('undo with every odd multiplier', () => {
+  it('are reversible for every odd multiplier', () => {
     fc.assert(
       fc.property(odd, uint64, uint64, (multiplier, offset, raw) => {
         const permutation = multiplicative({ multiplier, offset })
@@ -84,7 +84,7 @@ describe('permutations', () => {
     )
   })
 
-  it.each(permutations)('%s: a batch is the ids one by one, over the carry too', (_name, permutation) => {
+  it.each(permutations)('%s: fill matches encode, including at a 32-bit carry', (_name, permutation) => {
     for (const first of [0n, 2n ** 32n - 3n, (7n << 48n) | (2n ** 32n - 2n), 2n ** 64n - 6n]) {
       const out = new Uint32Array(12)
       permutation.fill(out, 2, 5, Number(first >> 32n), Number(first & M32))
@@ -97,7 +97,7 @@ describe('permutations', () => {
     }
   })
 
-  it('refuse what is out of range instead of cutting it off', () => {
+  it('refuse values that are out of range instead of truncating them', () => {
     for (const bad of [-1n, 2n ** 64n, 1 as unknown as bigint]) {
       for (const [, permutation] of permutations) {
         expect(() => permutation.encode(bad)).toThrow(expect.objectContaining({ code: 'CONFIG_INVALID' }))
@@ -120,7 +120,7 @@ describe('permutations', () => {
 })
 
 describe('a generator', () => {
-  it('warns of public keys, unless they are wanted', () => {
+  it('warns about public keys unless the caller chose them explicitly', () => {
     const warnings: string[] = []
     const nothing = (): void => {}
     const log = {
@@ -140,7 +140,7 @@ describe('a generator', () => {
     expect(warnings[0]).toContain('anyone can decode')
   })
 
-  it('gives the sequence in order and without a gap, one by one and in batches', async () => {
+  it('returns unique ids if next, tryNext and fill are mixed', async () => {
     const ids = permutedIds({
       instance: 42,
       source: memoryCounter(),
@@ -155,7 +155,7 @@ describe('a generator', () => {
     while (seen.length < 2300) seen.push(ids.tryNext() ?? (await ids.next()))
     const parts = seen.map((id) => ids.decode(id))
     expect(new Set(parts.map((p) => p.instance))).toEqual(new Set([42]))
-    // Numbers that wait in the window of `next` come after those of a batch, so they are all there but not in order.
+    // `next` may return precomputed ids that are older than the batch, so the order is not checked.
     expect(new Set(seen).size).toBe(2300)
     expect(seen.every((id) => ids.encode(ids.decode(id)) === id)).toBe(true)
     expect(ids.encode({ instance: 42, sequence: 0n })).toBe(seen[0])
@@ -164,7 +164,7 @@ describe('a generator', () => {
     await expect(ids.fill(batch)).rejects.toMatchObject({ code: 'IDS_STOPPED' })
   })
 
-  it('refuses options that cannot work', () => {
+  it('refuses invalid options', () => {
     expect(() =>
       permutedIds({
         instance: 70_000,
@@ -184,13 +184,13 @@ describe('a generator', () => {
 })
 
 const vectors = fileURLToPath(new URL('../../../shared/vectors/permid64.json', import.meta.url))
-/** Only where the whole file of known answers lies beside the checkout; the formulas above cover the rest. */
+/** An optional file with more test vectors. Without it, the test uses `OWN`. */
 const known = [
   vectors,
   fileURLToPath(new URL('../../../../shared/vectors/permid64.json', import.meta.url)),
 ].find(existsSync)
-describe('the known answers of permid64', () => {
-  it('agree with every one of them that is at hand', () => {
+describe('compatibility with permid64', () => {
+  it('matches all available test vectors', () => {
     const { ids, codec } = known === undefined ? OWN : (JSON.parse(readFileSync(known, 'utf8')) as typeof OWN)
     for (const v of ids) {
       const raw = composeRaw({ instance: v.instance, sequence: BigInt(v.sequence) })
@@ -212,7 +212,7 @@ describe('the known answers of permid64', () => {
   })
 })
 
-/** Computed by the formulas. */
+/** Test vectors computed with the reference implementations above. */
 const OWN = {
   ids: [
     {

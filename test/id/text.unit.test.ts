@@ -10,10 +10,10 @@ const ALPHABET = {
 }
 
 describe.each([decimal, base62, crockford32])('$name', (text) => {
-  it('reads what it wrote', () => {
+  it('decodes its own output', () => {
     fc.assert(fc.property(uint64, (id) => text.decode(text.encode(id)) === id))
   })
-  it('refuses other lengths, characters and overflow', () => {
+  it('refuses wrong lengths, invalid characters and overflow', () => {
     for (const bad of ['', '-1', ' 1', '1 ', '1.5', '1e3', 'é'.repeat(11), '0x10', 'ORD_1', '9'.repeat(21)])
       expect(() => text.decode(bad)).toThrow(invalid)
     expect(() => text.decode(undefined as unknown as string)).toThrow(invalid)
@@ -32,7 +32,7 @@ describe('overflow', () => {
   })
 })
 
-it('Crockford is read leniently', () => {
+it('crockford32 accepts lower case, hyphens and look-alike letters', () => {
   expect(crockford32.decode('ooooo-ooooo-o1a')).toBe(42n)
   expect(crockford32.decode('OOOOOOOOOOOIA')).toBe(42n)
   expect(crockford32.decode('00000000000la')).toBe(42n)
@@ -41,7 +41,7 @@ it('Crockford is read leniently', () => {
 
 describe.each([base62, crockford32])('the check digit of $name', (text) => {
   const alphabet = ALPHABET[text.name as 'base62' | 'crockford32']
-  it('finds every single wrong character', () => {
+  it('detects any single wrong character', () => {
     fc.assert(
       fc.property(uint64, (id) => {
         const good = text.encodeChecked(id)
@@ -56,7 +56,7 @@ describe.each([base62, crockford32])('the check digit of $name', (text) => {
       { numRuns: 5 },
     )
   })
-  it('finds neighbours that were exchanged', () => {
+  it('detects swapped adjacent characters', () => {
     let exchanged = 0
     let missed = 0
     fc.assert(
@@ -73,13 +73,14 @@ describe.each([base62, crockford32])('the check digit of $name', (text) => {
         }
       }),
     )
-    // Crockford's modulus is a prime above its base, so it finds all; the hybrid system misses one pair in about 2 000.
+    // Crockford's modulus is a prime above its base, so it detects every swap. The check digit of base62
+    // misses about one swap in 2,000.
     expect(missed / exchanged).toBeLessThanOrEqual(text === crockford32 ? 0 : 0.005)
   })
 })
 
 describe('readId', () => {
-  it('tells the forms by their length', () => {
+  it('recognizes the encoding by its length', () => {
     fc.assert(
       fc.property(uint64, (id) => {
         for (const prefix of ['', 'ORD_']) {
@@ -100,7 +101,7 @@ describe('readId', () => {
     expect(readId('00000000000').text).toBe('base62')
     expect(readId('0000000000000').text).toBe('crockford32')
   })
-  it('does not guess where digits could be two forms', () => {
+  it('refuses digits that are valid in two encodings', () => {
     expect(() => readId('12345678901')).toThrow(/say which/)
     expect(readId('12345678901', 'decimal').id).toBe(12345678901n)
     for (const bad of ['', 'ORD_', '_1', 'ORD_ORD_1', 'hello', '1'.repeat(21), '{}'])
@@ -111,7 +112,7 @@ describe('readId', () => {
 describe('idType', () => {
   const OrderId = idType('ORD', { checkDigit: true })
   const CustomerId = idType('CUS')
-  it('makes branded text and reads nothing else', () => {
+  it('encodes branded text and refuses ids of other types', () => {
     const order = OrderId.encode(42n)
     expect(order).toMatch(/^ORD_0000000000g.$/)
     expect(OrderId.decode(order)).toBe(42n)
@@ -135,7 +136,7 @@ describe('idType', () => {
   })
 })
 
-it('bigintsAsText keeps what JSON would round', () => {
+it('bigintsAsText writes bigints as exact decimal strings', () => {
   expect(JSON.stringify({ id: 2n ** 64n - 1n, n: 1 }, bigintsAsText)).toBe(
     '{"id":"18446744073709551615","n":1}',
   )
