@@ -1,7 +1,7 @@
 import * as v from 'valibot'
 import { type EntriesOf, storedName, valueThat } from '../core/option-schemas.ts'
 
-/** Names an effect by its consumer (`scope`), its operation (`id`) and an optional part of that operation (`phase`). */
+/** Identifies an effect by its consumer (`scope`), its operation (`id`) and an optional `phase`. */
 export interface EffectKey {
   /** At most 200 characters. */
   readonly scope: string
@@ -12,8 +12,8 @@ export interface EffectKey {
 }
 
 /**
- * Limits of the effect table's primary key, in characters. MariaDB and MySQL refuse an index entry above 3,072 bytes and
- * count 4 bytes per character, so the three limits together must not exceed 768.
+ * Limits of the effect table's primary key, in characters. MariaDB and MySQL refuse an index entry above
+ * 3,072 bytes and count 4 bytes per character, so the three limits together must not exceed 768.
  */
 export const EFFECT_KEY_MAX = { scope: 200, id: 400, phase: 160 } as const
 

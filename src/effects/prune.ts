@@ -16,11 +16,11 @@ import type { Transaction } from '../store/transaction.ts'
 
 export interface PruneOptions {
   readonly scope: string
-  /** Effects recorded longer ago than this, by the store's clock, are deleted: a repetition would then run again. */
+  /** Deletes effects that are older than this, by the store's clock. A later duplicate then runs again. */
   readonly olderThanMs: number
-  /** Rows in one transaction. Default 1,000. */
+  /** The number of rows per transaction. Default 1,000. */
   readonly limit?: number
-  /** Transactions in one call. Default 1,000. */
+  /** The maximum number of transactions per call. Default 1,000. */
   readonly batchesMax?: number
   readonly signal?: AbortSignal
 }

@@ -10,11 +10,12 @@ import { type EffectKey, effectKeyEntries } from './effect-key.ts'
 
 export interface EffectOptions extends EffectKey {
   /**
-   * The attempt that does it, where attempts are counted (a saga). An effect recorded under a newer one then refuses
-   * this one. Default: the epoch of `lease`, or 0, and no such comparison.
+   * The number of this attempt, for callers that count attempts, such as sagas. The call fails if the effect
+   * was recorded with a higher epoch. Without this option, the epoch of `lease` (or 0) is stored and not
+   * compared.
    */
   readonly epoch?: bigint
-  /** The lease under which it is done. It must still have this epoch, and keeps it until COMMIT. */
+  /** The caller's lease. It must still have this epoch, and cannot be taken over before COMMIT. */
   readonly lease?: LeaseEpoch
 }
 
@@ -22,9 +23,9 @@ export interface LeaseEpoch {
   readonly scope: string
   readonly name: string
   readonly epoch: bigint
-  /** Compared too if it is given, because an epoch can recur for another owner after the store went back in time. */
+  /** If set, the owner must match too. After a restore or failover, another owner can get the same epoch. */
   readonly owner?: string
-  /** If it is given, a server that has restarted or taken over since this run refuses the lease. */
+  /** Identifies one run of the database server. If set, the lease is refused after a restart or failover. */
   readonly serverRun?: number
 }
 
@@ -49,7 +50,7 @@ const ManyOptions = v.object({
 export interface StoredEffect {
   /** The text that `storeEffectResult` wrote, or null. */
   readonly result: string | null
-  /** The epoch it was recorded under. */
+  /** The epoch with which the effect was recorded. */
   readonly epoch: bigint
 }
 
@@ -58,11 +59,13 @@ export type Recorded = { readonly kind: 'first' } | ({ readonly kind: 'repeated'
 /**
  * Records an effect in the business transaction, before the business writes.
  *
- * Guarantee: of all transactions that record one key, one commits as the first. A concurrent call waits for
- * that transaction. It returns `repeated` after a commit, and `first` after a rollback. With `lease`, the row is inserted
- * only if the lease has that epoch, and no take-over can finish before this transaction has ended.
- * Bounds: one statement; two when it was done before.
- * @throws STALE_EPOCH, outcome `not-applied`: let it end the transaction
+ * If several transactions record the same key, only one of them commits with the result `first`. A concurrent
+ * call waits for that transaction. It returns `repeated` after a commit, and `first` after a rollback. With
+ * `lease`, the row is inserted only if the lease still has that epoch, and a takeover waits until this
+ * transaction has ended.
+ *
+ * A new effect costs one statement, and a duplicate costs two.
+ * @throws STALE_EPOCH with outcome `not-applied`. Do not catch it inside the transaction.
  */
 export function recordEffect(tx: AnyTransaction, options: EffectOptions): Promise<Recorded> {
   return stepsIn(tx, { subject: 'recordEffect', store: 'tables' }, (open) => recordOne(open, options))
@@ -75,7 +78,7 @@ export function* recordOne(tx: Transaction, options: EffectOptions): Steps<Recor
     const [found] = yield* findEffects(tx, options, [id])
     if (found !== undefined) return { kind: 'repeated', ...found.stored }
     if (lease !== undefined) yield* assertEpoch(tx, lease)
-    // Pruned between the two statements: it is free again.
+    // The effect was pruned between the two statements, so it can be inserted again.
   }
   throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
     cause: new Error('the effect was pruned twice while it was being recorded'),
@@ -83,7 +86,7 @@ export function* recordOne(tx: Transaction, options: EffectOptions): Steps<Recor
 }
 
 export interface EffectsOptions extends Omit<EffectOptions, 'id'> {
-  /** Without duplicates. */
+  /** Must not contain duplicates. */
   readonly ids: readonly string[]
 }
 
@@ -95,9 +98,9 @@ export interface RecordedEffects {
 }
 
 /**
- * Records many effects: the same guarantee for each, one statement for all, a second one only when some were
- * done before.
- * @throws STALE_EPOCH when the lease, or one of the effects, has a newer epoch
+ * Records several effects, each with the guarantee of `recordEffect`. Sends one statement, and a second
+ * statement if some effects were already recorded.
+ * @throws STALE_EPOCH if the lease or one of the effects has a newer epoch
  */
 export function recordEffects(tx: AnyTransaction, options: EffectsOptions): Promise<RecordedEffects> {
   return stepsIn(tx, { subject: 'recordEffects', store: 'tables' }, (open) => recordMany(open, options))
@@ -115,7 +118,7 @@ function* recordMany(tx: Transaction, options: EffectsOptions): Steps<RecordedEf
     for (const { id, stored } of yield* findEffects(tx, options, open)) repeated.set(id, stored)
     open = open.filter((id) => !repeated.has(id))
     if (open.length > 0 && lease !== undefined) yield* assertEpoch(tx, lease)
-    // Pruned between the two statements: they are free again.
+    // The remaining effects were pruned between the two statements, so they can be inserted again.
   }
   if (open.length > 0)
     throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
@@ -129,13 +132,15 @@ const COLUMNS = ['scope', 'id', 'phase', 'epoch', 'recorded_at_ms']
 /**
  * Inserts the missing effects if the lease has the epoch, and returns their ids.
  *
- * The lease is read FOR KEY SHARE, so the check and the hold cost no statement of their own. On PostgreSQL that lock
- * lets renewals pass (an update of no key column) and blocks a takeover, which asks FOR UPDATE: so the
- * epoch that was checked is still the epoch at COMMIT. Had a take-over begun before, this statement waits for it, goes
- * on to the new version of the row, finds another epoch and inserts nothing. The statement's snapshot is then out of date,
- * so a second statement finds the reason. On SQLite this transaction is the only writer.
+ * The INSERT reads the lease FOR KEY SHARE, so checking and locking it need no extra statement. On PostgreSQL
+ * this lock allows renewals, which update no key column. It blocks a takeover, which locks FOR UPDATE. The
+ * epoch therefore cannot change before COMMIT.
  *
- * Two transactions that record several ids each take them in one order, and so cannot wait in a circle.
+ * If a takeover has already started, the INSERT waits for it, finds the new epoch and inserts nothing. Its
+ * snapshot is then out of date, so the caller needs a second statement to find the reason. On SQLite this
+ * transaction is the only writer.
+ *
+ * The ids are inserted in sorted order, so that two transactions cannot deadlock.
  */
 function* insertEffects(
   tx: Transaction,
@@ -170,7 +175,7 @@ function* insertEffects(
   return rows.map((row) => row.id)
 }
 
-/** The lock is in the subquery, where it is taken before any row of the list is looked at. */
+/** Locks the lease in a subquery, so that the lock is acquired before any id is inserted. */
 function heldLease({ store }: Transaction, lease: LeaseEpoch): Sql {
   return sql`(select epoch from ${store.table('lease')} where scope = ${lease.scope} and name = ${lease.name}
     and epoch = ${lease.epoch} and ${isHolder(store, lease)}${store.dialect.forKeyShare}) as held`

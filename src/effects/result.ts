@@ -15,8 +15,9 @@ const RESULT_LIMIT_BYTES = 1_000_000
 const Key = v.object(effectKeyEntries)
 
 /**
- * Stores the result for repetitions of the effect. Call it only in the transaction that recorded the effect first.
- * @throws CONFIG_INVALID when no such effect is recorded
+ * Stores the result that duplicates of the effect receive. Call it only in the transaction that recorded the
+ * effect first.
+ * @throws CONFIG_INVALID if the effect is not recorded
  */
 export function storeEffectResult(
   tx: AnyTransaction,
@@ -44,12 +45,12 @@ async function storeResult(tx: Transaction, effect: EffectKey, result: string | 
 }
 
 /**
- * Runs `work` if this transaction is the first to record the effect, and stores its result; a repetition is given the
- * stored result and runs nothing.
+ * Runs `work` and stores its result if this transaction is the first to record the effect. For a duplicate,
+ * returns the stored result without running `work`.
  *
- * Guarantee: the effect, the writes of `work` and the result commit together or not at all.
- * Shape: both ways the result has been through JSON (a Date becomes text, `undefined` becomes null).
- * @throws STALE_EPOCH; PAYLOAD_INVALID for a result that JSON cannot hold
+ * The effect, the writes of `work` and the result commit atomically. The result always passes through JSON,
+ * even on the first call: a Date becomes a string, and `undefined` becomes null.
+ * @throws STALE_EPOCH; PAYLOAD_INVALID if the result cannot be encoded as JSON
  */
 export function once<T>(
   tx: AnyTransaction,
@@ -76,8 +77,8 @@ async function runOnce<T>(
     await storeEffectResult(tx, effect, text)
     return { kind: 'first', result: JSON.parse(text) as T }
   } catch (error) {
-    // A caller that catches this and goes on must not commit an effect without its work. When the transaction has
-    // failed as a whole this fails too, and nothing commits.
+    // The caller may catch the error and commit, so delete the effect of the failed work. The DELETE fails if
+    // the whole transaction is aborted, but then nothing commits.
     await deleteEffect(tx, effect).catch(() => {})
     throw error
   }

@@ -2,8 +2,8 @@ import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
 /**
- * One row per effect. The second index serves only `pruneEffects`; on PostgreSQL it is a BRIN index, since rows arrive
- * in the order of their time and a B-tree would cost each effect a second index entry.
+ * One row per effect. Only `pruneEffects` uses the second index. On PostgreSQL it is a BRIN index, because
+ * rows arrive in time order and a B-tree would need an entry for each row.
  */
 export const effectTables: TableSet = {
   capability: 'effects',

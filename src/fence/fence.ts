@@ -26,20 +26,22 @@ const Options = v.object({
 /** An exclusive lock. The tokens of shared locks and semaphores do not order their holders. */
 export interface FencedLock {
   readonly mode: 'exclusive'
-  /** Also the resource that the token protects. */
+  /** The name of the lock, which is also the name of the protected resource. */
   readonly name: string
   readonly token: bigint
   readonly holder: string
 }
 
 /**
- * Presents a fencing token to a resource, in the transaction that then writes to it. The resource of a lock is its name.
- * An empty list of locks is refused.
+ * Checks and records a fencing token. Call it in the transaction that writes to the resource, before the
+ * write. If you pass a lock, its name is the resource. An empty list of locks is refused.
  *
- * Guarantee: after a transaction with a newer token has committed, the resource refuses older tokens, unless an operator
- * resets the fence. It accepts an equal token only from the same holder. The fence row stays locked until COMMIT, so other
- * holders wait. A stale holder can still write before the next holder has presented its token.
- * @throws STALE_FENCE, outcome `not-applied`; let it end the transaction. CONFIG_INVALID
+ * Guarantee: after a transaction with a newer token has committed, the resource refuses older tokens, unless
+ * an operator resets the fence. It accepts an equal token only from the same holder. The fence row stays
+ * locked until COMMIT, so other holders wait. A stale holder can still write before the next holder has
+ * presented its token.
+ * @throws STALE_FENCE with outcome `not-applied`. Do not catch it inside the transaction.
+ * @throws CONFIG_INVALID
  */
 export function fence(
   tx: AnyTransaction,
@@ -52,10 +54,10 @@ function* presentAll(tx: Transaction, given: FenceOptions | FencedLock | readonl
   if (isList(given)) {
     checkArguments(
       'fence',
-      given.length > 0 || 'give at least one lock: an empty list would guard nothing',
+      given.length > 0 || 'pass at least one lock: an empty list would protect nothing',
       ...Array.from(given, (lock) => isObject('each lock', lock)),
     )
-    // One order everywhere, so that two transactions with the same locks do not wait for each other in a circle.
+    // Sort by name, so that two transactions with the same locks cannot deadlock.
     for (const lock of [...given].sort((a, b) => (a.name < b.name ? -1 : 1))) yield* presentAll(tx, lock)
     return
   }
@@ -78,14 +80,15 @@ function isList(given: object): given is readonly FencedLock[] {
 }
 
 /**
- * Validates a token for any guard: a store, Redis or HTTP. The token of a shared lock could lock out the exclusive holder.
+ * Validates the lock or token that is passed to `fence`, `redisGuard` or `fencingHeader`. Refuses shared
+ * locks, because their tokens could lock out the exclusive holder.
  * @throws CONFIG_INVALID
  */
 export function toPresent(subject: string, given: FenceOptions | FencedLock): FenceOptions {
   if (typeof given !== 'object' || given === null) {
     throw new HoldfastError('CONFIG_INVALID', {
       subject,
-      problems: ['give a lock, or { resource, token, holder }'],
+      problems: ['pass a lock, or { resource, token, holder }'],
     })
   }
   return resolveOptions(subject, Options, 'mode' in given ? ofLock(subject, given) : given)
@@ -95,20 +98,19 @@ function ofLock(subject: string, { mode, name, token, holder }: FencedLock): Fen
   if (mode !== 'exclusive') {
     throw new HoldfastError('CONFIG_INVALID', {
       subject,
-      problems: [
-        `the token of a lock that is held as "${mode}" orders nothing; only exclusive locks can be presented`,
-      ],
+      problems: [`only exclusive locks can be used for fencing, but this lock has the mode "${mode}"`],
     })
   }
   return { resource: name, token, holder }
 }
 
 /**
- * One statement that checks, writes and locks.
+ * Checks the token, stores it and locks the fence row in one statement. Returns false for a stale token.
  *
- * PostgreSQL: a conflicting row is locked first and `where` is looked at on its newest version, also when it refuses.
- * The row is written even if the token stays the same, and so stays locked until COMMIT: a plain read would let a
- * zombie commit beside its successor. At stricter levels a row that changed since the snapshot fails with 40001.
+ * PostgreSQL locks the conflicting row first and then evaluates WHERE on its newest version. The row is
+ * written even if the token is unchanged, so it stays locked until COMMIT. With a plain read, a stale holder
+ * could commit concurrently with the next holder. Above read committed, the statement fails with 40001 if the
+ * row has changed since the snapshot.
  * @see PostgreSQL manual, INSERT, ON CONFLICT Clause
  */
 function* present(tx: Transaction, { resource, token, holder }: FenceOptions): Steps<boolean> {

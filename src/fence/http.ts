@@ -7,9 +7,11 @@ import { type FencedLock, toPresent } from './fence.ts'
 export const FENCING_HEADER = 'Fencing-Token'
 
 /**
- * The header that carries a lock's token to the service that writes: `Fencing-Token: 42; name="invoice:42"; holder="…"`.
+ * Returns the header that sends a lock's token to another service:
+ * `Fencing-Token: 42; name="invoice%3A42"; holder="…"`.
  *
- * An item with parameters (RFC 9651); what its strings cannot hold is percent-encoded. @throws CONFIG_INVALID for a shared lock
+ * The value is an item with parameters (RFC 9651). Name and holder are percent-encoded.
+ * @throws CONFIG_INVALID if the lock is not exclusive
  */
 export function fencingHeader(lock: FencedLock): Record<typeof FENCING_HEADER, string> {
   const { resource, token, holder } = toPresent('fencingHeader', lock)
@@ -20,7 +22,10 @@ export function fencingHeader(lock: FencedLock): Record<typeof FENCING_HEADER, s
 
 const HEADER = /^\s*(\d{1,19})\s*;\s*name="([^"\\]+)"\s*;\s*holder="([^"\\]+)"\s*$/
 
-/** Parses the header. Pass the result to `fence` in the transaction that writes. @throws FENCING_TOKEN_INVALID */
+/**
+ * Parses the header. Pass the result to `fence` in the transaction that writes.
+ * @throws FENCING_TOKEN_INVALID
+ */
 export function readFencingHeader(value: string | null | undefined): FencedLock {
   if (value === null || value === undefined || value === '') {
     throw new HoldfastError('FENCING_TOKEN_INVALID', {
@@ -62,7 +67,7 @@ export interface FencingResponse {
 }
 
 export interface FencingOptions {
-  /** The resource that this request writes to; another one in the header is refused. Default: any. */
+  /** Returns the resource that the request writes to. The header must name it. Default: accept any name. */
   readonly resource?: (request: FencingRequest) => string
 }
 
@@ -71,9 +76,11 @@ const Options = v.object({
 } satisfies EntriesOf<FencingOptions>)
 
 /**
- * Express middleware: reads the header into `request.fencing` and responds with 428 if it is missing, or 400 if it names
- * another resource. It checks nothing against the store; `fence(tx, request.fencing)` in the handler's transaction does.
- * For Fetch-style handlers (Hono, Fastify) call `readFencingHeader` with the header's value.
+ * Express middleware that parses the header into `request.fencing`. Responds with 428 if the header is
+ * missing, and with 400 if it is malformed or names another resource.
+ *
+ * The middleware does not detect stale tokens: call `fence(tx, request.fencing)` in the handler's
+ * transaction. With other frameworks (Hono, Fastify), pass the header's value to `readFencingHeader`.
  */
 export function fencingMiddleware(options: FencingOptions = {}) {
   const { resource } = resolveOptions('fencingMiddleware', Options, options)
@@ -85,7 +92,7 @@ export function fencingMiddleware(options: FencingOptions = {}) {
       if (wanted !== undefined && read.name !== wanted) {
         throw new HoldfastError('FENCING_TOKEN_INVALID', {
           status: 400,
-          reason: `the fencing token is of "${read.name}", not of "${wanted}"`,
+          reason: `the fencing token is for "${read.name}", but the request writes to "${wanted}"`,
         })
       }
       request.fencing = read

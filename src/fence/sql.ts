@@ -4,11 +4,13 @@ import { compileSql, sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 
 /**
- * The guard as SQL, for teams and services that write SQL: statements to run once, by the role that migrates.
+ * Returns statements that make the check of `fence` available in plain SQL. Run them once, with the role that
+ * runs migrations.
  *
- * PostgreSQL: the function `holdfast_present(resource, token, holder)`, which does what `fence` does and raises SQLSTATE
- * `HF001` for a stale token. SQLite, which has no functions of its own: the view `holdfast_present` with the same columns;
- * inserting into it is the call, and a stale token fails with the message `STALE_FENCE`. Both work in the open transaction.
+ * On PostgreSQL they create the function `holdfast_present(resource, token, holder)`, which raises SQLSTATE
+ * `HF001` for a stale token. SQLite has no stored functions, so they create the view `holdfast_present` with
+ * the same columns. Inserting a stale token into the view fails with the message `STALE_FENCE`. Both checks
+ * run in the caller's transaction.
  */
 export function fenceSql(store: Store): string[] {
   checkArguments('fenceSql', isStore(store))

@@ -24,7 +24,10 @@ export async function findFence(store: Store, resource: string): Promise<StoredF
   return fence
 }
 
-/** Returns the deleted fence. Waits for a transaction that has passed the fence, because that transaction locks the row. */
+/**
+ * Returns the deleted fence. Waits for a transaction that has passed the fence, because that transaction
+ * locks the row.
+ */
 export async function deleteFence(store: Store, resource: string): Promise<StoredFence | undefined> {
   const [fence] = await store.query<StoredFence>(
     sql`delete from ${store.table('fence')} where resource = ${resource} returning ${COLUMNS}`,

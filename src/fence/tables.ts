@@ -2,7 +2,7 @@ import { auditTables } from '../store/audit-tables.ts'
 import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
-/** One row per fenced resource: the highest token that it has accepted, and from whom. */
+/** One row per fenced resource, with the highest accepted token and its holder. */
 export const fenceTables: TableSet = {
   capability: 'fence',
   needs: [auditTables],

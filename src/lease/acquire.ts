@@ -15,10 +15,10 @@ export const leaseTtlMs = durationMs({ min: TTL_MIN_MS })
 const AcquireOptions = v.object({
   scope: storedName(),
   name: storedName(),
-  /** A label. Another process with the same label is another owner. */
+  /** A label for the owner. Two processes with the same label are still different owners. */
   owner: storedName(OWNER_LABEL_MAX),
   ttlMs: leaseTtlMs,
-  /** Limit of the call, including the wait for open transactions of the former holder. Default: `ttlMs`. */
+  /** The time limit, including the wait for open transactions of the former holder. Default: `ttlMs`. */
   timeoutMs: v.optional(durationMs()),
   signal: v.optional(abortSignal),
 })
@@ -27,12 +27,14 @@ export type AcquireOptions = v.InferInput<typeof AcquireOptions>
 /**
  * Acquires the lease. Returns undefined while another owner holds it.
  *
- * Guarantee: at most one owner holds a lease that has not expired, according to the store's clock. Each takeover of an
- * expired or released lease raises the epoch, also if the owner is the same. If the owner still holds the lease, the call
- * renews it under the same epoch, so a call without a reply can be repeated.
+ * Guarantee: at most one owner holds a lease that has not expired, according to the store's clock. Each
+ * takeover of an expired or released lease raises the epoch, also if the owner is the same. If the owner
+ * still holds the lease, the call renews it under the same epoch, so a call without a reply can be repeated.
  *
- * On PostgreSQL a takeover waits for transactions that recorded effects under the old epoch, for at most `timeoutMs`.
- * @throws TRANSACTION_TIMEOUT if such a transaction stayed open; COMMIT_UNKNOWN: the lease may be held until it expires
+ * On PostgreSQL a takeover waits for transactions that recorded effects under the old epoch, for at most
+ * `timeoutMs`.
+ * @throws TRANSACTION_TIMEOUT if such a transaction stayed open; COMMIT_UNKNOWN: the lease may be held until
+ *   it expires
  */
 export async function acquireLease(store: Store, options: AcquireOptions): Promise<Lease | undefined> {
   checkArguments('acquireLease', isStore(store))
@@ -111,12 +113,13 @@ function renewOwn(tx: Transaction, { scope, names, owner, ttlMs }: Grant): Promi
 /**
  * Locks the expired leases before their takeover, and returns their names.
  *
- * On PostgreSQL the lock must be FOR UPDATE, and must belong to the transaction itself instead of a savepoint. A
- * transaction that records an effect under the old epoch holds the row FOR KEY SHARE. The UPDATE alone would only lock
- * FOR NO KEY UPDATE, which does not conflict, so the former holder could commit concurrently with the next one. If one
- * transaction locks and updates a row, PostgreSQL keeps the stronger lock and treats the update as a change of the key. A
- * later KEY SHARE with an older snapshot then finds the new epoch (read committed) or fails with 40001 (stricter levels).
- * After a wait, PostgreSQL evaluates the WHERE clause again on the newest version.
+ * On PostgreSQL the lock must be FOR UPDATE, and must belong to the transaction itself instead of a
+ * savepoint. A transaction that records an effect under the old epoch holds the row FOR KEY SHARE. The UPDATE
+ * alone would only lock FOR NO KEY UPDATE, which does not conflict, so the former holder could commit
+ * concurrently with the next one. If one transaction locks and updates a row, PostgreSQL keeps the stronger
+ * lock and treats the update as a change of the key. A later KEY SHARE with an older snapshot then finds the
+ * new epoch (read committed) or fails with 40001 (stricter levels). After a wait, PostgreSQL evaluates the
+ * WHERE clause again on the newest version.
  * @see PostgreSQL manual, Explicit Locking, Row-Level Locks; access/heap/README.tuplock
  */
 async function lockEnded(tx: Transaction, { scope, names }: Names, skipLocked: boolean): Promise<string[]> {
@@ -137,7 +140,10 @@ async function takeOver(tx: Transaction, { scope, names, owner, ttlMs }: Grant):
   )
 }
 
-/** If two processes insert concurrently, the second waits for the first at the unique key and then inserts nothing. */
+/**
+ * If two processes insert concurrently, the second waits for the first at the unique key and then inserts
+ * nothing.
+ */
 async function insertMissing(tx: Transaction, { scope, names, owner, ttlMs }: Grant): Promise<void> {
   const { store } = tx
   const { dialect } = store

@@ -6,20 +6,20 @@ import { Tenure, type Tenures } from './tenure.ts'
 export interface HeldLease extends LeaseRef {
   readonly owner: string
   /**
-   * Fires with LEASE_LOST if the lease is released or lost, and always a tenth of its duration before it can expire at
-   * the store. Timers of a process that was paused fire late; `isHeld` does not.
+   * Fires with LEASE_LOST when the lease is released or lost, at least a tenth of `ttlMs` before it can
+   * expire in the store. In a paused process the signal fires late, so check `isHeld` too.
    */
   readonly signal: AbortSignal
-  /** Until this time on `store.clock.monotonic()` the lease is used. Each renewal extends it. */
+  /** The holder's deadline, on `store.clock.monotonic()`. Each renewal extends it. */
   readonly usableUntilMs: number
   /**
-   * Returns false after the deadline, even if no timer has fired yet. The process can be paused directly afterwards, so
-   * this saves work but proves nothing. Only the epoch in the write does.
+   * Returns false after the deadline, even if no timer has fired yet. The process can be paused right after
+   * this check, so writes must still verify the epoch with `fence` or `recordEffect`.
    */
   isHeld(): boolean
 }
 
-/** The lease as its keeper sees it. */
+/** A held lease with the methods that `KeptLeases` needs to extend and end it. */
 export class KeptLease extends Tenure implements HeldLease {
   readonly scope: string
   readonly name: string

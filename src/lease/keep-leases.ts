@@ -1,13 +1,19 @@
 /**
  * Holds a fair share of named leases and renews them.
  *
- * Each member of a scope also holds a lease under its own name in `SCOPE/members`, so that all members see who takes part.
- * One round reads members and holders, renews if that is due, and follows the plan of `nextShare`: it acquires what this
- * member is owed and gives up what others are owed. A lease that is given up is drained first, and renewed until then.
+ * A keeper is a member of a scope. It also holds a lease under its own name in `SCOPE/members`, so that the
+ * members can see each other. In each round the keeper renews its leases if that is due, and reads all
+ * members and holders. `planRebalance` then decides which leases to acquire and which to hand over.
  *
- * Invariants: `onGained` is called only while the store confirms the lease. An epoch is announced at most once: if the
- * store still has a lease that was announced and ended here, work under that epoch may still run, so the lease is released
- * and acquired again under the next epoch. If the store went back in time, its epoch is first raised to the announced one.
+ * Within one keeper, each lease has these states:
+ * - Held: the store has confirmed the lease, and `onGained` has announced it to the application.
+ * - Leaving: `onDrain` runs before a handover or a stop. The lease is still renewed.
+ * - Ended: the lease was released, taken over, or not renewed in time. `onLost` is called.
+ *
+ * Invariant: each epoch is announced at most once. Suppose that the reply to a renewal arrives too late. The
+ * lease has then ended in this process, but the store still lists it, and old work may still run under its
+ * epoch. The keeper therefore releases the lease and acquires it again with the next epoch. If the store has
+ * lost writes, the keeper first raises the stored epoch to the last announced epoch.
  */
 
 import * as v from 'valibot'
@@ -48,30 +54,37 @@ export interface KeepLeasesOptions {
   readonly scope: string
   /** The leases to hold: `['0', '1', … '15']` for partitions, one name for a leader. At most 4,096. */
   readonly names: readonly string[]
-  /** A label, shown in `holdfast status`. Two keepers with the same label are different owners. Default: host and process id. */
+  /**
+   * A label, shown in `holdfast status`. Two keepers with the same label are different owners. Default: host
+   * and process id.
+   */
   readonly owner?: string | undefined
-  /** Default 10,000. The leases of a killed holder are taken over within `ttlMs` and one round. */
+  /** Default 10,000. The leases of a killed holder are taken over within `ttlMs` plus `lookEveryMs`. */
   readonly ttlMs?: number | undefined
-  /** Default: a third of `ttlMs`. At most half of it, so that one renewal may fail. */
+  /**
+   * Default: a third of `ttlMs`. At most half of `ttlMs`, so that a failed renewal can be retried in time.
+   */
   readonly renewEveryMs?: number | undefined
-  /** Interval between two rounds. Default 1,000, or `renewEveryMs` if that is less. */
+  /** How often the keeper polls the lease table. Default 1,000, or `renewEveryMs` if that is less. */
   readonly lookEveryMs?: number | undefined
-  /** True (default) shares the names fairly among the members of the scope. False acquires all that are free. */
+  /**
+   * If true (default), the members of the scope divide the leases evenly. If false, acquires all free leases.
+   */
   readonly share?: boolean | undefined
   /** Called for each lease that this member gains. Start the work here, but do not wait for its end. */
   readonly onGained: (held: HeldLease) => void
   /**
-   * Called before a lease is given up, for another member or by `stop`. Accept no new work under it, and resolve when the
+   * Called before a lease is released for a handover or by `stop`. Accept no new work, and resolve when the
    * work in flight has ended. The lease is renewed until then, for at most `drainMs`.
    */
   readonly onDrain?: ((held: HeldLease) => void | Promise<void>) | undefined
-  /** Called once for each gained lease when it was given up, taken over, or not renewed in time. */
+  /** Called once per gained lease, when it is released, taken over, or not renewed in time. */
   readonly onLost?: ((held: HeldLease) => void) | undefined
-  /** Limit of `onDrain`. With 0 it is not called. Default 5,000. */
+  /** The time limit of `onDrain`. With 0, `onDrain` is not called. Default 5,000. */
   readonly drainMs?: number | undefined
   readonly autostart?: boolean | undefined
   readonly log?: Logger | undefined
-  /** Calls `stop()` if it fires. */
+  /** Aborting this signal calls `stop()`. */
   readonly signal?: AbortSignal | undefined
 }
 
@@ -111,9 +124,11 @@ const Options = v.object({
 /**
  * Holds a share of the named leases until `stop`.
  *
- * Guarantee: two keepers never hold the same lease, according to the store's clock, and the `signal` of a lease fires a
- * tenth of `ttlMs` before it can expire there. A member that leaves is noticed within one round, a new member within one
- * round and the drain, and a killed member within `ttlMs` and one round.
+ * Two keepers never hold the same lease, according to the store's clock. The `signal` of a lease fires a
+ * tenth of `ttlMs` before the lease can expire in the store.
+ *
+ * Leases move within `lookEveryMs` after a member stops. Add the time of the drain if a member joins, and
+ * `ttlMs` if a member is killed.
  * @throws CONFIG_INVALID
  */
 export function keepLeases(store: Store, options: KeepLeasesOptions): LeaseKeeper {
@@ -154,7 +169,7 @@ export function keepLeases(store: Store, options: KeepLeasesOptions): LeaseKeepe
 export interface KeptLeasesOptions extends Pick<KeepLeasesOptions, 'onGained' | 'onDrain' | 'onLost'> {
   readonly scope: string
   readonly names: readonly string[]
-  /** Used as it is, so it must be unique. */
+  /** Stored without a suffix, so the caller must make it unique. */
   readonly owner: string
   readonly ttlMs: number
   readonly renewEveryMs?: number | undefined
@@ -163,7 +178,7 @@ export interface KeptLeasesOptions extends Pick<KeepLeasesOptions, 'onGained' | 
   readonly drainMs: number
 }
 
-/** Holds leases within the life of another part. */
+/** The loop behind `keepLeases`. Other workers run it directly, with their own `Life`. */
 export class KeptLeases {
   readonly #life: Life
   readonly #store: Store
@@ -172,9 +187,9 @@ export class KeptLeases {
   readonly #leases = new Map<string, KeptLease>()
   readonly #tenures: Tenures<KeptLease>
   readonly #leaving = new Map<string, Promise<void>>()
-  /** The epoch under which each name was last announced. */
+  /** The last epoch that was passed to `onGained`, by lease name. */
   readonly #announced = new Map<string, bigint>()
-  /** Fires after the drain: nothing more is renewed. */
+  /** Aborted after the drain, to stop the renewals. */
   readonly #ended = new AbortController()
   #renewAtMs = 0
   #renewals = 0
@@ -194,7 +209,9 @@ export class KeptLeases {
     return [...this.#leases.values()].filter((lease) => lease.isHeld())
   }
 
-  /** Works until the part stops, then drains and releases all leases. @throws errors that waiting cannot fix */
+  /**
+   * Runs until the worker stops, then drains and releases all leases. @throws errors that a retry cannot fix
+   */
   async run(): Promise<void> {
     const { stopping } = this.#life
     let failure: { readonly error: unknown } | undefined
@@ -205,7 +222,7 @@ export class KeptLeases {
     if (failure === undefined) await this.#leave()
     this.#ended.abort()
     await renewing
-    for (const lease of this.#tenures.clear()) lease.end('its keeper has ended', failure?.error)
+    for (const lease of this.#tenures.clear()) lease.end('its keeper has stopped', failure?.error)
     await this.#release([this.#options.scope, this.#membersScope])
     if (failure !== undefined) throw failure.error
   }
@@ -224,7 +241,7 @@ export class KeptLeases {
         const { waiting } = await this.#round()
         activity.succeeded()
         this.#life.started()
-        // Sooner if another member is about to give up a lease. Random, so that members do not stay in step.
+        // Poll sooner if another member is about to release a lease. The jitter spreads the members' polls.
         waitMs = (waiting ? Math.min(lookEveryMs, 100) : lookEveryMs) * (0.9 + 0.2 * clock.random())
         waitMs = Math.min(waitMs, this.#renewAtMs - clock.monotonic())
       } catch (error) {
@@ -307,7 +324,8 @@ export class KeptLeases {
       this.#renewals += 1
       this.#renewAtMs = sentAtMs + renewEveryMs
     }
-    // Deadlines count from the last renewal. A read alone extends nothing, because the stored time may be too far ahead.
+    // Deadlines count from the last renewal. A read alone extends nothing, because the stored time may be too
+    // far ahead.
     const renewedAtMs = this.#renewAtMs - renewEveryMs
     const mine = rows.filter((row) => row.scope === scope && row.owner === owner)
     return {
@@ -333,7 +351,10 @@ export class KeptLeases {
     )
   }
 
-  /** Extends or ends the leases as the store states. Returns the leases of this owner that are not held here. */
+  /**
+   * Extends or ends each held lease to match the store. Returns the leases that the store lists for this
+   * owner, but that this keeper does not hold.
+   */
   #reconcile({ mine }: Seen): Lease[] {
     const stored = new Map(mine.map((lease) => [lease.name, lease]))
     for (const held of [...this.#leases.values()]) {
@@ -354,7 +375,7 @@ export class KeptLeases {
     const { onGained, onLost } = this.#options
     const held = new KeptLease(lease, this.#tenures)
     this.#announced.set(lease.name, lease.epoch)
-    // The reply came so late that the lease has expired. The next round releases it and tries again.
+    // If the reply arrived after the lease's deadline, the next round releases the lease and retries.
     if (!this.#tenures.watch(held)) return
     this.#leases.set(lease.name, held)
     held.signal.addEventListener(
@@ -368,15 +389,15 @@ export class KeptLeases {
     this.#call('onGained', () => onGained(held))
   }
 
-  /** Drains and releases one lease. It is renewed with the others until then. */
+  /** Drains and releases one lease. Its renewals continue during the drain. */
   #giveUp(name: string): void {
     const held = this.#leases.get(name)
     if (held === undefined || this.#leaving.has(name)) return
     const leave = async (): Promise<void> => {
       await this.#drain(held)
       await failpoint('lease.keeper.drained')
-      held.end('it was given up')
-      // If this fails, the next round finds the lease without a holder here and releases it.
+      held.end('it was released')
+      // If the release fails, the next round finds the leftover lease and releases it.
       await releaseLease(this.#store, held, this.#bounded()).catch((error: unknown) => {
         if (!this.#isStopping)
           this.#life.log.warn('could not release a lease; it expires by itself', { lease: name, error })
@@ -391,7 +412,7 @@ export class KeptLeases {
     const { aborting, clock, log } = this.#life
     if (onDrain === undefined || drainMs === 0 || aborting.aborted) return
     const drained = new AbortController()
-    // A stopping part has a limit of its own, after which `aborting` fires.
+    // During a stop, the worker enforces the time limit itself by firing `aborting`.
     const late = this.#isStopping ? undefined : clock.sleep(drainMs, drained.signal).catch(() => {})
     try {
       const ends = [
@@ -401,13 +422,13 @@ export class KeptLeases {
       ]
       await Promise.race(late === undefined ? ends : [...ends, late])
     } catch (error) {
-      log.error('onDrain has thrown', { lease: held.name, error })
+      log.error('onDrain threw an error', { lease: held.name, error })
     } finally {
       drained.abort()
     }
   }
 
-  /** Leaves the members first, so that the others take over immediately what becomes free. */
+  /** Ends the membership before draining, so that other members acquire each released lease immediately. */
   async #leave(): Promise<void> {
     if (this.#options.share !== false) await this.#release([this.#membersScope])
     for (const name of [...this.#leases.keys()]) this.#giveUp(name)
@@ -428,9 +449,9 @@ export class KeptLeases {
       })
   }
 
-  /** A callback of the application must not interrupt the change of a state. */
+  /** Runs an application callback and logs its errors, so that they cannot interrupt a state change. */
   #call(what: string, callback: () => unknown): void {
-    const report = (error: unknown): void => this.#life.log.error(`${what} has thrown`, { error })
+    const report = (error: unknown): void => this.#life.log.error(`${what} threw an error`, { error })
     try {
       const result = callback()
       if (result instanceof Promise) result.catch(report)

@@ -1,22 +1,24 @@
 import { ROUNDING_MS } from './tenure.ts'
 
-/** Names a lease and the epoch it is held under. */
+/** Identifies a lease and its epoch. */
 export interface LeaseRef {
   readonly scope: string
   readonly name: string
-  /** 1 for the first holder, one more for each that took over. */
+  /** Starts at 1 and increases with each takeover. */
   readonly epoch: bigint
 }
 
 /** A lease as it was granted. The store's clock decides whether it has expired. */
 export interface Lease extends LeaseRef {
   readonly owner: string
-  /** How long the lease was asked for. */
+  /** The requested time to live. */
   readonly ttlMs: number
   /**
-   * The holder's own deadline, on `store.clock.monotonic()`. The lease cannot expire at the store before it.
+   * The holder's deadline, on `store.clock.monotonic()`. The lease cannot expire in the store before this
+   * time.
    *
-   * It counts from before the request was sent, and assumes that this clock and the store's run at about the same rate.
+   * The deadline counts from just before the request was sent. It assumes that both clocks run at about the
+   * same rate.
    */
   readonly validUntilMs: number
 }
@@ -31,8 +33,9 @@ export interface GrantedRow {
 }
 
 /**
- * `sentAtMs` is a time before the statement that set `until_ms`, and `askedAtMs` before the statement that read it. The
- * stored time limits the deadline too, because the row may contain another, shorter grant.
+ * Converts a row to a lease and computes the holder's deadline. `sentAtMs` was taken before the statement
+ * that set `until_ms`, and `askedAtMs` before the statement that read it. The stored time also limits the
+ * deadline, because another call may have renewed the lease with a shorter `ttlMs`.
  */
 export function toLease(
   row: GrantedRow,

@@ -2,11 +2,11 @@ import { sql } from '../store/sql.ts'
 import type { Transaction } from '../store/transaction.ts'
 
 /**
- * Shortens these leases if they have more time left than they were granted. Such a lease was written while the store's
- * clock was ahead, so a killed holder would keep it until the clock has caught up.
+ * Shortens these leases if they have more time left than they were granted. Such a lease was written while
+ * the store's clock was ahead, so a killed holder would keep it until the clock has caught up.
  *
- * Each lease keeps a full `ttl_ms` from now, which ends after its holder's own deadline. Locked rows are left for the next
- * call, so that a paused holder cannot block the caller.
+ * Each lease keeps a full `ttl_ms` from now, which ends after its holder's own deadline. Locked rows are left
+ * for the next call, so that a paused holder cannot block the caller.
  */
 export async function limitDeadlines(
   tx: Transaction,

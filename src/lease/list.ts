@@ -6,7 +6,7 @@ import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import { readLeases } from './renew.ts'
 
-/** A lease as the store has it. */
+/** The stored state of a lease. */
 export interface LeaseInfo {
   readonly scope: string
   readonly name: string
@@ -25,7 +25,10 @@ const ListOptions = v.object({
 })
 export type ListLeasesOptions = v.InferInput<typeof ListOptions>
 
-/** Returns the leases of one scope, or of all scopes, sorted by scope and name: at most `limit` (default 1,000). */
+/**
+ * Returns the leases of one scope, or of all scopes, sorted by scope and name: at most `limit` (default
+ * 1,000).
+ */
 export async function listLeases(store: Store, options: ListLeasesOptions = {}): Promise<LeaseInfo[]> {
   checkArguments('listLeases', isStore(store))
   const { scope, limit, signal } = resolveOptions('listLeases', ListOptions, options)

@@ -1,16 +1,16 @@
 import { randomUUID } from 'node:crypto'
 import { hostname } from 'node:os'
 
-/** Differs for each start of a process. */
+/** A random id for this run of the process. */
 const PROCESS = randomUUID().slice(0, 13)
 let owners = 0
 
-/** The longest label of an owner; the stored name is longer. */
+/** The maximum length of an owner's label. The stored name adds a suffix to the label. */
 export const OWNER_LABEL_MAX = 150
 
 /**
- * Returns a new owner that no other part or process has, even if all of them are configured with the same label. The
- * default label is host and process id, so that an operator who reads the table knows where to look.
+ * Returns a unique owner name, even if other workers or processes use the same label. The default label
+ * contains the host and the process id, so that an operator can find the process.
  */
 export function uniqueOwner(label = `${hostname().slice(0, 60)}:${process.pid}`): string {
   owners++
@@ -18,8 +18,8 @@ export function uniqueOwner(label = `${hostname().slice(0, 60)}:${process.pid}`)
 }
 
 /**
- * Returns the owner with this label in this process. Calls in one process mean the same owner, so that a call without a
- * reply can be repeated. Another process with the same label is another owner. Stored owners are returned unchanged.
+ * Appends the id of this process to a label, unless it is already there. Within a process the result is
+ * always the same, so a request whose reply was lost can be repeated. Other processes get a different result.
  */
 export function ownerInProcess(label: string): string {
   return label.endsWith(`:${PROCESS}`) ? label : `${label}:${PROCESS}`

@@ -3,11 +3,11 @@ import type { Store } from '../store/store.ts'
 import type { LeaseRef } from './lease.ts'
 
 /**
- * Releases a lease whose next epoch must be above `seen`. Returns false, without a change, if `owner` does not hold the
- * lease under this epoch.
+ * Releases a lease and raises its epoch to `seen`, so that the next holder gets a higher epoch. Returns false
+ * and changes nothing if `owner` does not hold the lease under `epoch`.
  *
- * Needed if the store of the leases went back in time, but a store that checks their epochs did not. It has seen epochs
- * that now come again, and would refuse the true holder until as many takeovers have passed.
+ * After a restore or failover, the store can issue old epochs again. Another database that has already seen
+ * higher epochs would then refuse the current holder.
  */
 export async function raiseEpoch(
   store: Store,

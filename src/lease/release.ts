@@ -21,10 +21,11 @@ const ReleaseOptions = v.object({ timeoutMs: v.optional(durationMs()), signal: v
 export type ReleaseOptions = v.InferInput<typeof ReleaseOptions>
 
 /**
- * Releases the lease, so that another owner can acquire it immediately. Returns whether this owner still held it under
- * this epoch.
+ * Releases the lease, so that another owner can acquire it immediately. Returns whether this owner still held
+ * it under this epoch.
  *
- * The row keeps its epoch. Transactions that are open under the lease may still commit; the next holder waits for them.
+ * The row keeps its epoch. Transactions that are open under the lease may still commit; the next holder waits
+ * for them.
  */
 export async function releaseLease(
   store: Store,
@@ -36,7 +37,7 @@ export async function releaseLease(
   const changed = await store.transaction(
     (tx) =>
       tx.execute(
-        // 0 instead of the present time: a store's clock that is set back must not revive a released lease.
+        // Store 0 instead of the current time, so that setting the clock back cannot revive the lease.
         sql`update ${store.table('lease')} set until_ms = 0
           where scope = ${lease.scope} and name = ${lease.name} and owner = ${lease.owner} and epoch = ${lease.epoch}`,
       ),

@@ -23,8 +23,8 @@ export type RenewOptions = v.InferInput<typeof RenewOptions>
 /**
  * Renews all leases of this owner in the scope and returns them.
  *
- * An expired lease is not revived, even if no other owner has acquired it: a lease that is not in the result is lost. The
- * renewal does not wait for transactions that are open under these leases.
+ * An expired lease is not revived, even if no other owner has acquired it: a lease that is not in the result
+ * is lost. The renewal does not wait for transactions that are open under these leases.
  */
 export async function renewLeases(store: Store, options: RenewOptions): Promise<Lease[]> {
   checkArguments('renewLeases', isStore(store))

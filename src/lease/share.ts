@@ -1,31 +1,33 @@
-/** What one member of a group sees: who is alive, and who holds what. Read in one statement, so all of one moment. */
+/** A snapshot of the members and lease holders of a scope, read by one member (`me`) in one statement. */
 export interface ShareView {
   readonly me: string
   /** The live members, `me` included. */
   readonly members: readonly string[]
-  /** Everything that is to be shared out. */
+  /** The names of all leases to distribute. */
   readonly names: readonly string[]
-  /** The holder of each name whose lease runs; a name that is missing is free. */
+  /** The holder of each unexpired lease. Names without an entry are free. */
   readonly holders: ReadonlyMap<string, string>
-  /** What `me` holds and is already giving up. */
+  /** The leases that `me` is already draining. */
   readonly leaving: ReadonlySet<string>
 }
 
 export interface ShareStep {
   readonly take: readonly string[]
   readonly giveUp: readonly string[]
-  /** True when `me` is owed more than it can take now: another member still has to give up. */
+  /** True if `me` stays below its fair share until another member releases a lease. */
   readonly waiting: boolean
 }
 
 /**
- * Decides what one member takes and gives up so that the names end up shared fairly: nobody holds two more than another.
- * No clock, no I/O.
+ * Decides which leases one member acquires and releases. The goal is that the members' lease counts differ by
+ * at most one. Uses no clock and no I/O.
  *
- * Every member decides alone. Those with the same view come to one plan: members in order of their names, free names in
- * order, each free name meant for one member, and a surplus given up only if somebody is short of it. Members with
- * different views may both want a name, which the lease decides, or give up too much, which the next step mends.
- * What is in balance is left alone.
+ * There is no coordinator. Each member sorts the members and the free leases by name, so members with the
+ * same snapshot compute the same plan. The plan assigns each free lease to one member, and moves a held lease
+ * only if the balance requires it.
+ *
+ * Members with different snapshots may compete for a lease, but the store grants it to only one of them. They
+ * may also release too many leases, which the next round corrects.
  */
 export function nextShare(view: ShareView): ShareStep {
   const { me, members, names, holders, leaving } = view
@@ -53,7 +55,8 @@ export function nextShare(view: ShareView): ShareStep {
   for (const member of order) give(member, least - count(member))
   for (const member of order) give(member, most - count(member))
 
-  // Who is above `most` gives up; if that does not feed those below `least`, members at `most` give up one each.
+  // Members above `most` release their surplus. If members below `least` need more than that, members at
+  // `most` release one lease each.
   const before = mine.length + take.length
   let short = order.reduce((sum, member) => sum + Math.max(0, least - count(member)), 0) - leaving.size
   for (const member of order) {

@@ -2,9 +2,10 @@ import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
 /**
- * `until_ms` is on the store's clock; 0 means released. `ttl_ms` is the duration of the last grant or renewal, and limits
- * the time that the lease can have left. The row of an expired lease stays, because its epoch must not decrease. No index
- * contains `until_ms`, so that on PostgreSQL a renewal is a heap-only update.
+ * `until_ms` is on the store's clock; 0 means released. `ttl_ms` is the duration of the last grant or
+ * renewal, and limits the time that the lease can have left. The row of an expired lease stays, because its
+ * epoch must not decrease. No index contains `until_ms`, so that on PostgreSQL a renewal is a heap-only
+ * update.
  */
 export const leaseTables: TableSet = {
   capability: 'lease',

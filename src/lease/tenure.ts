@@ -1,28 +1,31 @@
 /**
- * A name that is held until a deadline and renewed, as its holder sees it. Leases and locks are both tenures.
+ * A tenure is the holder's local view of a lease or lock: it lasts until a deadline, which renewals extend.
  *
  * held ── renewed before the deadline ──► held
  * held ── deadline passed, taken over, or released ──► ended (final; `signal` fires)
  *
- * Invariant: a tenure ends here before it can expire at the server. The deadline is therefore on the monotonic clock and
- * counts from before the request was sent. A timer alone is not enough, because a process that was paused can run other
- * code before its timers fire. So `isHeld` reads the clock, and a late renewal is ignored.
+ * Invariant: a tenure ends in this process before it can expire on the server. The deadline is therefore on
+ * the monotonic clock, and counts from just before the request was sent. A timer alone is not enough, because
+ * a process that was paused can run other code before its timers fire. So `isHeld` reads the clock, and a
+ * late renewal is ignored.
  */
 import type { Clock } from '../core/clock.ts'
 import { type Alarm, after } from '../core/timer.ts'
 
-/** A server reads its clock in whole milliseconds, once for the grant and once for the expiry. */
+/** Allows for two rounding errors: the server rounds its clock to milliseconds at grant and at expiry. */
 export const ROUNDING_MS = 2
 /** Below this time to live, the rounding is no longer negligible. */
 export const TTL_MIN_MS = 50
-/** This part of the time to live is left for late timers and for handlers that have to notice the signal. */
+/** A tenure ends early by this fraction of `ttlMs`, to allow for late timers and slow handlers. */
 const RESERVE = 0.1
 
 export abstract class Tenure {
   readonly ttlMs: number
   readonly #tenures: Tenures<Tenure>
   #usableUntilMs: number
-  /** Created on demand, like the error: most locks end before their signal is used, and a stack costs more than a release. */
+  /**
+   * Created on first use. Most callers never read `signal`, and the stack trace of its error is expensive.
+   */
   #lost: AbortController | undefined
   #ended: { readonly reason: string; readonly options: ErrorOptions } | undefined
   #failure: unknown
@@ -33,14 +36,14 @@ export abstract class Tenure {
     this.#usableUntilMs = this.#usable(grant.validUntilMs)
   }
 
-  /** Returns the reason of `signal`. */
+  /** Creates the error that becomes `signal.reason`. */
   protected abstract lostError(reason: string, options: ErrorOptions): Error
 
   get usableUntilMs(): number {
     return this.#usableUntilMs
   }
 
-  /** The time at which the timer has to visit this tenure. */
+  /** The time at which the shared timer must next check this tenure. */
   get dueAtMs(): number {
     return this.#usableUntilMs
   }
@@ -89,7 +92,7 @@ export abstract class Tenure {
   }
 }
 
-/** The tenures of one owner. They share a timer, so that a lock that is held for a millisecond does not need its own. */
+/** The tenures of one owner. They share one timer, which keeps short-lived locks cheap. */
 export class Tenures<T extends Tenure> {
   readonly clock: Clock
   readonly #held = new Set<T>()
@@ -100,7 +103,10 @@ export class Tenures<T extends Tenure> {
     this.clock = clock
   }
 
-  /** Visits the tenure at its `dueAtMs`. Returns false if it has ended. Call it again if `dueAtMs` becomes earlier. */
+  /**
+   * Schedules a check of the tenure at its `dueAtMs`. Returns false if the tenure has ended. Call this method
+   * again if `dueAtMs` moves to an earlier time.
+   */
   watch(tenure: T): boolean {
     if (!tenure.isHeld()) return false
     this.#held.add(tenure)

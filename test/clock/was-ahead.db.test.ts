@@ -1,4 +1,7 @@
-/** A clock was an hour ahead and is correct again. A test cannot set the database's clock, so it changes the stored times. */
+/**
+ * A clock was an hour ahead and is correct again. A test cannot set the database's clock, so it changes the
+ * stored times.
+ */
 import { type Store, silentLog } from 'holdfast'
 import { directBroker } from 'holdfast/broker'
 import { acquireLease } from 'holdfast/lease'
@@ -120,7 +123,7 @@ describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
     await retried.start(store, undefined)
     await until(async () => (await count('saga where begun = 1 and held_epoch is null')) === 1)
     for (const table of ['saga', 'saga_call']) await misdate(table, 'due_at_ms')
-    advance(store, 'monotonic', 300_000) // relative to it, the store's clock goes back
+    advance(store, 'monotonic', 300_000) // the runner now sees the store's clock as set back
     await untilEnded(1)
     expect(work).toHaveBeenCalledTimes(2)
   })
@@ -156,7 +159,7 @@ describe.each(storeKinds)('after a clock was ahead, on %s', (kind) => {
     expect(await paris.receive(second)).toBe('merged')
   })
 
-  it('doctor names rows from the future, but not intended delays', async () => {
+  it('doctor reports rows from the future, but not intended delays', async () => {
     const findings = async () => {
       const outcome = await holdfast([
         'doctor',

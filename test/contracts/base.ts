@@ -1,4 +1,4 @@
-/** What leases, effects and fences promise on every store, written once. */
+/** The contract that leases, effects and fences must satisfy on every store. */
 import { effectTables } from '../../src/effects/index.ts'
 import { fenceTables } from '../../src/fence/index.ts'
 import { leaseTables } from '../../src/lease/index.ts'
@@ -11,7 +11,7 @@ import type { BaseUnderTest } from './base/scene.ts'
 
 export type { BaseUnderTest } from './base/scene.ts'
 
-/** Registers the tests of lease, effects and fence. `open` gives an empty database; each test closes what it opened. */
+/** Registers the contract tests. `open` must return an empty database, which is closed after each test. */
 export function describeBaseContract(kit: TestKit, name: string, open: () => Promise<BaseUnderTest>): void {
   checkSuite('describeBaseContract', kit, name, open, 'beforeEach', 'afterEach')
   kit.describe(`base contract: ${name}`, () => {

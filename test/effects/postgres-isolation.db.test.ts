@@ -6,7 +6,7 @@ import { afterEach, beforeEach, describe, expect, it } from 'vitest'
 import { type FreshPool, freshPool } from '../support/postgres.ts'
 import { until } from '../support/wait.ts'
 
-/** The places where a lock that lets renewals pass could let a take-over pass too. */
+/** The KEY SHARE lock on a lease must allow renewals but block takeovers, at every isolation level. */
 describe('effects under a lease on PostgreSQL', () => {
   let database: FreshPool
   let store: Store
@@ -27,7 +27,7 @@ describe('effects under a lease on PostgreSQL', () => {
   const levels: Isolation[] = ['read-committed', 'repeatable-read', 'serializable']
   for (const isolation of levels) {
     for (const renewals of [0, 1, 3]) {
-      it(`${isolation}: a snapshot from before the take-over, ${renewals} renewals between, records nothing`, async () => {
+      it(`${isolation}: refuses an effect if ${renewals} renewals and a takeover follow its snapshot`, async () => {
         const lease = await acquire('a')
         let attempts = 0
         const failed = store.transaction(
@@ -53,7 +53,7 @@ describe('effects under a lease on PostgreSQL', () => {
       })
     }
 
-    it(`${isolation}: renewals since the snapshot are no reason to fail`, async () => {
+    it(`${isolation}: records an effect if only renewals follow its snapshot`, async () => {
       const lease = await acquire('a')
       let attempts = 0
       const recorded = await store.transaction(
@@ -70,7 +70,7 @@ describe('effects under a lease on PostgreSQL', () => {
       expect(attempts).toBe(1)
     })
 
-    it(`${isolation}: while a take-over is under way, an effect of the old epoch waits and is refused`, async () => {
+    it(`${isolation}: an effect of the old epoch waits for a concurrent takeover and is then refused`, async () => {
       const lease = await acquire('a')
       await releaseLease(store, lease)
       const taker = await database.pool.connect()
@@ -99,7 +99,7 @@ describe('effects under a lease on PostgreSQL', () => {
     })
   }
 
-  it('the check costs no round trip: BEGIN, one statement, COMMIT', async () => {
+  it('checks the lease and records the effect in one statement', async () => {
     const lease = await acquire('a')
     const texts: string[] = []
     const client = await database.pool.connect()

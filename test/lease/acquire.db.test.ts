@@ -25,11 +25,11 @@ it('returns leases sorted by name, whatever the order of the rows', async () => 
   expect(leases.map(({ name }) => name)).toEqual(['a', 'b', 'c'])
 })
 
-it('releases a lease so that its next epoch is above one that was seen elsewhere', async () => {
+it('raiseEpoch releases the lease and gives the next holder a higher epoch', async () => {
   const ask = { scope: 'raised', name: 'a', ttlMs: 60_000 }
   const [ann, bob] = [uniqueOwner('ann'), uniqueOwner('bob')]
   const first = await acquireLease(store, { ...ask, owner: ann })
-  if (first === undefined) throw new Error('the lease is free')
+  if (first === undefined) throw new Error('could not acquire a free lease')
   expect(await raiseEpoch(store, first, 7n)).toBe(true)
   expect(await acquireLease(store, { ...ask, owner: bob })).toMatchObject({ epoch: 8n })
   // The former holder cannot disturb the new one.

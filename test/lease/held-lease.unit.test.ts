@@ -3,7 +3,7 @@ import { describe, expect, it } from 'vitest'
 import { KeptLease } from '../../src/lease/held-lease.ts'
 import { Tenures } from '../../src/lease/tenure.ts'
 
-/** A clock whose timers never fire, as in a process that has just been woken. */
+/** A clock whose timers never fire. It simulates a paused process that has just resumed. */
 function stopped(): Clock & { atMs: number } {
   return {
     atMs: 0,
@@ -19,7 +19,7 @@ function stopped(): Clock & { atMs: number } {
 const lease = { scope: 's', name: 'n', owner: 'o', epoch: 3n, ttlMs: 1_000, validUntilMs: 1_000 }
 
 describe('a held lease', () => {
-  it('is not held from a tenth of the lease before its end, though no timer has fired', () => {
+  it('ends a tenth of ttlMs before it expires, even if no timer has fired', () => {
     const clock = stopped()
     const held = new KeptLease(lease, new Tenures(clock))
     clock.atMs = 899
@@ -33,7 +33,7 @@ describe('a held lease', () => {
     })
   })
 
-  it('is prolonged by a renewal that comes in time, and never shortened by one', () => {
+  it('is extended by a timely renewal, and never shortened', () => {
     const clock = stopped()
     const held = new KeptLease(lease, new Tenures(clock))
     held.renewed({ ...lease, validUntilMs: 2_000 })

@@ -62,7 +62,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
       what: `${keeper.owner} to hold ${n}, it holds ${keeper.held.length}`,
     })
 
-  /** The store, in whose answers a test can meddle. */
+  /** Wraps the store, so that a test can make transactions fail (`cut`) or delay their replies (`hold`). */
   function meddled(): { through: Store; state: { cut: boolean; hold: Promise<void> | undefined } } {
     const state: { cut: boolean; hold: Promise<void> | undefined } = { cut: false, hold: undefined }
     const transaction: Store['transaction'] = async (work, options) => {
@@ -76,7 +76,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     return { through: { ...store, transaction }, state }
   }
 
-  it('renews while every other transaction of the process waits for one that takes long', async () => {
+  it('renews its leases while long transactions fill the pool', async () => {
     const lost: string[] = []
     const keeper = keep({ onLost: (held) => void lost.push(held.name) })
     await holds(keeper, 8)
@@ -84,7 +84,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     const gate = new Promise<void>((resolve) => {
       open = resolve
     })
-    // SQLite has one writer at a time, so there they can only queue behind each other.
+    // On SQLite a long transaction would block all writers, so the test only queues short transactions.
     const wait = name === 'postgres' ? () => gate : async () => {}
     const others = Array.from({ length: 40 }, () =>
       store.transaction(async (tx) => {
@@ -95,18 +95,18 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     const [first] = keeper.held
     const usableUntilMs = first?.usableUntilMs ?? 0
     await until(() => lost.length > 0 || (first?.usableUntilMs ?? 0) > usableUntilMs + 1_500, {
-      what: 'the leases to be renewed past their first end',
+      what: 'the leases to be renewed beyond their first deadline',
     })
     open()
     await Promise.all(others)
     expect(lost).toEqual([])
   })
 
-  it('members share fairly as they come and go, and no name is held twice', async () => {
+  it('rebalances when members join and leave, and no lease has two holders', async () => {
     const holders = new Map<string, string>()
     const twice: string[] = []
     const watch = (who: string): Partial<KeepLeasesOptions> => ({
-      ttlMs: 600_000, // nobody can wait for a lease to expire
+      ttlMs: 600_000, // no lease expires during the test
       onGained: (held) => {
         if (holders.has(held.name)) twice.push(`${held.name} by ${holders.get(held.name)} and ${who}`)
         holders.set(held.name, who)
@@ -148,7 +148,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     for (const held of gained) expect(held.epoch).toBe(2n)
   })
 
-  it('gives up a surplus only after it was drained, and renews it meanwhile', async () => {
+  it('keeps renewing a surplus lease until it is drained, and then releases it', async () => {
     let finish = (): void => {}
     const done = new Promise<void>((resolve) => {
       finish = resolve
@@ -183,7 +183,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     }
   })
 
-  it('a drain that does not end is bounded', async () => {
+  it('stops waiting for onDrain after drainMs', async () => {
     const a = keep({ drainMs: 50, onDrain: () => new Promise(() => {}) })
     await holds(a, 8)
     const b = keep()
@@ -192,10 +192,10 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     await a.done
   })
 
-  it('cut off from the store, its signals fire while the leases still run there', async () => {
+  it('fires the signals before the leases expire if the store is unreachable', async () => {
     const { through, state } = meddled()
     const lost: HeldLease[] = []
-    // A tenth of the lease is what is left to look, however busy the machine is.
+    // The assertion below must run within a tenth of ttlMs, so ttlMs is long enough for a busy machine.
     const a = keep({ onLost: (held) => void lost.push(held), ttlMs: 6_000 }, through)
     await holds(a, 8)
     state.cut = true
@@ -209,7 +209,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     expect(new Set(a.held.map((held) => held.epoch))).toEqual(new Set([2n]))
   })
 
-  it('a renewal whose answer comes after the deadline is not relied on', async () => {
+  it('ignores a renewal whose reply arrives after the deadline', async () => {
     const { through, state } = meddled()
     let release = (): void => {}
     const lost: HeldLease[] = []
@@ -225,7 +225,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     expect(new Set(a.held.map((held) => held.epoch))).toEqual(new Set([2n]))
   })
 
-  it('without sharing, the first takes all and keeps all', async () => {
+  it('acquires all leases if `share` is false', async () => {
     const a = keep({ share: false })
     await holds(a, 8)
     const b = keep({ share: false })
@@ -233,7 +233,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     await holds(b, 8)
   })
 
-  it('its signal stops it, and what it held is free at once', async () => {
+  it('stops and releases its leases when its signal is aborted', async () => {
     const stop = new AbortController()
     const a = keep({ signal: stop.signal })
     await holds(a, 8)
@@ -243,13 +243,13 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     await a.stop()
   })
 
-  it('stopped before it could begin, it holds nothing', async () => {
+  it('holds no leases if its signal was aborted before the start', async () => {
     const a = keep({ signal: AbortSignal.abort() })
     await a.done
     expect((await listLeases(store)).filter((lease) => lease.running)).toEqual([])
   })
 
-  it('a callback that throws is logged and harms nothing', async () => {
+  it('logs errors from callbacks and continues', async () => {
     const errors: string[] = []
     const log = { debug() {}, info() {}, warn() {}, error: (message: string) => void errors.push(message) }
     const a = keep({
@@ -261,8 +261,8 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     })
     await holds(a, 8)
     await a.stop()
-    expect(errors.filter((message) => message === 'onGained has thrown')).toHaveLength(8)
-    expect(errors.filter((message) => message === 'onDrain has thrown')).toHaveLength(8)
+    expect(errors.filter((message) => message === 'onGained threw an error')).toHaveLength(8)
+    expect(errors.filter((message) => message === 'onDrain threw an error')).toHaveLength(8)
   })
 })
 

@@ -2,7 +2,10 @@ import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
 import { nextShare, type ShareView } from '../../src/lease/share.ts'
 
-/** `'a:12 b:3 -:4'` says that a holds 1 and 2, b holds 3, and 4 is free. Members are all but `-` and those in `dead`. */
+/**
+ * Parses a snapshot. In `'a:12 b:3 -:4'`, a holds leases 1 and 2, b holds 3, and 4 is free. All listed
+ * holders are members, unless they are in `dead`.
+ */
 function view(me: string, text: string, { dead = '', leaving = '' } = {}): ShareView {
   const parts = text.split(' ').map((part) => part.split(':') as [string, string])
   return {
@@ -20,25 +23,31 @@ function view(me: string, text: string, { dead = '', leaving = '' } = {}): Share
 
 describe('nextShare', () => {
   const cases: [title: string, me: string, text: string, take: string, giveUp: string, more?: object][] = [
-    ['alone, takes all that is free', 'a', 'a: -:1234', '1234', ''],
-    ['alone, holds all, stays', 'a', 'a:1234', '', ''],
-    ['two start together, the first takes the first half', 'a', 'a: b: -:1234', '12', ''],
-    ['two start together, the second takes the second half', 'b', 'a: b: -:1234', '34', ''],
-    ['an odd name goes to the first', 'a', 'a: b: -:123', '13', ''],
-    ['an odd name goes to the first, not to the second', 'b', 'a: b: -:123', '2', ''],
-    ['a joiner with nothing waits for the others', 'b', 'a:1234 b:', '', ''],
-    ['who has too much gives up to a joiner', 'a', 'a:1234 b:', '', '34'],
-    ['what is leaving already is not given up again', 'a', 'a:1234 b:', '', '', { leaving: '34' }],
-    ['a balance that is one apart stays', 'a', 'a:123 b:45', '', ''],
-    ['a balance that is one apart stays, whoever has more', 'b', 'a:12 b:345', '', ''],
-    ['a joiner takes what is free and waits for the rest', 'c', 'a:123 b:45 c: -:6', '6', ''],
-    ['of two that have the most, the first feeds a joiner that is short', 'a', 'a:123 b:456 c:7', '', '3'],
-    ['and the second does not', 'b', 'a:123 b:456 c:7', '', ''],
-    ['what a dead member still holds is neither free nor mine', 'a', 'a:12 b:34', '', '', { dead: 'b' }],
-    ['more members than names: the first ones have one each', 'c', 'a: b: c: -:12', '', ''],
-    ['more members than names: nobody gives up the only one', 'c', 'a: b:1 c:2', '', ''],
-    ['a leader stays the leader when another joins', 'b', 'a: b:1', '', ''],
-    ['a leader that is gone is followed by the first', 'a', 'a: b: -:1', '1', ''],
+    ['a single member acquires all free leases', 'a', 'a: -:1234', '1234', ''],
+    ['a single member keeps all its leases', 'a', 'a:1234', '', ''],
+    ['the first of two new members acquires the first half', 'a', 'a: b: -:1234', '12', ''],
+    ['the second of two new members acquires the second half', 'b', 'a: b: -:1234', '34', ''],
+    ['the first member gets the leftover lease', 'a', 'a: b: -:123', '13', ''],
+    ['the second member does not get the leftover lease', 'b', 'a: b: -:123', '2', ''],
+    ['a new member waits if no lease is free', 'b', 'a:1234 b:', '', ''],
+    ['a member releases its surplus for a new member', 'a', 'a:1234 b:', '', '34'],
+    ['leases that are draining are not released twice', 'a', 'a:1234 b:', '', '', { leaving: '34' }],
+    ['the first member keeps one extra lease', 'a', 'a:123 b:45', '', ''],
+    ['the second member keeps one extra lease', 'b', 'a:12 b:345', '', ''],
+    ['a new member acquires the free leases and waits for the rest', 'c', 'a:123 b:45 c: -:6', '6', ''],
+    [
+      'the first of two members with an extra lease releases it for a new member',
+      'a',
+      'a:123 b:456 c:7',
+      '',
+      '3',
+    ],
+    ['the second of two members with an extra lease keeps it', 'b', 'a:123 b:456 c:7', '', ''],
+    ['unexpired leases of a dead member are not acquired', 'a', 'a:12 b:34', '', '', { dead: 'b' }],
+    ['with more members than leases, the last member gets none', 'c', 'a: b: c: -:12', '', ''],
+    ['with more members than leases, a holder keeps its only lease', 'c', 'a: b:1 c:2', '', ''],
+    ['a leader keeps its lease when another member joins', 'b', 'a: b:1', '', ''],
+    ['the first member replaces a leader that has left', 'a', 'a: b: -:1', '1', ''],
   ]
   for (const [title, me, text, take, giveUp, more] of cases) {
     it(title, () => {
@@ -47,7 +56,7 @@ describe('nextShare', () => {
     })
   }
 
-  it('says that it waits only when another has to give up first', () => {
+  it('reports `waiting` only if another member must release a lease first', () => {
     expect(nextShare(view('b', 'a:1234 b:')).waiting).toBe(true)
     expect(nextShare(view('b', 'a:12 b:34')).waiting).toBe(false)
     expect(nextShare(view('c', 'a:1 b:2 c:')).waiting).toBe(false)
@@ -73,7 +82,7 @@ describe('nextShare', () => {
     return holders.size === names.length && Math.max(...counts) - Math.min(...counts) <= 1
   }
 
-  it('members that decide at one moment never want the same name, and take only what is free', () => {
+  it('members with the same snapshot choose different leases, and only free leases', () => {
     fc.assert(
       fc.property(state, (given) => {
         const s = make(given)
@@ -85,7 +94,7 @@ describe('nextShare', () => {
     )
   })
 
-  it('all at once or one after another, they come to a balance and then rest', () => {
+  it('reaches a stable balance, whether members act concurrently or in turn', () => {
     fc.assert(
       fc.property(state, fc.boolean(), (given, together) => {
         const s = make(given)
@@ -106,7 +115,7 @@ describe('nextShare', () => {
     )
   })
 
-  it('gives up no more than balance needs', () => {
+  it('releases no more leases than the balance requires', () => {
     fc.assert(
       fc.property(state, (given) => {
         const s = make(given)

@@ -1,3 +1,4 @@
+/** A zombie is a process that was paused until its lease expired, and then acts as if it still held it. */
 import { effectTables, recordEffect } from 'holdfast/effects'
 import { fence, fenceTables } from 'holdfast/fence'
 import { acquireLease, type Lease, leaseTables, listLeases } from 'holdfast/lease'
@@ -12,7 +13,7 @@ import { startFixture } from '../support/process.ts'
 import { openSqlite } from '../support/sqlite.ts'
 import { until } from '../support/wait.ts'
 
-/** A process that is stopped past its lease and goes on does not know that time has passed. */
+/** A line of output from fixtures/holder.ts. */
 interface Line {
   readonly gained?: string
   readonly lost?: string
@@ -69,13 +70,13 @@ async function open(name: string) {
     return child
   }
   const stopped = (child: Awaited<ReturnType<typeof start>>) =>
-    until(() => isStopped(child.pid), { what: 'it to stop' })
-  /** Wherever it is. */
+    until(() => isStopped(child.pid), { what: 'the holder to pause' })
+  /** Pauses the process immediately, even inside a transaction. */
   const freeze = async (child: Awaited<ReturnType<typeof start>>) => {
     child.freeze()
     await stopped(child)
   }
-  /** Where it holds nothing at the store. */
+  /** Pauses the process between transactions, when it holds no database locks. */
   const stop = async (child: Awaited<ReturnType<typeof start>>) => {
     child.send('stop')
     await stopped(child)
@@ -94,7 +95,7 @@ async function open(name: string) {
 }
 
 describe.each(Object.keys(stores))('zombies on %s', (name) => {
-  it('thawed past its lease, it finds the signal fired before it uses the lease again', async () => {
+  it('a zombie sees that its lease is lost as soon as it resumes', async () => {
     const { start, stop, takeOver } = await open(name)
     const zombie = await start()
     await stop(zombie)
@@ -107,12 +108,12 @@ describe.each(Object.keys(stores))('zombies on %s', (name) => {
     await zombie.line((line) => line.lost === 'n' && line.epoch === 1)
   })
 
-  it('its fenced write lands until the successor has presented its token, and is refused from then on', async () => {
+  it('a fence accepts a zombie only until the next holder has presented its token', async () => {
     const { start, stop, takeOver, present, written } = await open(name)
     const zombie = await start()
     await stop(zombie)
     const successor = await takeOver()
-    // It ignores its signal. Nothing at the resource knows of the successor yet, so nothing can refuse it.
+    // The zombie ignores its signal. The fence has not seen the new token yet, so it accepts the write.
     zombie.send('write')
     zombie.thaw()
     await zombie.line((line) => line.wrote === true)
@@ -124,7 +125,7 @@ describe.each(Object.keys(stores))('zombies on %s', (name) => {
     expect(await written()).toEqual([1])
   })
 
-  it('its effect is refused from the take-over on, with nothing presented', async () => {
+  it('recordEffect refuses a zombie immediately after the takeover', async () => {
     const { store, start, stop, takeOver } = await open(name)
     const zombie = await start()
     await stop(zombie)
@@ -138,7 +139,7 @@ describe.each(Object.keys(stores))('zombies on %s', (name) => {
   })
 })
 
-it('on PostgreSQL, one stopped inside a transaction blocks its successor until the server ends its session', async () => {
+it('on PostgreSQL, a holder paused in a transaction blocks the takeover until its session times out', async () => {
   const { store, start, freeze, takeOver, ended, written } = await open('postgres')
   const zombie = await start('?options=-c%20idle_in_transaction_session_timeout%3D3000')
   zombie.send('inside')
@@ -162,7 +163,7 @@ it('on PostgreSQL, one stopped inside a transaction blocks its successor until t
   expect(await store.query(sql`select id from ${store.table('effect')}`)).toEqual([])
 })
 
-it('on PostgreSQL, one that goes on while its successor waits still commits, and only then is taken over', async () => {
+it('on PostgreSQL, a holder that resumes its transaction commits before the waiting takeover', async () => {
   const { store, start, freeze, takeOver, ended, written } = await open('postgres')
   const slow = await start()
   slow.send('inside')
@@ -186,7 +187,7 @@ it('on PostgreSQL, one that goes on while its successor waits still commits, and
   expect(await written()).toEqual([1])
 })
 
-it('on SQLite, one stopped inside a transaction holds the file until it is killed', async () => {
+it('on SQLite, a holder paused in a transaction blocks all writers until it is killed', async () => {
   const { store, start, freeze, takeOver, written } = await open('sqlite')
   const zombie = await start()
   zombie.send('inside')
@@ -196,7 +197,7 @@ it('on SQLite, one stopped inside a transaction holds the file until it is kille
     retries: 0,
   })
   await expect(blocked).rejects.toMatchObject({ code: 'STORE_BUSY', outcome: 'not-applied' })
-  expect(await written()).toEqual([]) // reading goes on
+  expect(await written()).toEqual([]) // reads still work
   await zombie.kill()
   expect((await takeOver()).epoch).toBe(2n)
   expect(await written()).toEqual([])

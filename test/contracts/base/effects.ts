@@ -23,7 +23,7 @@ export function describeEffects({ describe, it, expect }: TestKit, scene: BaseUn
         )
       ).map((row) => row.id)
 
-    it('the first time is the first, later ones are told what was stored', async () => {
+    it('returns `first` for a new effect, and the stored result for a duplicate', async () => {
       await scene.store.transaction(async (tx) => {
         expect(await recordEffect(tx, key)).toEqual({ kind: 'first' })
         await storeEffectResult(tx, key, '{"a":1}')
@@ -33,14 +33,14 @@ export function describeEffects({ describe, it, expect }: TestKit, scene: BaseUn
       expect(await record(scene.other, { ...key, scope: 'inbox/ship' })).toEqual({ kind: 'first' })
     })
 
-    it('within one transaction the second time is a repetition too', async () => {
+    it('detects a duplicate within one transaction', async () => {
       await scene.store.transaction(async (tx) => {
         await recordEffect(tx, key)
         expect(await recordEffect(tx, key)).toMatchObject({ kind: 'repeated' })
       })
     })
 
-    it('a rollback makes it free again', async () => {
+    it('records an effect again after a rollback', async () => {
       const failed = scene.store.transaction(async (tx) => {
         await recordEffect(tx, key)
         throw new Error('undo')
@@ -49,7 +49,7 @@ export function describeEffects({ describe, it, expect }: TestKit, scene: BaseUn
       expect(await record(scene.other, key)).toEqual({ kind: 'first' })
     })
 
-    it('of many that record it at once exactly one is the first, in 40 rounds', async () => {
+    it('returns `first` to exactly one of several concurrent transactions', async () => {
       for (let round = 1; round <= 40; round++) {
         const answers = await Promise.all(
           [scene.store, scene.other, scene.store, scene.other].map((at) =>
@@ -60,7 +60,7 @@ export function describeEffects({ describe, it, expect }: TestKit, scene: BaseUn
       }
     })
 
-    it('a batch says which were the first, and gives what is stored for the others', async () => {
+    it('splits a batch into new ids and duplicates with their stored results', async () => {
       await scene.store.transaction(async (tx) => {
         await recordEffect(tx, { ...key, id: 'b' })
         await storeEffectResult(tx, { ...key, id: 'b' }, '7')
@@ -77,7 +77,7 @@ export function describeEffects({ describe, it, expect }: TestKit, scene: BaseUn
       expect(await codeOf(twice)).toBe('CONFIG_INVALID')
     })
 
-    it('batches that overlap in opposite orders neither deadlock nor both win', async () => {
+    it('records each id once, without a deadlock, if two batches have opposite orders', async () => {
       for (let round = 1; round <= 20; round++) {
         const ids = Array.from({ length: 8 }, (_, i) => `${round}-${i}`)
         const run = (at: Store, list: string[]) =>
@@ -87,7 +87,7 @@ export function describeEffects({ describe, it, expect }: TestKit, scene: BaseUn
       }
     })
 
-    it('under a lease it is recorded while the lease has that epoch, ended or not', async () => {
+    it('accepts a lease while its epoch is current, even after it has expired', async () => {
       const lease = (await acquire(scene.store, 'a')) as Lease
       expect(await record(scene.store, { ...key, lease })).toEqual({ kind: 'first' })
       expect(await record(scene.other, { ...key, lease })).toEqual({
@@ -99,7 +99,7 @@ export function describeEffects({ describe, it, expect }: TestKit, scene: BaseUn
       expect(await record(scene.store, { ...key, id: 'm2', lease })).toEqual({ kind: 'first' })
     })
 
-    it('after a take-over the old epoch is refused, and nothing is stored', async () => {
+    it('refuses the old epoch after a takeover, and stores nothing', async () => {
       const lease = (await acquire(scene.store, 'a')) as Lease
       await record(scene.store, { ...key, id: 'done', lease })
       await pass(scene.store, 60_001)
@@ -132,7 +132,7 @@ export function describeEffects({ describe, it, expect }: TestKit, scene: BaseUn
       expect(await stored()).toEqual([])
     })
 
-    it('a take-over waits for a transaction that recorded an effect, and renewals do not', async () => {
+    it('blocks a takeover until the transaction ends, but does not block renewals', async () => {
       const lease = (await acquire(scene.store, 'a')) as Lease
       let takeOver: Promise<Lease | undefined> | undefined
       const order: string[] = []
@@ -145,14 +145,14 @@ export function describeEffects({ describe, it, expect }: TestKit, scene: BaseUn
           await tx.execute(sql`update ${scene.store.table('lease')} set until_ms = 1`)
         }
         takeOver = acquire(scene.other, 'b').finally(() => order.push('taken over'))
-        await scene.store.clock.sleep(100) // long enough for a take-over that does not wait
+        await scene.store.clock.sleep(100) // an unblocked takeover would finish in this time
         order.push('committing')
       })
       expect(await takeOver).toMatchObject({ epoch: 2n })
       expect(order).toEqual(['committing', 'taken over'])
     })
 
-    it('an attempt with an older epoch than the recorded one is refused', async () => {
+    it('refuses an attempt whose epoch is below the recorded epoch', async () => {
       await record(scene.store, { ...key, epoch: 2n ** 53n + 1n })
       expect(await codeOf(record(scene.other, { ...key, epoch: 2n ** 53n }))).toBe('STALE_EPOCH')
       expect(await record(scene.other, { ...key, epoch: 2n ** 53n + 1n })).toMatchObject({
@@ -162,7 +162,7 @@ export function describeEffects({ describe, it, expect }: TestKit, scene: BaseUn
       expect(await record(scene.other, { ...key, epoch: 2n ** 62n })).toMatchObject({ kind: 'repeated' })
     })
 
-    it('once runs the work one time and gives its result every time', async () => {
+    it('`once` runs the work only once and returns its result every time', async () => {
       let runs = 0
       const pay = (tx: OwnTransaction) =>
         once(tx, key, async () => ({ paid: ++runs, at: new Date(0), note: undefined }))
@@ -175,7 +175,7 @@ export function describeEffects({ describe, it, expect }: TestKit, scene: BaseUn
       expect(await scene.store.transaction(nothing)).toEqual({ kind: 'repeated', result: null })
     })
 
-    it('once, failed and caught, leaves no effect to be committed', async () => {
+    it('`once` records no effect if the work fails and the caller catches the error', async () => {
       await scene.store.transaction(async (tx) => {
         const failed = once(tx, key, () => Promise.reject(new Error('no money')))
         await failed.catch(() => {})
@@ -191,7 +191,7 @@ export function describeEffects({ describe, it, expect }: TestKit, scene: BaseUn
       )
     })
 
-    it('pruning removes what is older than the window, in batches, and nothing else', async () => {
+    it('prunes only effects older than `olderThanMs`, in batches', async () => {
       const ids = Array.from({ length: 25 }, (_, i) => `old${i}`)
       await scene.store.transaction((tx) => recordEffects(tx, { scope: key.scope, ids }))
       await scene.store.execute(

@@ -28,7 +28,7 @@ export function describeFence({ describe, it, expect }: TestKit, scene: BaseUnde
       await present(scene.store, 5n, 'a')
     })
 
-    it('a token that was presented and rolled back binds nobody', async () => {
+    it('ignores a token whose transaction was rolled back', async () => {
       const failed = scene.store.transaction(async (tx) => {
         await fence(tx, { resource: 'account/1', token: 9n, holder: 'a' })
         throw new Error('undo')
@@ -37,7 +37,7 @@ export function describeFence({ describe, it, expect }: TestKit, scene: BaseUnde
       await present(scene.other, 3n, 'b')
     })
 
-    it('tells neighbours above 2^53 apart', async () => {
+    it('distinguishes consecutive tokens above 2^53', async () => {
       await present(scene.store, 2n ** 53n + 1n)
       expect(await codeOf(present(scene.store, 2n ** 53n))).toBe('STALE_FENCE')
       await present(scene.store, 2n ** 63n - 1n)
@@ -45,14 +45,14 @@ export function describeFence({ describe, it, expect }: TestKit, scene: BaseUnde
       expect(await codeOf(present(scene.store, -1n))).toBe('CONFIG_INVALID')
     })
 
-    it('stays locked until COMMIT: a zombie cannot commit beside its successor', async () => {
+    it('blocks a stale holder until the next holder commits, and then refuses it', async () => {
       await present(scene.store, 1n)
       let stale: Promise<unknown> | undefined
       const order: string[] = []
       await scene.store.transaction(async (tx) => {
         await fence(tx, { resource: 'account/1', token: 2n, holder: 'b' })
         stale = codeOf(present(scene.other, 1n)).finally(() => order.push('refused'))
-        await scene.store.clock.sleep(100) // long enough for one that does not wait
+        await scene.store.clock.sleep(100) // an unblocked call would finish in this time
         order.push('committing')
       })
       expect(await stale).toBe('STALE_FENCE')

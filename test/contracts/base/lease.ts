@@ -6,7 +6,7 @@ import { acquire, type BaseUnderTest, pass } from './scene.ts'
 
 export function describeLease({ describe, it, expect }: TestKit, scene: BaseUnderTest): void {
   describe('lease', () => {
-    it('the first to ask holds it under epoch 1, and nobody else while it runs', async () => {
+    it('grants epoch 1 to the first owner and refuses other owners', async () => {
       const before = scene.store.clock.monotonic()
       const lease = await acquire(scene.store, 'a')
       expect(lease).toMatchObject({
@@ -22,12 +22,12 @@ export function describeLease({ describe, it, expect }: TestKit, scene: BaseUnde
       expect(await acquire(scene.other, 'b', 'another')).toMatchObject({ epoch: 1n })
     })
 
-    it('the same owner asking again keeps its epoch', async () => {
+    it('keeps the epoch if the holder acquires the lease again', async () => {
       await acquire(scene.store, 'a')
       expect(await acquire(scene.store, 'a')).toMatchObject({ epoch: 1n })
     })
 
-    it('taking over an ended lease raises the epoch, also for its own former owner', async () => {
+    it('raises the epoch on each takeover of an expired lease, even for the same owner', async () => {
       await acquire(scene.store, 'a')
       await pass(scene.store, 60_001)
       expect(await acquire(scene.other, 'b')).toMatchObject({
@@ -41,7 +41,7 @@ export function describeLease({ describe, it, expect }: TestKit, scene: BaseUnde
       })
     })
 
-    it('a renewal renews all that run, keeps epochs, and revives nothing that has ended', async () => {
+    it('renews all unexpired leases of the owner and keeps their epochs', async () => {
       await acquire(scene.store, 'a', 'ended')
       await pass(scene.store, 60_001)
       for (const name of ['x', 'y']) await acquire(scene.store, 'a', name)
@@ -58,7 +58,7 @@ export function describeLease({ describe, it, expect }: TestKit, scene: BaseUnde
       expect(left.get('ended')).toBe(0)
     })
 
-    it('a released lease can be taken at once, under the next epoch; a stale release does nothing', async () => {
+    it('grants a released lease immediately with the next epoch, and ignores a stale release', async () => {
       const first = (await acquire(scene.store, 'a')) as Lease
       expect(await releaseLease(scene.store, first)).toBe(true)
       const second = (await acquire(scene.other, 'b')) as Lease
@@ -78,7 +78,7 @@ export function describeLease({ describe, it, expect }: TestKit, scene: BaseUnde
       expect(await renewLeases(scene.store, { scope: 's', owner: 'a', ttlMs: 60_000 })).toEqual([])
     })
 
-    it('of two that ask at once exactly one gets it, in 100 rounds, and epochs only rise', async () => {
+    it('grants the lease to exactly one of two concurrent owners, with increasing epochs', async () => {
       let epoch = 0n
       for (let round = 1; round <= 100; round++) {
         const got = await Promise.all([acquire(scene.store, `a${round}`), acquire(scene.other, `b${round}`)])
@@ -90,7 +90,7 @@ export function describeLease({ describe, it, expect }: TestKit, scene: BaseUnde
       }
     })
 
-    it('the clocks of the processes do not matter, only the one of the store', async () => {
+    it('expires leases by the clock of the store, not by the clocks of the processes', async () => {
       const skewed = (ms: number): Clock => ({
         ...scene.store.clock,
         now: () => Date.now() + ms,
@@ -107,7 +107,7 @@ export function describeLease({ describe, it, expect }: TestKit, scene: BaseUnde
       expect(await acquire(ahead, 'b')).toMatchObject({ epoch: 2n })
     })
 
-    it('epochs go on above 2^31 and 2^53', async () => {
+    it('increments epochs above 2^31 and 2^53', async () => {
       for (const epoch of [2n ** 31n, 2n ** 53n, 2n ** 53n + 1n]) {
         await acquire(scene.store, 'a')
         await scene.store.execute(
@@ -117,7 +117,7 @@ export function describeLease({ describe, it, expect }: TestKit, scene: BaseUnde
       }
     })
 
-    it('names in quotes and any script are kept as they are', async () => {
+    it('preserves quotes and Unicode characters in names', async () => {
       const name = `o'Brien "x" \\ ; -- ü 漢字 🦊`
       expect(
         await acquireLease(scene.store, { scope: name, name, owner: name, ttlMs: 60_000 }),
@@ -129,7 +129,7 @@ export function describeLease({ describe, it, expect }: TestKit, scene: BaseUnde
       expect(await renewLeases(scene.store, { scope: name, owner: name, ttlMs: 60_000 })).toHaveLength(1)
     })
 
-    it('options that cannot work are refused, all problems at once', async () => {
+    it('reports all invalid options in one error', async () => {
       const bad = { scope: '', name: 'a\0b', owner: 'x', ttlMs: -1, ttl: 3 }
       const error = await acquireLease(scene.store, bad).catch((e) => e)
       expect(error).toMatchObject({ code: 'CONFIG_INVALID' })
