@@ -90,7 +90,7 @@ const TIMING_FILES = {
   'src/store/listener.ts': 'reopens the connection for notifications',
   'src/store/postgres/postgres-urgent.ts': 'retries one connection, for which statements wait',
   'src/version/merge.ts': 'retries one update',
-  'src/lock/take.ts': 'retries one acquire',
+  'src/lock/acquire.ts': 'retries one acquire',
   'src/lock/withdraw.ts': 'retries one withdrawal',
   'src/lock/renewal.ts': 'renews one lock, which often lives for milliseconds',
   'src/saga/active-calls.ts': 'ends one sleep of a saga',

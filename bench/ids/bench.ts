@@ -13,7 +13,7 @@ export const bench: Bench = {
     const samples: Sample[] = []
     const count = Math.max(1000, Math.round(4_000_000 * scale))
     for (let round = 1; round <= rounds; round++) {
-      for (const [system, metric, make] of WAYS) {
+      for (const [system, metric, make] of IMPLEMENTATIONS) {
         if (only !== undefined && !metric.includes(only) && !system.includes(only)) continue
         await make(Math.min(count, 50_000)) // warms up the JIT compiler
         global.gc?.()
@@ -39,7 +39,11 @@ export const bench: Bench = {
   },
 }
 
-type Way = readonly [system: string, metric: string, make: (count: number) => Promise<number> | number]
+type Implementation = readonly [
+  system: string,
+  metric: string,
+  make: (count: number) => Promise<number> | number,
+]
 
 const PERMUTATIONS: Record<string, Permutation> = {
   multiplicative: multiplicative('public'),
@@ -47,8 +51,8 @@ const PERMUTATIONS: Record<string, Permutation> = {
 }
 const sqids = new Sqids()
 
-const WAYS: readonly Way[] = [
-  ...Object.entries(PERMUTATIONS).flatMap(([name, permutation]): Way[] => [
+const IMPLEMENTATIONS: readonly Implementation[] = [
+  ...Object.entries(PERMUTATIONS).flatMap(([name, permutation]): Implementation[] => [
     [name, 'halves', (count) => halves(permutation, count)],
     [name, 'bigints, discarded', (count) => discarded(permutation, count)],
     [name, 'bigints, retained', (count) => retained(permutation, count)],
@@ -58,7 +62,7 @@ const WAYS: readonly Way[] = [
     ulid: () => ulid(),
     'uuid v7': () => v7(),
     nanoid: () => nanoid(),
-  }).map(([name, make]): Way => [name, 'text', (count) => text(make, count)]),
+  }).map(([name, make]): Implementation => [name, 'text', (count) => text(make, count)]),
   ['sqids', 'text', (count) => text((n) => sqids.encode([n]), count)],
 ]
 

@@ -3,8 +3,13 @@ import { atLeast, atMost, median, pairedRatio, quantile, type Sample, toRows } f
 import { openPool, withDatabase } from '../lib/server.ts'
 import type { Bench } from '../main.ts'
 import { type Gauge, postgresWal, redisCpu } from './gauges.ts'
+import {
+  etcdImplementations,
+  type Implementation,
+  postgresImplementations,
+  redisImplementations,
+} from './implementations.ts'
 import { startEtcd, startRedis } from './servers.ts'
-import { etcdWays, postgresWays, redisWays, type Way } from './ways.ts'
 
 const CONTENDERS = 16
 const TURNS = 10
@@ -19,13 +24,14 @@ export const bench: Bench = {
     }
     const measure = async (
       engine: string,
-      ways: readonly Way[],
+      implementations: readonly Implementation[],
       durationMs: number,
       gauge?: Gauge,
     ): Promise<void> => {
       if (only !== undefined && !engine.includes(only)) return
-      await uncontended({ engine, ways, durationMs, note, gauge })
-      for (const way of ways.filter((one) => one.waits)) await contended(engine, way, durationMs, note)
+      await uncontended({ engine, implementations, durationMs, note, gauge })
+      for (const implementation of implementations.filter((one) => one.waits))
+        await contended(engine, implementation, durationMs, note)
     }
     const redis = await startRedis()
     const etcd = await startEtcd()
@@ -33,21 +39,21 @@ export const bench: Bench = {
       for (let round = 1; round <= rounds; round++) {
         progress(`round ${round}`)
         if (redis) {
-          const ways = redisWays(redis.url)
+          const implementations = redisImplementations(redis.url)
           const gauge = redisCpu(redis.url)
-          await measure('redis', ways, 3_000 * scale, gauge)
+          await measure('redis', implementations, 3_000 * scale, gauge)
           gauge.close()
-          for (const way of ways) await way.close()
+          for (const implementation of implementations) await implementation.close()
         }
         await withDatabase(serverUrl, async (url) => {
           const pool = openPool(url, CONTENDERS)
-          await measure('postgres', await postgresWays(pool), 3_000 * scale, postgresWal(pool))
+          await measure('postgres', await postgresImplementations(pool), 3_000 * scale, postgresWal(pool))
           await pool.end()
         })
         if (etcd) {
-          const ways = etcdWays(etcd.url)
-          await measure('etcd', ways, 1_500 * scale)
-          for (const way of ways) await way.close()
+          const implementations = etcdImplementations(etcd.url)
+          await measure('etcd', implementations, 1_500 * scale)
+          for (const implementation of implementations) await implementation.close()
         }
       }
     } finally {
@@ -81,31 +87,34 @@ export const bench: Bench = {
 /** Measures one client. The implementations take short turns, so that machine noise affects them equally. */
 async function uncontended({
   engine,
-  ways,
+  implementations,
   durationMs,
   note,
   gauge,
 }: {
   readonly engine: string
-  readonly ways: readonly Way[]
+  readonly implementations: readonly Implementation[]
   readonly durationMs: number
   readonly note: (sample: Sample) => void
   /** Measures the cost on the server, if the server reports it. */
   readonly gauge: Gauge | undefined
 }): Promise<void> {
   const sums = new Map<string, { perSecond: number; cpuMicros: number; gauged: number; held: number }>()
-  for (const way of ways) await perSecond(1, 100, () => way.hold('n0', () => {}))
+  for (const implementation of implementations)
+    await perSecond(1, 100, () => implementation.hold('n0', () => {}))
   for (let turn = 0; turn < TURNS; turn++) {
-    for (const way of turn % 2 ? [...ways].reverse() : ways) {
-      const sum = sums.get(way.system) ?? { perSecond: 0, cpuMicros: 0, gauged: 0, held: 0 }
+    for (const implementation of turn % 2 ? [...implementations].reverse() : implementations) {
+      const sum = sums.get(implementation.system) ?? { perSecond: 0, cpuMicros: 0, gauged: 0, held: 0 }
       const gauged = (await gauge?.read()) ?? 0
       const before = process.cpuUsage()
-      const perTurn = await perSecond(1, durationMs / TURNS, () => way.hold(`n${sum.held++ % 64}`, () => {}))
+      const perTurn = await perSecond(1, durationMs / TURNS, () =>
+        implementation.hold(`n${sum.held++ % 64}`, () => {}),
+      )
       const { user, system } = process.cpuUsage(before)
       sum.perSecond += perTurn / TURNS
       sum.cpuMicros += user + system
       sum.gauged += ((await gauge?.read()) ?? 0) - gauged
-      sums.set(way.system, sum)
+      sums.set(implementation.system, sum)
     }
   }
   for (const [system, { perSecond: value, cpuMicros, gauged, held }] of sums) {
@@ -118,7 +127,7 @@ async function uncontended({
 
 async function contended(
   engine: string,
-  way: Way,
+  implementation: Implementation,
   durationMs: number,
   note: (sample: Sample) => void,
 ): Promise<void> {
@@ -128,14 +137,14 @@ async function contended(
   let overlaps = 0
   const value = await perSecond(CONTENDERS, durationMs, async (client) => {
     const asked = performance.now()
-    await way.hold('contended', () => {
+    await implementation.hold('contended', () => {
       waits[client]?.push(performance.now() - asked)
       served[client] = (served[client] ?? 0) + 1
       if (++inside > 1) overlaps++
       inside--
     })
   })
-  const { system } = way
+  const { system } = implementation
   note({ system, metric: `${engine}, 16 contenders`, unit: 'locks/s', value, lost: overlaps })
   note({ system, metric: `${engine}, 16 contenders, wait p99`, unit: 'ms', value: typicalP99(waits) })
   note({

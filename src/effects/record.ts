@@ -43,7 +43,7 @@ const ManyOptions = v.object({
   ...sharedEntries,
   ids: v.pipe(
     v.array(effectId, 'must be an array'),
-    v.check((ids) => new Set(ids).size === ids.length, 'must be without duplicates'),
+    v.check((ids) => new Set(ids).size === ids.length, 'must not contain duplicates'),
   ),
 } satisfies EntriesOf<EffectsOptions>)
 

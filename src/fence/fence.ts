@@ -61,7 +61,7 @@ function* presentAll(tx: Transaction, given: FenceOptions | FencedLock | readonl
     for (const lock of [...given].sort((a, b) => (a.name < b.name ? -1 : 1))) yield* presentAll(tx, lock)
     return
   }
-  const options = toPresent('fence', given)
+  const options = toFenceOptions('fence', given)
   yield* wait(channels.fence.trace({ ...options }, () => runSteps(presentOrThrow(tx, options))))
 }
 
@@ -84,7 +84,7 @@ function isList(given: object): given is readonly FencedLock[] {
  * locks, because their tokens could lock out the exclusive holder.
  * @throws CONFIG_INVALID
  */
-export function toPresent(subject: string, given: FenceOptions | FencedLock): FenceOptions {
+export function toFenceOptions(subject: string, given: FenceOptions | FencedLock): FenceOptions {
   if (typeof given !== 'object' || given === null) {
     throw new HoldfastError('CONFIG_INVALID', {
       subject,

@@ -2,7 +2,7 @@ import * as v from 'valibot'
 import { isName, isToken } from '../core/arguments.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import { type EntriesOf, functionOf, resolveOptions } from '../core/option-schemas.ts'
-import { type FencedLock, toPresent } from './fence.ts'
+import { type FencedLock, toFenceOptions } from './fence.ts'
 
 export const FENCING_HEADER = 'Fencing-Token'
 
@@ -14,7 +14,7 @@ export const FENCING_HEADER = 'Fencing-Token'
  * @throws CONFIG_INVALID if the lock is not exclusive
  */
 export function fencingHeader(lock: FencedLock): Record<typeof FENCING_HEADER, string> {
-  const { resource, token, holder } = toPresent('fencingHeader', lock)
+  const { resource, token, holder } = toFenceOptions('fencingHeader', lock)
   return {
     [FENCING_HEADER]: `${token}; name="${encodeURIComponent(resource)}"; holder="${encodeURIComponent(holder)}"`,
   }

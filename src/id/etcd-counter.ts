@@ -3,7 +3,7 @@ import { checkArguments, hasMethods } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { resolveOptions, storedName } from '../core/option-schemas.ts'
 import { sequenceNumber } from './layout.ts'
-import { answered, checkFits, type SequenceSource } from './source.ts'
+import { callCounterServer, checkFits, type SequenceSource } from './source.ts'
 
 /** The part of an `etcd3` client that this counter calls. */
 export interface EtcdCounterClient {
@@ -26,7 +26,7 @@ const EtcdCounterOptions = v.object({
 })
 export type EtcdCounterOptions = v.InferInput<typeof EtcdCounterOptions>
 
-const TRIES_MAX = 100
+const ATTEMPTS_MAX = 100
 
 /**
  * A counter per instance in etcd, advanced by compare-and-put. A block is durable on a majority of the nodes
@@ -39,7 +39,8 @@ export function etcdCounter(client: EtcdCounterClient, options: EtcdCounterOptio
   return {
     shared: true,
     open: async (instance) => ({
-      reserve: (count) => answered('etcd', () => reserve(client, `${key}/${instance}`, count, notBelow)),
+      reserve: (count) =>
+        callCounterServer('etcd', () => reserve(client, `${key}/${instance}`, count, notBelow)),
       close: async () => {},
     }),
   }
@@ -51,7 +52,7 @@ async function reserve(
   count: number,
   notBelow: bigint,
 ): Promise<number> {
-  for (let tries = 0; tries < TRIES_MAX; tries++) {
+  for (let attempt = 0; attempt < ATTEMPTS_MAX; attempt++) {
     const seen = await client.get(key).string()
     if (seen !== null && !/^[0-9]{1,15}$/.test(seen))
       throw new HoldfastError('ID_STATE_INVALID', {
@@ -67,6 +68,6 @@ async function reserve(
     if ((await unchanged.then(put).commit()).succeeded) return Number(first)
   }
   throw new HoldfastError('ID_IN_USE', {
-    reason: `etcd key ${key} was changed by other generators ${TRIES_MAX} times in a row; reserve larger blocks`,
+    reason: `etcd key ${key} was changed by other generators ${ATTEMPTS_MAX} times in a row; reserve larger blocks`,
   })
 }

@@ -45,22 +45,22 @@ export async function ownFile(path: string): Promise<FileOwner> {
     })
   const folder = await realpath(dirname(path))
   await refuseNetworkFolder(folder)
-  const place = new Place(await open(folder, constants.O_RDONLY), folder, `${basename(path)}.owner.`)
+  const sockets = new OwnerSockets(await open(folder, constants.O_RDONLY), folder, `${basename(path)}.owner.`)
   const temporary = `${basename(path)}.${randomUUID().slice(0, 8)}.socket`
   try {
-    const server = await listen(place.socketPath(temporary))
+    const server = await listen(sockets.socketPath(temporary))
     try {
-      const mine = await place.take(temporary)
+      const mine = await sockets.take(temporary)
       await rm(join(folder, temporary), { force: true })
-      await place.removeBelow(mine)
-      return { release: () => end(server, place) }
+      await sockets.removeBelow(mine)
+      return { release: () => end(server, sockets) }
     } catch (error) {
       await rm(join(folder, temporary), { force: true })
       await end(server, undefined)
       throw error
     }
   } catch (error) {
-    await place.close()
+    await sockets.close()
     throw error
   }
 }
@@ -68,16 +68,16 @@ export async function ownFile(path: string): Promise<FileOwner> {
 /** Returns true if an owner of `path` is running. */
 export async function isOwned(path: string): Promise<boolean> {
   const folder = await realpath(dirname(path))
-  const place = new Place(await open(folder, constants.O_RDONLY), folder, `${basename(path)}.owner.`)
+  const sockets = new OwnerSockets(await open(folder, constants.O_RDONLY), folder, `${basename(path)}.owner.`)
   try {
-    const highest = await place.highest()
-    return highest > 0 && (await place.isAlive(highest))
+    const highest = await sockets.highest()
+    return highest > 0 && (await sockets.isAlive(highest))
   } finally {
-    await place.close()
+    await sockets.close()
   }
 }
 
-class Place {
+class OwnerSockets {
   readonly #handle: FileHandle
   readonly #folder: string
   readonly #name: string
@@ -107,11 +107,11 @@ class Place {
   async isAlive(number: number): Promise<boolean> {
     const path = this.socketPath(`${this.#name}${number}`)
     const found = await lstat(path).catch(() => undefined)
-    return found?.isSocket() !== false && answers(path)
+    return found?.isSocket() !== false && isListening(path)
   }
 
   async take(temporary: string): Promise<number> {
-    for (let tries = 0; tries < 100; tries++) {
+    for (let attempt = 0; attempt < 100; attempt++) {
       const highest = await this.highest()
       if (highest > 0 && (await this.isAlive(highest))) throw inUse(join(this.#folder, this.#name))
       await failpoint('id.owner.found-dead')
@@ -165,7 +165,7 @@ function listen(path: string): Promise<net.Server> {
 }
 
 /** Returns false only if it is certain that no process listens. */
-function answers(path: string): Promise<boolean> {
+function isListening(path: string): Promise<boolean> {
   return new Promise((resolve) => {
     const socket = net.connect(path)
     const answer = (alive: boolean): void => {
@@ -179,9 +179,9 @@ function answers(path: string): Promise<boolean> {
   })
 }
 
-async function end(server: net.Server, place: Place | undefined): Promise<void> {
+async function end(server: net.Server, sockets: OwnerSockets | undefined): Promise<void> {
   await new Promise<void>((resolve) => server.close(() => resolve()))
-  await place?.close()
+  await sockets?.close()
 }
 
 /** The magic numbers of NFS, SMB (three variants), AFS, Ceph and 9p. @see statfs(2) */

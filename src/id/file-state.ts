@@ -107,7 +107,7 @@ function checksum(digits: string): string {
 export function writeCounterFile(path: string, next: bigint): void {
   try {
     const temporary = `${path}.new`
-    const file = createAnew(temporary)
+    const file = createExclusive(temporary)
     try {
       writeAll(file, Buffer.from(next.toString()), 0)
       fsyncSync(file)
@@ -123,9 +123,9 @@ export function writeCounterFile(path: string, next: bigint): void {
 }
 
 function writeRecord(path: string, next: bigint): void {
-  const { file, made } = openRecord(recordPath(path))
+  const { file, created } = openRecord(recordPath(path))
   try {
-    const slot = made ? 0 : otherSlot(file)
+    const slot = created ? 0 : otherSlot(file)
     writeAll(
       file,
       Buffer.from(`${next} ${checksum(next.toString())}\n`.padEnd(SLOT_BYTES)),
@@ -135,20 +135,20 @@ function writeRecord(path: string, next: bigint): void {
   } finally {
     closeSync(file)
   }
-  if (made) syncFolder(path)
+  if (created) syncFolder(path)
 }
 
-function openRecord(path: string): { file: number; made: boolean } {
+function openRecord(path: string): { file: number; created: boolean } {
   try {
-    return { file: openRegular(path, constants.O_RDWR), made: false }
+    return { file: openRegular(path, constants.O_RDWR), created: false }
   } catch (error) {
     if ((error as NodeJS.ErrnoException).code !== 'ENOENT') throw error
-    return { file: openSync(path, 'wx+', 0o644), made: true }
+    return { file: openSync(path, 'wx+', 0o644), created: true }
   }
 }
 
 /** Creates the file exclusively, which never follows a link. Removes an existing file of that name first. */
-function createAnew(path: string): number {
+function createExclusive(path: string): number {
   try {
     return openSync(path, 'wx', 0o644)
   } catch (error) {

@@ -142,7 +142,7 @@ class Generator implements PermutedIds {
   }
 
   tryNext(): bigint | undefined {
-    if (this.#stop.signal.aborted) this.#refuse()
+    if (this.#stop.signal.aborted) this.#throwStopped()
     if (this.#windowAt === this.#windowEnd && !this.#refill()) return undefined
     return this.#window[this.#windowAt++]
   }
@@ -178,14 +178,14 @@ class Generator implements PermutedIds {
     return this.close()
   }
 
-  #refuse(): never {
+  #throwStopped(): never {
     throw this.#stop.signal.reason
   }
 
   /** Reads the clock too, because a suspended process resumes before its timers fire. */
   #checkHeld(): void {
     if (this.#opened?.held?.isHeld() === false) this.#lose(this.#opened.held.signal.reason)
-    if (this.#stop.signal.aborted) this.#refuse()
+    if (this.#stop.signal.aborted) this.#throwStopped()
   }
 
   #hasBlock(): boolean {
@@ -236,7 +236,7 @@ class Generator implements PermutedIds {
   }
 
   async #reserveBlock(count: number): Promise<void> {
-    if (this.#stop.signal.aborted) this.#refuse()
+    if (this.#stop.signal.aborted) this.#throwStopped()
     this.#opening ??= this.#open()
     let opened: Opened
     try {

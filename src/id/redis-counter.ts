@@ -3,7 +3,7 @@ import { checkArguments, hasMethods } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { resolveOptions, storedName } from '../core/option-schemas.ts'
 import { sequenceNumber } from './layout.ts'
-import { answered, checkFits, type SequenceSource } from './source.ts'
+import { callCounterServer, checkFits, type SequenceSource } from './source.ts'
 
 /** The part of an ioredis client that this counter calls. */
 export interface RedisCounterClient {
@@ -47,7 +47,7 @@ export function redisCounter(client: RedisCounterClient, options: RedisCounterOp
     open: async (instance) => ({
       async reserve(count) {
         const at = `${key}:{${instance}}`
-        const answer = await answered('Redis', () =>
+        const answer = await callCounterServer('Redis', () =>
           client.eval(RESERVE, 1, at, count, notBelow.toString()).catch((error: unknown) => {
             if (!/^(?:ID_STATE|WRONGTYPE)/.test((error as Error).message)) throw error
             throw new HoldfastError(

@@ -26,9 +26,9 @@ export interface OpenSource {
 export const RESERVE_MAX = 2 ** 32
 
 /** Sends a request to a counter's server, and converts driver errors to ID_COUNTER_UNAVAILABLE. */
-export async function answered<T>(server: string, ask: () => Promise<T>): Promise<T> {
+export async function callCounterServer<T>(server: string, send: () => Promise<T>): Promise<T> {
   try {
-    return await ask()
+    return await send()
   } catch (error) {
     if (isHoldfastError(error)) throw error
     throw new HoldfastError(

@@ -39,7 +39,7 @@ export function storeCounter(store: Store, options: StoreCounterOptions = {}): S
   }
 }
 
-interface Wanted {
+interface BlockRequest {
   readonly name: string
   readonly instance: number
   readonly count: number
@@ -47,15 +47,18 @@ interface Wanted {
 }
 
 /** The UPDATE locks the row, so no other generator can advance the counter before the SELECT reads it. */
-async function reserve(tx: OwnTransaction, { name, instance, count, notBelow }: Wanted): Promise<number> {
+async function reserve(
+  tx: OwnTransaction,
+  { name, instance, count, notBelow }: BlockRequest,
+): Promise<number> {
   const table = tx.store.table('id_counter')
   const floor = notBelow + BigInt(count)
-  const move = (): Promise<number> =>
+  const advance = (): Promise<number> =>
     tx.execute(
       sql`update ${table} set next_sequence = case when next_sequence + ${BigInt(count)} < ${floor} then ${floor} else next_sequence + ${BigInt(count)} end
         where name = ${name} and instance = ${instance}`,
     )
-  if ((await move()) === 0) {
+  if ((await advance()) === 0) {
     // If two generators start concurrently, one inserts the row and both advance it.
     await tx.execute(
       tx.store.dialect.insertRows(
@@ -69,7 +72,7 @@ async function reserve(tx: OwnTransaction, { name, instance, count, notBelow }: 
         { onConflict: 'ignore' },
       ),
     )
-    await move()
+    await advance()
   }
   const [row] = await tx.query<{ next_sequence: unknown }>(
     sql`select next_sequence from ${table} where name = ${name} and instance = ${instance}`,

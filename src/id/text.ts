@@ -49,7 +49,7 @@ const BASE62 = '0123456789ABCDEFGHIJKLMNOPQRSTUVWXYZabcdefghijklmnopqrstuvwxyz'
  * optional check digit follows the hybrid system of ISO/IEC 7064 with modulus 62, and detects any single
  * wrong character.
  */
-export const base62: IdText = fixed({
+export const base62: IdText = fixedLengthEncoding({
   name: 'base62',
   alphabet: BASE62,
   length: 11,
@@ -69,7 +69,7 @@ const CROCKFORD = '0123456789ABCDEFGHJKMNPQRSTVWXYZ'
  * two swapped neighbours.
  * @see https://www.crockford.com/base32.html
  */
-export const crockford32: IdText = fixed({
+export const crockford32: IdText = fixedLengthEncoding({
   name: 'crockford32',
   alphabet: CROCKFORD,
   length: 13,
@@ -84,7 +84,7 @@ export const crockford32: IdText = fixed({
   checkDigit: (_digits, id) => `${CROCKFORD}*~$=U`[Number(id % 37n)] as string,
 })
 
-function fixed(form: {
+function fixedLengthEncoding(form: {
   name: 'base62' | 'crockford32'
   alphabet: string
   length: number

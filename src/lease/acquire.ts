@@ -79,7 +79,7 @@ export async function acquireAll(store: Store, options: AcquireAllOptions): Prom
       const sentAtMs = store.clock.monotonic()
       const renewed = await renewOwn(tx, { scope, names, owner, ttlMs })
       if (renewed < names.length) {
-        const ended = await lockEnded(tx, { scope, names }, skipLocked)
+        const ended = await lockExpired(tx, { scope, names }, skipLocked)
         if (ended.length > 0) await takeOver(tx, { scope, names: ended, owner, ttlMs })
         if (renewed + ended.length < names.length) await insertMissing(tx, { scope, names, owner, ttlMs })
       }
@@ -122,7 +122,7 @@ function renewOwn(tx: Transaction, { scope, names, owner, ttlMs }: Grant): Promi
  * WHERE clause again on the newest version.
  * @see PostgreSQL manual, Explicit Locking, Row-Level Locks; access/heap/README.tuplock
  */
-async function lockEnded(tx: Transaction, { scope, names }: Names, skipLocked: boolean): Promise<string[]> {
+async function lockExpired(tx: Transaction, { scope, names }: Names, skipLocked: boolean): Promise<string[]> {
   const { store } = tx
   const rows = await tx.query<{ name: string }>(
     sql`select name from ${store.table('lease')}
@@ -170,13 +170,13 @@ async function readOwn(
 ): Promise<Lease[]> {
   const { store } = tx
   const { nowMs } = store.dialect
-  const askedAtMs = store.clock.monotonic()
+  const readAtMs = store.clock.monotonic()
   const rows = await tx.query<GrantedRow>(
     sql`select scope, name, owner, epoch, until_ms - ${nowMs} as left_ms from ${store.table('lease')}
       where scope = ${scope} and ${nameIn(store, names)} and owner = ${owner} and until_ms > ${nowMs}
       order by name`,
   )
-  return rows.map((row) => toLease(row, { ttlMs, sentAtMs, askedAtMs }))
+  return rows.map((row) => toLease(row, { ttlMs, sentAtMs, readAtMs }))
 }
 
 function nameIn(store: Store, names: readonly string[]): Sql {

@@ -45,9 +45,9 @@ import { type Lease, toLease } from './lease.ts'
 import { limitDeadlines } from './limit-deadlines.ts'
 import { OWNER_LABEL_MAX, uniqueOwner } from './owner.ts'
 import { raiseEpoch } from './raise-epoch.ts'
+import { planRebalance, type RebalancePlan } from './rebalance.ts'
 import { releaseLease, releaseOwned } from './release.ts'
 import { type LeaseRow, readLeases, renewOwned } from './renew.ts'
-import { nextShare, type ShareStep } from './share.ts'
 import { Tenures } from './tenure.ts'
 
 export interface KeepLeasesOptions {
@@ -258,57 +258,57 @@ export class KeptLeases {
     return this.#life.stopping.aborted
   }
 
-  /** Reads members and holders, renews if that is due, and follows the plan of `nextShare`. */
+  /** Reads members and holders, renews if that is due, and follows the plan of `planRebalance`. */
   async #round(): Promise<{ waiting: boolean }> {
     const { names, owner, share = true, scope } = this.#options
-    const seen = await this.#look(this.#life.clock.monotonic() >= this.#renewAtMs)
+    const seen = await this.#poll(this.#life.clock.monotonic() >= this.#renewAtMs)
     const unclaimed = this.#reconcile(seen)
     if (this.#isStopping) return { waiting: false }
     for (const lease of unclaimed.filter((lease) => this.#announced.get(lease.name) === lease.epoch)) {
-      await releaseLease(this.#store, lease, this.#bounded())
+      await releaseLease(this.#store, lease, this.#requestLimits())
       seen.holders.delete(lease.name)
     }
     if (share && !seen.members.has(owner)) {
       await this.#acquire(this.#membersScope, [owner])
       seen.members.add(owner)
     }
-    const step: ShareStep = share
-      ? nextShare({
+    const step: RebalancePlan = share
+      ? planRebalance({
           me: owner,
           members: [...seen.members],
           names,
           holders: seen.holders,
           leaving: new Set(this.#leaving.keys()),
         })
-      : { take: names.filter((name) => !seen.holders.has(name)), giveUp: [], waiting: false }
+      : { acquire: names.filter((name) => !seen.holders.has(name)), release: [], waiting: false }
     const granted = unclaimed.filter((lease) => seen.holders.has(lease.name)).map((lease) => lease.name)
-    const wanted = [...step.take, ...granted]
+    const wanted = [...step.acquire, ...granted]
     const gained = wanted.length > 0 ? await this.#acquire(scope, wanted) : []
     await failpoint('lease.keeper.acquired')
     const before = this.#leases.size
     for (const lease of gained) {
       const announced = this.#announced.get(lease.name) ?? 0n
       if (lease.epoch > announced) this.#gain(lease)
-      else await raiseEpoch(this.#store, lease, announced, this.#bounded())
+      else await raiseEpoch(this.#store, lease, announced, this.#requestLimits())
     }
-    for (const name of step.giveUp) this.#giveUp(name)
+    for (const name of step.release) this.#drainAndRelease(name)
     if (this.#leases.size !== before) this.#life.log.debug('leases gained', { held: this.#leases.size })
     return { waiting: step.waiting || gained.length < wanted.length }
   }
 
-  async #look(renew: boolean): Promise<Seen> {
+  async #poll(renew: boolean): Promise<PollResult> {
     const { scope, owner, ttlMs, names, renewEveryMs } = this.#options
     const { clock } = this.#life
     const { dialect } = this.#store
     const scopes = [scope, this.#membersScope]
     const sentAtMs = clock.monotonic()
-    let askedAtMs = sentAtMs
+    let readAtMs = sentAtMs
     const work = async (tx: OwnTransaction): Promise<LeaseRow[]> => {
       if (renew) {
         await renewOwned(tx, { scopes, owner, ttlMs })
         if (this.#renewals % 100 === 0) await this.#deleteOldMembers(tx)
       }
-      askedAtMs = clock.monotonic()
+      readAtMs = clock.monotonic()
       const running = sql`${dialect.isOneOf(sql.ident('scope'), 'text', scopes)} and until_ms > ${dialect.nowMs}`
       const rows = await readLeases(tx, running, names.length + MEMBERS_MAX)
       if (renew) await this.#limitDeadlines(tx, rows)
@@ -318,7 +318,7 @@ export class KeptLeases {
       isolation: 'read-committed',
       readOnly: !renew,
       urgent: true,
-      ...this.#bounded(),
+      ...this.#requestLimits(),
     })
     if (renew) {
       this.#renewals += 1
@@ -329,7 +329,7 @@ export class KeptLeases {
     const renewedAtMs = this.#renewAtMs - renewEveryMs
     const mine = rows.filter((row) => row.scope === scope && row.owner === owner)
     return {
-      mine: mine.map((row) => toLease(row, { ttlMs, sentAtMs: renewedAtMs, askedAtMs })),
+      mine: mine.map((row) => toLease(row, { ttlMs, sentAtMs: renewedAtMs, readAtMs })),
       holders: new Map(rows.filter((row) => row.scope === scope).map((row) => [row.name, row.owner])),
       members: new Set(rows.filter((row) => row.scope === this.#membersScope).map((row) => row.name)),
     }
@@ -355,7 +355,7 @@ export class KeptLeases {
    * Extends or ends each held lease to match the store. Returns the leases that the store lists for this
    * owner, but that this keeper does not hold.
    */
-  #reconcile({ mine }: Seen): Lease[] {
+  #reconcile({ mine }: PollResult): Lease[] {
     const stored = new Map(mine.map((lease) => [lease.name, lease]))
     for (const held of [...this.#leases.values()]) {
       const lease = stored.get(held.name)
@@ -367,7 +367,7 @@ export class KeptLeases {
 
   #acquire(scope: string, names: readonly string[]): Promise<Lease[]> {
     const { owner, ttlMs } = this.#options
-    return acquireAll(this.#store, { scope, names, owner, ttlMs, skipLocked: true, ...this.#bounded() })
+    return acquireAll(this.#store, { scope, names, owner, ttlMs, skipLocked: true, ...this.#requestLimits() })
   }
 
   #gain(lease: Lease): void {
@@ -390,7 +390,7 @@ export class KeptLeases {
   }
 
   /** Drains and releases one lease. Its renewals continue during the drain. */
-  #giveUp(name: string): void {
+  #drainAndRelease(name: string): void {
     const held = this.#leases.get(name)
     if (held === undefined || this.#leaving.has(name)) return
     const leave = async (): Promise<void> => {
@@ -398,7 +398,7 @@ export class KeptLeases {
       await failpoint('lease.keeper.drained')
       held.end('it was released')
       // If the release fails, the next round finds the leftover lease and releases it.
-      await releaseLease(this.#store, held, this.#bounded()).catch((error: unknown) => {
+      await releaseLease(this.#store, held, this.#requestLimits()).catch((error: unknown) => {
         if (!this.#isStopping)
           this.#life.log.warn('could not release a lease; it expires by itself', { lease: name, error })
       })
@@ -431,7 +431,7 @@ export class KeptLeases {
   /** Ends the membership before draining, so that other members acquire each released lease immediately. */
   async #leave(): Promise<void> {
     if (this.#options.share !== false) await this.#release([this.#membersScope])
-    for (const name of [...this.#leases.keys()]) this.#giveUp(name)
+    for (const name of [...this.#leases.keys()]) this.#drainAndRelease(name)
     await Promise.all(this.#leaving.values())
   }
 
@@ -460,12 +460,12 @@ export class KeptLeases {
     }
   }
 
-  #bounded(): { timeoutMs: number; signal: AbortSignal } {
+  #requestLimits(): { timeoutMs: number; signal: AbortSignal } {
     return { timeoutMs: this.#options.renewEveryMs, signal: this.#ended.signal }
   }
 }
 
-interface Seen {
+interface PollResult {
   readonly mine: readonly Lease[]
   readonly holders: Map<string, string>
   readonly members: Set<string>

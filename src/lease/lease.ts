@@ -34,12 +34,12 @@ export interface GrantedRow {
 
 /**
  * Converts a row to a lease and computes the holder's deadline. `sentAtMs` was taken before the statement
- * that set `until_ms`, and `askedAtMs` before the statement that read it. The stored time also limits the
+ * that set `until_ms`, and `readAtMs` before the statement that read it. The stored time also limits the
  * deadline, because another call may have renewed the lease with a shorter `ttlMs`.
  */
 export function toLease(
   row: GrantedRow,
-  { ttlMs, sentAtMs, askedAtMs }: { ttlMs: number; sentAtMs: number; askedAtMs: number },
+  { ttlMs, sentAtMs, readAtMs }: { ttlMs: number; sentAtMs: number; readAtMs: number },
 ): Lease {
   return {
     scope: row.scope,
@@ -47,6 +47,6 @@ export function toLease(
     owner: row.owner,
     epoch: BigInt(row.epoch),
     ttlMs,
-    validUntilMs: Math.min(sentAtMs + ttlMs, askedAtMs + Number(row.left_ms)) - ROUNDING_MS,
+    validUntilMs: Math.min(sentAtMs + ttlMs, readAtMs + Number(row.left_ms)) - ROUNDING_MS,
   }
 }

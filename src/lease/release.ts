@@ -7,10 +7,10 @@ import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
 import type { LeaseRef } from './lease.ts'
 
-type Released = LeaseRef & { readonly owner: string }
+type OwnedLease = LeaseRef & { readonly owner: string }
 
-function isReleased(lease: unknown): Check {
-  const { scope, name, owner, epoch } = (lease ?? {}) as Partial<Released>
+function isOwnedLease(lease: unknown): Check {
+  const { scope, name, owner, epoch } = (lease ?? {}) as Partial<OwnedLease>
   const named = [scope, name, owner].every((part) => typeof part === 'string')
   return (
     (named && typeof epoch === 'bigint') || `lease must be a return value of acquireLease, got ${show(lease)}`
@@ -29,10 +29,10 @@ export type ReleaseOptions = v.InferInput<typeof ReleaseOptions>
  */
 export async function releaseLease(
   store: Store,
-  lease: Released,
+  lease: OwnedLease,
   options: ReleaseOptions = {},
 ): Promise<boolean> {
-  checkArguments('releaseLease', isStore(store), isReleased(lease))
+  checkArguments('releaseLease', isStore(store), isOwnedLease(lease))
   const bounds = resolveOptions('releaseLease', ReleaseOptions, options)
   const changed = await store.transaction(
     (tx) =>

@@ -35,11 +35,11 @@ export async function renewLeases(store: Store, options: RenewOptions): Promise<
     async (tx) => {
       const sentAtMs = store.clock.monotonic()
       await renewOwned(tx, { scopes: [scope], owner, ttlMs })
-      const askedAtMs = store.clock.monotonic()
+      const readAtMs = store.clock.monotonic()
       const rows = await readLeases(tx, sql`scope = ${scope} and owner = ${owner}`)
       return rows
         .filter((row) => Number(row.left_ms) > 0)
-        .map((row) => toLease(row, { ttlMs, sentAtMs, askedAtMs }))
+        .map((row) => toLease(row, { ttlMs, sentAtMs, readAtMs }))
     },
     { isolation: 'read-committed', timeoutMs, urgent: true, ...(signal && { signal }) },
   )

@@ -29,9 +29,9 @@ import {
 import type { FencedLock } from '../fence/fence.ts'
 import { type Background, background, type Life } from '../worker/background.ts'
 import type { Health } from '../worker/health.ts'
-import { CONTACT, type Contact } from './contact.ts'
 import type { ExclusiveLock } from './held-lock.ts'
 import type { Locks } from './locks.ts'
+import { LOCK_OBSERVER, type LockObserver } from './observer.ts'
 
 export interface ElectionOptions {
   /** How long a killed leader remains the leader. Default 10,000. */
@@ -222,14 +222,14 @@ class Campaign implements Candidate {
   async #run(life: Life): Promise<void> {
     const { clock, stopping } = life
     const campaign = life.activity('take part in the election')
-    const contact: Contact = {
+    const observer: LockObserver = {
       succeeded() {
         campaign.succeeded()
         life.started()
       },
       failed: (error) => void campaign.failed(error),
     }
-    const options = { ttlMs: this.#parts.ttlMs, waitMs: WAIT_MS, signal: stopping, [CONTACT]: contact }
+    const options = { ttlMs: this.#parts.ttlMs, waitMs: WAIT_MS, signal: stopping, [LOCK_OBSERVER]: observer }
     while (!stopping.aborted) {
       let pauseMs = this.#pauseMs
       try {

@@ -25,10 +25,10 @@ export interface Grant {
   readonly validUntilMs: number
 }
 
-export type LockAnswer =
+export type LockReply =
   | ({ readonly kind: 'held' } & Grant)
-  /** The request is queued. The caller must repeat it within `lookInMs`. */
-  | { readonly kind: 'waiting'; readonly ahead: number; readonly lookInMs: number }
+  /** The request is queued. The caller must repeat it within `pollInMs`. */
+  | { readonly kind: 'waiting'; readonly ahead: number; readonly pollInMs: number }
   /** The lock is not free. The request was not queued, because `wait` was false. */
   | { readonly kind: 'refused' }
   /** The lock is not free, and its queue is full. */
@@ -63,7 +63,7 @@ export interface LockEngine {
   /** Returns the range of `ttlMs`. It is read for each request, because it can depend on a session. */
   ttlBounds(): { readonly minMs: number; readonly maxMs: number }
   /** Joins the queue, or renews this holder's entry for another `ttlMs`. */
-  ask(request: LockRequest, options: { readonly wait: boolean }): Promise<LockAnswer>
+  enqueue(request: LockRequest, options: { readonly wait: boolean }): Promise<LockReply>
   /** Returns the new deadline, or undefined if the entry has expired or was removed. */
   renew(request: LockRequest): Promise<{ readonly validUntilMs: number } | undefined>
   /** Removes the entry of a holder or waiter. Returns whether it existed. */
@@ -71,7 +71,7 @@ export interface LockEngine {
   /**
    * Calls `wake` when the lock may be free, and passes a grant if the engine has already handed the lock
    * over. Returns a function that stops watching. Callers start watching in the same tick as their first
-   * `ask`. A wake-up can be lost, so waiters also poll.
+   * `enqueue`. A wake-up can be lost, so waiters also poll.
    */
   watch(request: LockRequest, wake: (grant?: Grant) => void): () => void
   /** Returns the locks that have holders, sorted by name. */
@@ -80,7 +80,7 @@ export interface LockEngine {
   /**
    * Removes all current holders, or just the holder named by `only`. Returns the previous state of the lock.
    */
-  expel(name: string, only?: string): Promise<LockInfo | undefined>
+  forceRelease(name: string, only?: string): Promise<LockInfo | undefined>
   /**
    * Classifies an error that another method threw. If a retry cannot fix it, returns an error with the
    * remedy.

@@ -2,7 +2,7 @@ import { HoldfastError, isPermanent } from '../core/errors.ts'
 import type { LockEngine } from './engine.ts'
 
 /** Returns the error to report if a retry cannot fix `error`. Returns undefined if a retry may succeed. */
-export function lastingError(engine: LockEngine, error: unknown): Error | undefined {
+export function nonRetryableError(engine: LockEngine, error: unknown): Error | undefined {
   return isPermanent(error) ? (error as Error) : engine.diagnose?.(error)
 }
 

@@ -10,11 +10,11 @@ export {
 } from './election.ts'
 export type {
   Grant,
-  LockAnswer,
   LockEngine,
   LockEntryInfo,
   LockInfo,
   LockMode,
+  LockReply,
   LockRequest,
 } from './engine.ts'
 export type { ExclusiveLock, HeldLock, LockSet, SemaphorePermit, SharedLock } from './held-lock.ts'

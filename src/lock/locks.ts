@@ -17,14 +17,14 @@ import { uniqueOwner } from '../lease/owner.ts'
 import { Tenures } from '../lease/tenure.ts'
 import { isStore } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'
-import { CONTACT, type Contact } from './contact.ts'
+import { type LockWaitOptions, requestLock } from './acquire.ts'
 import type { LockEngine, LockInfo, LockRequest } from './engine.ts'
-import { lastingError } from './errors.ts'
+import { nonRetryableError } from './errors.ts'
 import type { ExclusiveLock, HeldLock, LockSet, SemaphorePermit, SharedLock } from './held-lock.ts'
 import { toLockSet } from './lock-set.ts'
+import { LOCK_OBSERVER, type LockObserver } from './observer.ts'
 import type { LockKeeper } from './renewal.ts'
 import { storeLocks } from './store/store-engine.ts'
-import { type LockWait, take } from './take.ts'
 
 export interface LocksOptions {
   /**
@@ -120,12 +120,12 @@ const ListOptions = v.object({ limit: v.optional(count(1, 1_000_000), 1_000) })
 export function createLocks(engine: LockEngine | Store, options: LocksOptions = {}): Locks {
   checkArguments('createLocks', isEngine(engine))
   const { owner, log } = resolveOptions('createLocks', Options, options)
-  return new LocksOn('ask' in engine ? engine : storeLocks(engine), uniqueOwner(owner), log)
+  return new EngineLocks('enqueue' in engine ? engine : storeLocks(engine), uniqueOwner(owner), log)
 }
 
 function isEngine(engine: unknown): Check {
   return (
-    hasMethods('', engine, '', 'ask', 'release') === true ||
+    hasMethods('', engine, '', 'enqueue', 'release') === true ||
     isStore(engine) === true ||
     `the first argument must be a store, or an engine from redisLocks, etcdLocks or zookeeperLocks, got ${show(engine)}`
   )
@@ -139,7 +139,7 @@ type Waiting = v.InferOutput<typeof WaitOptions>
 const EXCLUSIVE: Kind = { mode: 'exclusive', limit: 1 }
 const SHARED: Kind = { mode: 'shared', limit: Number.POSITIVE_INFINITY }
 
-class LocksOn implements Locks {
+class EngineLocks implements Locks {
   readonly engine: LockEngine
   readonly #owner: string
   readonly #keeper: LockKeeper
@@ -155,11 +155,11 @@ class LocksOn implements Locks {
   acquire(names: readonly string[], options?: AcquireLockOptions): Promise<LockSet>
   async acquire(
     name: string | readonly string[],
-    given?: AcquireLockOptions & { readonly [CONTACT]?: Contact },
+    given?: AcquireLockOptions & { readonly [LOCK_OBSERVER]?: LockObserver },
   ): Promise<ExclusiveLock | LockSet> {
     const options = resolveOptions('locks.acquire', WaitOptions, given)
     if (Array.isArray(name)) return this.#acquireAll(name, options)
-    return this.#acquire<ExclusiveLock>(name as string, EXCLUSIVE, options, given?.[CONTACT])
+    return this.#acquire<ExclusiveLock>(name as string, EXCLUSIVE, options, given?.[LOCK_OBSERVER])
   }
 
   async tryAcquire(name: string, given?: TryAcquireOptions): Promise<ExclusiveLock | undefined> {
@@ -202,7 +202,7 @@ class LocksOn implements Locks {
   async forceRelease(name: string, given?: { readonly holder?: string }): Promise<LockInfo | undefined> {
     checkArguments('locks.forceRelease', isName('name', name))
     const { holder } = resolveOptions('locks.forceRelease', ReleaseOptions, given)
-    return this.#administer({ action: 'release', name }, this.engine.expel(name, holder))
+    return this.#administer({ action: 'release', name }, this.engine.forceRelease(name, holder))
   }
 
   async close(): Promise<void> {
@@ -221,7 +221,7 @@ class LocksOn implements Locks {
       if (isHoldfastError(cause)) throw cause
       const outcome = details.action === 'release' ? 'unknown' : 'not-applied'
       throw (
-        lastingError(this.engine, cause) ??
+        nonRetryableError(this.engine, cause) ??
         new HoldfastError('LOCK_ENGINE_UNAVAILABLE', details, { cause, outcome })
       )
     }
@@ -254,27 +254,28 @@ class LocksOn implements Locks {
     name: string,
     kind: Kind,
     { ttlMs, waitMs, signal }: Waiting,
-    contact?: Contact,
+    observer?: LockObserver,
   ): Promise<L> {
-    const lock = await this.#take(this.#request('locks.acquire', name, kind, ttlMs), {
+    const lock = await this.#requestLock(this.#request('locks.acquire', name, kind, ttlMs), {
       waitMs,
       signal,
-      contact,
+      observer,
     })
     if (lock === undefined) throw new HoldfastError('LOCK_NOT_ACQUIRED', { name, waitMs })
     return lock as L
   }
 
   #try<L extends HeldLock>(name: string, kind: Kind, { ttlMs, signal }: Omit<Waiting, 'waitMs'>) {
-    return this.#take(this.#request('locks.tryAcquire', name, kind, ttlMs), { waitMs: 0, signal }) as Promise<
-      L | undefined
-    >
+    return this.#requestLock(this.#request('locks.tryAcquire', name, kind, ttlMs), {
+      waitMs: 0,
+      signal,
+    }) as Promise<L | undefined>
   }
 
-  #take(request: LockRequest, options: LockWait): Promise<HeldLock | undefined> {
-    const run = () => asOwnWork(() => take(this.#keeper, request, options))
+  #requestLock(request: LockRequest, options: LockWaitOptions): Promise<HeldLock | undefined> {
+    const run = () => asOwnWork(() => requestLock(this.#keeper, request, options))
     // Election candidates are not traced: they wait for a whole term, which would look like contention.
-    if (options.contact !== undefined) return run()
+    if (options.observer !== undefined) return run()
     const call = { name: request.name, mode: request.mode, engine: this.engine.name }
     return channels.lock.trace(call, run, (lock) => ({ acquired: lock !== undefined }))
   }

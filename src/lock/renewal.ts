@@ -28,11 +28,11 @@ import { HoldfastError } from '../core/errors.ts'
 import type { Log } from '../core/log.ts'
 import { within } from '../core/timer.ts'
 import { Tenure, type Tenures } from '../lease/tenure.ts'
-import type { Contact } from './contact.ts'
 import type { Grant, LockEngine, LockMode, LockRequest } from './engine.ts'
-import { lastingError } from './errors.ts'
+import { nonRetryableError } from './errors.ts'
 import type { HeldLock } from './held-lock.ts'
-import { ANSWER_MS } from './withdraw.ts'
+import type { LockObserver } from './observer.ts'
+import { LOCK_REPLY_TIMEOUT_MS } from './withdraw.ts'
 
 /** The parts that all locks of one `createLocks` share. */
 export interface LockKeeper {
@@ -49,13 +49,13 @@ export class KeptLock extends Tenure implements HeldLock {
   readonly token: bigint
   readonly #keeper: LockKeeper
   readonly #request: LockRequest
-  readonly #contact: Contact | undefined
+  readonly #observer: LockObserver | undefined
   /** Infinite while a renewal is in flight. */
   #renewAtMs: number
   #failures = 0
   #releasing: Promise<boolean> | undefined
 
-  constructor(keeper: LockKeeper, request: LockRequest, grant: Grant, contact: Contact | undefined) {
+  constructor(keeper: LockKeeper, request: LockRequest, grant: Grant, observer: LockObserver | undefined) {
     super(keeper.tenures, grant)
     this.name = request.name
     this.mode = request.mode
@@ -63,7 +63,7 @@ export class KeptLock extends Tenure implements HeldLock {
     this.token = grant.token
     this.#keeper = keeper
     this.#request = request
-    this.#contact = contact
+    this.#observer = observer
     this.#renewAtMs = this.#renewalTime(grant.validUntilMs)
   }
 
@@ -97,18 +97,18 @@ export class KeptLock extends Tenure implements HeldLock {
     const { clock } = engine
     try {
       const renewal = await within(clock, Math.ceil(this.ttlMs / 3), engine.renew(this.#request))
-      this.#contact?.succeeded()
+      this.#observer?.succeeded()
       if (renewal === undefined) return this.end('it has expired at the engine, or was released by force')
       this.renewed(renewal)
       this.#failures = 0
       this.#renewAtMs = this.#renewalTime(renewal.validUntilMs)
     } catch (cause) {
-      const error = lastingError(engine, cause) ?? cause
+      const error = nonRetryableError(engine, cause) ?? cause
       this.renewalFailed(error)
       this.#failures += 1
       this.#renewAtMs =
         clock.monotonic() + backoffMs(this.#failures, { baseMs: 25, capMs: this.ttlMs / 6 }, clock)
-      if (this.#contact !== undefined) this.#contact.failed(error)
+      if (this.#observer !== undefined) this.#observer.failed(error)
       else if (this.#failures === 1) log.warn('could not renew a lock; retrying', { lock: this.name, error })
     }
     tenures.watch(this)
@@ -122,13 +122,13 @@ export class KeptLock extends Tenure implements HeldLock {
       // Send the release even if the lock was lost, because its entry may still exist at the engine.
       const existed = await within(
         engine.clock,
-        Math.min(ANSWER_MS, this.ttlMs),
+        Math.min(LOCK_REPLY_TIMEOUT_MS, this.ttlMs),
         engine.release(this.#request),
       )
       return wasHeld && existed
     } catch (cause) {
       throw (
-        lastingError(engine, cause) ??
+        nonRetryableError(engine, cause) ??
         new HoldfastError('LOCK_ENGINE_UNAVAILABLE', { action: 'release', name: this.name }, { cause })
       )
     }

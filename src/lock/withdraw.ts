@@ -2,10 +2,10 @@ import { backoffMs } from '../core/backoff.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { within } from '../core/timer.ts'
 import type { LockEngine, LockRequest } from './engine.ts'
-import { lastingError } from './errors.ts'
+import { nonRetryableError } from './errors.ts'
 
 /** The time limit of one request to the engine. */
-export const ANSWER_MS = 5_000
+export const LOCK_REPLY_TIMEOUT_MS = 5_000
 /** How long a failed `acquire` waits for the removal of its entry before it reports the outcome `unknown`. */
 const WITHDRAW_MS = 2_000
 
@@ -14,7 +14,7 @@ export interface UnfinishedAcquire {
   /** The error of the last request, if it failed. */
   readonly failure: unknown
   /** The request that may still be in flight. */
-  readonly asking: Promise<unknown> | undefined
+  readonly inFlight: Promise<unknown> | undefined
   readonly signal: AbortSignal | undefined
 }
 
@@ -28,20 +28,22 @@ export interface UnfinishedAcquire {
 export async function withdraw(
   engine: LockEngine,
   request: LockRequest,
-  ending: UnfinishedAcquire,
+  unfinished: UnfinishedAcquire,
 ): Promise<undefined> {
-  const { failure, asking, signal } = ending
+  const { failure, inFlight, signal } = unfinished
   const cause = signal?.aborted ? signal.reason : failure
   const details = { action: 'acquire', name: request.name } as const
-  const lasting = failure === undefined ? undefined : lastingError(engine, failure)
+  const nonRetryable = failure === undefined ? undefined : nonRetryableError(engine, failure)
   try {
-    await within(engine.clock, WITHDRAW_MS, remove(engine, request, asking))
+    await within(engine.clock, WITHDRAW_MS, remove(engine, request, inFlight))
   } catch (error) {
-    throw lasting ?? new HoldfastError('LOCK_ENGINE_UNAVAILABLE', details, { cause: cause ?? error })
+    throw nonRetryable ?? new HoldfastError('LOCK_ENGINE_UNAVAILABLE', details, { cause: cause ?? error })
   }
   if (signal?.aborted) throw signal.reason
   if (failure !== undefined)
-    throw lasting ?? new HoldfastError('LOCK_ENGINE_UNAVAILABLE', details, { cause, outcome: 'not-applied' })
+    throw (
+      nonRetryable ?? new HoldfastError('LOCK_ENGINE_UNAVAILABLE', details, { cause, outcome: 'not-applied' })
+    )
   return undefined
 }
 
@@ -52,19 +54,19 @@ export async function withdraw(
 async function remove(
   engine: LockEngine,
   request: LockRequest,
-  asking: Promise<unknown> | undefined,
+  inFlight: Promise<unknown> | undefined,
 ): Promise<void> {
   const { clock } = engine
   const endMs = clock.monotonic() + request.ttlMs
-  let open = asking
+  let open = inFlight
   for (let failures = 1; ; failures++) {
     try {
-      await within(clock, ANSWER_MS, engine.release(request))
+      await within(clock, LOCK_REPLY_TIMEOUT_MS, engine.release(request))
       if (open === undefined) return
       await within(clock, request.ttlMs, open).catch(() => {})
       open = undefined
     } catch (error) {
-      if (clock.monotonic() >= endMs || lastingError(engine, error) !== undefined) throw error
+      if (clock.monotonic() >= endMs || nonRetryableError(engine, error) !== undefined) throw error
       await clock.sleep(backoffMs(failures, { baseMs: 20, capMs: 1_000 }, clock))
     }
   }

@@ -173,7 +173,7 @@ function applyToSaga(tx: OwnTransaction, request: SagaRequest, id: string): Prom
 
 function locks(context: Context, filter: LockFilter): Targets {
   const release = (name: string, holder: string) =>
-    context.locks?.forceRelease(name, { holder }) ?? storeLocks(context.store).expel(name, holder)
+    context.locks?.forceRelease(name, { holder }) ?? storeLocks(context.store).forceRelease(name, holder)
   return {
     sizes: { change: 1, batch: 50 },
     async select() {

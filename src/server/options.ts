@@ -34,7 +34,7 @@ const Options = v.object({
     [],
   ),
   /** Default: locks in the store. */
-  lockEngine: v.optional(objectWith<LockEngine>('a lock engine', 'ask', 'renew', 'release')),
+  lockEngine: v.optional(objectWith<LockEngine>('a lock engine', 'enqueue', 'renew', 'release')),
   /** Default: a counter in the store, instance 0 and the public permutation. */
   ids: v.optional(objectWith<PermutedIds>('an id generator', 'fill', 'next')),
   /** The maximum size of a request. */

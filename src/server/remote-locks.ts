@@ -20,7 +20,7 @@ import { checkArguments, isCount, isName } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { within } from '../core/timer.ts'
 import { Wakeup } from '../core/wakeup.ts'
-import { lastingError } from '../lock/errors.ts'
+import { nonRetryableError } from '../lock/errors.ts'
 import type { Grant, LockEngine, LockRequest } from '../lock/index.ts'
 import type { ThriftValueOf } from '../thrift/binary.ts'
 import type { acquireLock, WireLock } from '../thrift/idl.ts'
@@ -120,7 +120,7 @@ export class RemoteLocks {
     try {
       for (;;) {
         const answer = await this.#engine
-          .ask(request, { wait })
+          .enqueue(request, { wait })
           .catch(failed(this.#engine, 'acquire', request))
         throwIfAborted(signal)
         if (answer.kind === 'held') return answer
@@ -130,7 +130,7 @@ export class RemoteLocks {
         if (answer.kind === 'refused' || leftMs <= 0)
           throw new HoldfastError('LOCK_NOT_ACQUIRED', { name: request.name, waitMs })
         // Polling also keeps this waiter's queue entry from expiring.
-        await wakeup.wait(Math.min(answer.lookInMs, request.ttlMs / 3, leftMs), signal)
+        await wakeup.wait(Math.min(answer.pollInMs, request.ttlMs / 3, leftMs), signal)
         throwIfAborted(signal)
       }
     } finally {
@@ -176,7 +176,8 @@ function failed(
 ): (cause: unknown) => never {
   return (cause) => {
     throw (
-      lastingError(engine, cause) ?? new HoldfastError('LOCK_ENGINE_UNAVAILABLE', { action, name }, { cause })
+      nonRetryableError(engine, cause) ??
+      new HoldfastError('LOCK_ENGINE_UNAVAILABLE', { action, name }, { cause })
     )
   }
 }

@@ -6,10 +6,10 @@ import { migrate } from '../../src/store/index.ts'
 import { checkSuite, type TestKit } from '../../src/testing/test-kit.ts'
 import { describeEffects } from './base/effects.ts'
 import { describeFence } from './base/fence.ts'
+import type { BaseUnderTest } from './base/fixture.ts'
 import { describeLease } from './base/lease.ts'
-import type { BaseUnderTest } from './base/scene.ts'
 
-export type { BaseUnderTest } from './base/scene.ts'
+export type { BaseUnderTest } from './base/fixture.ts'
 
 /** Registers the contract tests. `open` must return an empty database, which is closed after each test. */
 export function describeBaseContract(kit: TestKit, name: string, open: () => Promise<BaseUnderTest>): void {
@@ -21,7 +21,7 @@ export function describeBaseContract(kit: TestKit, name: string, open: () => Pro
       await migrate(opened.store, [leaseTables, effectTables, fenceTables])
     })
     kit.afterEach(() => opened.close())
-    const scene: BaseUnderTest = {
+    const fixture: BaseUnderTest = {
       get store() {
         return opened.store
       },
@@ -31,8 +31,8 @@ export function describeBaseContract(kit: TestKit, name: string, open: () => Pro
       withClock: (clock) => opened.withClock(clock),
       close: () => opened.close(),
     }
-    describeLease(kit, scene)
-    describeEffects(kit, scene)
-    describeFence(kit, scene)
+    describeLease(kit, fixture)
+    describeEffects(kit, fixture)
+    describeFence(kit, fixture)
   })
 }

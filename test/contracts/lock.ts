@@ -208,7 +208,7 @@ export function describeLockContract(
     if (endsUnrenewed) {
       it('grants an expired lock to the next waiter, and refuses a late renewal', async () => {
         const request = requestOf(lockName, ttlMs)
-        const answer = await a.engine.ask(request, { wait: true })
+        const answer = await a.engine.enqueue(request, { wait: true })
         if (answer.kind !== 'held') throw new Error(answer.kind)
         const next = await b.acquire(lockName, options)
         expect(performance.now()).toBeGreaterThanOrEqual(answer.validUntilMs)
@@ -222,13 +222,13 @@ export function describeLockContract(
 
     it('treats a repeated request as one entry, and releases both holders and waiters', async () => {
       const request = requestOf(lockName, ttlMs)
-      const first = await a.engine.ask(request, { wait: true })
-      const again = await a.engine.ask(request, { wait: true })
+      const first = await a.engine.enqueue(request, { wait: true })
+      const again = await a.engine.enqueue(request, { wait: true })
       expect(again.kind).toBe('held')
       expect((again as { token: bigint }).token).toBe((first as { token: bigint }).token)
       const waiter = requestOf(lockName, ttlMs)
-      expect((await b.engine.ask(waiter, { wait: true })).kind).toBe('waiting')
-      expect((await b.engine.ask(waiter, { wait: true })).kind).toBe('waiting')
+      expect((await b.engine.enqueue(waiter, { wait: true })).kind).toBe('waiting')
+      expect((await b.engine.enqueue(waiter, { wait: true })).kind).toBe('waiting')
       expect((await a.show(lockName))?.waiters.length).toBe(1)
       expect(await b.engine.release(waiter)).toBe(true)
       expect(await b.engine.release(waiter)).toBe(false)

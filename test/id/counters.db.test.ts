@@ -111,7 +111,7 @@ for (const { name, open } of stores) {
   })
 }
 
-const NO_NUMBERS = ['abc', '-5', '4096.5', '', ' 12', '9'.repeat(20)]
+const INVALID_VALUES = ['abc', '-5', '4096.5', '', ' 12', '9'.repeat(20)]
 
 /** Requests one id from `source`. Returns the error code, or the id if the call succeeds. */
 async function codeOfNext(source: SequenceSource): Promise<unknown> {
@@ -148,7 +148,7 @@ describe.skipIf(!has('redis-server'))('in Redis (skipped without redis-server)',
     return { counter: (options) => redisCounter(client, { key, ...options }) }
   })
 
-  it.each(NO_NUMBERS)('refuses the stored value %j and leaves it unchanged', async (state) => {
+  it.each(INVALID_VALUES)('refuses the stored value %j and leaves it unchanged', async (state) => {
     await client.set('bad:{1}', state)
     expect(await codeOfNext(redisCounter(client, { key: 'bad' }))).toBe('ID_STATE_INVALID')
     expect(await client.get('bad:{1}')).toBe(state)
@@ -209,7 +209,7 @@ describe.skipIf(!has('etcd'))('in etcd (skipped without etcd)', () => {
     return { counter: (options) => etcdCounter(client, { key, ...options }) }
   })
 
-  it.each(NO_NUMBERS)('refuses the stored value %j and leaves it unchanged', async (state) => {
+  it.each(INVALID_VALUES)('refuses the stored value %j and leaves it unchanged', async (state) => {
     await client.put('bad/1').value(state)
     expect(await codeOfNext(etcdCounter(client, { key: 'bad' }))).toBe('ID_STATE_INVALID')
     expect(await client.get('bad/1').string()).toBe(state)

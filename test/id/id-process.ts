@@ -10,14 +10,14 @@ const { path, count, blockSize, killAt, hold } = JSON.parse(process.argv[2] as s
   /** Keeps the process running after the last id, so that it still owns the file. */
   hold?: boolean
 }
-const say = (line: object): Promise<unknown> =>
+const print = (line: object): Promise<unknown> =>
   new Promise((resolve) => process.stdout.write(`${JSON.stringify(line)}\n`, resolve))
 
 if (killAt !== undefined) failpoints.arm(killAt, 'kill', { skip: 2 })
 const ids = permutedIds({ instance: 3, source: fileCounter(path), permutation: feistel('public'), blockSize })
 try {
-  for (let i = 0; i < (count ?? Number.POSITIVE_INFINITY); i++) await say({ id: `${await ids.next()}` })
+  for (let i = 0; i < (count ?? Number.POSITIVE_INFINITY); i++) await print({ id: `${await ids.next()}` })
   if (hold) setInterval(() => {}, 60_000)
 } catch (error) {
-  await say({ refused: (error as { code: string }).code })
+  await print({ refused: (error as { code: string }).code })
 }

@@ -17,22 +17,22 @@ beforeAll(async () => {
 afterAll(() => db.drop())
 
 it('returns leases sorted by name, whatever the order of the rows', async () => {
-  const ask = { scope: 's', owner: uniqueOwner('ann'), ttlMs: 60_000 }
-  for (const name of ['c', 'b', 'a']) await acquireLease(store, { ...ask, name })
+  const options = { scope: 's', owner: uniqueOwner('ann'), ttlMs: 60_000 }
+  for (const name of ['c', 'b', 'a']) await acquireLease(store, { ...options, name })
   await db.pool.query('vacuum analyze holdfast_lease')
   const names = ['b', 'c', 'a']
-  const leases = await acquireAll(store, { ...ask, names, timeoutMs: 60_000, skipLocked: true })
+  const leases = await acquireAll(store, { ...options, names, timeoutMs: 60_000, skipLocked: true })
   expect(leases.map(({ name }) => name)).toEqual(['a', 'b', 'c'])
 })
 
-it('raiseEpoch releases the lease and gives the next holder a higher epoch', async () => {
-  const ask = { scope: 'raised', name: 'a', ttlMs: 60_000 }
+it('raiseEpoch releases the lease, so that the next holder gets a higher epoch', async () => {
+  const options = { scope: 'raised', name: 'a', ttlMs: 60_000 }
   const [ann, bob] = [uniqueOwner('ann'), uniqueOwner('bob')]
-  const first = await acquireLease(store, { ...ask, owner: ann })
+  const first = await acquireLease(store, { ...options, owner: ann })
   if (first === undefined) throw new Error('could not acquire a free lease')
   expect(await raiseEpoch(store, first, 7n)).toBe(true)
-  expect(await acquireLease(store, { ...ask, owner: bob })).toMatchObject({ epoch: 8n })
+  expect(await acquireLease(store, { ...options, owner: bob })).toMatchObject({ epoch: 8n })
   // The former holder cannot disturb the new one.
   expect(await raiseEpoch(store, first, 20n)).toBe(false)
-  expect(await acquireLease(store, { ...ask, owner: bob })).toMatchObject({ epoch: 8n })
+  expect(await acquireLease(store, { ...options, owner: bob })).toMatchObject({ epoch: 8n })
 })

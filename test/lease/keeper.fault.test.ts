@@ -63,7 +63,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
     })
 
   /** Wraps the store, so that a test can make transactions fail (`cut`) or delay their replies (`hold`). */
-  function meddled(): { through: Store; state: { cut: boolean; hold: Promise<void> | undefined } } {
+  function faultyStore(): { through: Store; state: { cut: boolean; hold: Promise<void> | undefined } } {
     const state: { cut: boolean; hold: Promise<void> | undefined } = { cut: false, hold: undefined }
     const transaction: Store['transaction'] = async (work, options) => {
       if (state.cut)
@@ -193,7 +193,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
   })
 
   it('fires the signals before the leases expire if the store is unreachable', async () => {
-    const { through, state } = meddled()
+    const { through, state } = faultyStore()
     const lost: HeldLease[] = []
     // The assertion below must run within a tenth of ttlMs, so ttlMs is long enough for a busy machine.
     const a = keep({ onLost: (held) => void lost.push(held), ttlMs: 6_000 }, through)
@@ -210,7 +210,7 @@ describe.each(Object.keys(openers) as (keyof typeof openers)[])('a keeper of lea
   })
 
   it('ignores a renewal whose reply arrives after the deadline', async () => {
-    const { through, state } = meddled()
+    const { through, state } = faultyStore()
     let release = (): void => {}
     const lost: HeldLease[] = []
     const a = keep({ onLost: (held) => void lost.push(held) }, through)

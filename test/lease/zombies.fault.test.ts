@@ -83,7 +83,7 @@ async function open(name: string) {
   }
   const takeOver = () =>
     until(() => acquireLease(store, { scope: 'zombies', name: 'n', owner: 'successor', ttlMs: 60_000 }), {
-      what: 'the take-over',
+      what: 'the takeover',
     })
   const ended = () =>
     until(async () => (await listLeases(store, { scope: 'zombies' })).every((lease) => !lease.running), {

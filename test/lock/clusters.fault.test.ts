@@ -62,8 +62,11 @@ describe.each(['etcd', 'zookeeper'] as const)('%s', (kind) => {
             { what: `all contenders to write ${what}` },
           )
         } catch (cause) {
-          const said = contenders.map(({ lines, stderr }, i) => [lines.slice(before[i]).slice(-5), stderr()])
-          throw new Error(`no progress ${what}: ${JSON.stringify(said)}`, { cause })
+          const context = contenders.map(({ lines, stderr }, i) => [
+            lines.slice(before[i]).slice(-5),
+            stderr(),
+          ])
+          throw new Error(`no progress ${what}: ${JSON.stringify(context)}`, { cause })
         }
       }
       await progress('at first')

@@ -42,11 +42,11 @@ describe.each(stores)('on $name', ({ open }) => {
     const engine = storeLocks(store)
     await using follower = election(createLocks(engine, { log }), 'reports', { log }).run(untilAborted)
     await follower.ready
-    const ask = vi.spyOn(engine, 'ask').mockRejectedValue(new Error('down'))
-    await until(() => ask.mock.calls.length > 3)
+    const enqueue = vi.spyOn(engine, 'enqueue').mockRejectedValue(new Error('down'))
+    await until(() => enqueue.mock.calls.length > 3)
     expect(follower.health()).toMatchObject({ state: 'waiting', lastError: 'Error: down' })
     expect(write).toHaveBeenCalledOnce()
-    ask.mockRestore()
+    enqueue.mockRestore()
     await until(() => follower.health().state === 'working')
   })
 
@@ -61,7 +61,7 @@ describe.each(stores)('on $name', ({ open }) => {
     const locks = createLocks(store)
     const vote = election(locks, 'reports', { lookEveryMs: 20 })
     const terms: string[] = []
-    const stand = (who: string) =>
+    const campaign = (who: string) =>
       vote.run(
         async (term) => {
           terms.push(`${who} ${term.token}`)
@@ -70,10 +70,10 @@ describe.each(stores)('on $name', ({ open }) => {
         },
         { pauseMs: 60_000 },
       )
-    await using a = stand('a')
+    await using a = campaign('a')
     await until(() => a.term)
-    await using b = stand('b')
-    await using c = stand('c')
+    await using b = campaign('b')
+    await using c = campaign('c')
     await until(async () => (await locks.show('election/reports'))?.waiters.length === 2)
     const [first, second] = [a.term as Term, b.term]
     expect(second).toBeUndefined()

@@ -40,10 +40,10 @@ describe.each(storeKinds)('locks on %s that goes back in time', (kind) => {
     const engine = storeLocks(opened.store)
     const waiter = request('a', LONG)
     const join = async (): Promise<bigint> => {
-      await engine.ask(waiter, { wait: true })
+      await engine.enqueue(waiter, { wait: true })
       return (await engine.show('a'))?.waiters[0]?.token as bigint
     }
-    await engine.ask(request('a', LONG), { wait: true })
+    await engine.enqueue(request('a', LONG), { wait: true })
     const goBack = await keepStore(opened)
     const lost = await join()
     await goBack()

@@ -17,7 +17,7 @@ export class ModelLock {
     return this.#entries.filter(({ leftMs }) => leftMs > 0)
   }
 
-  ask({ holder, mode, limit, ttlMs }: LockRequest, wait: boolean) {
+  enqueue({ holder, mode, limit, ttlMs }: LockRequest, wait: boolean) {
     this.#entries = this.running()
     const mine = this.#entries.find((entry) => entry.holder === holder)
     if (mine !== undefined) mine.leftMs = ttlMs
@@ -43,7 +43,7 @@ export class ModelLock {
     return mine !== undefined
   }
 
-  expel(): string[] {
+  forceRelease(): string[] {
     const running = this.running()
     const holders = running.filter((_, i) => this.#holds(running, i)).map(({ holder }) => holder)
     this.#entries = this.#entries.filter(({ holder }) => !holders.includes(holder))

@@ -104,13 +104,13 @@ describeWith(await redisServer(), 'Redis', (url) => {
     const [client, at] = [connect(), prefix()]
     const engine = redisLocks(client, { prefix: at })
     const request = { name: 'a', holder: 'x', mode: 'exclusive', limit: 1, ttlMs: 500 } as const
-    const first = await engine.ask(request, { wait: false })
+    const first = await engine.enqueue(request, { wait: false })
     expect(first.kind).toBe('held')
-    expect(await engine.ask(request, { wait: false })).toMatchObject({
+    expect(await engine.enqueue(request, { wait: false })).toMatchObject({
       ...first,
       validUntilMs: expect.any(Number),
     })
-    expect(await engine.ask({ ...request, holder: 'y x' }, { wait: false })).toEqual({ kind: 'refused' })
+    expect(await engine.enqueue({ ...request, holder: 'y x' }, { wait: false })).toEqual({ kind: 'refused' })
     expect(await engine.release({ name: 'a', holder: 'y x' })).toBe(false)
     expect(await engine.renew({ ...request, holder: 'y x' })).toBeUndefined()
     expect(await engine.renew(request)).toBeDefined()

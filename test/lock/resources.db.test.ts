@@ -19,7 +19,7 @@ it.each([1, 10])('requests, renews and releases locks while transactions fill a 
       async (tx) => {
         await tx.query('select 1')
         const mine = request(name)
-        const { kind } = await engine.ask(mine, { wait: true })
+        const { kind } = await engine.enqueue(mine, { wait: true })
         return [kind, (await engine.renew(mine)) !== undefined, await engine.release(mine)]
       },
       { timeoutMs: 15_000 },
@@ -28,11 +28,11 @@ it.each([1, 10])('requests, renews and releases locks while transactions fill a 
   expect(results).toEqual(Array(12).fill(['held', true, true]))
 })
 
-function itForgetsRefusals(open: () => Promise<LockEngine>): void {
+function itDoesNotLeakRefusals(open: () => Promise<LockEngine>): void {
   it('a refused tryAcquire does not leak its holder in a Map or Set', async () => {
     const [engine, name] = [await open(), randomUUID()]
     await using locks = createLocks(engine, { owner: 'refused' })
-    for (let i = 0; i < 2; i++) await engine.ask(request(name), { wait: true })
+    for (let i = 0; i < 2; i++) await engine.enqueue(request(name), { wait: true })
     const touched = await collectionsChangedBy(async () =>
       expect(await locks.tryAcquire(name)).toBeUndefined(),
     )
@@ -42,14 +42,14 @@ function itForgetsRefusals(open: () => Promise<LockEngine>): void {
 }
 
 describe('the store', () =>
-  itForgetsRefusals(async () => {
+  itDoesNotLeakRefusals(async () => {
     const opened = await freshStore('sqlite')
     onTestFinished(async () => opened[Symbol.asyncDispose]())
     return storeLocks(opened.store)
   }))
 
 describeWith(await redisServer(), 'Redis', (url) =>
-  itForgetsRefusals(async () => {
+  itDoesNotLeakRefusals(async () => {
     const client = new Redis(url)
     onTestFinished(() => client.disconnect())
     return redisLocks(client, { prefix: randomUUID() })
@@ -57,7 +57,7 @@ describeWith(await redisServer(), 'Redis', (url) =>
 )
 
 describeWith(await etcdServer(), 'etcd', (hosts) =>
-  itForgetsRefusals(async () => {
+  itDoesNotLeakRefusals(async () => {
     const client = new Etcd3({ hosts })
     onTestFinished(() => client.close())
     return etcdLocks(client, { prefix: `${randomUUID()}/` })
@@ -65,7 +65,7 @@ describeWith(await etcdServer(), 'etcd', (hosts) =>
 )
 
 describeWith(await zookeeperServer(), 'ZooKeeper', (url) =>
-  itForgetsRefusals(async () =>
+  itDoesNotLeakRefusals(async () =>
     zookeeperLocks(() => zookeeper.createClient(url, { sessionTimeout: 10_000 }), {
       root: `/${randomUUID()}`,
     }),

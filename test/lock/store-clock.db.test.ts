@@ -13,14 +13,14 @@ describe.each(stores)('the clock of $name is set back by an hour', ({ open }) =>
     const engine = storeLocks(store)
     const request = (holder: string) =>
       ({ name: 'a', holder, mode: 'exclusive', limit: 1, ttlMs: 10_000 }) as const
-    await engine.ask(request('before'), { wait: true })
+    await engine.enqueue(request('before'), { wait: true })
     await engine.release(request('before'))
     // After the clock is set back, the row's last change lies in the future.
     await store.execute(sql`update ${store.table('lock')} set changed_ms = changed_ms + ${HOUR_MS}`)
 
-    expect((await engine.ask(request('holder'), { wait: true })).kind).toBe('held')
+    expect((await engine.enqueue(request('holder'), { wait: true })).kind).toBe('held')
     expect(await engine.renew(request('holder'))).toBeDefined()
-    expect((await engine.ask(request('other'), { wait: false })).kind).toBe('refused')
+    expect((await engine.enqueue(request('other'), { wait: false })).kind).toBe('refused')
     expect(await engine.renew(request('holder'))).toBeDefined()
     expect(await engine.release(request('holder'))).toBe(true)
     await engine.close()

@@ -25,7 +25,7 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
   })
   const join = { wait: true }
   const grant = async (engine: LockEngine, asked: LockRequest): Promise<bigint> => {
-    const answer = await engine.ask(asked, join)
+    const answer = await engine.enqueue(asked, join)
     if (answer.kind !== 'held') throw new Error(answer.kind)
     return answer.token
   }
@@ -50,7 +50,7 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
     }
     await grant(a, one)
     await passTime(store, 30_000)
-    await b.ask(two, join)
+    await b.enqueue(two, join)
     await passTime(store, 10_000)
     expect(await times()).toEqual([
       [4, 2],
@@ -76,7 +76,7 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
     await newer.store.execute(
       "update holdfast_revision set revision = 2, readable_from = 2 where capability = 'lock'",
     )
-    await expect(storeLocks(newer.store).ask(request(name), join)).rejects.toMatchObject({
+    await expect(storeLocks(newer.store).enqueue(request(name), join)).rejects.toMatchObject({
       code: 'SCHEMA_REVISION',
     })
   })
@@ -111,19 +111,28 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
       const mine = pick(holders)
       const engine = pick([a, b])
       const wait = random() < 0.6
-      const what = pick(['ask', 'ask', 'ask', 'release', 'release', 'renew', 'expel', 'time'] as const)
+      const what = pick([
+        'enqueue',
+        'enqueue',
+        'enqueue',
+        'release',
+        'release',
+        'renew',
+        'forceRelease',
+        'time',
+      ] as const)
       done.push(`${what} ${mine.holder} ${mine.mode} ${wait}`)
-      const said = `seed ${seed}: ${done.join(', ')}`
-      if (what === 'ask') {
-        const { kind: answered, ...rest } = await engine.ask(mine, { wait })
+      const context = `seed ${seed}: ${done.join(', ')}`
+      if (what === 'enqueue') {
+        const { kind: answered, ...rest } = await engine.enqueue(mine, { wait })
         const token = 'token' in rest ? rank(rest.token) : undefined
-        expect({ answered, token }, said).toEqual(model.ask(mine, wait))
+        expect({ answered, token }, context).toEqual(model.enqueue(mine, wait))
       }
-      if (what === 'release') expect(await engine.release(mine), said).toBe(model.release(mine))
-      if (what === 'renew') expect((await engine.renew(mine)) !== undefined, said).toBe(model.renew(mine))
-      if (what === 'expel') {
-        const info = await engine.expel(own)
-        expect(info?.holders.map(({ holder }) => holder) ?? [], said).toEqual(model.expel())
+      if (what === 'release') expect(await engine.release(mine), context).toBe(model.release(mine))
+      if (what === 'renew') expect((await engine.renew(mine)) !== undefined, context).toBe(model.renew(mine))
+      if (what === 'forceRelease') {
+        const info = await engine.forceRelease(own)
+        expect(info?.holders.map(({ holder }) => holder) ?? [], context).toEqual(model.forceRelease())
       }
       if (what === 'time') {
         const ms = pick([25_000, 40_000])
@@ -137,7 +146,7 @@ describe.each(storeKinds)('a lock on %s', (kind) => {
       }))
       const brief = ({ holder, mode, token }: Pick<ModelEntry, 'holder' | 'mode' | 'token'>) =>
         `${holder} ${mode} ${token}`
-      expect(shown.map(brief).sort(), said).toEqual(model.running().map(brief).sort())
+      expect(shown.map(brief).sort(), context).toEqual(model.running().map(brief).sort())
     }
   }
 })

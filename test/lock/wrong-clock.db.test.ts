@@ -20,7 +20,7 @@ const NAME = 'election/job'
 const ttlMs = 500
 const SOON = { deadlineMs: 15_000 }
 
-interface Scene extends AsyncDisposable {
+interface ClockFixture extends AsyncDisposable {
   readonly engine: LockEngine
   /** Makes the lock look as if it had been written an hour ahead. */
   wasAhead(): Promise<unknown>
@@ -30,7 +30,7 @@ interface Scene extends AsyncDisposable {
   keep(): Promise<() => Promise<unknown>>
 }
 
-function itRecovers(open: () => Promise<Scene>): void {
+function itRecovers(open: () => Promise<ClockFixture>): void {
   it.each([
     ['tryAcquire', 1],
     ['tryAcquire', 3],
@@ -39,94 +39,94 @@ function itRecovers(open: () => Promise<Scene>): void {
   ] as const)(
     '%s succeeds after the deadlines of %i killed callers, and not before',
     async (method, killed) => {
-      await using scene = await open()
-      await using locks = createLocks(scene.engine)
+      await using fixture = await open()
+      await using locks = createLocks(fixture.engine)
       const beganMs = performance.now()
-      for (let i = 0; i < killed; i++) await scene.engine.ask(request(NAME, { ttlMs }), { wait: true })
-      await scene.wasAhead()
+      for (let i = 0; i < killed; i++) await fixture.engine.enqueue(request(NAME, { ttlMs }), { wait: true })
+      await fixture.wasAhead()
       await until(async () => locks[method](NAME), SOON)
       expect(performance.now() - beganMs).toBeGreaterThanOrEqual(ttlMs - 2)
     },
   )
 
   it('an election replaces a killed leader', async () => {
-    await using scene = await open()
-    await using locks = createLocks(scene.engine)
-    await scene.engine.ask(request(NAME, { ttlMs }), { wait: true })
-    await scene.wasAhead()
+    await using fixture = await open()
+    await using locks = createLocks(fixture.engine)
+    await fixture.engine.enqueue(request(NAME, { ttlMs }), { wait: true })
+    await fixture.wasAhead()
     await using candidate = election(locks, 'job').run((term) => aborted(term.signal))
     await until(() => candidate.term, SOON)
   })
 
   it('a running holder keeps its lock', async () => {
-    await using scene = await open()
+    await using fixture = await open()
     const holder = request(NAME)
-    await scene.engine.ask(holder, { wait: true })
-    await scene.wasAhead()
+    await fixture.engine.enqueue(holder, { wait: true })
+    await fixture.wasAhead()
     for (let round = 0; round < 2; round++) {
-      expect(await scene.engine.ask(request(NAME), { wait: false })).toEqual({ kind: 'refused' })
-      expect(await scene.engine.renew(holder)).toBeDefined()
+      expect(await fixture.engine.enqueue(request(NAME), { wait: false })).toEqual({ kind: 'refused' })
+      expect(await fixture.engine.renew(holder)).toBeDefined()
     }
   })
 
   it.each(['free', 'expired'])(
     'a clock that was behind does not move the token of a lock ahead (%s)',
     async (state) => {
-      await using scene = await open()
-      const first = await nextToken(scene.engine)
-      if (state === 'expired') await scene.engine.ask(request(NAME, { ttlMs: 50 }), { wait: true })
+      await using fixture = await open()
+      const first = await nextToken(fixture.engine)
+      if (state === 'expired') await fixture.engine.enqueue(request(NAME, { ttlMs: 50 }), { wait: true })
       const drawnAtMs = Date.now()
-      await scene.wasBehind()
+      await fixture.wasBehind()
       await until(() => Date.now() > drawnAtMs + 2)
-      expect((await nextToken(scene.engine)) - first).toBeLessThan(60_000_000n)
+      expect((await nextToken(fixture.engine)) - first).toBeLessThan(60_000_000n)
     },
   )
 
   it('tokens still grow, even if the server then loses writes', async () => {
-    await using scene = await open()
-    const first = await nextToken(scene.engine)
-    await scene.wasAhead()
-    let last = await nextToken(scene.engine)
+    await using fixture = await open()
+    const first = await nextToken(fixture.engine)
+    await fixture.wasAhead()
+    let last = await nextToken(fixture.engine)
     expect(last).toBeGreaterThan(first + BigInt(HOUR_MS * 1_000))
-    const goBack = await scene.keep()
-    for (let i = 0; i < 20; i++) last = await nextToken(scene.engine)
+    const goBack = await fixture.keep()
+    for (let i = 0; i < 20; i++) last = await nextToken(fixture.engine)
     const lostAtMs = Date.now()
     await goBack()
     await until(() => Date.now() > lostAtMs + 2)
-    expect(await nextToken(scene.engine)).toBeGreaterThan(last)
+    expect(await nextToken(fixture.engine)).toBeGreaterThan(last)
   })
 }
 
 describe.each(storeKinds)('after the clock of %s was wrong', (kind) => {
-  itRecovers(() => storeScene(kind))
+  itRecovers(() => storeFixture(kind))
 
   it('the clock catches up with the tokens', async () => {
-    await using scene = await storeScene(kind)
-    const first = await nextToken(scene.engine)
+    await using fixture = await storeFixture(kind)
+    const first = await nextToken(fixture.engine)
     // Simulate a token that was issued three hours ago, while the clock was an hour ahead.
-    await scene.store.execute(sql`update holdfast_lock set token = token - ${2 * HOUR_MS * 1_000}`)
-    await passTime(scene.store, 3 * HOUR_MS)
-    expect((await nextToken(scene.engine)) - first).toBeLessThan(60_000_000n)
+    await fixture.store.execute(sql`update holdfast_lock set token = token - ${2 * HOUR_MS * 1_000}`)
+    await passTime(fixture.store, 3 * HOUR_MS)
+    expect((await nextToken(fixture.engine)) - first).toBeLessThan(60_000_000n)
   })
 
   it('acquireLease takes over from a killed holder, but does not shorten a longer lease', async () => {
-    await using scene = await storeScene(kind)
+    await using fixture = await storeFixture(kind)
     const acquire = (name: string, owner: string, ttlMs: number) =>
-      acquireLease(scene.store, { scope: 's', name, owner, ttlMs })
+      acquireLease(fixture.store, { scope: 's', name, owner, ttlMs })
     await acquire('short', 'killed', ttlMs)
     await acquire('long', 'running', 600_000)
-    await scene.wasAhead()
+    await fixture.wasAhead()
     expect(await acquire('long', 'next', 50)).toBeUndefined()
     expect(await until(() => acquire('short', 'next', 60_000), SOON)).toMatchObject({ epoch: 2n })
     expect(await acquire('long', 'next', 50)).toBeUndefined()
   })
 
   it('keepLeases takes over the leases and the share of a killed member', async () => {
-    await using scene = await storeScene(kind)
-    const { store } = scene
+    await using fixture = await storeFixture(kind)
+    const { store } = fixture
     await acquireLease(store, { scope: 's', name: 'a', owner: 'killed', ttlMs })
     await acquireLease(store, { scope: 's/members', name: 'killed', owner: 'killed', ttlMs })
-    await scene.wasAhead()
+    await fixture.wasAhead()
     await using keeper = keepLeases(store, { scope: 's', names: ['a', 'b'], lookEveryMs: 50, onGained() {} })
     await until(() => keeper.held.length === 2, SOON)
   })
@@ -159,7 +159,7 @@ for i, entry in ipairs(redis.call('LRANGE', KEYS[1], 0, -1)) do
   redis.call('LSET', KEYS[1], i - 1, (string.gsub(entry, '^%d+', add(${HOUR_MS}))))
 end`
 
-async function storeScene(kind: StoreKind) {
+async function storeFixture(kind: StoreKind) {
   const opened = await freshStore(kind)
   const { store } = opened
   return {

@@ -61,15 +61,15 @@ describeWith(await zookeeperServer(), 'ZooKeeper', (url) => {
   })
 
   it('ignores a late handshake and does not reconnect if it is closed while connecting', async () => {
-    let greeting: (() => void) | undefined
+    let handshake: (() => void) | undefined
     await using proxy = await proxyTo(url, (bytes, near) => {
-      greeting = () => near.write(bytes)
+      handshake = () => near.write(bytes)
     })
     const locks = createLocks(zookeeperLocks(proxy.open))
     const asking = locks.acquire('never', { ttlMs: 60_000, waitMs: 500 }).catch((error: unknown) => error)
-    await until(async () => greeting !== undefined, { what: 'the greeting' })
+    await until(async () => handshake !== undefined, { what: 'the handshake' })
     const closed = locks.close()
-    greeting?.()
+    handshake?.()
     await closed
     expect(await asking).toMatchObject({ code: 'LOCK_ENGINE_UNUSABLE', outcome: 'unknown' })
     await until(async () => proxy.connections() === 0, { what: 'the end of the connections' })

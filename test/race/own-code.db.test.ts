@@ -213,7 +213,7 @@ const guarantees: Record<string, Guarantee> = {
       cam: () => storeLocks(store).release({ name: 'held', holder: 'cam' }),
       dan: async () =>
         (
-          await storeLocks(store).ask(
+          await storeLocks(store).enqueue(
             { name: 'held', holder: 'dan', mode: 'exclusive', limit: 1, ttlMs: 60_000 },
             { wait: true },
           )

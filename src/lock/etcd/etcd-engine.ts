@@ -4,7 +4,7 @@ import { checkArguments, hasMethods } from '../../core/arguments.ts'
 import { type Clock, systemClock } from '../../core/clock.ts'
 import { clock, durationMs, type EntriesOf, resolveOptions, storedName } from '../../core/option-schemas.ts'
 import { within } from '../../core/timer.ts'
-import type { LockAnswer, LockEngine, LockEntryInfo, LockInfo, LockRequest } from '../engine.ts'
+import type { LockEngine, LockEntryInfo, LockInfo, LockReply, LockRequest } from '../engine.ts'
 import { clientClosed, diagnoseEngineError } from '../errors.ts'
 import { describeQueue, heldBy, holdsAt, LIMIT_MAX, predecessorOf, type QueueEntry } from '../queue.ts'
 import type { EtcdLike, EtcdRangeResponse, EtcdWatcher } from './etcd-client.ts'
@@ -27,7 +27,7 @@ const Options = v.object({
 /** etcd grants leases in whole seconds, and for at least 1.5 election timeouts. */
 const TTL_MIN_MS = 2_000
 /** The number of leases that `list` queries concurrently. */
-const ASK_AT_ONCE = 100
+const LIST_CONCURRENCY = 100
 
 /**
  * Stores locks in etcd. An entry is a key under a lease, and its create revision is the token.
@@ -74,7 +74,7 @@ class EtcdEngine implements LockEngine {
     return { minMs: TTL_MIN_MS, maxMs: 2_147_483_647 }
   }
 
-  async ask(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockAnswer> {
+  async enqueue(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockReply> {
     const { name, holder } = request
     if (!wait) {
       const queue = (await this.#range(this.#keysOf(name))).entries
@@ -90,7 +90,7 @@ class EtcdEngine implements LockEngine {
     if (mine === undefined) {
       // The lease expired between the two calls.
       this.#leased.delete(request)
-      return { kind: 'waiting', ahead: entries.length, lookInMs: 1 }
+      return { kind: 'waiting', ahead: entries.length, pollInMs: 1 }
     }
     if (holdsAt(entries, index)) {
       return { kind: 'held', token: mine.token, ttlMs, validUntilMs: sentAtMs + ttlMs }
@@ -101,7 +101,7 @@ class EtcdEngine implements LockEngine {
     }
     const before = entries[predecessorOf(entries, index) ?? 0]
     if (before !== undefined) this.#watch(holder, before.key, revision)
-    return { kind: 'waiting', ahead: index, lookInMs: ttlMs }
+    return { kind: 'waiting', ahead: index, pollInMs: ttlMs }
   }
 
   async renew({ holder }: LockRequest): Promise<{ validUntilMs: number } | undefined> {
@@ -119,7 +119,7 @@ class EtcdEngine implements LockEngine {
       await this.#client.leaseClient.leaseRevoke({ ID: this.#leaseOf(holder) }, this.#deadline())
       return true
     } catch (error) {
-      if (isGone(error)) return false
+      if (isNotFound(error)) return false
       throw error
     }
   }
@@ -140,16 +140,16 @@ class EtcdEngine implements LockEngine {
       byName.set(name, [...(byName.get(name) ?? []), entry])
     }
     const names = [...byName.keys()].sort().slice(0, limit)
-    const left = await this.#left(names.flatMap((name) => byName.get(name) ?? []))
+    const left = await this.#remainingMs(names.flatMap((name) => byName.get(name) ?? []))
     return names.map((name) => this.#describe(name, byName.get(name) ?? [], left))
   }
 
   async show(name: string): Promise<LockInfo | undefined> {
     const { entries } = await this.#range(this.#keysOf(name))
-    return entries.length === 0 ? undefined : this.#describe(name, entries, await this.#left(entries))
+    return entries.length === 0 ? undefined : this.#describe(name, entries, await this.#remainingMs(entries))
   }
 
-  async expel(name: string, only?: string): Promise<LockInfo | undefined> {
+  async forceRelease(name: string, only?: string): Promise<LockInfo | undefined> {
     const info = heldBy(await this.show(name), only)
     for (const { holder } of info?.holders ?? []) await this.release({ name, holder })
     return info
@@ -194,16 +194,16 @@ class EtcdEngine implements LockEngine {
       this.clock,
       this.#answerMs,
       this.#client.leaseClient.leaseKeepAlive(),
-      noAnswer,
+      timeoutError,
     )
     try {
-      const answer = new Promise<{ TTL: string }>((resolve, reject) => {
+      const reply = new Promise<{ TTL: string }>((resolve, reject) => {
         stream.on('data', resolve)
         stream.on('error', reject)
         stream.on('end', () => reject(new Error('the stream ended')))
       })
       stream.write({ ID: this.#leaseOf(holder) })
-      const seconds = Number((await within(this.clock, this.#answerMs, answer, noAnswer)).TTL)
+      const seconds = Number((await within(this.clock, this.#answerMs, reply, timeoutError)).TTL)
       return seconds > 0 ? seconds * 1_000 : undefined
     } finally {
       stream.end()
@@ -256,11 +256,11 @@ class EtcdEngine implements LockEngine {
   }
 
   /** Returns the remaining time of each entry by key, rounded up to whole seconds. The server rounds down. */
-  async #left(entries: readonly KeyEntry[]): Promise<Map<string, number>> {
+  async #remainingMs(entries: readonly KeyEntry[]): Promise<Map<string, number>> {
     const left = new Map<string, number>()
-    for (let from = 0; from < entries.length; from += ASK_AT_ONCE) {
+    for (let from = 0; from < entries.length; from += LIST_CONCURRENCY) {
       await Promise.all(
-        entries.slice(from, from + ASK_AT_ONCE).map(async ({ key, holder }) => {
+        entries.slice(from, from + LIST_CONCURRENCY).map(async ({ key, holder }) => {
           const lease = await this.#client.leaseClient.leaseTimeToLive(
             { ID: this.#leaseOf(holder) },
             this.#deadline(),
@@ -291,11 +291,11 @@ class EtcdEngine implements LockEngine {
   }
 }
 
-function noAnswer(): Error {
+function timeoutError(): Error {
   return new Error('etcd did not reply in time')
 }
 
-function isGone(error: unknown): boolean {
+function isNotFound(error: unknown): boolean {
   return /lease not found|not found/i.test(String(error))
 }
 

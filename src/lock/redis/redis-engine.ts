@@ -6,18 +6,18 @@ import { clock, type EntriesOf, resolveOptions, storedName, TIMER_MAX_MS } from 
 import { ROUNDING_MS, TTL_MIN_MS } from '../../lease/tenure.ts'
 import type {
   Grant,
-  LockAnswer,
   LockEngine,
   LockEntryInfo,
   LockInfo,
   LockMode,
+  LockReply,
   LockRequest,
 } from '../engine.ts'
 import { clientClosed, diagnoseEngineError } from '../errors.ts'
 import { describeQueue, ENTRIES_MAX, heldBy, LIMIT_MAX, type QueueEntry } from '../queue.ts'
 import type { RedisLike, RedisSubscriberLike } from './redis-client.ts'
 import { REDIS_DIAGNOSES } from './redis-errors.ts'
-import { ASK, READ_QUEUE, REMOVE, RENEW, SCAN } from './scripts.ts'
+import { ENQUEUE, READ_QUEUE, REMOVE, RENEW, SCAN } from './scripts.ts'
 
 export interface RedisLocksOptions {
   /** The prefix of keys and channels. On a cluster it must contain a hash tag. Default `{holdfast}:`. */
@@ -33,7 +33,7 @@ const Options = v.object({
 /** The interval at which a waiter polls without a subscription. */
 const POLL_MS = 200
 /** The number of queues that `list` reads concurrently. */
-const READ_AT_ONCE = 100
+const LIST_CONCURRENCY = 100
 
 /**
  * Stores locks in a Redis instance or in one slot of a cluster. `acquire` and `release` are one script call
@@ -60,9 +60,9 @@ interface Waiter {
 }
 
 /** A whole number. It is a string with ioredis's option `stringNumbers`. */
-type Whole = number | string
+type RedisInteger = number | string
 /** The number of removed entries, and the grants for waiters of this engine. */
-type Removed = Whole | [Whole, ...string[]]
+type Removed = RedisInteger | [RedisInteger, ...string[]]
 
 class RedisEngine implements LockEngine {
   readonly name = 'Redis locks'
@@ -71,7 +71,7 @@ class RedisEngine implements LockEngine {
   readonly #prefix: string
   readonly #tokenKey: string
   /** The first argument of REMOVE: this engine's channel and the prefix of all channels. */
-  readonly #told: string
+  readonly #channelArgument: string
   readonly #channels: string
   /** Each engine has its own channel, so that a grant reaches only the process that waits for it. */
   readonly #channel = randomBytes(9).toString('base64url')
@@ -84,7 +84,7 @@ class RedisEngine implements LockEngine {
     this.#prefix = `${prefix}lock:`
     this.#tokenKey = `${prefix}token`
     this.#channels = `${prefix}wake:`
-    this.#told = `${this.#channel} ${this.#channels}`
+    this.#channelArgument = `${this.#channel} ${this.#channels}`
     this.clock = clock
   }
 
@@ -92,28 +92,28 @@ class RedisEngine implements LockEngine {
     return { minMs: TTL_MIN_MS, maxMs: TIMER_MAX_MS }
   }
 
-  async ask(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockAnswer> {
+  async enqueue(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockReply> {
     const { name, holder, mode, ttlMs } = request
     const sentAtMs = this.clock.monotonic()
     const permits = Math.min(request.limit, LIMIT_MAX)
-    const entry = ` ${mode} ${permits} ${ttlMs} - ${this.#channel} ${wire(holder)}`
+    const entry = ` ${mode} ${permits} ${ttlMs} - ${this.#channel} ${escapeHolder(holder)}`
     const args = [this.#prefix + name, this.#tokenKey, entry, ttlMs]
     if (!wait) args.push('try')
-    const answer = (await ASK.run(this.#client, args)) as
-      | Whole
-      | [LockAnswer['kind'], Whole, string, Whole, Whole]
-    if (!Array.isArray(answer)) {
-      return { kind: 'held', token: BigInt(answer), ttlMs, validUntilMs: sentAtMs + ttlMs - ROUNDING_MS }
+    const reply = (await ENQUEUE.run(this.#client, args)) as
+      | RedisInteger
+      | [LockReply['kind'], RedisInteger, string, RedisInteger, RedisInteger]
+    if (!Array.isArray(reply)) {
+      return { kind: 'held', token: BigInt(reply), ttlMs, validUntilMs: sentAtMs + ttlMs - ROUNDING_MS }
     }
-    const [kind, ahead, token, nowMs, firstEndsMs] = answer
+    const [kind, ahead, token, nowMs, firstEndsMs] = reply
     switch (kind) {
       case 'held':
         return { kind, token: BigInt(token), ttlMs, validUntilMs: sentAtMs + ttlMs - ROUNDING_MS }
       case 'waiting': {
         const waiter = this.#waiters.get(holder)
         if (waiter !== undefined) waiter.seen = { localMs: sentAtMs, redisMs: Number(nowMs) }
-        const lookInMs = Math.min(await this.#subscribe(), Number(firstEndsMs) - Number(nowMs) + 1)
-        return { kind, ahead: Number(ahead), lookInMs }
+        const pollInMs = Math.min(await this.#subscribe(), Number(firstEndsMs) - Number(nowMs) + 1)
+        return { kind, ahead: Number(ahead), pollInMs }
       }
       case 'full':
         return { kind, entriesMax: ENTRIES_MAX }
@@ -124,7 +124,7 @@ class RedisEngine implements LockEngine {
 
   async renew({ name, holder, ttlMs }: LockRequest): Promise<{ validUntilMs: number } | undefined> {
     const sentAtMs = this.clock.monotonic()
-    const renewed = await RENEW.run(this.#client, [this.#prefix + name, wire(holder), ttlMs])
+    const renewed = await RENEW.run(this.#client, [this.#prefix + name, escapeHolder(holder), ttlMs])
     return Number(renewed) === 1 ? { validUntilMs: sentAtMs + ttlMs - ROUNDING_MS } : undefined
   }
 
@@ -152,8 +152,8 @@ class RedisEngine implements LockEngine {
     }
     const names = [...keys].map((key) => key.slice(begin.length)).sort()
     const infos: LockInfo[] = []
-    for (let from = 0; from < names.length && infos.length < limit; from += READ_AT_ONCE) {
-      infos.push(...(await this.#read(names.slice(from, from + READ_AT_ONCE))))
+    for (let from = 0; from < names.length && infos.length < limit; from += LIST_CONCURRENCY) {
+      infos.push(...(await this.#read(names.slice(from, from + LIST_CONCURRENCY))))
     }
     return infos.slice(0, limit)
   }
@@ -163,7 +163,7 @@ class RedisEngine implements LockEngine {
     return info
   }
 
-  async expel(name: string, only?: string): Promise<LockInfo | undefined> {
+  async forceRelease(name: string, only?: string): Promise<LockInfo | undefined> {
     const info = heldBy(await this.show(name), only)
     if (info === undefined) return undefined
     await this.#remove(
@@ -184,9 +184,9 @@ class RedisEngine implements LockEngine {
   }
 
   #remove(name: string, holders: readonly string[]): Promise<number> {
-    const args = [this.#prefix + name, this.#told, ...holders.map(wire)]
+    const args = [this.#prefix + name, this.#channelArgument, ...holders.map(escapeHolder)]
     return REMOVE.run(this.#client, args).then(
-      (answer) => this.#removed(answer as Removed),
+      (reply) => this.#removed(reply as Removed),
       (error) => {
         this.#wakeAll() // The lost reply may have contained a grant.
         throw error
@@ -194,10 +194,10 @@ class RedisEngine implements LockEngine {
     )
   }
 
-  #removed(answer: Removed): number {
-    const [count, ...grants] = Array.isArray(answer) ? answer : [answer]
+  #removed(reply: Removed): number {
+    const [count, ...grants] = Array.isArray(reply) ? reply : [reply]
     const removed = Number(count)
-    for (const grant of grants) this.#hear(grant)
+    for (const grant of grants) this.#receiveGrant(grant)
     if (removed === 0) this.#wakeAll() // The driver may have repeated a call whose reply was lost.
     return removed
   }
@@ -205,7 +205,7 @@ class RedisEngine implements LockEngine {
   async #read(names: readonly string[]): Promise<LockInfo[]> {
     const read = await Promise.all(names.map((name) => READ_QUEUE.run(this.#client, [this.#prefix + name])))
     return names.flatMap((name, i) => {
-      const [nowMs, ...texts] = read[i] as [Whole, ...string[]]
+      const [nowMs, ...texts] = read[i] as [RedisInteger, ...string[]]
       const info = describeQueue(
         name,
         texts.flatMap((text) => toInfo(text, Number(nowMs)) ?? []),
@@ -237,7 +237,7 @@ class RedisEngine implements LockEngine {
     const subscriber = this.#client.duplicate()
     this.#subscriber = subscriber
     subscriber.on('error', () => {})
-    subscriber.on('message', (_channel: string, text: string) => this.#hear(text))
+    subscriber.on('message', (_channel: string, text: string) => this.#receiveGrant(text))
     // Grants that were published during a reconnection are lost.
     subscriber.on('ready', () => this.#wakeAll())
     await subscriber.subscribe(this.#channels + this.#channel).catch((error: unknown) => {
@@ -251,29 +251,29 @@ class RedisEngine implements LockEngine {
    * is converted to local time. If the lease counted from the arrival of the message, a delayed message would
    * make the lock appear valid for too long.
    */
-  #hear(text: string): void {
-    const heardAtMs = this.clock.monotonic()
+  #receiveGrant(text: string): void {
+    const receivedAtMs = this.clock.monotonic()
     const [, redisMs, token, holder] = /^(\d+) (\d+) (.*)$/s.exec(text) as string[]
-    const waiter = this.#waiters.get(unwired(holder as string))
+    const waiter = this.#waiters.get(unescapeHolder(holder as string))
     if (waiter === undefined) return
     const { seen, ttlMs, wake } = waiter
     if (seen === undefined) {
       wake()
       return
     }
-    const madeAtMs = Math.min(heardAtMs, seen.localMs + (Number(redisMs) - seen.redisMs))
-    wake({ token: BigInt(token as string), ttlMs, validUntilMs: madeAtMs + ttlMs - ROUNDING_MS })
+    const grantedAtMs = Math.min(receivedAtMs, seen.localMs + (Number(redisMs) - seen.redisMs))
+    wake({ token: BigInt(token as string), ttlMs, validUntilMs: grantedAtMs + ttlMs - ROUNDING_MS })
   }
 }
 
 /** Escapes the spaces in a holder's name, because spaces separate the fields of an entry. */
-function wire(holder: string): string {
+function escapeHolder(holder: string): string {
   return holder.includes(' ') || holder.includes('%')
     ? holder.replaceAll('%', '%25').replaceAll(' ', '%20')
     : holder
 }
 
-function unwired(text: string): string {
+function unescapeHolder(text: string): string {
   return text.replaceAll('%20', ' ').replaceAll('%25', '%')
 }
 
@@ -284,7 +284,7 @@ function toInfo(text: string, nowMs: number): (QueueEntry & LockEntryInfo) | und
   const leftMs = Math.min(Number(until) - nowMs, Number(ttl))
   if (leftMs <= 0) return undefined
   return {
-    holder: unwired(holder as string),
+    holder: unescapeHolder(holder as string),
     mode: mode as LockMode,
     limit: Number(limit),
     token: BigInt(token as string),

@@ -2,7 +2,7 @@ import * as v from 'valibot'
 import { checkArguments, hasMethods, isText } from '../../core/arguments.ts'
 import { HoldfastError } from '../../core/errors.ts'
 import { resolveOptions, storedName, text, valueThat } from '../../core/option-schemas.ts'
-import { toPresent } from '../../fence/fence.ts'
+import { toFenceOptions } from '../../fence/fence.ts'
 import type { FencedLock } from '../../fence/index.ts'
 import { type Diagnoses, diagnoseEngineError } from '../errors.ts'
 import type { RedisLike } from './redis-client.ts'
@@ -69,13 +69,13 @@ export function redisGuard(client: RedisLike, options: { readonly prefix?: strin
     },
     async eval(lock, call) {
       const { script, keys, args = [] } = resolveOptions('redisGuard.eval', EvalOptions, call)
-      const { resource, token, holder } = toPresent('redisGuard', lock)
+      const { resource, token, holder } = toFenceOptions('redisGuard', lock)
       const id = `${keys.length} ${script}`
-      const whole = scripts.get(id) ?? new Script(CHECK + script, keys.length + 1)
-      scripts.set(id, whole)
+      const guarded = scripts.get(id) ?? new Script(CHECK + script, keys.length + 1)
+      scripts.set(id, guarded)
       const fenceKey = `${prefix}fence:${resource}`
       try {
-        return await whole.run(client, [fenceKey, ...keys, `${token}`, holder, ...args])
+        return await guarded.run(client, [fenceKey, ...keys, `${token}`, holder, ...args])
       } catch (error) {
         const current = /^STALE_FENCE (\d+)/.exec((error as Error).message)?.[1]
         if (current === undefined) throw diagnoseEngineError('Redis', DIAGNOSES, error) ?? error

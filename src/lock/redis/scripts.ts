@@ -17,7 +17,7 @@ import { Script } from './script.ts'
  * An entry that has more than its `ttl` left was written while the clock was ahead. The next request shortens
  * it to `ttl`.
  */
-const ALONE = `
+const SINGLE_ENTRY_LUA = `
 -- GET fails on a queue, which is a list.
 local function alone_of(key)
   local text = redis.pcall('GET', key)
@@ -39,7 +39,7 @@ local function described(key, text, now)
   return head .. arrived .. tail, left
 end
 `
-const SHARED = `
+const QUEUE_LUA = `
 local function unpack_entry(text)
   local till, token, mode, limit, ttl, arrived, channel, holder =
     string.match(text, '^(%d+) (%d+) (%a+) (%d+) (%d+) (%d+) (%S+) (.*)$')
@@ -101,7 +101,7 @@ end
  * in microseconds, so that they still grow after Redis has lost writes. A counter that is ahead of the clock
  * advances at half its speed, as in ../store/statements.ts.
  */
-export const ASK = new Script(
+export const ENQUEUE = new Script(
   `local time = redis.call('TIME')
 local micros = time[1] * 1000000 + time[2]
 local last, drawn = string.match(redis.call('GET', KEYS[2]) or '0', '^(%d+) ?(%d*)$')
@@ -111,8 +111,8 @@ redis.call('SET', KEYS[2], string.format('%.0f %.0f', token, micros))
 if redis.call('SET', KEYS[1], string.format('%.0f', token) .. ARGV[1], 'NX', 'PX', ARGV[2]) then return token end
 local number = token
 token = string.format('%.0f', token)
-${ALONE}
-${SHARED}
+${SINGLE_ENTRY_LUA}
+${QUEUE_LUA}
 local key, ttl, now, waits = KEYS[1], tonumber(ARGV[2]), clock(), ARGV[3] == nil
 local mode, limit_text, channel, holder = string.match(ARGV[1], '^ (%a+) (%d+) %d+ %- (%S+) (.*)$')
 local limit = tonumber(limit_text)
@@ -179,7 +179,7 @@ return {'waiting', mine - 1, queue[mine].token, now, first}
 
 /** KEYS: lock. ARGV: holder, ttl. Returns 1, or 0 if the entry has expired. */
 export const RENEW = new Script(
-  `${ALONE}
+  `${SINGLE_ENTRY_LUA}
 local now, ttl = clock(), tonumber(ARGV[2])
 local text = alone_of(KEYS[1])
 if text == false then return 0 end
@@ -188,7 +188,7 @@ if text then
   redis.call('SET', KEYS[1], (described(KEYS[1], text, now)), 'PX', ttl)
   return 1
 end
-${SHARED}
+${QUEUE_LUA}
 for i, text in ipairs(redis.call('LRANGE', KEYS[1], 0, -1)) do
   local e = unpack_entry(text)
   if e.holder == ARGV[1] then
@@ -218,8 +218,8 @@ if type(text) ~= 'table' then
   end
   return 0
 end
-${ALONE}
-${SHARED}
+${SINGLE_ENTRY_LUA}
+${QUEUE_LUA}
 local first = redis.call('LRANGE', key, 0, 1)
 -- The only entry has not expired, because the key would have expired with it.
 if #first == 1 and #ARGV == 2 and is_of(first[1], ARGV[2]) then return redis.call('DEL', key) end
@@ -268,7 +268,7 @@ return answer
 
 /** KEYS: lock. Returns {now, entries…}, always in the form of a queue. */
 export const READ_QUEUE = new Script(
-  `${ALONE}
+  `${SINGLE_ENTRY_LUA}
 local key, now = KEYS[1], clock()
 local text = alone_of(key)
 if text == nil then return {now, unpack(redis.call('LRANGE', key, 0, -1))} end

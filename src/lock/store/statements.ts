@@ -27,8 +27,10 @@ export interface LockRow {
 
 const ROW = sql.raw('cast(token as text) as token, cast(entries as text) as entries')
 
-/** The fast path of `askStatement` for an existing row with an empty queue. Returns no row in other cases. */
-export function askEmptyStatement(store: Store, request: LockRequest): Sql {
+/**
+ * The fast path of `enqueueStatement` for an existing row with an empty queue. Returns no row in other cases.
+ */
+export function enqueueIfEmptyStatement(store: Store, request: LockRequest): Sql {
   const { greatest, nowMs } = store.dialect
   return sql`update ${store.table('lock')}
     set token = ${greatest}(token + 1,
@@ -48,7 +50,7 @@ export function removeOnlyStatement(store: Store, name: string, holder: string):
  * joins only if it gets the lock immediately.
  * @see PostgreSQL manual, INSERT, ON CONFLICT Clause: the row is locked before SET is computed
  */
-export function askStatement(store: Store, request: LockRequest, wait: boolean): Sql {
+export function enqueueStatement(store: Store, request: LockRequest, wait: boolean): Sql {
   const { name, holder, mode, limit } = request
   const { nowMs } = store.dialect
   const hasRoom = wait

@@ -11,11 +11,11 @@ import { type Sql, sql } from '../../store/sql.ts'
 import type { Store } from '../../store/store.ts'
 import { URGENT } from '../../store/transaction-options.ts'
 import { FailureLines } from '../../worker/failure-lines.ts'
-import type { LockAnswer, LockEngine, LockInfo, LockRequest } from '../engine.ts'
+import type { LockEngine, LockInfo, LockReply, LockRequest } from '../engine.ts'
 import { describeQueue, ENTRIES_MAX, heldBy, holdsAt } from '../queue.ts'
 import {
-  askEmptyStatement,
-  askStatement,
+  enqueueIfEmptyStatement,
+  enqueueStatement,
   type LockRow,
   readStatement,
   removeOnlyStatement,
@@ -97,14 +97,14 @@ class StoreEngine implements LockEngine {
     return { minMs: TTL_MIN_MS, maxMs: TIMER_MAX_MS }
   }
 
-  async ask(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockAnswer> {
+  async enqueue(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockReply> {
     const { holder, ttlMs } = request
     const validUntilMs = this.clock.monotonic() + ttlMs - ROUNDING_MS
     if (!this.#contended.has(request)) {
-      const [row] = await this.#write<{ token: string }>(askEmptyStatement(this.#store, request))
+      const [row] = await this.#write<{ token: string }>(enqueueIfEmptyStatement(this.#store, request))
       if (row !== undefined) return { kind: 'held', token: BigInt(row.token), ttlMs, validUntilMs }
     }
-    const [row] = await this.#write<LockRow>(askStatement(this.#store, request, wait))
+    const [row] = await this.#write<LockRow>(enqueueStatement(this.#store, request, wait))
     const queue = queueOf(row)
     const index = queue.findIndex((entry) => entry.holder === holder)
     const mine = queue[index]
@@ -115,7 +115,7 @@ class StoreEngine implements LockEngine {
     return {
       kind: 'waiting',
       ahead: index,
-      lookInMs: this.#listener?.working ? expiryMs : Math.min(expiryMs, POLL_MS),
+      pollInMs: this.#listener?.working ? expiryMs : Math.min(expiryMs, POLL_MS),
     }
   }
 
@@ -154,7 +154,7 @@ class StoreEngine implements LockEngine {
     return info
   }
 
-  async expel(name: string, only?: string): Promise<LockInfo | undefined> {
+  async forceRelease(name: string, only?: string): Promise<LockInfo | undefined> {
     const info = heldBy(await this.show(name), only)
     if (info === undefined || info.holders.length === 0) return info
     const holders = info.holders.map((entry) => entry.holder)
@@ -164,7 +164,7 @@ class StoreEngine implements LockEngine {
 
   /** The errors of the store already contain their remedy. */
   diagnose(error: unknown): Error | undefined {
-    return isLasting(error) ? error : undefined
+    return isNonRetryable(error) ? error : undefined
   }
 
   async close(): Promise<void> {
@@ -234,15 +234,16 @@ function queueOf(row: LockRow | undefined, elapsedMs = 0): Entry[] {
 }
 
 /** A read-only server (25006) is retried, because a failover may be in progress. */
-function isLasting(error: unknown): error is Error {
+function isNonRetryable(error: unknown): error is Error {
   if (isHoldfastError(error, 'STATEMENT_FAILED')) return error.details.sqlState !== '25006'
   if (!isHoldfastError(error, 'STORE_UNAVAILABLE'))
     return isHoldfastError(error, 'SCHEMA_REVISION') || isHoldfastError(error, 'CONSTRAINT_VIOLATED')
   const { code, message } = (error.cause ?? {}) as { code?: unknown; message?: unknown }
-  return LASTING_CODE.test(String(code)) || LASTING_MESSAGE.test(String(message))
+  return NON_RETRYABLE_CODE.test(String(code)) || NON_RETRYABLE_MESSAGE.test(String(message))
 }
 
 /** The codes for a refused login, a missing database and a malformed address. */
-const LASTING_CODE = /^(28...|3D000|ERR_INVALID_URL)$/
+const NON_RETRYABLE_CODE = /^(28...|3D000|ERR_INVALID_URL)$/
 /** Errors for which the drivers have no common code. */
-const LASTING_MESSAGE = /^SASL|does not support SSL|certificate|unable to open|not a database|is malformed/i
+const NON_RETRYABLE_MESSAGE =
+  /^SASL|does not support SSL|certificate|unable to open|not a database|is malformed/i

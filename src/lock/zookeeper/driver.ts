@@ -1,7 +1,7 @@
 import type { ZookeeperLike } from './zookeeper-client.ts'
 
 /** The private fields of node-zookeeper-client 1.1.3 that this file uses. Other versions may lack them. */
-interface Inside {
+interface DriverInternals {
   readonly connectionManager?: {
     on?(event: 'state', listener: (state: number) => void): void
     setState?(state: number): void
@@ -19,8 +19,8 @@ const [DISCONNECTED, CLOSING] = [0, -1]
  *
  * Listens to the connection manager, because the client emits `disconnected` only after a complete handshake.
  */
-export function forgetHalfPackets(client: ZookeeperLike): void {
-  const { connectionManager: manager } = client as Inside
+export function discardPartialPackets(client: ZookeeperLike): void {
+  const { connectionManager: manager } = client as DriverInternals
   manager?.on?.('state', (state) => {
     if (state === DISCONNECTED && manager.pendingBuffer) manager.pendingBuffer = null
   })
@@ -30,8 +30,8 @@ export function forgetHalfPackets(client: ZookeeperLike): void {
  * Shuts down a client that is not connected. Calling `close` in this state would send the close request
  * before the handshake. The handshake's reply would then cause an error that cannot be caught.
  */
-export function abandon(client: ZookeeperLike): void {
-  const { connectionManager: manager } = client as Inside
+export function closeUnconnected(client: ZookeeperLike): void {
+  const { connectionManager: manager } = client as DriverInternals
   if (manager?.setState === undefined) {
     client.close()
     return

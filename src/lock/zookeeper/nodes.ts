@@ -18,7 +18,7 @@ export function lockNameOf(node: string): string {
 }
 
 /** Returns the prefix of an entry's node name. ZooKeeper appends the sequence number. */
-export function entryStart({ mode, limit, holder }: LockRequest): string {
+export function entryPrefix({ mode, limit, holder }: LockRequest): string {
   return `${mode}_${Math.min(limit, LIMIT_MAX)}_${encodeURIComponent(holder)}_`
 }
 

@@ -3,10 +3,10 @@ import { checkArguments, isFunction } from '../../core/arguments.ts'
 import { type Clock, systemClock } from '../../core/clock.ts'
 import { HoldfastError } from '../../core/errors.ts'
 import { clock, type EntriesOf, resolveOptions, storedName, valueThat } from '../../core/option-schemas.ts'
-import type { LockAnswer, LockEngine, LockEntryInfo, LockInfo, LockRequest } from '../engine.ts'
+import type { LockEngine, LockEntryInfo, LockInfo, LockReply, LockRequest } from '../engine.ts'
 import { clientClosed, diagnoseEngineError } from '../errors.ts'
 import { describeQueue, heldBy, holdsAt, predecessorOf } from '../queue.ts'
-import { entryStart, lockNameOf, type NodeEntry, nodeOf, toEntries } from './nodes.ts'
+import { entryPrefix, lockNameOf, type NodeEntry, nodeOf, toEntries } from './nodes.ts'
 import type { ZookeeperLike } from './zookeeper-client.ts'
 import { ZOOKEEPER_DIAGNOSES } from './zookeeper-errors.ts'
 import { isExpired, ZookeeperSession } from './zookeeper-session.ts'
@@ -57,13 +57,13 @@ class ZookeeperEngine implements LockEngine {
    * The session of each holder's request. Nodes of earlier sessions are not trusted: they can vanish any
    * time.
    */
-  readonly #asked = new Map<string, ZookeeperSession>()
+  readonly #sessionByHolder = new Map<string, ZookeeperSession>()
   /**
    * Lock names by holder, for releases that failed. They are retried, because a node lives as long as its
    * session.
    */
-  readonly #leaving = new Map<string, string>()
-  #sweeping = false
+  readonly #failedReleases = new Map<string, string>()
+  #isRetrying = false
   #session: ZookeeperSession | undefined
   #closed = false
 
@@ -77,7 +77,7 @@ class ZookeeperEngine implements LockEngine {
     return { minMs: this.#session?.timeoutMs ?? 1, maxMs: 2_147_483_647 }
   }
 
-  async ask(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockAnswer> {
+  async enqueue(request: LockRequest, { wait }: { readonly wait: boolean }): Promise<LockReply> {
     const { name, holder } = request
     const session = await this.#connected()
     const ttlMs = session.timeoutMs
@@ -89,28 +89,28 @@ class ZookeeperEngine implements LockEngine {
         ],
       })
     }
-    const before = this.#asked.get(holder)
+    const before = this.#sessionByHolder.get(holder)
     const first = before === undefined
     if (before !== undefined && before !== session) await this.#remove(name, holder)
-    this.#asked.set(holder, session)
+    this.#sessionByHolder.set(holder, session)
     const failedWithoutNode = (error: unknown): never => {
-      if (first && this.diagnose(error) !== undefined) this.#asked.delete(holder)
+      if (first && this.diagnose(error) !== undefined) this.#sessionByHolder.delete(holder)
       throw error
     }
     if (!wait && first) {
       const queue = await this.#queue(session, name).catch(failedWithoutNode)
       if (!holdsAt([...queue, request], queue.length)) {
-        this.#asked.delete(holder)
+        this.#sessionByHolder.delete(holder)
         return { kind: 'refused' }
       }
     }
     let queue = first ? [] : await this.#queue(session, name)
     if (!queue.some((entry) => entry.holder === holder)) {
-      await session.createNumbered(nodeOf(this.#root, name), entryStart(request)).catch(failedWithoutNode)
+      await session.createSequential(nodeOf(this.#root, name), entryPrefix(request)).catch(failedWithoutNode)
       // The driver sent the request after a reconnection, and the caller has already withdrawn it.
-      if (!this.#asked.has(holder)) {
+      if (!this.#sessionByHolder.has(holder)) {
         await this.release(request)
-        return { kind: 'waiting', ahead: 0, lookInMs: ttlMs }
+        return { kind: 'waiting', ahead: 0, pollInMs: ttlMs }
       }
       queue = await this.#queue(session, name)
     }
@@ -118,7 +118,7 @@ class ZookeeperEngine implements LockEngine {
     const mine = queue[index]
     const sentAtMs = this.clock.monotonic()
     const stat = mine && (await session.stat(mine.path))
-    if (mine === undefined || !stat) return { kind: 'waiting', ahead: queue.length, lookInMs: 1 }
+    if (mine === undefined || !stat) return { kind: 'waiting', ahead: queue.length, pollInMs: 1 }
     if (holdsAt(queue, index)) {
       return { kind: 'held', token: stat.czxid.readBigInt64BE(), ttlMs, validUntilMs: sentAtMs + ttlMs }
     }
@@ -128,7 +128,7 @@ class ZookeeperEngine implements LockEngine {
     }
     const ahead = queue[predecessorOf(queue, index) ?? 0]
     if (ahead !== undefined) await this.#watch(session, holder, ahead.path)
-    return { kind: 'waiting', ahead: index, lookInMs: ttlMs }
+    return { kind: 'waiting', ahead: index, pollInMs: ttlMs }
   }
 
   /** Checks that the holder's node exists. Like any request, this also renews the session. */
@@ -136,7 +136,7 @@ class ZookeeperEngine implements LockEngine {
     const sentAtMs = this.clock.monotonic()
     try {
       const session = await this.#connected()
-      if (this.#asked.get(holder) !== session) return undefined
+      if (this.#sessionByHolder.get(holder) !== session) return undefined
       const queue = await this.#queue(session, name)
       if (!queue.some((entry) => entry.holder === holder)) return undefined
       return { validUntilMs: sentAtMs + session.timeoutMs }
@@ -147,13 +147,13 @@ class ZookeeperEngine implements LockEngine {
   }
 
   async release({ name, holder }: Pick<LockRequest, 'name' | 'holder'>): Promise<boolean> {
-    const mayHaveNode = this.#asked.delete(holder)
+    const mayHaveNode = this.#sessionByHolder.delete(holder)
     try {
       return await this.#remove(name, holder)
     } catch (error) {
       if (!mayHaveNode && this.diagnose(error) !== undefined) throw error
-      this.#leaving.set(holder, name)
-      void this.#sweep()
+      this.#failedReleases.set(holder, name)
+      void this.#retryReleases()
       throw error
     }
   }
@@ -169,23 +169,28 @@ class ZookeeperEngine implements LockEngine {
   }
 
   /** Retries failed releases until they succeed or their session ends. Never rejects. */
-  async #sweep(): Promise<void> {
-    if (this.#sweeping) return
-    this.#sweeping = true
+  async #retryReleases(): Promise<void> {
+    if (this.#isRetrying) return
+    this.#isRetrying = true
     const session = this.#session
-    while (this.#leaving.size > 0 && session !== undefined && this.#session === session && !session.over) {
-      for (const [holder, name] of this.#leaving) {
+    while (
+      this.#failedReleases.size > 0 &&
+      session !== undefined &&
+      this.#session === session &&
+      !session.isClosed
+    ) {
+      for (const [holder, name] of this.#failedReleases) {
         try {
           await this.#remove(name, holder)
-          this.#leaving.delete(holder)
+          this.#failedReleases.delete(holder)
         } catch {
           // The outer loop retries.
         }
       }
       await this.clock.sleep(100)
     }
-    if (this.#session !== session || session?.over) this.#leaving.clear()
-    this.#sweeping = false
+    if (this.#session !== session || session?.isClosed) this.#failedReleases.clear()
+    this.#isRetrying = false
   }
 
   watch({ holder }: LockRequest, wake: () => void): () => void {
@@ -219,7 +224,7 @@ class ZookeeperEngine implements LockEngine {
     return entries.length === 0 ? undefined : describeQueue(name, entries)
   }
 
-  async expel(name: string, only?: string): Promise<LockInfo | undefined> {
+  async forceRelease(name: string, only?: string): Promise<LockInfo | undefined> {
     const info = heldBy(await this.show(name), only)
     const session = await this.#connected()
     const holders = new Set(info?.holders.map((entry) => entry.holder))
@@ -244,7 +249,7 @@ class ZookeeperEngine implements LockEngine {
   /** Returns the current session, or opens a new session if it has ended. */
   async #connected(): Promise<ZookeeperSession> {
     if (this.#closed) throw new Error('the ZooKeeper locks were closed')
-    if (this.#session === undefined || this.#session.over) {
+    if (this.#session === undefined || this.#session.isClosed) {
       this.#session = new ZookeeperSession({
         client: this.#open(),
         clock: this.clock,

@@ -1,6 +1,6 @@
 import type { Clock } from '../../core/clock.ts'
 import { within } from '../../core/timer.ts'
-import { abandon, forgetHalfPackets } from './driver.ts'
+import { closeUnconnected, discardPartialPackets } from './driver.ts'
 import type { ZookeeperLike, ZookeeperStat } from './zookeeper-client.ts'
 
 const EPHEMERAL_SEQUENTIAL = 3
@@ -28,8 +28,8 @@ export class ZookeeperSession {
   readonly #clock: Clock
   readonly #onInterrupted: () => void
   #connected = false
-  #refuse: (error: Error) => void = () => {}
-  #over = false
+  #rejectReady: (error: Error) => void = () => {}
+  #isClosed = false
   /** After a refused login, calls throw this error instead of the driver's generic connection error. */
   #loginFailure: Error | undefined
 
@@ -37,9 +37,9 @@ export class ZookeeperSession {
     this.#client = client
     this.#clock = clock
     this.#onInterrupted = onInterrupted
-    forgetHalfPackets(client)
+    discardPartialPackets(client)
     const connected = new Promise<void>((resolve, reject) => {
-      this.#refuse = reject
+      this.#rejectReady = reject
       client.on('connected', () => {
         this.#connected = true
         resolve()
@@ -52,10 +52,10 @@ export class ZookeeperSession {
       () => new Error(`could not connect to ZooKeeper within ${CONNECT_MS} ms`),
     )
     this.ready.catch(() => this.close())
-    client.on('expired', () => this.#giveUp())
+    client.on('expired', () => this.#interrupt())
     client.on('authenticationFailed', () => {
       this.#loginFailure = new Error('ZooKeeper reported AUTH_FAILED')
-      this.#giveUp()
+      this.#interrupt()
     })
     client.on('disconnected', () => {
       this.#connected = false
@@ -65,8 +65,8 @@ export class ZookeeperSession {
   }
 
   /** True if this process knows that the session has ended. */
-  get over(): boolean {
-    return this.#over
+  get isClosed(): boolean {
+    return this.#isClosed
   }
 
   get timeoutMs(): number {
@@ -78,14 +78,14 @@ export class ZookeeperSession {
    * timeout.
    */
   close(): void {
-    this.#over = true
+    this.#isClosed = true
     if (this.#connected) this.#client.close()
-    else abandon(this.#client)
-    this.#refuse(new Error('the session was closed before it was connected'))
+    else closeUnconnected(this.#client)
+    this.#rejectReady(new Error('the session was closed before it was connected'))
   }
 
   /** Creates an ephemeral sequential node. Creates its parent first if that is missing. */
-  async createNumbered(parent: string, start: string): Promise<void> {
+  async createSequential(parent: string, start: string): Promise<void> {
     for (;;) {
       try {
         await this.#call<string>((done) =>
@@ -134,17 +134,17 @@ export class ZookeeperSession {
     this.#client.remove(path, () => {})
   }
 
-  #giveUp(): void {
+  #interrupt(): void {
     this.close()
     this.#onInterrupted()
   }
 
   #call<T>(start: (done: (error: unknown, value: T) => void) => void): Promise<T> {
-    const answer = new Promise<T>((resolve, reject) =>
+    const reply = new Promise<T>((resolve, reject) =>
       start((error, value) => (error ? reject(this.#loginFailure ?? error) : resolve(value))),
     )
-    return within(this.#clock, this.timeoutMs, answer, () => {
-      this.#giveUp()
+    return within(this.#clock, this.timeoutMs, reply, () => {
+      this.#interrupt()
       return new Error('ZooKeeper did not reply within the session timeout')
     })
   }

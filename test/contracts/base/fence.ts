@@ -2,57 +2,57 @@ import { fence } from '../../../src/fence/index.ts'
 import { type Store, sql } from '../../../src/store/index.ts'
 import type { TestKit } from '../../../src/testing/test-kit.ts'
 import { codeOf } from '../code-of.ts'
-import type { BaseUnderTest } from './scene.ts'
+import type { BaseUnderTest } from './fixture.ts'
 
-export function describeFence({ describe, it, expect }: TestKit, scene: BaseUnderTest): void {
+export function describeFence({ describe, it, expect }: TestKit, fixture: BaseUnderTest): void {
   describe('fence', () => {
     const present = (at: Store, token: bigint, holder = 'a', resource = 'account/1') =>
       at.transaction((tx) => fence(tx, { resource, token, holder }))
 
     it('accepts tokens that do not decrease, and refuses lower ones', async () => {
-      await present(scene.store, 5n)
-      await present(scene.store, 5n)
-      await present(scene.other, 7n, 'b')
-      const error = await present(scene.store, 6n).catch((e) => e)
+      await present(fixture.store, 5n)
+      await present(fixture.store, 5n)
+      await present(fixture.other, 7n, 'b')
+      const error = await present(fixture.store, 6n).catch((e) => e)
       expect(error).toMatchObject({
         code: 'STALE_FENCE',
         outcome: 'not-applied',
         details: { resource: 'account/1', presented: 6n, current: 7n },
       })
-      await present(scene.store, 1n, 'a', 'account/2')
+      await present(fixture.store, 1n, 'a', 'account/2')
     })
 
     it('refuses an equal token from another holder', async () => {
-      await present(scene.store, 5n, 'a')
-      expect(await codeOf(present(scene.other, 5n, 'b'))).toBe('STALE_FENCE')
-      await present(scene.store, 5n, 'a')
+      await present(fixture.store, 5n, 'a')
+      expect(await codeOf(present(fixture.other, 5n, 'b'))).toBe('STALE_FENCE')
+      await present(fixture.store, 5n, 'a')
     })
 
     it('ignores a token whose transaction was rolled back', async () => {
-      const failed = scene.store.transaction(async (tx) => {
+      const failed = fixture.store.transaction(async (tx) => {
         await fence(tx, { resource: 'account/1', token: 9n, holder: 'a' })
         throw new Error('undo')
       })
       await failed.catch(() => {})
-      await present(scene.other, 3n, 'b')
+      await present(fixture.other, 3n, 'b')
     })
 
     it('distinguishes consecutive tokens above 2^53', async () => {
-      await present(scene.store, 2n ** 53n + 1n)
-      expect(await codeOf(present(scene.store, 2n ** 53n))).toBe('STALE_FENCE')
-      await present(scene.store, 2n ** 63n - 1n)
-      expect(await codeOf(present(scene.store, 2n ** 63n))).toBe('CONFIG_INVALID')
-      expect(await codeOf(present(scene.store, -1n))).toBe('CONFIG_INVALID')
+      await present(fixture.store, 2n ** 53n + 1n)
+      expect(await codeOf(present(fixture.store, 2n ** 53n))).toBe('STALE_FENCE')
+      await present(fixture.store, 2n ** 63n - 1n)
+      expect(await codeOf(present(fixture.store, 2n ** 63n))).toBe('CONFIG_INVALID')
+      expect(await codeOf(present(fixture.store, -1n))).toBe('CONFIG_INVALID')
     })
 
     it('blocks a stale holder until the next holder commits, and then refuses it', async () => {
-      await present(scene.store, 1n)
+      await present(fixture.store, 1n)
       let stale: Promise<unknown> | undefined
       const order: string[] = []
-      await scene.store.transaction(async (tx) => {
+      await fixture.store.transaction(async (tx) => {
         await fence(tx, { resource: 'account/1', token: 2n, holder: 'b' })
-        stale = codeOf(present(scene.other, 1n)).finally(() => order.push('refused'))
-        await scene.store.clock.sleep(100) // an unblocked call would finish in this time
+        stale = codeOf(present(fixture.other, 1n)).finally(() => order.push('refused'))
+        await fixture.store.clock.sleep(100) // an unblocked call would finish in this time
         order.push('committing')
       })
       expect(await stale).toBe('STALE_FENCE')
@@ -60,7 +60,7 @@ export function describeFence({ describe, it, expect }: TestKit, scene: BaseUnde
     })
 
     it('in a race the accepted tokens never decrease', async () => {
-      await scene.store.execute('create table accepted (seq integer primary key, token bigint not null)')
+      await fixture.store.execute('create table accepted (seq integer primary key, token bigint not null)')
       let seq = 0
       const write = (at: Store, token: bigint) =>
         at.transaction(async (tx) => {
@@ -68,8 +68,8 @@ export function describeFence({ describe, it, expect }: TestKit, scene: BaseUnde
           await tx.execute(sql`insert into accepted (seq, token) values (${++seq}, ${token})`)
         })
       const tokens = Array.from({ length: 40 }, (_, i) => BigInt((i * 17) % 40))
-      await Promise.allSettled(tokens.map((token, i) => write(i % 2 ? scene.store : scene.other, token)))
-      const rows = await scene.store.query<{ token: unknown }>('select token from accepted order by seq')
+      await Promise.allSettled(tokens.map((token, i) => write(i % 2 ? fixture.store : fixture.other, token)))
+      const rows = await fixture.store.query<{ token: unknown }>('select token from accepted order by seq')
       const accepted = rows.map((row) => Number(row.token))
       expect(accepted).toEqual([...accepted].sort((a, b) => a - b))
       expect(accepted.at(-1)).toBe(39)

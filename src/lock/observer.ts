@@ -3,10 +3,10 @@
  * log. Requests and renewals are retried internally, so an election candidate could not otherwise report an
  * outage.
  */
-export interface Contact {
+export interface LockObserver {
   succeeded(): void
   failed(error: unknown): void
 }
 
-/** The private option of `acquire` that takes a `Contact`. */
-export const CONTACT = Symbol('contact')
+/** The private option of `acquire` that takes a `LockObserver`. */
+export const LOCK_OBSERVER = Symbol('lock observer')

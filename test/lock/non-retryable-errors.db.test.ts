@@ -29,12 +29,12 @@ async function expectNoRetry(
   code = 'LOCK_ENGINE_UNUSABLE',
 ): Promise<void> {
   await using locks = createLocks(engine)
-  const ask = vi.spyOn(engine, 'ask')
+  const enqueue = vi.spyOn(engine, 'enqueue')
   await expect(locks.acquire('job', { waitMs: 5_000 })).rejects.toMatchObject({
     code,
     message: expect.stringMatching(message),
   })
-  expect(ask).toHaveBeenCalledTimes(1)
+  expect(enqueue).toHaveBeenCalledTimes(1)
 }
 
 const installed = (name: string) =>

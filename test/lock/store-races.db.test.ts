@@ -71,15 +71,15 @@ const join = { wait: true }
  * Requests the lock. Returns the kind of the reply, and for a grant the rank of its token, as in `held 2`.
  */
 const take = async (engine: LockEngine, asked: LockRequest): Promise<string> => {
-  const answer = await engine.ask(asked, join)
+  const answer = await engine.enqueue(asked, join)
   if (answer.kind !== 'held') return answer.kind
   tokens.add(answer.token)
   return `held ${[...tokens].filter((token) => token <= answer.token).length}`
 }
 
-interface Meeting {
+interface Race {
   /** The operation of client `a`. It races with a new request (`theirs`) from client `b`. */
-  readonly what: (mine: LockRequest) => Promise<unknown>
+  readonly operation: (mine: LockRequest) => Promise<unknown>
   /** Prepares the lock before the race. */
   readonly before: (mine: LockRequest) => Promise<unknown>
   /**
@@ -96,10 +96,10 @@ const free = async (mine: LockRequest) => {
   await a.release(mine)
 }
 
-const meetings: Record<string, Meeting> = {
+const races: Record<string, Race> = {
   'another request for a free lock': {
     before: free,
-    what: (mine) => take(a, mine),
+    operation: (mine) => take(a, mine),
     first: ['held 2', 'waiting', ['mine', 'theirs']],
     second: ['waiting', 'held 2', ['theirs', 'mine']],
   },
@@ -108,43 +108,43 @@ const meetings: Record<string, Meeting> = {
       await take(a, request(name))
       await passTime(store, TTL_MS + 1)
     },
-    what: (mine) => take(a, mine),
+    operation: (mine) => take(a, mine),
     first: ['held 2', 'waiting', ['mine', 'theirs']],
     second: ['waiting', 'held 2', ['theirs', 'mine']],
   },
   'a release by the only holder': {
     before: hold,
-    what: (mine) => a.release(mine),
+    operation: (mine) => a.release(mine),
     first: [true, 'held 2', ['theirs']],
     second: [true, 'waiting', ['theirs']],
   },
   'a renewal by the only holder': {
     before: hold,
-    what: async (mine) => (await a.renew(mine)) !== undefined,
+    operation: async (mine) => (await a.renew(mine)) !== undefined,
     first: [true, 'waiting', ['mine', 'theirs']],
     second: [true, 'waiting', ['mine', 'theirs']],
   },
   'a repeated request by the only holder': {
     before: hold,
-    what: (mine) => take(a, mine),
+    operation: (mine) => take(a, mine),
     first: ['held 1', 'waiting', ['mine', 'theirs']],
     second: ['held 1', 'waiting', ['mine', 'theirs']],
   },
   'a release by force': {
     before: hold,
-    what: async () => (await a.expel(name)) !== undefined,
+    operation: async () => (await a.forceRelease(name)) !== undefined,
     first: [true, 'held 2', ['theirs']],
     second: [true, 'waiting', ['theirs']],
   },
 }
 
-describe.each(Object.entries(meetings))(
+describe.each(Object.entries(races))(
   'a new request races with %s',
-  (_, { before, what, first, second }) => {
+  (_, { before, operation, first, second }) => {
     it.each(['comes after it', 'comes before it'])('and %s', async (order) => {
       const [mine, theirs] = [request(name), request(name)]
       await before(mine)
-      const one = () => what(mine)
+      const one = () => operation(mine)
       const two = () => take(b, theirs)
       const after = order === 'comes after it'
       const answers = after ? await inOrder(one, two) : (await inOrder(two, one)).reverse()
@@ -171,7 +171,7 @@ it('grants a new lock to one of two concurrent requests and queues the other', a
   expect(await storedHolders(store, name)).toHaveLength(2)
 })
 
-it.each(['ask', 'renew'] as const)('%s reads the clock after its wait for the row', async (method) => {
+it.each(['enqueue', 'renew'] as const)('%s reads the clock after its wait for the row', async (method) => {
   const [mine, theirs] = [request(name), request(name)]
   await take(a, mine)
   await take(b, theirs)

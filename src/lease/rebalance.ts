@@ -1,5 +1,5 @@
 /** A snapshot of the members and lease holders of a scope, read by one member (`me`) in one statement. */
-export interface ShareView {
+export interface LeaseSnapshot {
   readonly me: string
   /** The live members, `me` included. */
   readonly members: readonly string[]
@@ -11,9 +11,9 @@ export interface ShareView {
   readonly leaving: ReadonlySet<string>
 }
 
-export interface ShareStep {
-  readonly take: readonly string[]
-  readonly giveUp: readonly string[]
+export interface RebalancePlan {
+  readonly acquire: readonly string[]
+  readonly release: readonly string[]
   /** True if `me` stays below its fair share until another member releases a lease. */
   readonly waiting: boolean
 }
@@ -29,7 +29,7 @@ export interface ShareStep {
  * Members with different snapshots may compete for a lease, but the store grants it to only one of them. They
  * may also release too many leases, which the next round corrects.
  */
-export function nextShare(view: ShareView): ShareStep {
+export function planRebalance(view: LeaseSnapshot): RebalancePlan {
   const { me, members, names, holders, leaving } = view
   const order = [...new Set(members)].sort()
   const free = names.filter((name) => !holders.has(name)).sort()
@@ -46,18 +46,18 @@ export function nextShare(view: ShareView): ShareStep {
   const count = (member: string): number => held.get(member) as number
   const add = (member: string, n: number): void => void held.set(member, count(member) + n)
 
-  const take: string[] = []
-  const give = (member: string, wanted: number): void => {
+  const acquire: string[] = []
+  const assign = (member: string, wanted: number): void => {
     const given = free.splice(0, Math.max(0, wanted))
     add(member, given.length)
-    if (member === me) take.push(...given)
+    if (member === me) acquire.push(...given)
   }
-  for (const member of order) give(member, least - count(member))
-  for (const member of order) give(member, most - count(member))
+  for (const member of order) assign(member, least - count(member))
+  for (const member of order) assign(member, most - count(member))
 
   // Members above `most` release their surplus. If members below `least` need more than that, members at
   // `most` release one lease each.
-  const before = mine.length + take.length
+  const before = mine.length + acquire.length
   let short = order.reduce((sum, member) => sum + Math.max(0, least - count(member)), 0) - leaving.size
   for (const member of order) {
     const surplus = Math.max(0, count(member) - most)
@@ -70,5 +70,5 @@ export function nextShare(view: ShareView): ShareStep {
     short -= 1
   }
   const surplus = before - count(me)
-  return { take, giveUp: mine.slice(mine.length - surplus), waiting: count(me) < least }
+  return { acquire, release: mine.slice(mine.length - surplus), waiting: count(me) < least }
 }

@@ -16,6 +16,6 @@ export function acquire(at: Store, owner: string, name = 'n', ttlMs = 60_000): P
 }
 
 /** Moves the expiry of every lease as if `ms` had passed on the store's clock. */
-export function pass(store: Store, ms: number): Promise<number> {
+export function passTime(store: Store, ms: number): Promise<number> {
   return store.execute(sql`update ${store.table('lease')} set until_ms = until_ms - ${ms}`)
 }

@@ -19,7 +19,7 @@ import { freshPool } from '../support/postgres.ts'
 import { describeWith, etcdServer, redisServer, type Server, zookeeperServer } from '../support/servers.ts'
 import { until } from '../support/wait.ts'
 
-interface Way {
+interface Backend {
   readonly name: string
   readonly server: Server
   /** Connects an engine to this address. `end` closes its client. */
@@ -34,7 +34,7 @@ afterEach(async () => {
 const address = (server: Server): string =>
   'url' in server ? server.url.replace(/^\w+:\/\//, '').replace(/^.*@/, '') : ''
 
-const ways: Way[] = [
+const backends: Backend[] = [
   {
     name: 'Redis',
     server: await redisServer(),
@@ -65,9 +65,9 @@ const TTL_MS = 2_000
 
 /** Opens one client through a proxy and one direct client. PostgreSQL gets a fresh test database. */
 async function throughProxy(
-  way: Way | 'PostgreSQL',
+  backend: Backend | 'PostgreSQL',
 ): Promise<{ locks: Locks; direct: Locks; proxy: TcpProxy }> {
-  if (way === 'PostgreSQL') {
+  if (backend === 'PostgreSQL') {
     const database = await freshPool()
     ends.push(() => database.drop())
     await migrate(postgres(database.pool), [lockTables])
@@ -80,11 +80,11 @@ async function throughProxy(
     ends.push(() => pool.end())
     return opened(createLocks(postgres(pool)), createLocks(postgres(database.pool)), proxy)
   }
-  const at = address(way.server)
+  const at = address(backend.server)
   const [host = '', port] = at.split(':')
   const proxy = await tcpProxy({ target: { host, port: Number(port) } })
   ends.push(() => proxy.close())
-  const [far, near] = [await way.connect(`${proxy.host}:${proxy.port}`), await way.connect(at)]
+  const [far, near] = [await backend.connect(`${proxy.host}:${proxy.port}`), await backend.connect(at)]
   ends.push(far.end, near.end)
   return opened(createLocks(far.engine), createLocks(near.engine), proxy)
 }
@@ -103,10 +103,10 @@ function opened(locks: Locks, direct: Locks, proxy: TcpProxy) {
 
 const bounds = { ttlMs: TTL_MS, waitMs: 20_000 }
 
-function describeLostAnswers(
+function describeLostReplies(
   name: string,
   open: () => ReturnType<typeof throughProxy>,
-  isOneQuestion: boolean,
+  acquiresInOneRequest: boolean,
 ): void {
   describe(name, () => {
     it('acquire retries after a lost reply and creates only one entry', async () => {
@@ -116,7 +116,7 @@ function describeLostAnswers(
       proxy.blackHole('down')
       const acquiring = locks.acquire(lockName, bounds)
       acquiring.catch(() => {}) // awaited below
-      if (isOneQuestion) {
+      if (acquiresInOneRequest) {
         await until(async () => (await direct.show(lockName)) !== undefined, {
           what: 'the engine to grant it',
         })
@@ -151,21 +151,21 @@ function describeLostAnswers(
       const { locks, direct, proxy } = await open()
       const lockName = `lost ${randomUUID()}`
       const lock = await locks.acquire(lockName, bounds)
-      const told = new Promise<unknown>((resolve) =>
+      const lost = new Promise<unknown>((resolve) =>
         lock.signal.addEventListener('abort', () => resolve(lock.signal.reason), { once: true }),
       )
-      let toldBefore = false
+      let lostFirst = false
       const next = direct.acquire(lockName, bounds).then((got) => {
-        toldBefore = lock.signal.aborted
+        lostFirst = lock.signal.aborted
         return got
       })
       next.catch(() => {}) // awaited below
       proxy.refuse()
       proxy.cut()
-      expect(await told).toMatchObject({ code: 'LOCK_LOST' })
+      expect(await lost).toMatchObject({ code: 'LOCK_LOST' })
       expect(lock.isHeld()).toBe(false)
       expect((await next).token > lock.token).toBe(true)
-      expect(toldBefore).toBe(true)
+      expect(lostFirst).toBe(true)
       await (await next).release()
     })
 
@@ -186,8 +186,8 @@ function describeLostAnswers(
   })
 }
 
-describeLostAnswers('PostgreSQL', () => throughProxy('PostgreSQL'), true)
-for (const way of ways)
-  describeWith(way.server, `${way.name}: lost answers`, () =>
-    describeLostAnswers(way.name, () => throughProxy(way), way.name === 'Redis'),
+describeLostReplies('PostgreSQL', () => throughProxy('PostgreSQL'), true)
+for (const backend of backends)
+  describeWith(backend.server, `${backend.name}: lost replies`, () =>
+    describeLostReplies(backend.name, () => throughProxy(backend), backend.name === 'Redis'),
   )

@@ -10,7 +10,7 @@ import type pg from 'pg'
 import Redlock from 'redlock'
 
 /** A lock implementation to measure. `hold` acquires the lock, runs `inside` and releases the lock. */
-export interface Way {
+export interface Implementation {
   readonly system: string
   /** False if the implementation cannot wait for a lock. It is then measured only without contention. */
   readonly waits: boolean
@@ -21,7 +21,7 @@ export interface Way {
 const TTL_MS = 30_000
 const WAIT_MS = 60_000
 
-function ours(system: string, engine: LockEngine, close: () => Promise<void>): Way {
+function ours(system: string, engine: LockEngine, close: () => Promise<void>): Implementation {
   const locks = createLocks(engine)
   return {
     system,
@@ -40,7 +40,7 @@ function ours(system: string, engine: LockEngine, close: () => Promise<void>): W
 
 const RELEASE = "if redis.call('get', KEYS[1]) == ARGV[1] then return redis.call('del', KEYS[1]) end return 0"
 
-export function redisWays(url: string): Way[] {
+export function redisImplementations(url: string): Implementation[] {
   const [mine, bare, other] = [new Redis(url), new Redis(url), new Redis(url)]
   const quit = (client: Redis) => async () => client.disconnect()
   bare.defineCommand('bareRelease', { numberOfKeys: 1, lua: RELEASE })
@@ -75,7 +75,7 @@ export function redisWays(url: string): Way[] {
   ]
 }
 
-export async function postgresWays(pool: pg.Pool): Promise<Way[]> {
+export async function postgresImplementations(pool: pg.Pool): Promise<Implementation[]> {
   const store = postgres(pool)
   await migrate(store, [lockTables])
   await pool.query(
@@ -116,7 +116,7 @@ export async function postgresWays(pool: pg.Pool): Promise<Way[]> {
   ]
 }
 
-export function etcdWays(url: string): Way[] {
+export function etcdImplementations(url: string): Implementation[] {
   const [mine, other] = [new Etcd3({ hosts: url }), new Etcd3({ hosts: url })]
   return [
     ours('holdfast', etcdLocks(mine), async () => mine.close()),
