@@ -15,9 +15,9 @@ const REPLICAS = [2, 4, 8, 16, 32, 64]
 const KEYS = 10
 
 /**
- * Records that all replicas have written, as they grow from 2 replicas to 64: bytes of one stored record, and merges per
- * second from the stored bytes of two diverged copies to the stored bytes of their merge, which is what a store that
- * receives a copy does. Each replica has counted once, or written every key of a map of ten once.
+ * Measures records that 2 to 64 replicas have written: the stored size, and merges per second. A merge decodes
+ * two diverged copies, merges them and encodes the result, as a store does when it receives a copy. Each
+ * replica has incremented the counter once, or has written each of the map's ten keys once.
  */
 export const bench: Bench = {
   withoutServer: true,
@@ -41,9 +41,9 @@ export const bench: Bench = {
 }
 
 interface Record {
-  /** Of the record that holds what all replicas wrote. */
+  /** The encoded size of the record after the writes of all replicas. */
   readonly bytes: number
-  /** Stored bytes of two copies in, stored bytes of the merge out. */
+  /** Decodes two copies, merges them and encodes the result. */
   readonly merge: () => unknown
 }
 
@@ -88,7 +88,7 @@ const WAYS: readonly Way[] = [
   ],
 ]
 
-/** The replicas write one after another, each on top of what it read; then two of them write apart. */
+/** All replicas but two write in sequence. The remaining two then write concurrently. */
 function ours<S>(kind: Mergeable<S>, replicas: number, write: (state: S, replica: string) => S): Record {
   const all = names(replicas)
   const base = all.slice(2).reduce(write, kind.empty)
@@ -110,7 +110,7 @@ function yjs(replicas: number, write: (doc: Y.Doc, i: number) => void): Record {
   let base = Y.encodeStateAsUpdate(new Y.Doc())
   for (let i = 2; i < replicas; i++) base = at(i, base)
   const [a, b] = [at(0, base), at(1, base)]
-  // through a document, as a service does that also reads the value; mergeUpdates alone keeps what was overwritten
+  // Merges in a document, like a service that also reads the value. mergeUpdates keeps overwritten values.
   const merge = () => {
     const doc = new Y.Doc()
     Y.applyUpdate(doc, a)

@@ -14,11 +14,11 @@ import {
   type VersionVector,
 } from './version-vector.ts'
 
-/** What each replica has counted. The same lattice as a version vector's, and the same code. */
+/** The count of each replica. It merges exactly like a version vector. */
 export type GrowCounter = VersionVector
 
 /**
- * The counter that only grows. Bounds: one entry per replica that ever counted; each at most 2^53 - 1.
+ * A grow-only counter (G-Counter). It stores one count of at most 2^53 - 1 per replica that has incremented it.
  * @see Shapiro et al. 2011, section 3.1.1
  */
 export const growCounter = ofStates(
@@ -29,7 +29,7 @@ export const growCounter = ofStates(
     compare: compareVectors,
     encode: encodeVector,
     decode: decodeVector,
-    /** @throws CONFIG_INVALID unless `by` is a whole number from 1, and when the replica's count would pass 2^53 - 1 */
+    /** @throws CONFIG_INVALID if `by` is not a positive integer, or the count would exceed 2^53 - 1 */
     increment(state: GrowCounter, replica: ReplicaId, by = 1): GrowCounter {
       checkReplica(replica)
       checkWhole('counter', 'by', by, 1)
@@ -37,11 +37,11 @@ export const growCounter = ofStates(
       if (!Number.isSafeInteger(count))
         throw new HoldfastError('CONFIG_INVALID', {
           subject: 'counter',
-          problems: [`the count of ${JSON.stringify(replica)} would pass 2^53 - 1`],
+          problems: [`the count of replica ${JSON.stringify(replica)} would exceed 2^53 - 1`],
         })
       return new Map(state).set(replica, count)
     },
-    /** The sum over all replicas. */
+    /** Returns the sum of the counts of all replicas. */
     total(state: GrowCounter): bigint {
       let sum = 0n
       for (const count of state.values()) sum += BigInt(count)
@@ -51,17 +51,17 @@ export const growCounter = ofStates(
   isVector,
 ) satisfies Mergeable<GrowCounter>
 
-/** Two counters that only grow: their difference goes up and down. */
+/** Two grow-only counters. The value is `ups` minus `downs`. */
 export interface UpDownCounter {
   readonly ups: GrowCounter
   readonly downs: GrowCounter
 }
 
 /**
- * The counter that goes up and down. It has no lower bound that holds everywhere at once: two replicas may each spend
- * the last one. Stock and money need a store that decides.
+ * A counter that can be incremented and decremented. It cannot enforce a minimum, because two replicas can
+ * both spend the last unit. Keep stock and money in a single store instead.
  *
- * Bounds: two entries per replica that ever counted.
+ * Size: two counts per replica that has changed the counter.
  * @see Shapiro et al. 2011, section 3.1.2 (PN-Counter)
  */
 export const upDownCounter = ofStates(
@@ -79,7 +79,10 @@ export const upDownCounter = ofStates(
       const { ups, downs } = readMembers('up-down-counter', json, ['ups', 'downs'])
       return { ups: decodeVector(ups), downs: decodeVector(downs) }
     },
-    /** Adds `by`, which may be negative. @throws CONFIG_INVALID unless it is a whole number other than 0, and past 2^53 - 1 */
+    /**
+     * Adds `by`, which may be negative.
+     * @throws CONFIG_INVALID if `by` is 0 or not an integer, or the count would exceed 2^53 - 1
+     */
     add(state: UpDownCounter, replica: ReplicaId, by: number): UpDownCounter {
       checkWhole('counter', 'by', by, -Number.MAX_SAFE_INTEGER)
       return by < 0

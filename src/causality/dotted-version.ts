@@ -10,10 +10,10 @@ import {
 } from './version-vector.ts'
 
 /**
- * One version of a value: the event that wrote it, and what its writer had seen.
+ * A dotted version vector: the id of one write (`dot`) and the writes that its writer had seen (`past`).
  *
- * A dotted version vector. Where a version vector of servers makes two clients that write through one server look like
- * one after the other, the dot stands apart from what had been seen, so the two versions stay concurrent.
+ * If two clients write concurrently through one server, a plain version vector makes their writes look
+ * sequential. Keeping the dot separate from the past shows that they are concurrent.
  * @see Preguiça, Baquero, Almeida, Fonte, Gonçalves 2010, Dotted Version Vectors
  */
 export interface DottedVersion {
@@ -22,8 +22,9 @@ export interface DottedVersion {
 }
 
 /**
- * The version that `replica` writes for someone who had seen `past`; `known` is all that the replica has seen, so that
- * the dot is new. @throws CONFIG_INVALID for a bad name
+ * Returns the version of a new write at `replica`. `past` is the client's context. `known` is the replica's
+ * context, which is needed to choose an unused dot.
+ * @throws CONFIG_INVALID if the replica name is invalid
  */
 export function dottedVersion(
   replica: ReplicaId,
@@ -35,7 +36,7 @@ export function dottedVersion(
   return { dot: nextDot(known, replica), past }
 }
 
-/** What `a` is to `b`: one comparison each way, however many replicas there are. */
+/** Returns the order of `a` relative to `b`, in constant time. */
 export function compareVersions(a: DottedVersion, b: DottedVersion): CausalOrder {
   checkArguments('compareVersions', isVersion(a), isVersion(b))
   if (a.dot.replica === b.dot.replica && a.dot.count === b.dot.count) return 'equal'
@@ -47,6 +48,6 @@ function isVersion(value: unknown): Check {
   const { dot, past } = (value ?? {}) as Partial<DottedVersion>
   return (
     (typeof dot === 'object' && past instanceof Map) ||
-    `a version is what dottedVersion gives, got ${show(value)}`
+    `version must be a result of dottedVersion(), got ${show(value)}`
   )
 }

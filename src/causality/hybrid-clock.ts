@@ -17,15 +17,18 @@ export type HybridClockOptions = v.InferInput<typeof HybridClockOptions>
 
 /** Returns increasing stamps, even if the machine's clock goes back. */
 export interface HybridClock {
-  /** The stamp of an event here: above every stamp given or seen before. @throws CONFIG_INVALID in the year 10889 */
+  /**
+   * Returns a stamp for a local event. It exceeds every stamp that this clock has returned or observed.
+   * @throws CONFIG_INVALID if the time exceeds 2^48 - 1 ms (the year 10889)
+   */
   tick(): Stamp
   /**
-   * Records a stamp of another replica, so that later stamps of this clock exceed it.
-   * @throws CLOCK_DRIFT if it is more than `driftMaxMs` ahead, PAYLOAD_INVALID if it is malformed; the clock is
-   * unchanged
+   * Records a stamp of another replica, so that later stamps of this clock exceed it. An error leaves the
+   * clock unchanged.
+   * @throws CLOCK_DRIFT if the stamp is more than `driftMaxMs` ahead; PAYLOAD_INVALID if it is malformed
    */
   observe(remote: Stamp): void
-  /** The latest stamp given or seen. Store it with what it stamped. */
+  /** The latest stamp that was returned or observed. Store it together with the stamped value. */
   readonly last: Stamp
 }
 
@@ -50,7 +53,10 @@ export function hybridClock(options: HybridClockOptions): HybridClock {
   }
 }
 
-/** The next stamp of the same replica when the wall clock says `nowMs`. Pure. @throws CONFIG_INVALID after 2^48 - 1 ms */
+/**
+ * Returns the stamp that follows `last` at the wall-clock time `nowMs`.
+ * @throws CONFIG_INVALID if the time exceeds 2^48 - 1 ms
+ */
 export function nextStamp(last: Stamp, nowMs: number): Stamp {
   assertStamp(last)
   checkArguments('nextStamp', Number.isFinite(nowMs) || `nowMs must be a number, got ${show(nowMs)}`)
@@ -58,11 +64,11 @@ export function nextStamp(last: Stamp, nowMs: number): Stamp {
   const wallMs = Math.floor(nowMs)
   if (wallMs > last.wallMs) return checked({ wallMs, logical: 0, replica })
   if (last.logical < LOGICAL_MAX) return { wallMs: last.wallMs, logical: last.logical + 1, replica }
-  // more than 65,536 events in a millisecond: borrow from the next one
+  // After 65,536 events in one millisecond, continue in the next millisecond.
   return checked({ wallMs: last.wallMs + 1, logical: 0, replica })
 }
 
-/** Accepting a stamp from the far future would move all later stamps there. @throws CLOCK_DRIFT */
+/** Refuses a stamp from the far future, because all later stamps would have to exceed it. */
 export function checkDrift(
   { wallMs, replica }: Stamp,
   { nowMs, driftMaxMs }: { readonly nowMs: number; readonly driftMaxMs: number },
@@ -79,7 +85,7 @@ function checked(stamp: Stamp): Stamp {
   if (!(stamp.wallMs <= WALL_MS_MAX))
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'hybridClock',
-      problems: ['the clock is past 2^48 - 1 ms'],
+      problems: ['the time exceeds the maximum of 2^48 - 1 ms'],
     })
   return stamp
 }

@@ -1,9 +1,7 @@
-// Which of two writes saw the other.
+// Version vectors, hybrid logical clocks, and conflict-free replicated data types (CRDTs).
 
-// Values that merge.
 export { type GrowCounter, growCounter, type UpDownCounter, upDownCounter } from './counters.ts'
 export { compareVersions, type DottedVersion, dottedVersion } from './dotted-version.ts'
-// Time that follows cause.
 export {
   type HybridClock,
   type HybridClockOptions,

@@ -4,19 +4,23 @@ import { readMembers } from './read.ts'
 import { assertStamp, compareStamps, decodeStamp, encodeStamp, type Stamp } from './stamp.ts'
 import { plainValue } from './value.ts'
 
-/** A value and the instant of its write; null when never written. */
+/** A value and the stamp of its write, or null if the register was never written. */
 export type LastWriterWins<T> = { readonly stamp: Stamp; readonly value: T } | null
 
 export interface LastWriterWinsKind<T> extends Mergeable<LastWriterWins<T>> {
-  /** Writes `value` unless the state holds a later one. @throws PAYLOAD_INVALID for what JSON does not hold, above 1 MiB, and for what is no stamp */
+  /**
+   * Writes `value`, unless the state holds a later write.
+   * @throws PAYLOAD_INVALID if the value is not JSON or exceeds 1 MiB, or if the stamp is malformed
+   */
   write(state: LastWriterWins<T>, stamp: Stamp, value: T): LastWriterWins<T>
 }
 
 /**
- * The register whose latest write wins. Every concurrent write but one is lost, silently: for values of which only the
- * newest matters (a position, a status), not for sums or sets.
+ * Creates a register in which the latest write wins. Other concurrent writes are lost silently. Use it if
+ * only the newest value matters (a position, a status), not for sums or sets.
  *
- * The order is total: stamp, then, where a name was used twice, the canonical text of the value. Bounds: one stamp.
+ * Writes are ordered by stamp. Stamps can be equal if two writers use the same replica name. The canonical
+ * JSON of the values then breaks the tie.
  * @see Shapiro et al. 2011, section 3.2.1
  */
 export function lastWriterWins<T>(): LastWriterWinsKind<T> {
@@ -51,5 +55,6 @@ function compareWrites<T>(a: LastWriterWins<T>, b: LastWriterWins<T>): -1 | 0 | 
   const byStamp = compareStamps(a.stamp, b.stamp)
   if (byStamp !== 0) return byStamp
   const [x, y] = [canonicalJson(a.value), canonicalJson(b.value)]
-  return x === y ? 0 : x < y ? -1 : 1
+  if (x === y) return 0
+  return x < y ? -1 : 1
 }

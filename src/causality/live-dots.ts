@@ -1,3 +1,16 @@
+/**
+ * The merge rule shared by the multi-value register, the observed-remove set and map, and replicated records.
+ *
+ * Suppose that replica A holds a value and replica B does not. Either B has not received the value yet, or B
+ * has removed it. A union would restore removed values, and an intersection would lose new values.
+ *
+ * To distinguish the two cases, each write has a unique id, its *dot*. A state consists of a *context* (the
+ * version vector of all dots that it has seen) and the *live* dots, whose values it still holds. A dot that is
+ * in the context but not live was replaced or removed, so no tombstone is needed.
+ *
+ * Invariants: the context includes every live dot, and a dot is never used for two writes.
+ * @see Almeida, Shoker, Baquero 2018, Delta State Replicated Data Types, section 7 (causal delta states)
+ */
 import { isName } from '../core/index.ts'
 import { malformedState, readTuples } from './read.ts'
 import { type Dot, includesDot, type VersionVector } from './version-vector.ts'
@@ -7,15 +20,12 @@ export interface Dotted<V> extends Dot {
   readonly value: V
 }
 
-/** What is alive: in the order of replica and count, no dot twice. */
+/** The values that have not been replaced or removed, sorted by replica and count. Each dot occurs once. */
 export type LiveDots<V> = readonly Dotted<V>[]
 
 /**
- * The one rule by which dotted states merge: a dot lives if both sides hold it, or if the side without it has not seen
- * it. A side that has seen a dot and does not hold it has replaced or removed its value.
- *
- * Bounds: one pass over both lists. Commutative, associative and idempotent for states that come from one another.
- * @see Almeida, Shoker, Baquero 2018, Delta State Replicated Data Types, section 7 (causal delta states)
+ * Keeps a dot if both sides hold it, or if one side holds it and the other side has not seen it yet. Makes
+ * one pass over both lists.
  */
 export function mergeDots<V>(
   a: LiveDots<V>,
@@ -38,7 +48,7 @@ export function mergeDots<V>(
   return alive
 }
 
-/** The dots that are not in `seen`: what a write or a removal by someone who had seen that much leaves. */
+/** Returns the dots that are not in `seen`. These dots survive a write or removal with that context. */
 export function withoutDots<V>(alive: LiveDots<V>, seen: VersionVector): LiveDots<V> {
   return alive.filter((dot) => !includesDot(seen, dot))
 }
@@ -51,7 +61,7 @@ export function encodeDots<V>(alive: LiveDots<V>, encode: (value: V) => unknown)
   return alive.map(({ replica, count, value }) => [replica, count, encode(value)])
 }
 
-/** @throws PAYLOAD_INVALID unless each dot is in `seen`, in order and once */
+/** @throws PAYLOAD_INVALID unless the dots are sorted, unique and included in `seen` */
 export function decodeDots<V>(
   subject: string,
   json: unknown,
@@ -64,13 +74,13 @@ export function decodeDots<V>(
     const named = isName('replica', replica)
     if (named !== true) throw malformedState(subject, `${path}[${i}][0]`, named)
     if (!Number.isSafeInteger(count) || (count as number) < 1)
-      throw malformedState(subject, `${path}[${i}][1]`, 'a count is a whole number from 1 to 2^53 - 1')
+      throw malformedState(subject, `${path}[${i}][1]`, 'count must be a whole number from 1 to 2^53 - 1')
     const dot = { replica: replica as string, count: count as number, value: decode(value) }
     if (!includesDot(seen, dot))
-      throw malformedState(subject, `${path}[${i}]`, 'the context has not seen this dot')
+      throw malformedState(subject, `${path}[${i}]`, 'the context does not include this dot')
     const last = dots.at(-1)
     if (last !== undefined && compareDots(last, dot) >= 0)
-      throw malformedState(subject, `${path}[${i}]`, 'dots must be in order, each once')
+      throw malformedState(subject, `${path}[${i}]`, 'dots must be sorted and unique')
     dots.push(dot)
   }
   return dots

@@ -7,33 +7,32 @@ import type { CausalOrder } from './order.ts'
 /**
  * A kind of value whose states can be merged in any order, any number of times, with the same result.
  *
- * States are immutable. `merge` must be commutative, associative and idempotent, `empty` its identity; the law kit of
- * `holdfast/testing` looks for a counter-example.
+ * States are immutable. `merge` must be commutative, associative and idempotent, and `empty` must be its
+ * identity. `assertMergeLaws` of `holdfast/testing` searches for a counterexample.
  * @see Shapiro, Preguiça, Baquero, Zawirski 2011, Conflict-free Replicated Data Types
  */
 export interface Mergeable<S> {
-  /** For messages and stored records: what a state of one kind must not be read as. */
+  /** The name of this kind of value. It appears in error messages and in the conflict log. */
   readonly kind: string
   readonly empty: S
-  /** The least state that contains both. May be one of its arguments; changes neither. */
+  /** Returns the smallest state that contains both arguments. May return an argument, but never changes one. */
   merge(a: S, b: S): S
-  /** What `a` is to `b`, where the kind can tell: 'before' exactly when merging `a` into `b` gives `b`. */
+  /** Returns the order of `a` relative to `b`. 'before' means that they differ and their merge equals `b`. */
   compare?(a: S, b: S): CausalOrder
-  /** A JSON value; equal states have equal `canonicalJson`. */
+  /** Returns the state as a JSON value. Equal states must have equal canonical JSON. */
   encode(state: S): unknown
-  /** @throws PAYLOAD_INVALID for anything that `encode` does not give */
+  /** @throws PAYLOAD_INVALID if `json` is not a valid result of `encode` */
   decode(json: unknown): S
 }
 
-/** A kind of value that merges, ours or the caller's. */
+/** Checks that an argument is a built-in or custom `Mergeable`. */
 export function isKind(name: string, kind: unknown): Check {
-  return hasMethods(name, kind, 'a kind that merges, as growCounter or mergeable(…)', 'merge', 'encode')
+  return hasMethods(name, kind, 'a Mergeable such as growCounter or mergeable(…)', 'merge', 'encode')
 }
 
 /**
- * The kind with its states checked at the door: `merge` and `compare` take two, every other method but `decode` begins
- * with one. Callers without types may hand in what another kind made, or nothing.
- * @throws CONFIG_INVALID
+ * Wraps the methods of `kind` so that they throw CONFIG_INVALID if a JavaScript caller passes an invalid
+ * state. `merge` and `compare` take two states. All other methods except `decode` take a state first.
  */
 export function ofStates<S, Kind extends Mergeable<S>>(
   kind: Kind & Mergeable<S>,
@@ -48,7 +47,7 @@ export function ofStates<S, Kind extends Mergeable<S>>(
       throw new HoldfastError('CONFIG_INVALID', {
         subject: `${kind.kind}.${name}`,
         problems: [
-          `the state must be of this kind, as .empty, .decode and its other methods give it, got ${show(given[wrong])}`,
+          `the state must come from .empty or from a method of the same kind, got ${show(given[wrong])}`,
         ],
       })
     }
@@ -59,21 +58,21 @@ export function ofStates<S, Kind extends Mergeable<S>>(
   return Object.freeze(Object.fromEntries(members))
 }
 
-/** True when the two states are the same, whatever the order in which they hold their parts. */
+/** Returns whether two states are equal, by comparing their canonical JSON. */
 export function sameState<S>(kind: Mergeable<S>, a: S, b: S): boolean {
   checkArguments('sameState', isKind('kind', kind))
   return a === b || canonicalJson(kind.encode(a)) === canonicalJson(kind.encode(b))
 }
 
-/** What a custom kind has to bring. */
+/** The definition of a custom `Mergeable`. */
 export interface MergeableOptions<S> {
   readonly kind: string
   readonly empty: S
   readonly merge: (a: S, b: S) => S
   readonly compare?: (a: S, b: S) => CausalOrder
-  /** Default: the state is JSON and goes as it is. */
+  /** By default the state is stored unchanged, so it must be a JSON value. */
   readonly encode?: (state: S) => unknown
-  /** Default: any JSON is taken. Check what comes from outside. */
+  /** By default any JSON value is accepted. Pass a function that validates states from untrusted sources. */
   readonly decode?: (json: unknown) => S
 }
 
@@ -93,8 +92,9 @@ const MergeableSchema = v.object(
 )
 
 /**
- * A kind of your own, such as the larger of two numbers or the union of two lists. Run its laws before you store it.
- * @throws CONFIG_INVALID when a part is missing
+ * Defines a custom `Mergeable`, such as the maximum of numbers or the union of lists. Test it with
+ * `assertMergeLaws` before you store its states.
+ * @throws CONFIG_INVALID if an option is missing or invalid
  */
 export function mergeable<S>(options: MergeableOptions<S>): Mergeable<S> {
   resolveOptions('mergeable', MergeableSchema, options)
@@ -109,11 +109,11 @@ export function mergeable<S>(options: MergeableOptions<S>): Mergeable<S> {
   })
 }
 
-/** A whole number within what JSON carries. @throws CONFIG_INVALID */
+/** @throws CONFIG_INVALID unless `value` is a safe integer of at least `min` */
 export function checkWhole(subject: string, name: string, value: unknown, min: number): void {
   if (!Number.isSafeInteger(value) || (value as number) < min)
     throw new HoldfastError('CONFIG_INVALID', {
-      subject: subject,
+      subject,
       problems: [`${name} must be a whole number from ${min} to 2^53 - 1, got ${show(value)}`],
     })
 }

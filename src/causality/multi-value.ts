@@ -17,8 +17,8 @@ import {
 } from './version-vector.ts'
 
 /**
- * All values that no other write has replaced, and what has been seen. More than one value: they are siblings, written
- * by people who had not seen each other's.
+ * The values that no write has replaced, and the context of all known writes. If there are several values,
+ * they were written concurrently and are called siblings.
  */
 export interface MultiValue<T> {
   readonly context: VersionVector
@@ -27,21 +27,22 @@ export interface MultiValue<T> {
 
 export interface MultiValueKind<T> extends Mergeable<MultiValue<T>> {
   /**
-   * Writes a value for someone who had seen `past` (default: all of this state). It replaces exactly the siblings in
-   * `past`; those that the writer had not seen stay beside it.
-   * @throws CONFIG_INVALID for a bad name; PAYLOAD_INVALID for what JSON does not hold and above 1 MiB
+   * Writes a value. `past` is the writer's context (default: the context of `state`). The write replaces the
+   * siblings that `past` includes, and keeps the other siblings.
+   * @throws CONFIG_INVALID for an invalid replica name; PAYLOAD_INVALID if the value is not JSON or over 1 MiB
    */
   write(state: MultiValue<T>, replica: ReplicaId, value: T, past?: VersionVector): MultiValue<T>
-  /** Takes away the siblings in `past` (default: all). A removal is an event, too: what it leaves is its count. */
+  /** Removes the siblings that `past` includes (default: all). The removal counts as an event in the context. */
   clear(state: MultiValue<T>, replica: ReplicaId, past?: VersionVector): MultiValue<T>
-  /** The siblings, in the order of their dots; empty when never written or cleared. */
+  /** Returns the siblings in the order of their dots. A new or cleared register has no siblings. */
   values(state: MultiValue<T>): readonly T[]
 }
 
 /**
  * The multi-value register: keeps every concurrent write and lets the reader decide.
  *
- * Bounds: (siblings) + (replicas that ever wrote). A writer that never says what it has seen makes one sibling per write.
+ * Size: one entry per sibling and one count per replica that has written. Each write with an empty `past`
+ * adds a sibling.
  * @see Almeida, Baquero, Gonçalves, Preguiça, Fonte 2014, Scalable and Accurate Causality Tracking for Eventually
  * Consistent Stores (dotted version vector sets)
  */
@@ -52,7 +53,7 @@ export function multiValue<T>(): MultiValueKind<T> {
     merge: mergeMultiValues,
     compare: (a, b) => compareVectors(a.context, b.context),
     write(state, replica, value, past = state.context) {
-      // the writer may have seen what has not come here yet, of this replica's own name too: the dot must be new in both
+      // `past` may include writes that `state` lacks, even from this replica. The dot must be new to both.
       const context = mergeVectors(state.context, past)
       const dot = nextDot(context, replica)
       return {

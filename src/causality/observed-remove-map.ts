@@ -18,7 +18,7 @@ import {
   withDot,
 } from './version-vector.ts'
 
-/** Keys with what is alive under each, and what the whole map has seen. No key is without a live dot. */
+/** The live dots of each key, and one context for the whole map. Every key has at least one live dot. */
 export interface ObservedRemoveMap<S> {
   readonly context: VersionVector
   readonly entries: ReadonlyMap<string, LiveDots<S>>
@@ -26,8 +26,9 @@ export interface ObservedRemoveMap<S> {
 
 export interface ObservedRemoveMapKind<S> extends Mergeable<ObservedRemoveMap<S>> {
   /**
-   * Changes the value of `key`, made from the kind's empty state where there was none.
-   * @throws CONFIG_INVALID for a bad replica; PAYLOAD_INVALID for a key that is empty, longer than 1,000 characters or no text
+   * Applies `change` to the value of `key`, or to the empty state if the key does not exist.
+   * @throws CONFIG_INVALID if the replica name is invalid
+   * @throws PAYLOAD_INVALID unless the key is a string of 1 to 1,000 characters
    */
   update(
     state: ObservedRemoveMap<S>,
@@ -35,21 +36,23 @@ export interface ObservedRemoveMapKind<S> extends Mergeable<ObservedRemoveMap<S>
     key: string,
     change: (value: S) => S,
   ): ObservedRemoveMap<S>
-  /** Takes the key away as this state has seen it. The same state where there is no such key. */
+  /** Removes the key. A concurrent update survives the removal. Returns `state` if the key does not exist. */
   remove(state: ObservedRemoveMap<S>, replica: ReplicaId, key: string): ObservedRemoveMap<S>
-  /** The merged value, or undefined. */
+  /** Returns the merge of the key's values, or undefined if the key does not exist. */
   get(state: ObservedRemoveMap<S>, key: string): S | undefined
-  /** In no order that means anything. */
+  /** Returns the keys in no particular order. */
   keys(state: ObservedRemoveMap<S>): readonly string[]
 }
 
 /**
- * The observed-remove map of values that merge: a removal takes away what it has seen, and an update that it has not
- * seen wins over it, whole.
+ * Creates an observed-remove map whose values are `Mergeable`. If an update and a removal of a key are
+ * concurrent, the key keeps the complete updated value.
  *
- * Bounds: (keys) × (concurrent updates of a key, usually 1) + (replicas that ever wrote); nothing for removed keys. Each
- * operation copies the map. A counter that was removed and made again while another replica counted on shows, for each
- * replica, the larger of its two counts.
+ * Size: one value per key and concurrent update, and one count per replica that has written. Removed keys use
+ * no space. Each change copies the map.
+ *
+ * If one replica removes and recreates a counter while another replica updates it, the merge keeps the
+ * larger of each replica's two counts, not their sum.
  * @see Almeida, Shoker, Baquero 2018, Delta State Replicated Data Types, section 7.4; Riak's maps
  */
 export function observedRemoveMap<S>(values: Mergeable<S>): ObservedRemoveMapKind<S> {
@@ -99,9 +102,9 @@ export function observedRemoveMap<S>(values: Mergeable<S>): ObservedRemoveMapKin
         const path = `$.entries[${i}]`
         const named = isName('key', key, KEY_LENGTH_MAX)
         if (named !== true) throw malformedState(kind, path, named)
-        if (entries.has(key as string)) throw malformedState(kind, path, 'the key is there twice')
+        if (entries.has(key as string)) throw malformedState(kind, path, 'duplicate key')
         const alive = decodeDots(kind, dots, context, values.decode, path)
-        if (alive.length === 0) throw malformedState(kind, path, 'a key without a live dot')
+        if (alive.length === 0) throw malformedState(kind, path, 'the key must have at least one dot')
         entries.set(key as string, alive)
       }
       return { context, entries }

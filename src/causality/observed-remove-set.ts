@@ -5,24 +5,26 @@ import { malformedState } from './read.ts'
 import { plainValue } from './value.ts'
 import type { ReplicaId } from './version-vector.ts'
 
-/** The elements, each under its canonical JSON. */
+/** A map from the canonical JSON of each element to the element. */
 export type ObservedRemoveSet<T> = ObservedRemoveMap<T>
 
 export interface ObservedRemoveSetKind<T> extends Mergeable<ObservedRemoveSet<T>> {
-  /** @throws CONFIG_INVALID for a bad replica; PAYLOAD_INVALID for what JSON does not hold, and above 1,000 characters */
+  /**
+   * @throws CONFIG_INVALID if the replica name is invalid
+   * @throws PAYLOAD_INVALID if the element is not JSON, or its JSON exceeds 1,000 characters
+   */
   add(state: ObservedRemoveSet<T>, replica: ReplicaId, element: T): ObservedRemoveSet<T>
-  /** Takes the element away as this state has seen it. The same state where it is not there. */
+  /** Removes the element. A concurrent addition survives. Returns `state` if the element is not in the set. */
   remove(state: ObservedRemoveSet<T>, replica: ReplicaId, element: T): ObservedRemoveSet<T>
   has(state: ObservedRemoveSet<T>, element: T): boolean
-  /** In no order that means anything. */
+  /** Returns the elements in no particular order. */
   elements(state: ObservedRemoveSet<T>): readonly T[]
 }
 
 /**
- * The observed-remove set: of an addition and a removal that had not seen each other, the addition stands.
+ * Creates an observed-remove set. If an addition and a removal of an element are concurrent, the addition wins.
  *
- * Shape: elements are JSON and equal when their canonical texts are. Bounds: those of the observed-remove map; removed
- * elements take no room.
+ * Elements are JSON values and are compared by their canonical JSON. Removed elements use no space.
  * @see Shapiro et al. 2011, section 4.2; Bieniusa et al. 2012, An Optimized Conflict-free Replicated Set
  */
 export function observedRemoveSet<T>(): ObservedRemoveSetKind<T> {
@@ -37,7 +39,7 @@ export function observedRemoveSet<T>(): ObservedRemoveSetKind<T> {
       const state = map.decode(json)
       for (const [key, alive] of state.entries)
         if (alive.some((dot) => canonicalJson(dot.value) !== key))
-          throw malformedState('observed-remove-set', '$.entries', 'an element is under the text of another')
+          throw malformedState('observed-remove-set', '$.entries', 'an element does not match its key')
       return state
     },
     add(state, replica, element) {
@@ -50,7 +52,7 @@ export function observedRemoveSet<T>(): ObservedRemoveSetKind<T> {
   }
 }
 
-/** Two live dots of one key hold the same element, so there is nothing to choose. */
+/** All live dots of a key hold the same element, so `merge` can return either argument. */
 const ELEMENT: Mergeable<unknown> = {
   kind: 'element',
   empty: null,

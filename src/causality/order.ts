@@ -1,13 +1,13 @@
-/** How two versions relate: what `a` is to `b`. Concurrent: neither has seen all that the other has. */
+/** The order of one version relative to another. `concurrent`: each has seen a write that the other has not. */
 export type CausalOrder = 'before' | 'after' | 'equal' | 'concurrent'
 
-/** The order of `a` to `b` when it is known which of them has something that the other lacks. */
+/** Returns the order of `a` relative to `b`. `aHasMore` means that `a` has seen an event that `b` has not. */
 export function orderOf(aHasMore: boolean, bHasMore: boolean): CausalOrder {
   if (aHasMore) return bHasMore ? 'concurrent' : 'after'
   return bHasMore ? 'before' : 'equal'
 }
 
-/** Puts the orders of two halves of a state together: a counter's ups and downs, say. */
+/** Combines the orders of two parts of a state, such as a counter's increments and decrements. */
 export function bothOrders(x: CausalOrder, y: CausalOrder): CausalOrder {
   if (x === 'equal' || x === y) return y
   return y === 'equal' ? x : 'concurrent'

@@ -1,29 +1,29 @@
 import { HoldfastError } from '../core/errors.ts'
 
-/** What a state from outside is not, with the place. */
+/** Returns the error for an encoded state that is invalid at the JSON path `path`. */
 export function malformedState(
   subject: string,
   path: string,
   message: string,
 ): HoldfastError<'PAYLOAD_INVALID'> {
-  return new HoldfastError('PAYLOAD_INVALID', { subject: subject, issues: [{ path, message }] })
+  return new HoldfastError('PAYLOAD_INVALID', { subject, issues: [{ path, message }] })
 }
 
-/** A list of `width`-tuples. @throws PAYLOAD_INVALID */
+/** @throws PAYLOAD_INVALID unless `json` is an array of arrays with `width` items each */
 export function readTuples(subject: string, json: unknown, width: number, path = '$'): unknown[][] {
   if (!Array.isArray(json)) throw malformedState(subject, path, 'must be a list')
   for (const [i, tuple] of json.entries())
     if (!Array.isArray(tuple) || tuple.length !== width)
-      throw malformedState(subject, `${path}[${i}]`, `must be a list of ${width}`)
+      throw malformedState(subject, `${path}[${i}]`, `must be a list of ${width} items`)
   return json
 }
 
-/** A list of pairs. @throws PAYLOAD_INVALID */
+/** @throws PAYLOAD_INVALID unless `json` is an array of pairs */
 export function readPairs(subject: string, json: unknown, path = '$'): [unknown, unknown][] {
   return readTuples(subject, json, 2, path) as [unknown, unknown][]
 }
 
-/** An object with exactly these members. @throws PAYLOAD_INVALID */
+/** @throws PAYLOAD_INVALID unless `json` is an object with exactly the fields in `names` */
 export function readMembers<Name extends string>(
   subject: string,
   json: unknown,
@@ -35,6 +35,6 @@ export function readMembers<Name extends string>(
   for (const name of names)
     if (!given.includes(name)) throw malformedState(subject, `$.${name}`, 'is missing')
   for (const name of given)
-    if (!names.includes(name as Name)) throw malformedState(subject, `$.${name}`, 'is not part of it')
+    if (!names.includes(name as Name)) throw malformedState(subject, `$.${name}`, 'is not a known field')
   return json as Record<Name, unknown>
 }

@@ -3,8 +3,8 @@ import { malformedState } from './read.ts'
 import type { ReplicaId } from './version-vector.ts'
 
 /**
- * An instant of a hybrid logical clock: near the wall clock, never before an instant that its replica had seen.
- * If one event can have caused another, its stamp is the smaller one; the reverse does not follow.
+ * A timestamp of a hybrid logical clock. It stays close to the wall clock, and exceeds every stamp that its
+ * replica had seen. A cause has a smaller stamp than its effect, but a smaller stamp does not prove a cause.
  * @see Kulkarni, Demirbas, Madappa, Avva, Leone 2014, Logical Physical Clocks
  */
 export interface Stamp {
@@ -18,7 +18,7 @@ export interface Stamp {
 export const WALL_MS_MAX = 2 ** 48 - 1
 export const LOGICAL_MAX = 0xffff
 
-/** Total: by time, then count, then the name of the replica. 0 only for the same stamp. */
+/** Orders stamps by `wallMs`, then `logical`, then `replica`. Returns 0 only for identical stamps. */
 export function compareStamps(a: Stamp, b: Stamp): -1 | 0 | 1 {
   assertStamp(a)
   assertStamp(b)
@@ -28,13 +28,16 @@ export function compareStamps(a: Stamp, b: Stamp): -1 | 0 | 1 {
   return 0
 }
 
-/** `0190a1b2c3d4-0007-berlin`: text that sorts as the stamps do, by code units. @throws PAYLOAD_INVALID for what is no stamp */
+/**
+ * Returns a string such as `0190a1b2c3d4-0007-berlin`. Sorting these strings by code unit sorts the stamps.
+ * @throws PAYLOAD_INVALID if the stamp is malformed
+ */
 export function encodeStamp(stamp: Stamp): string {
   assertStamp(stamp)
   return `${hex(stamp.wallMs, 12)}-${hex(stamp.logical, 4)}-${stamp.replica}`
 }
 
-/** @throws PAYLOAD_INVALID for any text that `encodeStamp` does not give */
+/** @throws PAYLOAD_INVALID if `text` is not a valid result of `encodeStamp` */
 export function decodeStamp(text: unknown): Stamp {
   const parts = typeof text === 'string' ? /^([0-9a-f]{12})-([0-9a-f]{4})-(.+)$/s.exec(text) : null
   const [, wall, logical, replica] = parts ?? []
@@ -42,7 +45,7 @@ export function decodeStamp(text: unknown): Stamp {
     throw malformedState(
       'stamp',
       '$',
-      'must be 12 hex digits, 4 hex digits and the name of a replica, with dashes between',
+      'must be 12 hex digits, 4 hex digits and a replica name, separated by dashes',
     )
   return {
     wallMs: Number.parseInt(wall, 16),
@@ -52,8 +55,8 @@ export function decodeStamp(text: unknown): Stamp {
 }
 
 /**
- * A stamp of one's own making, with half a millisecond or NaN in it, has no text that can be read back, and NaN is neither
- * before nor after anything: it must not get into a state.
+ * Validates a stamp before it enters a state. A stamp with a fraction or NaN could not be decoded again, and
+ * NaN cannot be ordered.
  * @throws PAYLOAD_INVALID
  */
 export function assertStamp(stamp: Stamp): void {

@@ -1,11 +1,12 @@
 import { encodeJson } from '../core/index.ts'
 
-/** The largest value that a register, a set or a map takes, as JSON. */
+/** The maximum size of a value, encoded as JSON. */
 const VALUE_BYTES_MAX = 1_048_576
 
 /**
- * The value as its replicas will read it: a copy made of JSON, which the caller cannot change afterwards.
- * @throws PAYLOAD_INVALID for what JSON does not hold, and above 1 MiB
+ * Copies a value through JSON. The copy equals the value that other replicas will decode, and later changes
+ * to the original do not affect it.
+ * @throws PAYLOAD_INVALID if the value is not JSON or exceeds 1 MiB
  */
 export function plainValue<T>(value: T): T {
   return JSON.parse(encodeJson('value to merge', value, VALUE_BYTES_MAX)) as T

@@ -3,34 +3,33 @@ import { type Check, checkArguments, isCount, isName, isObject, show } from '../
 import { type CausalOrder, orderOf } from './order.ts'
 import { malformedState, readPairs } from './read.ts'
 
-/** The name of one place that writes. Never two writers under one name, nor one that forgot its writes. */
+/** The name of a writer. Two writers must not share a name, and a writer must never reuse a count. */
 export type ReplicaId = string
 
-/** One event: the `count`-th of this replica, counted from 1. */
+/** The id of one event: its replica, and its number among that replica's events, starting at 1. */
 export interface Dot {
   readonly replica: ReplicaId
   readonly count: number
 }
 
 /**
- * What has been seen: of each replica, all events up to a count. A replica that is not named has count 0.
+ * A set of known events. For each replica, it includes all events up to a count (0 if there is no entry).
  *
- * Bounds: one entry for each replica that ever wrote; counts up to 2^53 - 1.
+ * Size: one entry per replica that has written. Counts are at most 2^53 - 1.
  * @see Parker et al. 1983, Detection of Mutual Inconsistency in Distributed Systems
  */
 export type VersionVector = ReadonlyMap<ReplicaId, number>
 
-/** Nothing seen. */
 export const emptyVector: VersionVector = new Map()
 
-/** What `a` is to `b`. */
+/** Returns the order of `a` relative to `b`. */
 export function compareVectors(a: VersionVector, b: VersionVector): CausalOrder {
   checkVectors(a, b)
   if (a === b) return 'equal'
   return orderOf(exceeds(a, b), exceeds(b, a))
 }
 
-/** Everything that either has seen. The same object as one of them where that one has seen it all. */
+/** Returns the higher count for each replica. If one vector includes the other, returns that vector itself. */
 export function mergeVectors(a: VersionVector, b: VersionVector): VersionVector {
   checkVectors(a, b)
   if (!exceeds(b, a)) return a
@@ -40,7 +39,6 @@ export function mergeVectors(a: VersionVector, b: VersionVector): VersionVector 
   return merged
 }
 
-/** True when the event has been seen. */
 export function includesDot(vector: VersionVector, dot: Dot): boolean {
   checkVectors(vector, vector)
   if (typeof dot?.count !== 'number')
@@ -52,7 +50,10 @@ export function includesDot(vector: VersionVector, dot: Dot): boolean {
   return dot.count <= (vector.get(dot.replica) ?? 0)
 }
 
-/** The replica's next event after what `vector` has seen of it. @throws CONFIG_INVALID for a bad name, and after 2^53 - 1 */
+/**
+ * Returns the first dot of `replica` that `vector` does not include.
+ * @throws CONFIG_INVALID if the replica name is invalid, or the count would exceed 2^53 - 1
+ */
 export function nextDot(vector: VersionVector, replica: ReplicaId): Dot {
   checkVectors(vector, vector)
   checkReplica(replica)
@@ -60,28 +61,28 @@ export function nextDot(vector: VersionVector, replica: ReplicaId): Dot {
   if (count > Number.MAX_SAFE_INTEGER)
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'version vector',
-      problems: [`${JSON.stringify(replica)} has counted to 2^53 - 1`],
+      problems: [`the count of replica ${JSON.stringify(replica)} would exceed 2^53 - 1`],
     })
   return { replica, count }
 }
 
-/** The vector with this event, and all before it, seen. */
+/** Returns a vector that also includes `dot` and all earlier events of the same replica. */
 export function withDot(vector: VersionVector, dot: Dot): VersionVector {
   return includesDot(vector, dot) ? vector : new Map(vector).set(dot.replica, dot.count)
 }
 
-/** The vector after one more event of `replica`. @throws CONFIG_INVALID for a bad name */
+/** Returns a vector with one more event of `replica`. @throws CONFIG_INVALID if the name is invalid */
 export function bumpVector(vector: VersionVector, replica: ReplicaId): VersionVector {
   return withDot(vector, nextDot(vector, replica))
 }
 
-/** JSON pairs in the order of the names, so that equal vectors have equal text. */
+/** Returns [replica, count] pairs sorted by replica, so that equal vectors have equal JSON. */
 export function encodeVector(vector: VersionVector): [ReplicaId, number][] {
   checkVectors(vector, vector)
   return [...vector].sort(([a], [b]) => (a < b ? -1 : 1))
 }
 
-/** @throws PAYLOAD_INVALID unless it is what `encodeVector` gives: names in order, none twice, counts from 1 to 2^53 - 1 */
+/** @throws PAYLOAD_INVALID unless the names are sorted and unique, and the counts are from 1 to 2^53 - 1 */
 export function decodeVector(json: unknown): VersionVector {
   const pairs = readPairs('version vector', json)
   const vector = new Map<ReplicaId, number>()
@@ -91,23 +92,23 @@ export function decodeVector(json: unknown): VersionVector {
     const named = isName('replica', replica)
     if (named !== true) throw malformedState('version vector', path, named)
     if (!Number.isSafeInteger(count) || (count as number) < 1)
-      throw malformedState('version vector', path, 'a count is a whole number from 1 to 2^53 - 1')
+      throw malformedState('version vector', path, 'count must be a whole number from 1 to 2^53 - 1')
     if (last !== undefined && !(last < (replica as string)))
-      throw malformedState('version vector', path, 'names must be in order, each once')
+      throw malformedState('version vector', path, 'replica names must be sorted and unique')
     last = replica as string
     vector.set(last, count as number)
   }
   return vector
 }
 
-/** @throws CONFIG_INVALID unless it is a name of 1 to 200 characters */
+/** @throws CONFIG_INVALID unless `replica` is a name of 1 to 200 characters */
 export function checkReplica(replica: unknown): asserts replica is ReplicaId {
   const named = isName('replica', replica)
   if (named !== true)
     throw new HoldfastError('CONFIG_INVALID', { subject: 'version vector', problems: [named] })
 }
 
-/** Callers without types; an array has `entries` too, and would be read as an empty vector. @throws CONFIG_INVALID */
+/** @throws CONFIG_INVALID unless both arguments are Maps. A JavaScript caller might pass an encoded vector. */
 export function checkVectors(a: unknown, b: unknown): void {
   if (isVector(a) && isVector(b)) return
   checkArguments('version vector', checkVector(a), checkVector(b))
@@ -119,11 +120,11 @@ export function isVector(value: unknown): value is VersionVector {
 
 function checkVector(value: unknown): Check {
   return (
-    isVector(value) || `a version vector is a Map, as emptyVector and decodeVector give, got ${show(value)}`
+    isVector(value) || `a version vector must be a Map (use emptyVector or decodeVector), got ${show(value)}`
   )
 }
 
-/** True when `a` has seen an event that `b` has not. */
+/** Returns whether `a` includes an event that `b` does not. */
 function exceeds(a: VersionVector, b: VersionVector): boolean {
   for (const [replica, count] of a) if (count > (b.get(replica) ?? 0)) return true
   return false

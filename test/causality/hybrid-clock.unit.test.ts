@@ -21,7 +21,7 @@ const stamps: fc.Arbitrary<Stamp> = fc.record({
 })
 
 describe('hybrid clocks', () => {
-  it('never go back, whatever the machine does and whatever they see', () => {
+  it('return increasing stamps despite clock jumps and remote stamps', () => {
     const events = fc.oneof(
       fc.record({ jumpToMs: fc.integer({ min: 0, max: 2000 }) }),
       fc.record({
@@ -54,7 +54,7 @@ describe('hybrid clocks', () => {
     )
   })
 
-  it('stay within the drift bound of the clock that is ahead', () => {
+  it('accept a remote stamp only if it is at most driftMaxMs ahead', () => {
     let nowMs = 10_000
     const clock = hybridClock({
       replica: 'a',
@@ -76,13 +76,13 @@ describe('hybrid clocks', () => {
     clock.observe({ wallMs: 10_501, logical: 0, replica: 'b' })
   })
 
-  it('go on above what was stored before a restart with a clock that was set back', () => {
+  it('continue after the stored stamp if the system clock was set back', () => {
     const last = { wallMs: 5000, logical: 7, replica: 'a' }
     const clock = hybridClock({ replica: 'a', last, clock: { ...manualClock(), now: () => 10 } })
     expect(clock.tick()).toEqual({ wallMs: 5000, logical: 8, replica: 'a' })
   })
 
-  it('borrow from the next millisecond after 65,536 events in one', () => {
+  it('move to the next millisecond after 65,536 events', () => {
     expect(nextStamp({ wallMs: 7, logical: 0xffff, replica: 'a' }, 7)).toEqual({
       wallMs: 8,
       logical: 0,
@@ -97,7 +97,7 @@ describe('hybrid clocks', () => {
   })
 })
 
-describe('what is no stamp', () => {
+describe('a malformed stamp', () => {
   it.each([
     [{ wallMs: Number.NaN }],
     [{ wallMs: -1 }],
@@ -108,7 +108,7 @@ describe('what is no stamp', () => {
     [{ logical: 65_536 }],
     [{ replica: '' }],
     [{ replica: undefined }],
-  ])('is refused before it gets into a clock, a text or a state: %j', (change) => {
+  ])('is refused by clocks, encodeStamp and registers: %j', (change) => {
     const bad = { wallMs: 7, logical: 0, replica: 'b', ...change } as Stamp
     const refused = expect.objectContaining({ code: 'PAYLOAD_INVALID' })
     const clock = hybridClock({ replica: 'a', driftMaxMs: 2 ** 30 })
@@ -123,7 +123,7 @@ describe('what is no stamp', () => {
 })
 
 describe('stamps', () => {
-  it('sort as text as they compare', () => {
+  it('keep their order when they are encoded', () => {
     fc.assert(
       fc.property(stamps, stamps, (a, b) => {
         const [x, y] = [encodeStamp(a), encodeStamp(b)]
@@ -142,7 +142,7 @@ describe('stamps', () => {
     '00000000000G-0001-a',
     '000000000001-00010-a',
     '000000000001-0001-\0',
-  ])('refuse %j from outside', (text) => {
+  ])('cannot be decoded from %j', (text) => {
     expect(() => decodeStamp(text)).toThrow(expect.objectContaining({ code: 'PAYLOAD_INVALID' }))
   })
 })

@@ -14,7 +14,7 @@ import {
 import { assertMergeLaws, brokenMergeLaw } from '../../src/testing/index.ts'
 import { casesOf, SEED } from '../support/random-cases.ts'
 
-/** A kind with its operations: how a run of random ones is made. */
+/** A `Mergeable` with a generator of random operations. */
 interface Case<S, Op> {
   readonly kind: Mergeable<S>
   readonly operations: fc.Arbitrary<Op>
@@ -23,7 +23,7 @@ interface Case<S, Op> {
 const define = <S, Op>(given: Case<S, Op>): Case<S, Op> => given
 
 const few = fc.constantFrom('x', 'y', 'z')
-// few instants and few names, so that equal stamps with different values do come
+// Few times and names, so that equal stamps with different values occur.
 const stamps = fc.record({
   wallMs: fc.nat({ max: 1 }),
   logical: fc.nat({ max: 1 }),
@@ -99,14 +99,14 @@ describe('the laws of merging hold for', () => {
     })
 })
 
-describe('the law kit finds', () => {
+describe('the merge law checker finds', () => {
   const broken = <S, Op>(given: Case<S, Op>, changed: Partial<Mergeable<S>>): Case<S, Op> => ({
     ...given,
     kind: { ...given.kind, ...changed },
   })
   const wrong: [string, Case<never, never>, RegExp][] = [
     [
-      'a tie that each side breaks for itself',
+      'a tie that each side resolves in its own favor',
       broken(cases['last writer wins'], {
         compare: undefined as never,
         merge: (a, b) => (a === null || (b !== null && b.stamp.wallMs > a.stamp.wallMs) ? b : a),
@@ -125,7 +125,7 @@ describe('the law kit finds', () => {
       /not idempotent/,
     ],
     [
-      'a set that forgets what it has seen, so that what was removed comes back',
+      'a set that ignores contexts and restores removed elements',
       broken(cases['observed-remove set'], {
         compare: undefined as never,
         merge: (a, b) => ({
@@ -162,7 +162,7 @@ describe('the law kit finds', () => {
     expect(() => assertMergeLaws(fc, given, { seed: SEED, numRuns: 300 })).toThrow(law)
   })
 
-  it('and takes states one by one, without fast-check', () => {
+  it('a broken law in a list of states, without fast-check', () => {
     expect(brokenMergeLaw(largest, [0, 1, 5])).toBeUndefined()
     expect(brokenMergeLaw({ ...largest, merge: (a) => a }, [0, 1])).toMatchObject({
       law: 'identity',

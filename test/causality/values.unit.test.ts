@@ -15,7 +15,7 @@ const bytes = (json: unknown) => Buffer.byteLength(JSON.stringify(json))
 describe('the multi-value register', () => {
   const register = multiValue<string>()
 
-  it('keeps both of two writes that had not seen each other, until one has seen both', () => {
+  it('keeps two concurrent writes until a later write replaces both', () => {
     const start = register.write(register.empty, 'a', 'draft')
     const left = register.write(start, 'a', 'left')
     const right = register.write(start, 'b', 'right')
@@ -25,14 +25,14 @@ describe('the multi-value register', () => {
     expect(register.values(register.merge(register.write(both, 'c', 'settled'), right))).toEqual(['settled'])
   })
 
-  it('keeps a value that the writer had not seen, though it was written here', () => {
+  it('keeps a value of the same replica that the writer had not seen', () => {
     const start = register.write(register.empty, 'a', 'draft')
     const mine = register.write(start, 'a', 'mine', start.context)
     const theirs = register.write(mine, 'a', 'theirs', start.context)
     expect(register.values(theirs)).toEqual(['mine', 'theirs'])
   })
 
-  it('of a removal and a write that had not seen each other keeps the write', () => {
+  it('keeps a write that is concurrent with a removal', () => {
     const start = register.write(register.empty, 'a', 'draft')
     const merged = register.merge(register.clear(start, 'a'), register.write(start, 'b', 'kept'))
     expect(register.values(merged)).toEqual(['kept'])
@@ -50,19 +50,19 @@ describe('the multi-value register', () => {
 describe('the observed-remove set', () => {
   const set = observedRemoveSet<unknown>()
 
-  it('lets an addition stand against a removal that had not seen it', () => {
+  it('keeps an addition that is concurrent with a removal', () => {
     const start = set.add(set.empty, 'a', 'milk')
     const merged = set.merge(set.remove(start, 'a', 'milk'), set.add(start, 'b', 'milk'))
     expect(set.elements(merged)).toEqual(['milk'])
   })
 
-  it('finds an element whatever the order of its members', () => {
+  it('finds an object regardless of the order of its properties', () => {
     const state = set.add(set.empty, 'a', { dish: 1, size: 'L' })
     expect(set.has(state, { size: 'L', dish: 1 })).toBe(true)
     expect(set.elements(set.remove(state, 'a', { size: 'L', dish: 1 }))).toEqual([])
   })
 
-  it('does not grow with what was removed', () => {
+  it('uses no space for removed elements', () => {
     let state = set.empty
     for (let i = 0; i < 2000; i++) {
       state = set.add(state, `replica ${i % 4}`, `element ${i}`)
@@ -84,25 +84,25 @@ describe('the observed-remove map', () => {
     return value && upDownCounter.total(value)
   }
 
-  it('adds what was counted apart', () => {
+  it('adds up concurrent increments', () => {
     const start = count(map.empty, 'a', 5)
     expect(votes(map.merge(count(start, 'a', 1), count(start, 'b', 2)))).toBe(8n)
   })
 
-  it('takes away what the removal had seen, and keeps a concurrent update whole', () => {
+  it('removes a key, but keeps the complete value of a concurrent update', () => {
     const start = count(map.empty, 'a', 5)
     const removed = map.remove(start, 'a', 'votes')
     expect(map.keys(map.merge(removed, start))).toEqual([])
     expect(votes(map.merge(removed, count(start, 'b', 2)))).toBe(7n)
   })
 
-  it('shows the larger of a replica’s two counts after a removal that another replica had not seen', () => {
+  it('keeps the larger count if a counter is recreated during a concurrent update', () => {
     const start = count(map.empty, 'a', 5)
     const again = count(map.remove(start, 'a', 'votes'), 'a', 1)
     expect(votes(map.merge(again, count(start, 'b', 2)))).toBe(7n)
   })
 
-  it('takes keys that objects do not', () => {
+  it('accepts the key __proto__', () => {
     const state = map.update(map.empty, 'a', '__proto__', (value) => upDownCounter.add(value, 'a', 1))
     const copy = map.decode(JSON.parse(JSON.stringify(map.encode(state))))
     expect(map.keys(copy)).toEqual(['__proto__'])
@@ -116,33 +116,33 @@ describe('the observed-remove map', () => {
 })
 
 describe('counters', () => {
-  it('go past 2^53 in total and refuse it in one count', () => {
+  it('allow a total above 2^53, but not the count of a single replica', () => {
     const most = Number.MAX_SAFE_INTEGER
     const state = growCounter.increment(growCounter.increment(growCounter.empty, 'a', most), 'b', most)
     expect(growCounter.total(state)).toBe(2n * BigInt(most))
-    expect(() => growCounter.increment(state, 'a')).toThrow(/would pass 2\^53 - 1/)
+    expect(() => growCounter.increment(state, 'a')).toThrow(/would exceed 2\^53 - 1/)
   })
 
   it.each([0, -1, 1.5, Number.NaN, Number.POSITIVE_INFINITY, 2 ** 53])('refuse to grow by %d', (by) => {
     expect(() => growCounter.increment(growCounter.empty, 'a', by)).toThrow(/whole number/)
   })
 
-  it.each([0, 0.5, Number.NaN, Number.NEGATIVE_INFINITY])('refuse to go by %d', (by) => {
+  it.each([0, 0.5, Number.NaN, Number.NEGATIVE_INFINITY])('refuse to add %d', (by) => {
     expect(() => upDownCounter.add(upDownCounter.empty, 'a', by)).toThrow(/whole number/)
   })
 })
 
-describe('sizes as the bounds say', () => {
+describe('the size of a multi-value register', () => {
   const replicas = Array.from({ length: 64 }, (_, i) => `r${String(i).padStart(2, '0')}`)
 
-  it('a register that all replicas wrote one after another: one value, one count each', () => {
+  it('is one value and one count per replica after sequential writes', () => {
     const register = multiValue<string>()
     const state = replicas.reduce((s, replica) => register.write(s, replica, 'value'), register.empty)
     expect([state.alive.length, state.context.size]).toEqual([1, 64])
     expect(bytes(register.encode(state))).toBeLessThan(64 * 12 + 100)
   })
 
-  it('a register that is written without saying what was seen: one sibling per write', () => {
+  it('grows by one sibling for each write with an empty context', () => {
     const register = multiValue<string>()
     let state = register.empty
     for (let i = 0; i < 10; i++) state = register.write(state, 'a', `${i}`, new Map())
@@ -150,21 +150,21 @@ describe('sizes as the bounds say', () => {
   })
 })
 
-describe('states from outside that are refused', () => {
+describe('decode refuses', () => {
   const register = multiValue<string>()
   const set = observedRemoveSet<string>()
   it.each([
-    ['no object', register, []],
-    ['a missing member', register, { context: [] }],
-    ['a member too many', register, { context: [], alive: [], more: 1 }],
-    ['a dot that the context has not seen', register, { context: [['a', 1]], alive: [['a', 2, 'x']] }],
-    ['a dot twice', register, { context: [['a', 1]], alive: [['a', 1, 'x'], ['a', 1, 'y']] }], // biome-ignore format: a row
-    ['a key twice', set, { context: [['a', 1]], entries: [['"x"', [['a', 1, 'x']]], ['"x"', [['a', 1, 'x']]]] }], // biome-ignore format: a row
+    ['an array instead of an object', register, []],
+    ['a missing field', register, { context: [] }],
+    ['an unknown field', register, { context: [], alive: [], more: 1 }],
+    ['a dot that is not in the context', register, { context: [['a', 1]], alive: [['a', 2, 'x']] }],
+    ['a duplicate dot', register, { context: [['a', 1]], alive: [['a', 1, 'x'], ['a', 1, 'y']] }], // biome-ignore format: a row
+    ['a duplicate key', set, { context: [['a', 1]], entries: [['"x"', [['a', 1, 'x']]], ['"x"', [['a', 1, 'x']]]] }], // biome-ignore format: a row
     ['a key without a dot', set, { context: [], entries: [['"x"', []]] }],
-    ['an element under another text', set, { context: [['a', 1]], entries: [['"x"', [['a', 1, 'y']]]] }],
+    ['an element with a wrong key', set, { context: [['a', 1]], entries: [['"x"', [['a', 1, 'y']]]] }],
     ['a count of 0', growCounter, [['a', 0]]],
-    ['half a counter', upDownCounter, { ups: [] }],
-    ['a stamp that is none', lastWriterWins(), { stamp: 'now', value: 1 }],
+    ['a counter without downs', upDownCounter, { ups: [] }],
+    ['a malformed stamp', lastWriterWins(), { stamp: 'now', value: 1 }],
   ])('%s', (_, kind, json) => {
     expect(() => (kind as typeof register).decode(json)).toThrow(
       expect.objectContaining({ code: 'PAYLOAD_INVALID' }),
@@ -172,7 +172,7 @@ describe('states from outside that are refused', () => {
   })
 })
 
-describe('values that cannot be kept are refused before anything changes', () => {
+describe('a write refuses a value that cannot be stored', () => {
   const cyclic: Record<string, unknown> = {}
   cyclic.self = cyclic
   it.each([1n, undefined, Number.NaN, new Map(), cyclic, 'a\0b', 'x'.repeat(1_048_577)])('%#', (value) => {
@@ -182,14 +182,14 @@ describe('values that cannot be kept are refused before anything changes', () =>
   })
 })
 
-describe('a kind of your own', () => {
-  it('needs a merge and a name', () => {
+describe('a custom Mergeable', () => {
+  it('reports all invalid options', () => {
     expect(() => mergeable({ kind: 'Bad Name', merge: 7, join: 1 } as never)).toThrow(
       /unknown option "join".*kind must be.*empty is missing.*merge must be a function/,
     )
   })
 
-  it('is JSON as it is, unless it says how', () => {
+  it('encodes and decodes states unchanged by default', () => {
     const largest = mergeable<number>({ kind: 'largest', empty: 0, merge: Math.max })
     expect(sameState(largest, largest.merge(1, 2), largest.decode(largest.encode(2)))).toBe(true)
   })

@@ -30,11 +30,11 @@ describe('version vectors', () => {
     [{ a: 2, b: 1 }, { a: 1, b: 2 }, 'concurrent'],
     [{ a: 2 ** 31 + 1 }, { a: 2 ** 31 }, 'after'],
     [{ a: 2 ** 53 - 2 }, { a: 2 ** 53 - 1 }, 'before'],
-  ] as const)('%o to %o is %s', (a, b, order) => {
+  ] as const)('compare %o with %o as %s', (a, b, order) => {
     expect(compareVectors(vector(a), vector(b))).toBe(order)
   })
 
-  it('merge to the least vector that has seen what both have', () => {
+  it('merge to the smallest vector that includes both', () => {
     fc.assert(
       fc.property(vectors, vectors, vectors, (a, b, c) => {
         const merged = mergeVectors(a, b)
@@ -53,13 +53,13 @@ describe('version vectors', () => {
     expect(encodeVector(before)).toEqual([['a', 1]])
   })
 
-  it('hold one entry for each replica that wrote, however often', () => {
+  it('have one entry per replica, regardless of the number of writes', () => {
     let written = emptyVector
     for (let i = 0; i < 1000; i++) written = bumpVector(written, `replica ${i % 8}`)
     expect(written.size).toBe(8)
   })
 
-  it('come back from their text, and equal vectors have equal text', () => {
+  it('survive a JSON round trip, and equal vectors have equal JSON', () => {
     fc.assert(
       fc.property(vectors, (a) => {
         const text = JSON.stringify(encodeVector(a))
@@ -85,18 +85,18 @@ describe('version vectors', () => {
     [[7, 1]],
     [['a', 1], ['a', 2]], // biome-ignore format: a row is a case
     [['b', 1], ['a', 2]], // biome-ignore format: a row is a case
-  ])('refuse %j from outside', (json) => {
+  ])('cannot be decoded from %j', (json) => {
     expect(() => decodeVector(json)).toThrow(expect.objectContaining({ code: 'PAYLOAD_INVALID' }))
   })
 
-  it('refuse a bad name and a count past 2^53 - 1', () => {
+  it('refuse an invalid name and a count above 2^53 - 1', () => {
     expect(() => bumpVector(emptyVector, '')).toThrow(expect.objectContaining({ code: 'CONFIG_INVALID' }))
     expect(() => nextDot(vector({ a: Number.MAX_SAFE_INTEGER }), 'a')).toThrow(/2\^53 - 1/)
   })
 })
 
 describe('dotted versions', () => {
-  it('of two clients that write through one server are concurrent, as a vector of servers cannot say', () => {
+  it('detect concurrent writes of two clients through one server', () => {
     const first = dottedVersion('server', { past: emptyVector, known: emptyVector })
     const second = dottedVersion('server', { past: emptyVector, known: vector({ server: 1 }) })
     expect(compareVersions(first, second)).toBe('concurrent')
