@@ -8,14 +8,15 @@ import { BUCKETS, recordState } from './record.ts'
 import { decodeContextColumn, loadRecord } from './records.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
-/** Records in one page of vectors. */
+/** The maximum number of records in one page of vectors. */
 const PAGE = 1_000
-/** About the size after which an answer with states ends. */
+/** A `states` response ends with the first record that takes it over this size. */
 const STATES_BYTES = 4_194_304
 
 /**
- * Answers one question of a peer that pulls. JSON in, JSON out.
- * @throws PAYLOAD_INVALID for what is no question; CONFIG_INVALID for one of another set of replicas, or from a namesake
+ * Handles one request of a peer's pull (see pull.ts). The request and the response are JSON values.
+ * @throws PAYLOAD_INVALID if the request is malformed
+ * @throws CONFIG_INVALID if the sender belongs to another set or has the same id as this replica
  */
 export async function answerPeer(
   store: Store,
@@ -26,7 +27,9 @@ export async function answerPeer(
   if (question.set !== set || question.from === id) {
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'replica.answer',
-      problems: [`asked by "${question.from}" of set "${question.set}"; this is "${id}" of set "${set}"`],
+      problems: [
+        `replica "${id}" of set "${set}" received a request from replica "${question.from}" of set "${question.set}"; peers must have the same set and different ids`,
+      ],
     })
   }
   switch (question.ask) {
@@ -44,7 +47,10 @@ export async function answerPeer(
   }
 }
 
-/** The clock is read before the snapshot, so that all that was committed by `atMs` is in the sums. An index alone gives them. */
+/**
+ * Returns the checksum of each bucket, using only an index. The clock is read first, so that the checksums
+ * cover every write that was committed before `atMs`.
+ */
 export async function readSums(store: Store): Promise<{ readonly atMs: number; readonly sums: Sums }> {
   const atMs = await readStoreNow(store)
   const rows = await store.read<{ bucket: unknown; count: unknown; sum: unknown }>(

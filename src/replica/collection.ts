@@ -4,8 +4,8 @@ import type { StandardSchemaV1 } from '../core/index.ts'
 import { count, type EntriesOf, flag, oneOf, valueThat } from '../core/option-schemas.ts'
 import { isMergeable, type MergePolicy } from './policy.ts'
 
-/** How the records of one collection behave. The same at every member; values that differ show as different readings. */
-// biome-ignore lint/suspicious/noExplicitAny: without a type argument, a collection of any values is meant
+/** The options of one collection. Use the same options at every member, or their reads can differ. */
+// biome-ignore lint/suspicious/noExplicitAny: the default must accept collections of every value type
 export interface CollectionOptions<T = any> {
   readonly merge: MergePolicy<T>
   /** Validates local and received values. Not for a `Mergeable`, which checks its own states. */
@@ -23,7 +23,7 @@ export interface CollectionOptions<T = any> {
 
 export type Collections = Readonly<Record<string, CollectionOptions>>
 
-/** The values of a collection. */
+/** The type of the values in the collection `Name`. */
 export type ValueOf<C extends Collections, Name extends string> = Name extends keyof C
   ? C[Name] extends CollectionOptions<infer T>
     ? T

@@ -23,7 +23,7 @@ const ConfirmOptions = v.object({
 })
 export type ConfirmOptions = v.InferInput<typeof ConfirmOptions>
 
-/** Notes that `replica` has merged and committed a change of this store. */
+/** Records that `replica` has merged and committed a change of this store. */
 export async function noteAck(tx: Transaction, { change, replica }: { change: string; replica: ReplicaId }) {
   const { dialect } = tx.store
   await tx.execute(
@@ -77,7 +77,7 @@ export async function waitForMembers(
 const POLL_MIN_MS = 4
 const POLL_MAX_MS = 100
 
-/** A pull proves nothing about a change that this store has lost by going back in time. */
+/** Returns whether this store still has the change. If a failover lost it, later pulls did not copy it. */
 async function isKept(store: Store, change: Change): Promise<boolean> {
   return isHere(store, change, (await loadRecord(store, change)) ?? recordState.empty, change.context)
 }

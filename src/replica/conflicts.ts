@@ -31,17 +31,17 @@ export type ConflictDecision =
   /** Your merge function threw. */
   | { readonly kind: 'failed'; readonly message: string }
 
-/** Versions of one record that were written without having seen one another. */
+/** Concurrent versions of one record, and the result of the merge policy. */
 export interface Conflict extends RecordId {
   readonly id: string
-  /** When they met in this store, on its clock. */
+  /** When this store detected the conflict, on the store's clock. */
   readonly atMs: number
   readonly policy: string
   readonly sides: readonly ConflictSide[]
   readonly decision: ConflictDecision
 }
 
-/** Describes the concurrent versions and the policy's decision. Pure. */
+/** Describes the concurrent versions and the policy's decision. */
 export function describeConflict(
   record: RecordId,
   state: RecordState,
@@ -56,7 +56,7 @@ export function describeConflict(
   }))
   const id = createHash('sha256')
     .update(canonicalJson([record.collection, record.key, dots]))
-    .digest('hex') // the command line would read a leading hyphen as an option
+    .digest('hex') // base64url could start with a hyphen, which the CLI would read as an option
     .slice(0, 16)
   return { ...record, id, policy: nameOfPolicy(merge), sides, decision: decide(state, merge) }
 }
@@ -66,7 +66,7 @@ function decide(state: RecordState, policy: Collection['merge']): ConflictDecisi
   try {
     reading = readRecord(state, policy)
   } catch (error) {
-    // Only the message, because the thrown value may contain anything.
+    // Store only the message, because the thrown value may contain anything.
     return { kind: 'failed', message: isHoldfastError(error) ? error.message : String(error) }
   }
   if (!reading.exists) return { kind: 'deleted' }
@@ -96,7 +96,7 @@ const ConflictFilter = v.object({
 })
 export type ConflictFilter = v.InferInput<typeof ConflictFilter>
 
-/** Newest first. */
+/** Returns the logged conflicts, newest first. */
 export async function listConflicts(store: Store, filter: ConflictFilter = {}): Promise<Conflict[]> {
   checkArguments('replica.conflicts', isStore(store))
   const { limit, ...fields } = resolveOptions('replica.conflicts', ConflictFilter, filter)

@@ -9,8 +9,8 @@ import { HoldfastError } from '../core/errors.ts'
 import { hashRecordId, type RecordId } from './record.ts'
 
 /**
- * Encodes the versions that a client has seen as opaque text for an entity tag: the record's hash, a dot, and the
- * vector.
+ * Encodes the versions that a client has seen as an opaque string that is valid in an ETag. The format is
+ * `<hash of the record id>.<vector in base64url>`.
  */
 export function encodeContext(record: RecordId, context: VersionVector): string {
   return `${hashRecordId(record)}.${Buffer.from(JSON.stringify(encodeVector(context))).toString('base64url')}`
@@ -19,19 +19,22 @@ export function encodeContext(record: RecordId, context: VersionVector): string 
 /** @throws PAYLOAD_INVALID for a malformed context, and for the context of another record */
 export function decodeContext(record: RecordId, text: string): VersionVector {
   const [, hash, encoded] = /^([\w-]{16})\.([\w-]{0,16384})$/.exec(text) ?? []
-  if (encoded === undefined) throw malformed('not a context that a replica returned')
-  if (hash !== hashRecordId(record)) throw malformed('the context of another record')
+  if (encoded === undefined) throw malformed('must be a context that a replica returned')
+  if (hash !== hashRecordId(record)) throw malformed('belongs to another record')
   try {
     return decodeVector(JSON.parse(Buffer.from(encoded, 'base64url').toString()))
   } catch {
-    throw malformed('not a context that a replica returned')
+    throw malformed('must be a context that a replica returned')
   }
 }
 
 /**
- * Compares a caller's context with the stored one. `floors` are the highest counts of pruned records.
+ * Compares the caller's context `past` with the stored context. `floors` has the highest pruned counts.
  *
- * `ahead`: the caller claims writes that have not arrived. Accepting a forged claim would discard those writes later.
+ * - `covers`: the caller has seen every stored write.
+ * - `stale`: the caller has missed a write.
+ * - `ahead`: the caller claims to have seen writes that this store has not received. The claim could be
+ *   forged. If it were accepted, future writes with those counts would be discarded as already replaced.
  */
 export function standing(
   past: VersionVector,
@@ -46,7 +49,10 @@ export function standing(
   return covers(past, here) ? 'covers' : 'stale'
 }
 
-/** Returns whether the caller has seen all stored writes. After pruning, nothing shows whether it has seen the deletion. */
+/**
+ * Returns whether the caller has seen all stored writes. For a pruned record, only an empty context counts,
+ * because the store cannot tell whether any other context includes the deletion.
+ */
 export function covers(past: VersionVector, here: VersionVector): boolean {
   const order = compareVectors(past, here)
   return order === 'equal' || (order === 'after' && here.size > 0)

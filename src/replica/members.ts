@@ -1,4 +1,4 @@
-/** The statements on the table of members, one per function. */
+/** The SQL statements for the table `replica_member`. */
 
 import type { ReplicaId, VersionVector } from '../causality/index.ts'
 import { HoldfastError } from '../core/errors.ts'
@@ -6,14 +6,14 @@ import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
 
-/** The state of one peer. Null: the event has not happened, or its time is unknown. */
+/** The state of one peer. A field is null if the event has not happened or its time is unknown. */
 export interface PeerStatus {
   readonly replica: ReplicaId
   /** The time since the last contact. */
   readonly heardAgoMs: number | null
-  /** Every read here contains all that the peer held so long ago. */
+  /** The age of our last complete pull. This store has every write that the peer had at that time. */
   readonly pulledAgoMs: number | null
-  /** The peer has all that was here so long ago. */
+  /** The age of the peer's last complete pull. The peer has every write that this store had at that time. */
   readonly hasOursAgoMs: number | null
 }
 
@@ -21,8 +21,8 @@ const INSTANTS = ['heard_at_ms', 'pulled_at_ms', 'has_ours_at_ms'] as const
 type Instant = (typeof INSTANTS)[number]
 
 /**
- * Checks that this store is the replica `id`, and stores the id on first use. Returns false in that case, because a
- * rollback may undo it.
+ * Checks that this store is the replica `id`, and stores the id on first use. Returns true if the id was
+ * already stored. After false, the caller must check again next time, because the insert may be rolled back.
  * @throws CONFIG_INVALID if the store is another replica
  */
 export async function identify(tx: Transaction, id: ReplicaId): Promise<boolean> {
@@ -40,7 +40,7 @@ export async function identify(tx: Transaction, id: ReplicaId): Promise<boolean>
   return false
 }
 
-/** The id of the replica that this store is; undefined while nothing was written in one. */
+/** Returns the replica id of this store, or undefined if the store has not been used as a replica yet. */
 export async function readOwnId(on: Store | Transaction): Promise<ReplicaId | undefined> {
   const store = 'store' in on ? on.store : on
   const [row] = await on.query<{ replica: string }>(
@@ -55,13 +55,13 @@ function assertSelf(found: string | undefined, id: ReplicaId): true {
     subject: 'createReplica',
     problems: [
       found === undefined
-        ? `this store knows "${id}" as a peer: two stores must not have one id`
-        : `this store is replica "${found}", not "${id}": a store keeps its id, and two stores must not have one`,
+        ? `id "${id}" belongs to a peer of this store; each store needs its own id`
+        : `this store is replica "${found}", not "${id}"; the id of a store cannot change`,
     ],
   })
 }
 
-/** The highest counts in records that were pruned here. */
+/** Returns the floor of each member: its highest count in any record that this store has pruned. */
 export async function readFloors(on: Store | Transaction): Promise<VersionVector> {
   const store = 'store' in on ? on.store : on
   const rows = await on.query<{ replica: string; count_floor: unknown }>(
@@ -70,7 +70,7 @@ export async function readFloors(on: Store | Transaction): Promise<VersionVector
   return new Map(rows.map((row) => [row.replica, Number(row.count_floor)]))
 }
 
-/** Raises the floors; the caller deletes the records in the same transaction. */
+/** Raises the floors to the counts in `pruned`. The caller deletes those records in the same transaction. */
 export async function raiseFloors(tx: Transaction, pruned: VersionVector): Promise<void> {
   const table = tx.store.table('replica_member')
   for (const [replica, count] of [...pruned].sort(([a], [b]) => (a < b ? -1 : 1))) {
@@ -82,7 +82,10 @@ export async function raiseFloors(tx: Transaction, pruned: VersionVector): Promi
   }
 }
 
-/** Stores a time of a peer (default: the store's clock). A stored time only grows, unless it is in the future. */
+/**
+ * Stores the time of a contact or pull (default: now, on the store's clock). A later stored time is kept,
+ * unless it is in the future.
+ */
 export async function notePeer(
   on: Store | Transaction,
   { replica, instant, atMs }: { replica: ReplicaId; instant: Instant; atMs?: number },
@@ -99,7 +102,7 @@ export async function notePeer(
   )
 }
 
-/** Deletes times from the future. Once the clock reached them, they would count as proof of a recent pull. */
+/** Clears times that are in the future. When the clock reached them, they would look like a recent pull. */
 export async function deleteFutureInstants(store: Store): Promise<void> {
   for (const column of INSTANTS.map((instant) => sql.ident(instant))) {
     await store.execute(
@@ -136,8 +139,8 @@ export async function readStoreNow(store: Store): Promise<number> {
 }
 
 /**
- * Returns a bound for the counts of this replica that its records no longer show. Counts of pruned records are stored.
- * Counts of commits that a failover or a restore has lost are below the store's time in microseconds.
+ * Returns a number that the next count of this replica must exceed, so that no dot is reused. The stored
+ * floor covers pruned records. The store's time in microseconds covers writes lost in a failover or restore.
  */
 export async function readCountFloor(tx: Transaction, replica: ReplicaId): Promise<number> {
   const { store } = tx

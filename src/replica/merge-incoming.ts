@@ -13,7 +13,7 @@ import { noteConflict } from './write.ts'
 export interface Incoming {
   readonly record: RecordId
   readonly state: RecordState
-  /** A message that was written longer ago is not merged into a record that is not there: it may have been pruned. */
+  /** A message older than `ageMaxMs` does not create a record, because the record may have been pruned. */
   readonly oldest?: { readonly at: Stamp; readonly ageMaxMs: number }
   /** A pulled deletion does not create a row, because this store may have pruned it. */
   readonly pulled?: boolean
@@ -21,20 +21,20 @@ export interface Incoming {
 
 export type Merged =
   | { readonly kind: 'merged' }
-  /** Nothing that was not here already. */
+  /** The incoming state did not change this store. */
   | { readonly kind: 'known' }
   /** The message is too old to create a record. A pull fetches the current state. */
   | { readonly kind: 'too-old' }
 
 export interface MergeSettings {
   readonly options: ResolvedReplica
-  /** Called if a member has writes of this replica that its store has lost. */
+  /** Called if a peer has writes that this replica made but has since lost. */
   readonly onForgotten: (record: RecordId) => void
 }
 
 /**
  * Merges another store's state of a record.
- * @throws CLOCK_DRIFT for a stamp that is too far ahead; PAYLOAD_INVALID for a value that does not fit the collection
+ * @throws CLOCK_DRIFT if a stamp is too far ahead; PAYLOAD_INVALID if a value is invalid for the collection
  */
 export async function mergeIncoming(
   settings: MergeSettings,
@@ -43,7 +43,7 @@ export async function mergeIncoming(
 ): Promise<Merged> {
   const { record, state: theirs } = incoming
   const { options } = settings
-  // Undeclared: a member with newer code has it. It is kept, and read once this one has it too.
+  // A member with newer code may send a collection that is not declared here yet. Its records are stored too.
   const collection = options.collections.get(record.collection)
   await checkVersions(tx, settings, collection, theirs)
   let kind: Merged['kind'] = 'known'
@@ -89,7 +89,7 @@ async function checkVersions(
   }
 }
 
-/** A store that was restored from a backup has forgotten writes that others have. */
+/** Reports if the peer has writes of this replica that are missing here, as after a restore from a backup. */
 async function checkMemory(
   { options, onForgotten }: MergeSettings,
   tx: Transaction,

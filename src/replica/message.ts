@@ -3,15 +3,15 @@ import { isName } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { type RecordId, type RecordState, recordState } from './record.ts'
 
-/** What members send one another on the topic of their set. */
+/** A message between members, sent on the topic of their set. A `pulse` is a heartbeat. */
 export type ReplicaMessage =
   | ({
       readonly kind: 'change'
       readonly from: ReplicaId
-      /** When it was written, on the hybrid clock of `from`. */
+      /** The time of the write, on the sender's hybrid clock. */
       readonly at: Stamp
       readonly state: RecordState
-      /** The change asks each member to say that it has merged it. */
+      /** The id of the change, if the sender wants each member to acknowledge it. */
       readonly ack: string | undefined
     } & RecordId)
   | { readonly kind: 'ack'; readonly from: ReplicaId; readonly change: string; readonly to: ReplicaId }
@@ -21,7 +21,7 @@ export function topicOf(set: string): string {
   return `replica.${set}`
 }
 
-/** Of the outbox that carries the changes of a set. */
+/** Returns the name of the outbox for the changes of a replica set. */
 export function outboxName(set: string): string {
   return set === 'default' ? 'replica' : `replica.${set}`
 }
@@ -41,10 +41,10 @@ export function encodeReplicaMessage(message: ReplicaMessage): object {
   }
 }
 
-/** Members that are not known are ignored: a newer version may add them. @throws PAYLOAD_INVALID */
+/** Ignores unknown fields, because a newer version may add fields. @throws PAYLOAD_INVALID */
 export function decodeReplicaMessage(json: unknown): ReplicaMessage {
   const message = Object(json) as Record<string, unknown>
-  if (message.v !== 1) throw malformed('$.v', 'this version of Holdfast reads 1')
+  if (message.v !== 1) throw malformed('$.v', 'must be 1, the only supported protocol version')
   const from = text(message, 'from', 60)
   switch (message.kind) {
     case 'pulse':
@@ -66,7 +66,7 @@ export function decodeReplicaMessage(json: unknown): ReplicaMessage {
   }
 }
 
-/** @throws PAYLOAD_INVALID for anything but a state of a record, its versions included */
+/** @throws PAYLOAD_INVALID if the record state or one of its versions is malformed */
 export function decodeState(json: unknown): RecordState {
   const state = recordState.decode(json)
   for (const [i, { value }] of state.alive.entries()) {
@@ -86,7 +86,7 @@ function text(message: Record<string, unknown>, name: string, lengthMax = 200): 
 
 function malformed(path: string, message: string): HoldfastError<'PAYLOAD_INVALID'> {
   return new HoldfastError('PAYLOAD_INVALID', {
-    subject: 'message of a replica',
+    subject: 'replica message',
     issues: [{ path, message }],
   })
 }

@@ -5,47 +5,35 @@ import { decodeState } from './message.ts'
 import { BUCKETS, type RecordId, type RecordState } from './record.ts'
 
 /**
- * How one member asks another, beside the broker: JSON there and JSON back. `httpPeer` is one; a function call within a
- * process, or a queue with answers, may be another.
+ * A direct request-response channel to another member, used for pulls. Requests and responses are JSON
+ * values. `httpPeer` implements it over HTTP, but any transport works.
  */
 export interface PeerLink {
   ask(question: PeerQuestion, options: { readonly signal: AbortSignal }): Promise<unknown>
 }
 
-/** One question of a pull, in the order in which they are asked. */
-export type PeerQuestion =
-  | { readonly v: 1; readonly set: string; readonly from: ReplicaId; readonly ask: 'sums' }
+/** The content of one request. A pull sends these kinds of request in the listed order. */
+export type PeerQuestionBody =
+  | { readonly ask: 'sums' }
   | {
-      readonly v: 1
-      readonly set: string
-      readonly from: ReplicaId
       readonly ask: 'vectors'
       readonly bucket: number
-      /** The last record of the page before. */
+      /** The collection and key of the last record on the previous page. */
       readonly after?: readonly [string, string]
     }
-  | {
-      readonly v: 1
-      readonly set: string
-      readonly from: ReplicaId
-      readonly ask: 'states'
-      readonly records: readonly (readonly [string, string])[]
-    }
-  /** The asker has merged all that the sums of `atMs` stood for. */
-  | {
-      readonly v: 1
-      readonly set: string
-      readonly from: ReplicaId
-      readonly ask: 'pulled'
-      readonly atMs: number
-    }
+  | { readonly ask: 'states'; readonly records: readonly (readonly [string, string])[] }
+  /** Reports that the sender has merged every write that the receiver had at `atMs`. */
+  | { readonly ask: 'pulled'; readonly atMs: number }
 
-/** How many records there are in each bucket, and the sum of their digests. */
+/** One request of a pull, with its protocol version and its sender. */
+export type PeerQuestion = { readonly v: 1; readonly set: string; readonly from: ReplicaId } & PeerQuestionBody
+
+/** One checksum per bucket, in the form `<number of records>:<sum of their digests>`. */
 export type Sums = readonly string[]
 
 export interface SumsAnswer {
   readonly replica: ReplicaId
-  /** When they were read, on the answering store's clock. */
+  /** When the checksums were read, on the clock of the responding store. */
   readonly atMs: number
   readonly sums: Sums
 }
@@ -60,19 +48,19 @@ export interface VectorsAnswer {
 }
 
 export interface StatesAnswer {
-  /** Maybe fewer than were asked for; the rest is asked for again. Records that are gone are left out. */
+  /** The states of the processed records. Records that no longer exist are omitted. */
   readonly states: readonly (RecordId & { readonly state: RecordState })[]
-  /** How many of the records asked for this answers, from the first. */
+  /** How many of the requested records were processed, in order. The caller requests the rest again. */
   readonly answered: number
 }
 
-/** Each record once in a question, at most so many. */
+/** The maximum number of records in one `states` request. */
 export const STATES_MAX = 100
 
 /** @throws PAYLOAD_INVALID */
 export function decodeQuestion(json: unknown): PeerQuestion {
   const question = Object(json) as Record<string, unknown>
-  if (question.v !== 1) throw malformed('$.v', 'this version of Holdfast reads 1')
+  if (question.v !== 1) throw malformed('$.v', 'must be 1, the only supported protocol version')
   for (const name of ['set', 'from']) {
     const checked = isName(name, question[name], 60)
     if (checked !== true) throw malformed(`$.${name}`, checked)
@@ -107,7 +95,7 @@ export function decodeSums(json: unknown): SumsAnswer {
   if (isName('replica', replica, 60) !== true) throw malformed('$.replica', 'must be a name')
   if (!isWhole(atMs)) throw malformed('$.atMs', 'must be a whole number')
   if (!Array.isArray(sums) || sums.length !== BUCKETS || !sums.every((sum) => typeof sum === 'string'))
-    throw malformed('$.sums', `must be ${BUCKETS} texts`)
+    throw malformed('$.sums', `must be a list of ${BUCKETS} strings`)
   return { replica: replica as string, atMs: atMs as number, sums }
 }
 
@@ -157,7 +145,7 @@ function isWhole(value: unknown): boolean {
 
 function malformed(path: string, message: string): HoldfastError<'PAYLOAD_INVALID'> {
   return new HoldfastError('PAYLOAD_INVALID', {
-    subject: 'question or answer of a peer',
+    subject: 'peer request or response',
     issues: [{ path, message }],
   })
 }

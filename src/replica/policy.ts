@@ -5,45 +5,47 @@ import type { RecordState } from './record.ts'
 
 /** One version of a record that no other write has replaced. */
 export interface RecordVersion<T = unknown> {
-  /** The replica that wrote it. */
+  /** The replica that wrote this version. */
   readonly replica: ReplicaId
   readonly count: number
-  /** When, on that replica's hybrid clock. */
+  /** The time of the write, on the writer's hybrid clock. */
   readonly at: Stamp
   readonly deleted: boolean
-  /** Undefined when it deletes. */
+  /** Undefined if this version is a deletion. */
   readonly value: T | undefined
 }
 
 /**
- * Your own merge: the value that two or more versions make together, in the order of replica and count. None of them
- * deletes. It must depend on nothing but its argument; it need not be commutative or associative.
+ * A custom merge that combines two or more concurrent versions into one value. The versions are sorted by
+ * replica and count, and exclude deletions. The result must depend only on the argument. The function does not
+ * need to be commutative or associative.
  */
 export type MergeFunction<T> = (versions: readonly RecordVersion<T>[]) => T
 
-// biome-ignore lint/suspicious/noExplicitAny: a Mergeable takes and gives its state, so only `any` stands for all of them
+// biome-ignore lint/suspicious/noExplicitAny: Mergeable is invariant in T, so `unknown` cannot be the default
 export type MergePolicy<T = any> = 'last-writer-wins' | 'multi-value' | Mergeable<T> | MergeFunction<T>
 
-/** How a record reads under its policy. */
+/** The result of applying the merge policy to a record's versions. */
 export interface Reading<T = unknown> {
   readonly exists: boolean
   /** Undefined if the record does not exist, or if `multi-value` has several values. */
   readonly value: T | undefined
   /** The concurrent values. Only `multi-value` can have several. */
   readonly values: readonly T[]
-  /** Everything that no other write has replaced, deletions included. */
+  /** All versions that no write has replaced, including deletions. */
   readonly versions: readonly RecordVersion<T>[]
 }
 
-/** For messages and stored conflicts. */
+/** Returns the name under which the policy appears in the conflict log. */
 export function nameOfPolicy(policy: MergePolicy): string {
   if (typeof policy === 'string') return policy
   return typeof policy === 'function' ? 'own' : policy.kind
 }
 
 /**
- * Reads the siblings under the policy. Pure, and the same at every replica that has the same siblings.
- * @throws REPLICA_MERGE_FAILED when your own function throws; PAYLOAD_INVALID for a state that its kind does not know
+ * Applies the merge policy to the siblings. Replicas with the same siblings get the same result.
+ * @throws REPLICA_MERGE_FAILED if a custom merge function throws
+ * @throws PAYLOAD_INVALID if a `Mergeable` cannot decode a stored value
  */
 export function readRecord<T>(state: RecordState, policy: MergePolicy<T>): Reading<T> {
   const versions = versionsOf(state, policy)
@@ -78,7 +80,7 @@ function versionsOf<T>(state: RecordState, policy: MergePolicy<T>): RecordVersio
   })
 }
 
-/** The latest of the versions; two of one stamp (a replica's id used twice) go by their dot, which no two share. */
+/** Returns the version with the highest stamp. If stamps are equal (a reused replica id), the last dot wins. */
 function latest<T>(versions: readonly RecordVersion<T>[]): RecordVersion<T> | undefined {
   let last: RecordVersion<T> | undefined
   for (const version of versions) {
@@ -87,7 +89,7 @@ function latest<T>(versions: readonly RecordVersion<T>[]): RecordVersion<T> | un
   return last
 }
 
-/** A value as it is stored and sent. */
+/** Returns the JSON form in which a value is stored and sent. */
 export function encodeRecordValue<T>(policy: MergePolicy<T>, value: T): unknown {
   return isMergeable(policy) ? policy.encode(value) : value
 }

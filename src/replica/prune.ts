@@ -1,3 +1,14 @@
+/**
+ * Pruning of tombstones, the rows that remain of deleted records.
+ *
+ * If a tombstone were pruned too early, a late message or a pull from an outdated member would restore the
+ * record. A tombstone therefore stays until every member has pulled it, and all earlier messages are older
+ * than `messageAgeMaxMs`. Such old messages cannot create a record (see merge-incoming.ts).
+ *
+ * Pruning also deletes the record's version vector. If a new record with the same key reused a count, members
+ * that still have the tombstone would discard the new write. The store therefore keeps the highest pruned
+ * count of each member, its *floor*, and new writes use higher counts.
+ */
 import { emptyVector, mergeVectors, type ReplicaId, type VersionVector } from '../causality/index.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
@@ -12,14 +23,14 @@ export interface Pruned {
   readonly acks: number
 }
 
-/** Longer than any transaction of this store runs, and than clocks that are within the drift bound differ. */
+/** A safety margin. It must exceed the longest transaction and the allowed clock drift between members. */
 export const PRUNE_MARGIN_MS = 600_000
 const ACK_KEPT_MS = 86_400_000
 const BATCH = 500
 
 /**
- * Returns the store's time before which deleted records can be pruned, or undefined if a member's last pull is
- * unknown. Every member has pulled such a deletion, and earlier messages are too old to create the record again. Pure.
+ * Returns the cutoff time for tombstones, on the store's clock. Older tombstones can be pruned. Returns
+ * undefined if the time of a member's last pull is unknown.
  */
 export function pruneBefore(
   peers: readonly { readonly replica: ReplicaId; readonly hasOursAtMs: number | null }[],
@@ -32,7 +43,7 @@ export function pruneBefore(
   return Math.min(...(instants as number[])) - messageAgeMaxMs - PRUNE_MARGIN_MS
 }
 
-/** Prunes deleted records that cannot return, old conflicts and old confirmations, in batches. */
+/** Prunes old tombstones, conflicts and acknowledgements, in batches. */
 export async function prune(
   store: Store,
   { members, id }: ResolvedReplica,

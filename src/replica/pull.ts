@@ -1,3 +1,19 @@
+/**
+ * Anti-entropy: a replica pulls the writes that it lacks directly from a peer.
+ *
+ * A broker cannot supply every write, because messages expire and new members start empty. A change log with
+ * a cursor would not work either: if write 8 commits before write 7, the cursor skips write 7. A pull
+ * therefore compares the records themselves. They are hashed into 256 buckets, and there are four requests:
+ *
+ * 1. `sums` fetches a checksum of each bucket.
+ * 2. `vectors` fetches the version vectors of each bucket that differs, page by page.
+ * 3. `states` fetches the records for which the peer has new writes. Each batch is merged in one transaction.
+ * 4. `pulled` reports that the pull is complete. The peer uses this to confirm writes and prune tombstones.
+ *
+ * Invariant: a pull is recorded as complete only if this store has merged every write that the peer had when
+ * the pull started. Step 4 is therefore skipped if a record was refused. Merging is idempotent, so an
+ * interrupted pull can simply be repeated. The peer's side is in serve-pull.ts.
+ */
 import { compareVectors, type ReplicaId } from '../causality/index.ts'
 import { orAbort } from '../core/abort.ts'
 import { HoldfastError, isHoldfastError } from '../core/errors.ts'
@@ -12,7 +28,8 @@ import {
   decodeSums,
   decodeVectors,
   type PeerLink,
-  type PeerQuestion,
+  type PeerQuestionBody,
+  type StatesAnswer,
   STATES_MAX,
   type Sums,
   type VectorsAnswer,
@@ -22,11 +39,11 @@ import { decodeContextColumn } from './records.ts'
 
 export interface PullReport {
   readonly peer: ReplicaId
-  /** Buckets whose sums differed. */
+  /** The number of buckets whose checksums differed. */
   readonly differing: number
-  /** Records that this pull has changed. */
+  /** The number of records that this pull has changed. */
   readonly merged: number
-  /** Records with a stamp too far ahead or an invalid value. If there are any, the pull does not count as finished. */
+  /** The number of records with an invalid value or a stamp too far ahead. Above 0, the pull is incomplete. */
   readonly refused: number
 }
 
@@ -38,20 +55,11 @@ export interface PullSettings extends MergeSettings {
   readonly signal: AbortSignal
 }
 
-type Ask = (question: QuestionBody) => Promise<unknown>
-/** A question without its sender. */
-type QuestionBody = PeerQuestion extends infer Q
-  ? Q extends PeerQuestion
-    ? Omit<Q, 'v' | 'set' | 'from'>
-    : never
-  : never
+type Ask = (question: PeerQuestionBody) => Promise<unknown>
 
 /**
  * Fetches the versions that only the peer has, and notifies the peer when all are merged.
- *
- * Sends one request if the stores are equal. Otherwise it sends one per page of vectors in a differing bucket, and one
- * per hundred records. Each batch of records is one transaction.
- * @throws REPLICA_PEER_UNAVAILABLE; errors of this store
+ * @throws REPLICA_PEER_UNAVAILABLE, or an error of the local store
  */
 export async function pull(settings: PullSettings): Promise<PullReport> {
   const { store, peer } = settings
@@ -63,16 +71,16 @@ export async function pull(settings: PullSettings): Promise<PullReport> {
     throw new HoldfastError(
       'REPLICA_PEER_UNAVAILABLE',
       { peer },
-      { cause: new Error(`"${theirs.replica}" answers there`) },
+      { cause: new Error(`the link leads to replica "${theirs.replica}" instead of "${peer}"`) },
     )
   }
   await notePeer(store, { replica: peer, instant: 'heard_at_ms' })
-  const buckets = differing(ours.sums, theirs.sums)
+  const buckets = differingBuckets(ours.sums, theirs.sums)
   let merged = 0
   let refused = 0
   for (const bucket of buckets) {
-    for await (const page of vectors(ask, bucket)) {
-      const wanted = await missing(store, page)
+    for await (const page of fetchVectorPages(ask, bucket)) {
+      const wanted = await recordsToFetch(store, page)
       for (let rest = wanted; rest.length > 0; ) {
         const asked = rest.slice(0, STATES_MAX)
         const { states, answered } = decodeStates(
@@ -92,12 +100,11 @@ export async function pull(settings: PullSettings): Promise<PullReport> {
   return { peer, differing: buckets.length, merged, refused }
 }
 
-/** The buckets in which something differs. Pure. */
-function differing(ours: Sums, theirs: Sums): number[] {
+function differingBuckets(ours: Sums, theirs: Sums): number[] {
   return ours.flatMap((sum, bucket) => (sum === theirs[bucket] ? [] : [bucket]))
 }
 
-async function* vectors(ask: Ask, bucket: number): AsyncGenerator<VectorsAnswer['records']> {
+async function* fetchVectorPages(ask: Ask, bucket: number): AsyncGenerator<VectorsAnswer['records']> {
   for (let after: readonly [string, string] | undefined; ; ) {
     const page = decodeVectors(await ask({ ask: 'vectors', bucket, ...(after && { after }) }))
     yield page.records
@@ -107,8 +114,8 @@ async function* vectors(ask: Ask, bucket: number): AsyncGenerator<VectorsAnswer[
   }
 }
 
-/** The records of which the peer has seen something that this store has not. */
-async function missing(store: Store, page: VectorsAnswer['records']): Promise<RecordId[]> {
+/** Returns the records of the page for which the peer has writes that this store lacks. */
+async function recordsToFetch(store: Store, page: VectorsAnswer['records']): Promise<RecordId[]> {
   if (page.length === 0) return []
   const columns = [
     { name: 'collection', type: 'text' },
@@ -131,10 +138,10 @@ async function missing(store: Store, page: VectorsAnswer['records']): Promise<Re
   })
 }
 
-/** Merges all states in one transaction. If one is refused, merges each separately. */
+/** Merges all states in one transaction. If a state is refused, uses one transaction per state instead. */
 async function mergeStates(
   settings: PullSettings,
-  states: readonly (RecordId & { readonly state: Parameters<typeof mergeIncoming>[2]['state'] })[],
+  states: StatesAnswer['states'],
 ): Promise<{ merged: number; refused: number }> {
   const { store, signal } = settings
   const mergeAll = (some: typeof states): Promise<number> =>
@@ -181,7 +188,7 @@ function asker({ link, peer, options, signal }: PullSettings): Ask {
     signal.throwIfAborted()
     try {
       const answer = link.ask({ v: 1, set: options.set, from: options.id, ...question }, { signal })
-      // The link is the application's and may ignore the signal.
+      // The application supplies the link, and the link may ignore the signal.
       return await orAbort(Promise.resolve(answer), signal)
     } catch (cause) {
       if (signal.aborted) throw signal.reason

@@ -21,9 +21,9 @@ const ReadOptions = v.object({
 })
 export type ReadOptions = v.InferInput<typeof ReadOptions>
 
-/** A record as this store has it. */
+/** The result of reading a record from the local store. */
 export interface FoundRecord<T = unknown> extends Reading<T> {
-  /** Pass it to the following write. A record that does not exist has a context too. */
+  /** Pass this context to the next write. A record that does not exist has a context too. */
   readonly context: string
 }
 
@@ -49,7 +49,7 @@ export async function readHere(
   }
 }
 
-/** Returns whether this store has all that the context `atLeast` has seen of the record. */
+/** Returns whether this store has received every write that the context `atLeast` includes. */
 export async function isHere(
   on: Store | Transaction,
   record: RecordId,

@@ -1,3 +1,12 @@
+/**
+ * The state of a replicated record, and the pure functions that write and merge it.
+ *
+ * Every record is a multi-value register (see causality/live-dots.ts), whatever its merge policy. Concurrent
+ * versions are all stored, and a deletion is a version too. The policy applies only to reads (policy.ts).
+ *
+ * If the policy were applied on arrival, one member could store f(f(a, b), c) and another f(f(c, b), a). They
+ * would disagree forever unless f were commutative and associative. Storing a, b and c works for every f.
+ */
 import { createHash } from 'node:crypto'
 import {
   compareStamps,
@@ -20,7 +29,7 @@ export type StoredVersion =
   | { readonly at: string; readonly value: unknown }
   | { readonly at: string; readonly deleted: true }
 
-/** The context of a record, and the versions that no other write has replaced. Independent of the merge policy. */
+/** The context of a record, and the versions that no write has replaced. */
 export type RecordState = MultiValue<StoredVersion>
 
 export const recordState = multiValue<StoredVersion>()
@@ -35,20 +44,20 @@ export interface Write {
   readonly nowMs: number
   /** The writer's context. Default: the context of the record. */
   readonly past?: VersionVector | undefined
-  /** Undefined deletes. */
+  /** Undefined for a deletion. */
   readonly value: { readonly json: unknown } | undefined
-  /** At least the highest count of `replica` in a pruned record or a lost commit: no dot may come twice. */
+  /** The new count will exceed this number, so that the dot of a pruned or lost write is not reused. */
   readonly countFloor: number
-  /** Other members refuse stamps that are further ahead. Default: no limit. */
+  /** How far a stamp may be ahead of `nowMs` before other members refuse it. Default: no limit. */
   readonly driftMaxMs?: number
 }
 
 /**
- * Applies one write. Pure. Its stamp exceeds the stamps in the record, so a write is later than the writes that it has
- * seen.
+ * Returns the state after one write. The new stamp exceeds the stamps in the record, so a write is always
+ * later than the writes that it has seen.
  *
- * The exception is a replaced version from a clock that was far ahead. Following its stamp would make the other
- * members refuse every later write of the record.
+ * As an exception, the stamp of a replaced version is ignored if it is too far in the future. Otherwise all
+ * later writes would have future stamps too, and the other members would refuse them.
  */
 export function writeRecord(state: RecordState, write: Write): RecordState {
   const { replica, nowMs, value, countFloor, past = state.context, driftMaxMs = Infinity } = write
@@ -62,7 +71,7 @@ export function writeRecord(state: RecordState, write: Write): RecordState {
   return recordState.write(aboveFloor(state, replica, countFloor), replica, version, past)
 }
 
-/** A context that has seen all counts up to `floor`, so that the next dot is above them. */
+/** Raises the count of `replica` in the context to `floor`, so that the next dot exceeds `floor`. */
 function aboveFloor(state: RecordState, replica: ReplicaId, floor: number): RecordState {
   if ((state.context.get(replica) ?? 0) >= floor) return state
   return { ...state, context: new Map(state.context).set(replica, floor) }
@@ -79,8 +88,9 @@ function lastStamp(stamps: readonly Stamp[], replica: ReplicaId): Stamp {
 /**
  * Merges two states, and returns `ours` itself if nothing changes.
  *
- * Always compares the versions. After a store went back in time, its next write covers the counts of its lost writes, but
- * only some members know which versions those writes replaced. Equal contexts can then have different versions.
+ * Unlike `recordState.merge`, this compares the versions even if the contexts are equal. After a store has
+ * lost commits, the context of its next write includes the lost writes. Only some members know which versions
+ * the lost writes replaced, so two states with equal contexts can have different versions.
  */
 export function mergeRecords(ours: RecordState, theirs: RecordState): RecordState {
   const context = mergeVectors(ours.context, theirs.context)
@@ -89,14 +99,14 @@ export function mergeRecords(ours: RecordState, theirs: RecordState): RecordStat
   return isSame ? ours : { context, alive }
 }
 
-/** True when nothing but deletions is left of it. */
+/** Returns whether all remaining versions of the record are deletions. */
 export function isDead(state: RecordState): boolean {
   return state.alive.every(({ value }) => 'deleted' in value)
 }
 
 export const BUCKETS = 256
 
-/** Returns the record's bucket in a comparison of stores, and its contribution to the bucket's sum. */
+/** Returns the record's bucket, and the digest that it adds to the bucket's checksum (see pull.ts). */
 export function digestOf(
   { collection, key }: RecordId,
   { context, alive }: RecordState,
@@ -108,11 +118,11 @@ export function digestOf(
     .update(name)
     .update(JSON.stringify([encodeVector(context), alive.map(({ replica, count }) => [replica, count])]))
     .digest()
-  // 40 bits: eight million of them in one bucket stay below 2^63, where SQLite's sum ends
+  // With 40 bits per digest, a bucket can hold eight million records before SQLite's 64-bit sum overflows.
   return { bucket: name[0] as number, digest: whole.readUIntBE(0, 5) }
 }
 
-/** A short name for the record, of any length of key: orders messages, and ties a token to its record. */
+/** Returns a short hash of the record id. It is the key of change messages, and ties a context to its record. */
 export function hashRecordId({ collection, key }: RecordId): string {
   return createHash('sha256')
     .update(JSON.stringify([collection, key]))

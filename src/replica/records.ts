@@ -1,4 +1,4 @@
-/** The statements on the table of records, one per function. */
+/** The SQL statements for the table `replica_record`. */
 import { decodeVector, encodeVector, type VersionVector } from '../causality/index.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { sql } from '../store/sql.ts'
@@ -11,7 +11,7 @@ interface RecordRow {
   readonly siblings: string
 }
 
-/** Undefined where there is no row: never written here, or pruned. */
+/** Returns undefined if the record has no row, because it was never stored here or has been pruned. */
 export async function loadRecord(
   on: Store | Transaction,
   { collection, key }: RecordId,
@@ -24,19 +24,20 @@ export async function loadRecord(
 }
 
 /**
- * Changes a record: `change` gets what is there (undefined where there is no row) and gives what is to be there, or
- * undefined to leave it. Gives what was there.
+ * Changes a record and returns its previous state. `change` receives the stored state, or undefined if there
+ * is no row. It returns the new state, or undefined to change nothing.
  *
- * The row is locked to COMMIT, so that the writers of one record stand in a row and each sees what the one before left;
- * two that make the record at the same time meet at its primary key, and the second looks again. At stricter levels the
- * database refuses the second one, and the transaction is run again. On SQLite this transaction is the only writer.
+ * The row stays locked until COMMIT, so each writer sees the result of the previous writer. If two writers
+ * create a record concurrently, one insert has no effect, and that writer reads the row and calls `change`
+ * again. Above read committed, the database aborts that writer's transaction instead, and the store retries
+ * it. SQLite has only one writer at a time.
  */
 export async function changeRecord(
   tx: Transaction,
   record: RecordId,
   change: (state: RecordState | undefined) => RecordState | undefined | Promise<RecordState | undefined>,
 ): Promise<RecordState | undefined> {
-  for (let tries = 1; tries <= 3; tries++) {
+  for (let attempt = 1; attempt <= 3; attempt++) {
     const before = await lockRecord(tx, record)
     const after = await change(before)
     if (after === undefined) return before
@@ -47,7 +48,7 @@ export async function changeRecord(
     if (await insertRecord(tx, record, after)) return undefined
   }
   throw new HoldfastError('SERIALIZATION_FAILURE', undefined, {
-    cause: new Error('the record came and went three times'),
+    cause: new Error('other transactions created and deleted the record during each of three attempts'),
   })
 }
 
@@ -98,7 +99,7 @@ function decodeRow(row: RecordRow): RecordState {
   return recordState.decode({ context: JSON.parse(row.vector), alive: JSON.parse(row.siblings) })
 }
 
-/** The context alone, for comparisons. */
+/** Decodes the column `vector`, for callers that do not need the siblings. */
 export function decodeContextColumn(text: string): VersionVector {
   return decodeVector(JSON.parse(text))
 }

@@ -19,7 +19,7 @@ export interface ReplicaOptions<C extends Collections> {
   readonly set?: string
   /** The largest value, in bytes as JSON. Default 64 KiB; at most 1 MiB. */
   readonly valueLimitBytes?: number
-  /** A received write is refused if its stamp is further ahead of this machine's clock. Default 60,000. */
+  /** How far the stamp of a received write may be ahead of this machine's clock. Default 60,000. */
   readonly driftMaxMs?: number
   readonly log?: Logger
 }
@@ -34,7 +34,7 @@ export interface ResolvedReplica {
   readonly log: Log
 }
 
-/** @throws CONFIG_INVALID with every problem */
+/** @throws CONFIG_INVALID with a list of all invalid options */
 export function resolveReplicaOptions(given: ReplicaOptions<Collections>): ResolvedReplica {
   const names = isObject('collections', given.collections) === true ? Object.keys(given.collections) : []
   const options = resolveOptions('createReplica', schemaOf(given.id, names), given)
@@ -48,7 +48,7 @@ export function resolveReplicaOptions(given: ReplicaOptions<Collections>): Resol
   })
 }
 
-/** Each collection has its own entry, so that its unknown options are reported too. */
+/** Builds a schema with one entry per collection, so that unknown collection options are reported too. */
 function schemaOf(id: ReplicaId, names: readonly string[]) {
   return v.object({
     id: storedName(60),

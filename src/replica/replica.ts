@@ -31,8 +31,8 @@ import { type Change, type Decide, WriteOptions, write } from './write.ts'
 const ReceiveOptions = v.object({ messageAgeMaxMs: v.optional(ageMs) })
 type ReceiveOptions = v.InferInput<typeof ReceiveOptions>
 
-/** Records kept in several stores, of which this is one. */
-// biome-ignore lint/suspicious/noExplicitAny: without a type argument, a replica of any collections is meant
+/** One store's copy of a set of records. Every replica accepts reads and writes. */
+// biome-ignore lint/suspicious/noExplicitAny: the default must accept replicas with any collections
 export interface Replica<C extends Collections = any> {
   readonly id: ReplicaId
   readonly members: readonly ReplicaId[]
@@ -52,7 +52,7 @@ export interface Replica<C extends Collections = any> {
 
   /**
    * Locks the record, calls `change` with its value and writes the result. If the record does not exist, the value is
-   * undefined, or the empty state of a `Mergeable`.
+   * undefined, or the empty state of a `Mergeable`. It is also undefined if a `multi-value` record has siblings.
    */
   update<Name extends keyof C & string>(
     tx: Transaction,
@@ -71,8 +71,8 @@ export interface Replica<C extends Collections = any> {
   ): Promise<Change | undefined>
 
   /**
-   * Reads a record as this store has it, with the context that the next write needs.
-   * @throws REPLICA_BEHIND when `atLeast` has not come here within `waitMs`; REPLICA_MERGE_FAILED
+   * Reads a record from the local store. The result includes the context for the next write.
+   * @throws REPLICA_BEHIND if the writes in `atLeast` do not arrive within `waitMs`; REPLICA_MERGE_FAILED
    */
   get<Name extends keyof C & string>(
     on: Store | Transaction,
@@ -91,30 +91,30 @@ export interface Replica<C extends Collections = any> {
   /**
    * Merges one message of a member in the caller's transaction. Idempotent. `start` calls it for the broker's
    * messages.
-   * @throws PAYLOAD_INVALID, CLOCK_DRIFT: not merged
+   * @throws PAYLOAD_INVALID, CLOCK_DRIFT: nothing was merged
    */
   receive(tx: Transaction, payload: unknown, options?: ReceiveOptions): Promise<Merged | undefined>
 
-  /** Answers a question of a peer that catches up: mount it behind your own authentication. JSON in, JSON out. */
+  /** Handles one JSON request of a peer's pull. It exposes every record, so authenticate the peer first. */
   answer(question: unknown): Promise<object>
 
-  /** Starts to send, receive, catch up and prune, until it is stopped. */
+  /** Starts the background work: sending and receiving changes, pulling from peers, and pruning. */
   start(options: ReplicaStartOptions): Running
 
-  /** Returns how outdated reads can be. Costs one statement. */
+  /** Returns how far local reads can lag behind the other members. Runs one SQL statement. */
   staleness(): Promise<Staleness>
   /** Returns the staleness, the counts of records and the backlog of changes. */
   status(): Promise<ReplicaStatus>
   conflicts(filter?: ConflictFilter): Promise<Conflict[]>
   conflict(id: string): Promise<Conflict | undefined>
 
-  /** The outbox that carries the changes; `start` runs a relay of it. */
+  /** The outbox to which changes are published. `start` runs its relay. */
   readonly outbox: Outbox
 }
 
 /**
- * Makes the replica of this store. Does no I/O.
- * @throws CONFIG_INVALID with every problem
+ * Creates the replica of this store. Does no I/O.
+ * @throws CONFIG_INVALID with a list of all invalid options
  */
 export function createReplica<const C extends Collections>(
   store: Store,
@@ -139,7 +139,7 @@ class StoreReplica implements Replica {
     this.members = options.members
     this.outbox = createOutbox(store, {
       name: outboxName(options.set),
-      // Several versions of the largest value, with their contexts.
+      // A message contains all siblings of a record and their context.
       payloadLimitBytes: 32 * options.valueLimitBytes + 1_048_576,
     })
   }
@@ -154,7 +154,7 @@ class StoreReplica implements Replica {
     if (value === undefined)
       throw new HoldfastError('CONFIG_INVALID', {
         subject: 'replica.put',
-        problems: ['value is undefined; use delete'],
+        problems: ['value is undefined; use delete() to remove a record'],
       })
     return (await this.#write(tx, 'replica.put', { collection: name, key }, options, () => ({
       value,
@@ -176,7 +176,7 @@ class StoreReplica implements Replica {
       if (next === undefined)
         throw new HoldfastError('CONFIG_INVALID', {
           subject: 'replica.update',
-          problems: ['the change returned undefined; use delete'],
+          problems: ['the change function returned undefined; use delete() to remove a record'],
         })
       return { value: next }
     }
@@ -223,7 +223,7 @@ class StoreReplica implements Replica {
       { id: this.id, record, collection: collectionOf(this.#options, name) },
       options,
     )
-    return found as FoundRecord<never> // the interface says what the collection's values are
+    return found as FoundRecord<never> // the Replica interface declares the type of the values
   }
 
   async confirmed(change: Change, options: ConfirmOptions): Promise<readonly ReplicaId[]> {
@@ -299,7 +299,7 @@ class StoreReplica implements Replica {
 
   readonly #onForgotten = ({ collection }: RecordId): void => {
     this.#options.log.error(
-      'a member has writes of this replica that its store has lost, because it failed over or was restored from a backup; merging them again',
+      'this store has lost some of its own writes, because it failed over or was restored from a backup; recovering them from a peer',
       { replica: this.id, collection },
     )
   }
@@ -307,7 +307,7 @@ class StoreReplica implements Replica {
   #check(subject: string, { key }: RecordId, store: Store): void {
     checkArguments(
       subject,
-      store === this.#store || 'the transaction belongs to another store than the replica',
+      store === this.#store || 'the transaction and the replica belong to different stores',
       isName('key', key),
     )
   }

@@ -46,7 +46,7 @@ export interface RunningParts extends MergeSettings {
   identify(tx: Transaction): Promise<void>
 }
 
-/** @throws CONFIG_INVALID with all problems */
+/** @throws CONFIG_INVALID with a list of all invalid options */
 export function startReplica(
   replica: Replica,
   given: ReplicaStartOptions,
@@ -57,13 +57,13 @@ export function startReplica(
 }
 
 class RunningReplica implements Running {
-  /** Waits for relay and consumer but not for peers, because a replica works without them. */
+  /** Waits for the relay and the consumer. It does not wait for peers, because a replica works without peers. */
   readonly ready: Promise<void>
   readonly #part: Background
   readonly #parts: RunningParts
   readonly #given: ResolvedStart
   readonly #replica: Replica
-  /** Ends the pulls that the application has started. */
+  /** Aborts calls of `pull()` when the replica stops. */
   readonly #ended = new AbortController()
   #relay: Relay | undefined
   #consumer: Consumer | undefined
@@ -91,7 +91,7 @@ class RunningReplica implements Running {
     this.ready = this.#part.ready.then(async () => {
       await Promise.all([this.#relay?.ready, this.#consumer?.ready])
     })
-    this.ready.catch(() => {}) // the part has logged its error
+    this.ready.catch(() => {}) // the error has already been logged
     const end = (): void => this.#ended.abort(new DOMException('the replica was stopped', 'AbortError'))
     this.#part.done.then(end, end)
   }
@@ -104,7 +104,7 @@ class RunningReplica implements Running {
     this.#part.start()
   }
 
-  /** The state of the replica, or of its relay or consumer if that is worse. */
+  /** Returns the health of the replica, or of its relay or consumer if one of them is not working. */
   health(): Health {
     const own = this.#part.health()
     const [relay, consumer] = [this.#relay?.health(), this.#consumer?.health()]
@@ -123,7 +123,7 @@ class RunningReplica implements Running {
     if (link === undefined)
       throw new HoldfastError('CONFIG_INVALID', {
         subject: 'replica.pull',
-        problems: [`"${peer}" has no link`],
+        problems: [`the option peers does not contain a link to "${peer}"`],
       })
     const late = new AbortController()
     const alarm = after(this.#parts.store.clock, pullTimeoutMs, () =>
@@ -177,7 +177,7 @@ class RunningReplica implements Running {
       const messages = this.#startMessages(broker)
       tasks.push(
         (inner) => runWithin(inner, messages),
-        periodic('send a pulse', pulseEveryMs, (signal) => this.#pulse(broker, signal)),
+        periodic('send a heartbeat', pulseEveryMs, (signal) => this.#pulse(broker, signal)),
       )
     }
     life.started()
@@ -226,7 +226,7 @@ function periodic(name: string, everyMs: number, work: (signal: AbortSignal) => 
   return (life: Life): Promise<void> => every(life, { name, everyMs }, work)
 }
 
-/** Stops `part` with `life`, within the same time limit. @throws the error with which `part` has ended */
+/** Runs `part` until `life` stops, and lets it drain until `life` aborts. Rethrows the error if `part` fails. */
 async function runWithin(life: Life, part: Background): Promise<void> {
   void aborted(life.aborting).then(() => part.stop({ drainMs: 0 }))
   try {
@@ -236,8 +236,8 @@ async function runWithin(life: Life, part: Background): Promise<void> {
   }
 }
 
-/** A database that does not answer at the start is logged after this time. */
+/** The time limit of the first transaction, so that an unresponsive database is logged soon after the start. */
 const START_MS = 5_000
 
-/** A message that is merged twice changes nothing, so the inbox only saves work. */
+/** The inbox's deduplication window. It can be short, because merging a message twice changes nothing. */
 const DUPLICATES_MS = 3_600_000

@@ -17,7 +17,7 @@ import type { PeerLink } from './peer-link.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
 const ReplicaStartOptions = v.object({
-  /** Carries the changes. Without a broker, they travel only by pulls. */
+  /** Delivers changes to the other members. Without a broker, members receive changes only by pulling. */
   broker: v.optional(objectWith<Broker>('a broker', 'publish')),
   /** A link to each other member. Without links, the replica does not pull, and deleted records are not pruned. */
   peers: v.optional(
@@ -34,15 +34,15 @@ const ReplicaStartOptions = v.object({
   /** The time between two heartbeats over the broker. Default 5,000. */
   pulseEveryMs: v.optional(durationMs(), 5_000),
   /**
-   * An older message does not create a record. Deleted records are kept at least this long. Must be equal at all members.
-   * Default: one day.
+   * A message older than this cannot create a record, and tombstones are kept at least this long. Use the
+   * same value at all members. Default: one day.
    */
   messageAgeMaxMs: v.optional(ageMs, 86_400_000),
   /** How long conflicts are kept. Default: 30 days. */
   conflictsKeptMs: v.optional(ageMs, 2_592_000_000),
   /** Default 60,000. */
   pruneEveryMs: v.optional(durationMs(), 60_000),
-  /** Messages that are merged concurrently. Default 16. */
+  /** How many messages are merged concurrently. Default 16. */
   concurrency: v.optional(count(1, 10_000), 16),
   /** How long a crashed process keeps its partitions. Default 10,000. */
   ttlMs: v.optional(durationMs(), 10_000),
@@ -66,7 +66,7 @@ export function resolveStartOptions(
     'replica.start',
     options.broker !== undefined || peers.length > 0 || 'pass a broker, links to peers, or both',
     ...peers.flatMap(([peer, link]) => [
-      (peer !== id && members.includes(peer)) || `peers names "${peer}", which is not another member`,
+      (peer !== id && members.includes(peer)) || `peers contains "${peer}", which is not another member`,
       hasMethods(`peers["${peer}"]`, link, 'a PeerLink', 'ask'),
     ]),
   )

@@ -9,11 +9,11 @@ import { outboxName } from './message.ts'
 import { countRecords, type RecordCounts } from './records.ts'
 
 export interface Staleness {
-  /** Each other member, and whoever else was heard of. */
+  /** The other members, and any further replicas that this store has had contact with. */
   readonly peers: readonly PeerStatus[]
   /**
-   * Every read here contains all that every other member held so long ago; null while one of them was never pulled
-   * from. It grows while a member cannot be reached.
+   * Local reads include every write that any member had this many milliseconds ago. The number grows while a
+   * member is unreachable. It is null until this replica has pulled from every other member.
    */
   readonly staleMs: number | null
 }
@@ -21,11 +21,10 @@ export interface Staleness {
 export interface ReplicaStatus extends RecordCounts, Staleness {
   readonly replica: ReplicaId
   readonly conflicts: number
-  /** Changes that are not with the broker yet, and the age of the oldest. */
+  /** The number of changes that have not reached the broker yet, and the age of the oldest change. */
   readonly outbox: { readonly backlog: number; readonly oldestAgeMs: number }
 }
 
-/** One statement. */
 export async function readStaleness(
   store: Store,
   { id, members }: { id: ReplicaId; members: readonly ReplicaId[] },
@@ -43,7 +42,10 @@ export async function readStaleness(
   return { peers, staleMs: others.includes(null) ? null : Math.max(0, ...(others as number[])) }
 }
 
-/** What a store says of itself, without its application: the peers are those it has heard of. Undefined: no replica. */
+/**
+ * Reads the status without the application's configuration, so all known peers count as members. Returns
+ * undefined if the store is not a replica.
+ */
 export async function readReplicaStatus(store: Store, set = 'default'): Promise<ReplicaStatus | undefined> {
   checkArguments('readReplicaStatus', isStore(store), isName('set', set, 40))
   const known = await readMembership(store)
@@ -52,7 +54,7 @@ export async function readReplicaStatus(store: Store, set = 'default'): Promise<
   )
 }
 
-/** Returns the store's own id and the peers that it has heard of, or undefined if it is not a replica. */
+/** Returns the store's own id and its known peers, or undefined if the store is not a replica. */
 export async function readMembership(
   store: Store,
 ): Promise<{ id: ReplicaId; members: ReplicaId[] } | undefined> {

@@ -2,14 +2,21 @@ import { createTables } from '../store/create-tables.ts'
 import type { TableSet } from '../store/migrations.ts'
 
 /**
- * `replica_record`: one row per record, those of deleted ones (`dead` 1) until they are pruned. `vector` is the context,
- * `siblings` what is alive in it; `bucket` and `digest` are hashes of record, vector and dots, which pulls compare;
- * `changed_at_ms` is on the store's clock.
- * `replica_member`: `count_floor` is the highest count of that member in a record that was pruned here; `heard_at_ms` the
- * last contact; `pulled_at_ms` when our last finished pull from it began; `has_ours_at_ms` when its last finished pull
- * from us read our sums. All on this store's clock.
- * `replica_conflict`: `id` is a hash of the dots that met, so that one meeting is one row.
- * `replica_ack`: the members that have merged a change that asked for it.
+ * The tables of a replica. All times are on this store's clock.
+ *
+ * `replica_record` has one row per record. A deleted record keeps its row, with `dead` = 1, until it is pruned.
+ * - `vector`, `siblings`: the context and the current versions
+ * - `bucket`, `digest`: the hashes that pulls compare (see `digestOf`)
+ *
+ * `replica_member` has one row per member.
+ * - `count_floor`: the member's highest count in any record that this store has pruned
+ * - `heard_at_ms`: the last contact with the member
+ * - `pulled_at_ms`: the start of our last complete pull from the member
+ * - `has_ours_at_ms`: when the member read our checksums in its last complete pull
+ *
+ * `replica_conflict` is the conflict log. `id` is a hash of the record id and dots, which prevents duplicates.
+ *
+ * `replica_ack` lists the members that have merged a change that was written with `confirm: true`.
  */
 export const replicaTables: TableSet = {
   capability: 'replica',

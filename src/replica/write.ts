@@ -17,7 +17,7 @@ import { changeRecord } from './records.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
 export const WriteOptions = v.object({
-  /** The context of the read or write on which this write is based. Default: the current state, under its row lock. */
+  /** The context of the read or write on which this write is based. Default: the record's current context. */
   context: v.optional(text),
   /** Asks the members to acknowledge the change, so that `confirmed` need not wait for a pull. Default false. */
   confirm: v.optional(flag),
@@ -26,11 +26,11 @@ export const WriteOptions = v.object({
 })
 export type WriteOptions = v.InferInput<typeof WriteOptions>
 
-/** A write as it will be committed. */
+/** The result of a write. It becomes durable when the caller's transaction commits. */
 export interface Change extends RecordId {
   readonly id: string
   readonly replica: string
-  /** Pass it to the next read or write of the record, at any replica. */
+  /** Pass this context to the next read or write of the record, at any replica. */
   readonly context: string
 }
 
@@ -39,7 +39,7 @@ export interface ReplicaWriter {
   readonly outbox: Outbox
 }
 
-/** Returns the new value for the locked state. A result of undefined changes nothing; a `value` of undefined deletes. */
+/** Computes the new value from the locked state. Returns `{ value: undefined }` to delete, undefined to skip. */
 export type Decide = (
   here: RecordState,
 ) => Promise<{ readonly value: unknown } | undefined> | { readonly value: unknown } | undefined
@@ -160,7 +160,7 @@ async function pastOf(
   return past
 }
 
-/** Returns whether the record was deleted after the writer read it. Even as a sibling, the write would restore it. */
+/** Returns whether the record was deleted after the writer read it. Such a write would undo the deletion. */
 function missesDeletion(past: VersionVector, here: RecordState, { merge }: Collection): boolean {
   if (past.size === 0 || covers(past, here.context)) return false
   return merge === 'last-writer-wins' ? !readRecord(here, merge).exists : isDead(here)
@@ -184,6 +184,6 @@ async function storable(options: ResolvedReplica, collection: Collection, value:
 
 function ownStamp(state: RecordState, replica: string) {
   const own = state.alive.findLast((dot) => dot.replica === replica)
-  if (own === undefined) throw new Error('a write left no version of its own')
+  if (own === undefined) throw new Error('the record does not contain the version that was just written')
   return decodeStamp(own.value.at)
 }

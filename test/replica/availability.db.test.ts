@@ -7,9 +7,9 @@ import { COLLECTIONS, MEMBERS, type Member, openSite, type Site } from './world.
 
 const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']
 
-describe.each(KINDS)('three replicas on %s, one of which is gone', (kind) => {
+describe.each(KINDS)('three replicas on %s', (kind) => {
   it.each(MEMBERS)(
-    'without %s reads and writes go on, and nothing that two confirmed is lost',
+    'keep working without %s, and lose no write that two members confirmed',
     async (victim) => {
       await using broker = memoryBroker()
       await using berlin = await openSite('berlin', kind)
@@ -46,7 +46,7 @@ describe.each(KINDS)('three replicas on %s, one of which is gone', (kind) => {
       }
       try {
         await Promise.all(Array.from({ length: 12 }, (_, i) => write(i, sites)))
-        // Its process and its disk: nothing of it is asked again.
+        // Simulate the loss of the process and its disk: the victim never responds again.
         gone.add(victim)
         await running.get(victim)?.stop({ drainMs: 0 })
         const left = sites.filter((site) => site.id !== victim)
@@ -60,7 +60,7 @@ describe.each(KINDS)('three replicas on %s, one of which is gone', (kind) => {
           const absentMs = Date.now() - before
           const { peers, staleMs } = await replica.staleness()
           const lost = peers.find((peer) => peer.replica === victim)
-          // What it says of the one that is gone is at least as old as its absence.
+          // The staleness must be at least the time since the victim was lost.
           expect(staleMs ?? Number.POSITIVE_INFINITY).toBeGreaterThanOrEqual(absentMs - 1_000)
           expect(lost).toMatchObject({ replica: victim })
         }
@@ -71,14 +71,14 @@ describe.each(KINDS)('three replicas on %s, one of which is gone', (kind) => {
   )
 })
 
-it('a replica that was away catches up when it is back', async () => {
+it('a disconnected replica catches up after it reconnects', async () => {
   await using berlin = await openSite('berlin', 'sqlite')
   await using paris = await openSite('paris', 'sqlite')
   for (let i = 0; i < 20; i++) {
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', `k${i}`, [`v${i}`]))
     await paris.store.transaction((tx) => paris.replica.put(tx, 'cart', `k${i + 10}`, [`w${i + 10}`]))
   }
-  // No message of that time is left; each pulls from the other.
+  // No broker delivers these changes, so each replica must pull from the other.
   await using fromBerlin = paris.replica.start({ peers: { berlin: berlin.link }, pullEveryMs: 2_000_000 })
   await using fromParis = berlin.replica.start({ peers: { paris: paris.link }, pullEveryMs: 2_000_000 })
   await fromBerlin.pull('berlin')
@@ -90,7 +90,7 @@ it('a replica that was away catches up when it is back', async () => {
   expect(await fromBerlin.pull('berlin')).toMatchObject({ differing: 0, merged: 0 })
 })
 
-it('a store that has forgotten its own writes is reported', async () => {
+it('a replica logs an error if its store has lost its own writes', async () => {
   await using berlin = await openSite('berlin', 'sqlite')
   await using paris = await openSite('paris', 'sqlite')
   const errors: string[] = []
@@ -99,7 +99,7 @@ it('a store that has forgotten its own writes is reported', async () => {
   await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['before']))
   for (const message of await berlin.sent()) await paris.receive(message)
   await paris.store.transaction((tx) => paris.replica.put(tx, 'cart', 'k', ['there']))
-  await berlin.store.execute('delete from holdfast_replica_record') // as a backup from before would be
+  await berlin.store.execute('delete from holdfast_replica_record') // simulates restoring an older backup
   const [change] = await paris.sent()
   await berlin.store.transaction((tx) => again.receive(tx, change))
   expect(errors).toEqual([expect.stringContaining('restored from a backup')])

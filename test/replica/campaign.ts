@@ -8,7 +8,7 @@ export interface CampaignOptions {
   readonly seed: number
   readonly operations: number
   readonly lose?: number
-  /** Stands in for the merge of one site, to show that the checker sees it. */
+  /** Replaces `site.receive`, so that a test can check that the model detects a broken merge. */
   readonly receive?: (site: Site, payload: unknown) => Promise<unknown>
 }
 
@@ -27,12 +27,12 @@ interface Sent {
 
 const POLICIES: readonly Policy[] = ['customer', 'cart', 'stock', 'note']
 const KEYS = 8
-/** Findings after which a run says no more. */
+/** A run stops its operations after this many findings. */
 const FINDINGS_MAX = 5
 
 /**
- * Random writes, deletions, reads and stale writes at three sites, over a network that misbehaves and is cut and healed,
- * checked against the model after each arrival and at the end.
+ * Runs random writes, deletions and stale writes at three sites, over an unreliable network with partitions.
+ * Compares the records with the model after each write, after some deliveries, and at the end.
  */
 export async function runCampaign(sites: readonly Site[], options: CampaignOptions): Promise<CampaignReport> {
   return new Campaign(sites, options).run()
@@ -45,7 +45,7 @@ class Campaign {
   readonly #network: Network<Sent>
   readonly #model = new Model()
   readonly #findings: string[] = []
-  /** A context that some client still holds, with what it had seen. */
+  /** The contexts that clients have kept, each with the writes that the client had seen. */
   readonly #held = new Map<string, { context: string; seen: Known }>()
   #delivered = 0
   #writes = 0
@@ -64,7 +64,7 @@ class Campaign {
 
   async run(): Promise<CampaignReport> {
     for (let i = 0; i < this.#options.operations && this.#findings.length < FINDINGS_MAX; i++) {
-      if (i % 250 === 0) this.#weather()
+      if (i % 250 === 0) this.#repartition()
       await this.#operate(i)
       for (const arrival of this.#network.step()) await this.#arrive(arrival)
     }
@@ -83,8 +83,8 @@ class Campaign {
     }
   }
 
-  /** Now and then one site is cut off, or all from one another. */
-  #weather(): void {
+  /** Randomly isolates one site, isolates all sites, cuts one link, or leaves the network intact. */
+  #repartition(): void {
     this.#network.heal()
     const kind = Math.floor(this.#random() * 4)
     const [a, b, c] = MEMBERS
@@ -120,9 +120,9 @@ class Campaign {
       amount,
       context: stale?.context,
     }).catch((error: { code?: string }) => {
-      const isDeleted = this.#model.standing(site.id, record).every((op) => op.deleted)
+      const isDeleted = this.#model.siblings(site.id, record).every((op) => op.deleted)
       if (error.code === 'REPLICA_STALE_CONTEXT' && stale !== undefined && isDeleted) return
-      // The bound of siblings holds; anything else is a finding.
+      // Reaching `siblingsMax` is expected. Any other error fails the test.
       if (error.code !== 'REPLICA_SIBLINGS') throw error
     })
     const [payload] = (await site.sent()) as [{ at: string } | undefined]
@@ -131,8 +131,8 @@ class Campaign {
     const op: Op = { id, site: site.id, record, deleted: deletes, stamp: payload.at, amount }
     this.#model.write(op, stale?.seen ?? known)
     const after: Known = new Set(this.#model.known(site.id, record))
-    // A client keeps what the change gave it: the next time, it may be stale. After a stale write it may have no more
-    // than before, where a vector cannot say that it has seen its own write and not the one before.
+    // Some clients keep the returned context and reuse it when it may be stale. A stale write can return the
+    // old context unchanged (see `seenAfter` in src/replica/write.ts).
     if (this.#random() < 0.3) {
       const { context } = change
       const seen =
@@ -182,7 +182,7 @@ class Campaign {
     if (this.#random() < 0.2) await this.#check(site, message.record)
   }
 
-  /** Each pulls from each, twice, so that what came by the first round is passed on. */
+  /** Every site pulls from every other site. A second round passes on the writes from the first round. */
   async #catchUp(): Promise<void> {
     for (let round = 1; round <= 2; round++) {
       for (const site of this.#sites.values()) {
@@ -208,10 +208,10 @@ class Campaign {
     const reads = await reading(site, policy, key)
     const wanted = expectedReading(
       policy,
-      this.#model.standing(site.id, record),
+      this.#model.siblings(site.id, record),
       this.#model.known(site.id, record),
     )
-    if (reads !== wanted) this.#findings.push(`${site.id} reads "${reads}" of ${record}, must be "${wanted}"`)
+    if (reads !== wanted) this.#findings.push(`${site.id} read "${reads}" from ${record}, expected "${wanted}"`)
   }
 
   async #checkEnd(): Promise<void> {
@@ -223,7 +223,7 @@ class Campaign {
       )
       dumps.set(site.id, JSON.stringify(rows.map((row) => ({ ...row, dead: Number(row.dead) }))))
     }
-    if (new Set(dumps.values()).size > 1) this.#findings.push('the stores do not hold the same')
+    if (new Set(dumps.values()).size > 1) this.#findings.push('the stores have different records')
   }
 
   #pick<T>(from: readonly T[]): T {

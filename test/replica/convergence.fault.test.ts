@@ -17,7 +17,7 @@ async function withSites<T>(
   return await work([berlin, oslo, paris])
 }
 
-describe(`three replicas, cut off and healed, with delayed, repeated and reordered messages (HOLDFAST_REPLICA_SEED=${seed})`, () => {
+describe(`three replicas with network partitions and delayed, duplicated and reordered messages (HOLDFAST_REPLICA_SEED=${seed})`, () => {
   it(`agree with the model after ${operations} operations`, { timeout: 600_000 }, async () => {
     const report = await withSites(['sqlite', 'sqlite', 'sqlite'], (sites) =>
       runCampaign(sites, { seed, operations }),
@@ -27,7 +27,7 @@ describe(`three replicas, cut off and healed, with delayed, repeated and reorder
     expect(report.conflicts).toBeGreaterThan(0)
   })
 
-  it('agree on SQLite and PostgreSQL together, and where messages are lost, by pulls', async () => {
+  it('converge through pulls if messages are lost, on a mix of SQLite and PostgreSQL', async () => {
     const report = await withSites(['sqlite', 'postgres', 'postgres'], (sites) =>
       runCampaign(sites, { seed, operations: 600, lose: 0.2 }),
     )
@@ -35,36 +35,36 @@ describe(`three replicas, cut off and healed, with delayed, repeated and reorder
   })
 })
 
-/** The state of a change, as it is sent. */
+/** The encoded record state in a change message. */
 type State = { context: [string, number][]; alive: unknown[] }
 
-const BROKEN: readonly { readonly name: string; readonly spoil: (state: State) => State }[] = [
-  { name: 'keeps one sibling of several', spoil: (state) => ({ ...state, alive: state.alive.slice(-1) }) },
+const BROKEN: readonly { readonly name: string; readonly corrupt: (state: State) => State }[] = [
+  { name: 'keeps one sibling of several', corrupt: (state) => ({ ...state, alive: state.alive.slice(-1) }) },
   {
-    name: 'has seen nothing, so that what was replaced comes back',
-    spoil: ({ context, alive }) => ({
+    name: 'drops context entries, so that replaced versions return',
+    corrupt: ({ context, alive }) => ({
       context: context.filter(([replica]) => alive.some((dot) => (dot as [string])[0] === replica)),
       alive,
     }),
   },
   {
-    name: 'believes that it has seen the others',
-    spoil: ({ context, alive }) => ({
+    name: 'claims writes that it has not seen',
+    corrupt: ({ context, alive }) => ({
       context: context.map(([replica, count]) => [replica, count + 1]),
       alive,
     }),
   },
 ]
 
-describe('a merge that is broken is seen by the model: it', () => {
-  it.each(BROKEN)('$name', async ({ spoil }) => {
+describe('the model detects a broken merge that', () => {
+  it.each(BROKEN)('$name', async ({ corrupt }) => {
     const report = await withSites(['sqlite', 'sqlite', 'sqlite'], (sites) =>
       runCampaign(sites, {
         seed: 7,
         operations: 1_500,
         receive: (site, payload) => {
           const change = payload as { state: State }
-          return site.receive({ ...change, state: spoil(change.state) })
+          return site.receive({ ...change, state: corrupt(change.state) })
         },
       }),
     )

@@ -32,7 +32,7 @@ describe.each(storeKinds)('a replica on %s that goes back in time', (kind) => {
     expect([await read(berlin, 'k'), await read(paris, 'k')]).toEqual(['new', 'new'])
   })
 
-  it('converges if only one member knows what a lost write has replaced', async () => {
+  it('converges if only one member knows which version a lost write replaced', async () => {
     const opened = await freshStore(kind)
     await using berlin = siteOf('berlin', opened)
     await using oslo = await openSite('oslo')
@@ -52,7 +52,7 @@ describe.each(storeKinds)('a replica on %s that goes back in time', (kind) => {
     for (const site of [berlin, oslo, paris]) expect(await read(site, 'k')).toBe('new')
   })
 
-  it('does not confirm a lost write because of a later pull', async () => {
+  it('does not count a later pull as confirmation of a lost write', async () => {
     const opened = await freshStore(kind)
     await using berlin = siteOf('berlin', opened)
     await using paris = await openSite('paris')
@@ -65,7 +65,7 @@ describe.each(storeKinds)('a replica on %s that goes back in time', (kind) => {
     })
   })
 
-  it('continues to send while it runs, and pulls what it has lost', async () => {
+  it('keeps sending without a restart, and pulls its lost writes', async () => {
     const opened = await freshStore(kind)
     await using berlin = siteOf('berlin', opened)
     await using paris = await openSite('paris')

@@ -7,7 +7,7 @@ import { freshStore } from '../support/stores.ts'
 const MEMBERS = ['berlin', 'paris']
 const SECRET = 'only in this test'
 
-/** The application of one member, asked without a socket in between. */
+/** Creates the HTTP application of one member. Requests call it directly, without a socket. */
 function open({ store }: StoreAt, id: string) {
   const replica = cartReplica(store, id, MEMBERS)
   const app = cartServer(store, replica, SECRET)
@@ -34,7 +34,7 @@ function open({ store }: StoreAt, id: string) {
 }
 
 describe('records over HTTP', () => {
-  it('a write needs what it replaces, and replaces only what was read', async () => {
+  it('a write requires a precondition, and replaces only the version that was read', async () => {
     await using opened = await freshStore('sqlite')
     const { ask } = open(opened, 'berlin')
     expect(await ask('GET')).toMatchObject({ status: 404 })
@@ -101,7 +101,7 @@ describe('records over HTTP', () => {
     }
   })
 
-  it('a client that goes to another replica never misses its own write', async () => {
+  it('a client that switches replicas never misses its own write', async () => {
     await using one = await freshStore('sqlite')
     await using two = await freshStore('sqlite')
     const [berlin, paris] = [open(one, 'berlin'), open(two, 'paris')]
@@ -115,11 +115,11 @@ describe('records over HTTP', () => {
     const there = await paris.ask('PUT', { 'if-match': etag }, ['pear', 'plum'])
     expect(there).toMatchObject({ status: 200 })
     expect(Number(there.headers.get('replica-stale-ms'))).toBeLessThan(60_000)
-    // What is not here yet cannot be replaced here: the token is of paris, and berlin has not pulled.
+    // The ETag includes a write of paris that berlin has not pulled, so berlin cannot replace that write.
     expect(await berlin.ask('PUT', { 'if-match': there.etag }, [])).toMatchObject({ status: 503 })
   })
 
-  it('a peer that is not let in, or asks nonsense, gets nothing', async () => {
+  it('unauthorized and malformed peer requests are refused', async () => {
     await using opened = await freshStore('sqlite')
     const { app } = open(opened, 'berlin')
     const ask = (body: string, authorization: string) =>

@@ -1,23 +1,23 @@
 import type { Member } from './world.ts'
 
-/** One write or deletion, as the test that made it knows it. */
+/** One write or deletion that the test has made. */
 export interface Op {
   readonly id: string
   readonly site: Member
   readonly record: string
   readonly deleted: boolean
-  /** As the change said; texts of stamps sort as the stamps do. */
+  /** The encoded stamp of the change message. Encoded stamps can be compared as strings. */
   readonly stamp: string
   readonly amount: number
 }
 
-/** The writes of one record that a site, or a message, knows of. */
+/** The writes of one record that a site has seen or a message contains. */
 export type Known = ReadonlySet<Op>
 
 /**
- * What replicas must hold, by a definition that has no vectors, no dots and no merge in it: sets of writes. A write
- * replaces all that its writer had seen. What stands of a set is what no write in it replaced. A site knows what it wrote
- * and what was handed to it.
+ * A reference model that uses only sets of writes, without vectors, dots or merges. A site knows the writes
+ * that it has made or received. A write replaces all writes that its writer had seen. The siblings at a site
+ * are the known writes that no other known write has replaced.
  */
 export class Model {
   readonly #known = new Map<string, Set<Op>>()
@@ -27,7 +27,7 @@ export class Model {
     return this.#of(site, record)
   }
 
-  /** `seen`: what the writer had seen of the record. */
+  /** `seen` contains the writes of the record that the writer had seen. */
   write(op: Op, seen: Known): void {
     this.#replaced.set(op, seen)
     this.#of(op.site, op.record).add(op)
@@ -37,8 +37,8 @@ export class Model {
     for (const op of known) this.#of(site, record).add(op)
   }
 
-  /** What stands at a site, deletions included. */
-  standing(site: Member, record: string): Op[] {
+  /** Returns the writes at a site that have not been replaced, including deletions. */
+  siblings(site: Member, record: string): Op[] {
     const known = [...this.#of(site, record)]
     const gone = new Set(known.flatMap((op) => [...(this.#replaced.get(op) ?? [])]))
     return known.filter((op) => !gone.has(op))
@@ -54,12 +54,12 @@ export class Model {
 
 export type Policy = 'customer' | 'cart' | 'stock' | 'note'
 
-/** How a record must read, as a text that is compared. */
-export function expectedReading(policy: Policy, standing: readonly Op[], known: Known): string {
+/** Returns the expected value of a record, as a string for comparison. */
+export function expectedReading(policy: Policy, siblings: readonly Op[], known: Known): string {
   if (policy === 'stock') return String([...known].reduce((sum, op) => sum + op.amount, 0))
-  const kept = standing.filter((op) => !op.deleted)
+  const kept = siblings.filter((op) => !op.deleted)
   if (policy === 'customer') {
-    const [last] = standing.toSorted((a, b) => (a.stamp < b.stamp ? 1 : -1))
+    const [last] = siblings.toSorted((a, b) => (a.stamp < b.stamp ? 1 : -1))
     return last === undefined || last.deleted ? '' : last.id
   }
   return kept

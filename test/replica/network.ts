@@ -4,7 +4,7 @@ export interface NetworkOptions {
   readonly random: () => number
   readonly duplicate: number
   readonly lose: number
-  /** In steps of the test. */
+  /** The maximum delay of a message, in calls of `step`. */
   readonly delayMax: number
 }
 
@@ -15,7 +15,7 @@ interface InFlight<M> {
   readonly due: number
 }
 
-/** A network that holds messages back, repeats, reorders and loses them, and that can be cut; all of it by a seed. */
+/** A simulated network that delays, duplicates, reorders and drops messages. A seed makes it repeatable. */
 export class Network<M> {
   readonly #options: NetworkOptions
   #inFlight: InFlight<M>[] = []
@@ -35,7 +35,7 @@ export class Network<M> {
     }
   }
 
-  /** Nothing passes between the two until `heal`; what is sent waits. */
+  /** Holds back all messages between `a` and `b` until `heal` is called. */
   cut(a: Member, b: Member): void {
     this.#cut.add(`${a} ${b}`).add(`${b} ${a}`)
   }
@@ -48,13 +48,13 @@ export class Network<M> {
     return this.#cut.has(`${a} ${b}`)
   }
 
-  /** What arrives in the next step, in a random order. */
+  /** Advances one step and returns the messages that arrive, in random order. */
   step(): { to: Member; message: M }[] {
     this.#step++
     return this.#take(({ from, to, due }) => due <= this.#step && !this.isCut(from, to))
   }
 
-  /** All that is left, in a random order. */
+  /** Returns all remaining messages, in random order. */
   rest(): { to: Member; message: M }[] {
     return this.#take(() => true)
   }

@@ -17,14 +17,14 @@ const steps = fc.array(
       kind: fc.constant('write' as const),
       at: fc.nat(2),
       deletes: fc.boolean(),
-      nowMs: fc.nat(3), // clocks that stand still, so that stamps tie
+      nowMs: fc.nat(3), // few distinct times, so that stamps tie
     }),
     fc.record({ kind: fc.constant('send' as const), from: fc.nat(2), to: fc.nat(2) }),
   ),
   { maxLength: 30 },
 )
 
-/** Three copies of a record after these steps. */
+/** Runs the steps and returns the three copies of the record. */
 function play(all: readonly Step[]): RecordState[] {
   const copies: RecordState[] = REPLICAS.map(() => recordState.empty)
   all.forEach((step, i) => {
@@ -45,12 +45,12 @@ function play(all: readonly Step[]): RecordState[] {
 const POLICIES = {
   'last-writer-wins': 'last-writer-wins',
   'multi-value': 'multi-value',
-  // in no way commutative or associative
+  // The result depends on the order of the versions.
   own: (versions: readonly { value: unknown }[]) => versions.map(({ value }) => value).join('>'),
 } as const
 
 describe('a record', () => {
-  it.each(Object.entries(POLICIES))('reads the same in whatever order copies meet, under %s', (_, policy) => {
+  it.each(Object.entries(POLICIES))('has one value for every merge order, with policy %s', (_, policy) => {
     fc.assert(
       fc.property(steps, fc.shuffledSubarray([0, 1, 2], { minLength: 3 }), (all, order) => {
         const copies = play(all)
@@ -61,7 +61,7 @@ describe('a record', () => {
     )
   })
 
-  it('a write that has seen another one is later than it, whatever the clocks say', () => {
+  it('stamps a write later than the writes that it has seen, even with wrong clocks', () => {
     fc.assert(
       fc.property(steps, fc.nat(3), (all, nowMs) => {
         const state = play(all).reduce((a, b) => recordState.merge(a, b))
@@ -74,7 +74,7 @@ describe('a record', () => {
     )
   })
 
-  it('equal contexts are equal states', () => {
+  it('has equal states if the contexts are equal', () => {
     fc.assert(
       fc.property(steps, (all) => {
         const texts = new Map<string, string>()
@@ -88,11 +88,11 @@ describe('a record', () => {
     )
   })
 
-  it('has as many versions as members that wrote apart, at most', () => {
+  it('has at most one version per member', () => {
     fc.assert(fc.property(steps, (all) => play(all).every(({ alive }) => alive.length <= REPLICAS.length)))
   })
 
-  it('a dot is above the floor of what was pruned', () => {
+  it('uses a count above the highest pruned count', () => {
     const state = writeRecord(recordState.empty, {
       replica: 'a',
       nowMs: 1,
@@ -104,7 +104,7 @@ describe('a record', () => {
 })
 
 describe('a context', () => {
-  it('comes back as it was, and for its own record only', () => {
+  it('survives encoding, and is valid only for its own record', () => {
     const vector = new Map([
       ['a', 2],
       ['ü"\u2028', 9_007_199_254_740_991],
@@ -129,7 +129,7 @@ describe('a context', () => {
     [{ a: 1, b: 1 }, { a: 2 }, {}, 'ahead'],
     [{ a: 3 }, {}, { a: 3 }, 'stale'],
     [{ a: 1, b: 1 }, { a: 2 }, { b: 4 }, 'stale'],
-  ])('%j, where %j is here and %j was pruned, %s', (past, here, floors, wanted) => {
+  ])('%j with stored context %j and floors %j is classified as %s', (past, here, floors, wanted) => {
     const vector = (counts: Record<string, number>) => new Map(Object.entries(counts))
     expect(standing(vector(past as never), vector(here as never), vector(floors as never))).toBe(wanted)
   })

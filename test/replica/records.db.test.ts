@@ -7,13 +7,13 @@ import { COLLECTIONS, type Member, openSite, type Site } from './world.ts'
 
 const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']
 
-/** So that it is known who wrote last. */
+/** Waits until the clock advances, so that the next write has a later stamp. */
 async function nextMillisecond(): Promise<void> {
   const ms = Date.now()
   await until(() => Date.now() > ms, { everyMs: 1 })
 }
 
-/** All that each committed reaches the others, in that order. */
+/** Delivers the committed changes of each site to the other sites, in the order of the arguments. */
 async function exchange(...sites: readonly Site[]): Promise<void> {
   for (const from of sites) {
     for (const message of await from.sent()) {
@@ -22,10 +22,10 @@ async function exchange(...sites: readonly Site[]): Promise<void> {
   }
 }
 
-describe.each(KINDS)('records of replicas on %s', (kind) => {
+describe.each(KINDS)('a replica on %s', (kind) => {
   const open = (id: Member): Promise<Site> => openSite(id, kind)
 
-  it('are read at the other store once the change has come', async () => {
+  it('shows a remote write or deletion after the change has arrived', async () => {
     await using berlin = await open('berlin')
     await using paris = await open('paris')
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'customer', 'c1', { name: 'Ada' }))
@@ -37,7 +37,7 @@ describe.each(KINDS)('records of replicas on %s', (kind) => {
     expect((await berlin.replica.get(berlin.store, 'customer', 'c1')).exists).toBe(false)
   })
 
-  it('send nothing when the transaction rolls back', async () => {
+  it('sends nothing if the transaction rolls back', async () => {
     await using berlin = await open('berlin')
     const put = berlin.store.transaction(async (tx) => {
       await berlin.replica.put(tx, 'cart', 'k', ['pear'])
@@ -49,7 +49,7 @@ describe.each(KINDS)('records of replicas on %s', (kind) => {
     expect((await berlin.replica.get(berlin.store, 'cart', 'k')).exists).toBe(false)
   })
 
-  it('written apart: the last writer wins, and the log of both stores has both sides', async () => {
+  it('picks the last of two concurrent writes, and logs both at each store', async () => {
     await using berlin = await open('berlin')
     await using paris = await open('paris')
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'customer', 'c', { name: 'first' }))
@@ -77,7 +77,7 @@ describe.each(KINDS)('records of replicas on %s', (kind) => {
     expect(one?.id).toBe(same?.id)
   })
 
-  it('written apart: siblings are handed to the reader, and a write that has seen both ends them', async () => {
+  it('returns concurrent writes as siblings until a write replaces both', async () => {
     await using berlin = await open('berlin')
     await using paris = await open('paris')
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['pear']))
@@ -91,7 +91,7 @@ describe.each(KINDS)('records of replicas on %s', (kind) => {
     expect((await berlin.replica.get(berlin.store, 'cart', 'k')).value).toEqual(['pear', 'plum'])
   })
 
-  it('written apart: counters add up, and no conflict is noted', async () => {
+  it('adds up concurrent counter updates without logging a conflict', async () => {
     await using berlin = await open('berlin')
     await using paris = await open('paris')
     const add = ({ store, replica }: Site, by: number) =>
@@ -112,7 +112,7 @@ describe.each(KINDS)('records of replicas on %s', (kind) => {
     }
   })
 
-  it('a merge function that is not commutative reads the same everywhere', async () => {
+  it('agrees with other replicas even if the merge function is not commutative', async () => {
     await using berlin = await open('berlin')
     await using oslo = await open('oslo')
     await using paris = await open('paris')
@@ -127,7 +127,7 @@ describe.each(KINDS)('records of replicas on %s', (kind) => {
     }
   })
 
-  it('a deletion and a write that had not seen it: the later one stands, or the write', async () => {
+  it('lets a later concurrent deletion win with last-writer-wins, but not with multi-value', async () => {
     await using berlin = await open('berlin')
     await using paris = await open('paris')
     for (const name of ['customer', 'cart'] as const) {
@@ -152,7 +152,7 @@ describe.each(KINDS)('records of replicas on %s', (kind) => {
     }
   })
 
-  it('a stale context is refused or becomes a sibling, as the collection says', async () => {
+  it('refuses a stale write or keeps it as a sibling, depending on the collection', async () => {
     await using berlin = await open('berlin')
     const { store, replica } = berlin
     const first = await store.transaction((tx) => replica.put(tx, 'customer', 'c', { name: '1' }))
@@ -175,7 +175,7 @@ describe.each(KINDS)('records of replicas on %s', (kind) => {
     expect((await replica.conflicts({ collection: 'cart' }))[0]?.sides).toHaveLength(2)
   })
 
-  it('a reader or writer that has seen more than is here is told so, or waits', async () => {
+  it('throws REPLICA_BEHIND or waits if a context includes writes that have not arrived', async () => {
     await using berlin = await open('berlin')
     await using paris = await open('paris')
     const { context } = await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['pear']))
@@ -193,7 +193,7 @@ describe.each(KINDS)('records of replicas on %s', (kind) => {
     expect((await paris.replica.get(paris.store, 'cart', 'k')).value).toEqual(['plum'])
   })
 
-  it('writers of one record at one store stand in a row', async () => {
+  it('serializes concurrent updates of one record', async () => {
     await using berlin = await open('berlin')
     const { store, replica } = berlin
     await Promise.all(
@@ -210,7 +210,7 @@ describe.each(KINDS)('records of replicas on %s', (kind) => {
     expect(versions).toMatchObject([{ replica: 'berlin' }])
   })
 
-  it('a store keeps its id', async () => {
+  it('refuses a store that has another id', async () => {
     await using berlin = await open('berlin')
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', []))
     const other = createReplica(berlin.store, {
@@ -223,7 +223,7 @@ describe.each(KINDS)('records of replicas on %s', (kind) => {
     })
   })
 
-  it('messages that are none, or stamped too far ahead, are refused and change nothing', async () => {
+  it('refuses malformed messages and future stamps without changing records', async () => {
     await using berlin = await open('berlin')
     await using paris = await open('paris')
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['pear']))
@@ -251,7 +251,7 @@ describe.each(KINDS)('records of replicas on %s', (kind) => {
 })
 
 describe('createReplica', () => {
-  it('names every problem at once', async () => {
+  it('reports all invalid options in one error', async () => {
     await using opened = await freshStore('sqlite')
     const make = () =>
       createReplica(opened.store, {
@@ -267,7 +267,7 @@ describe('createReplica', () => {
     )
   })
 
-  it('refuses values that JSON does not hold, that are too large, and collections that are not declared', async () => {
+  it('refuses non-JSON values, oversized values and undeclared collections', async () => {
     await using berlin = await openSite('berlin')
     const { store, replica } = berlin
     const put = (name: string, value: unknown) =>

@@ -11,7 +11,7 @@ const KINDS: readonly StoreKind[] = ['sqlite', 'postgres']
 const links = (...sites: readonly Site[]) => Object.fromEntries(sites.map((site) => [site.id, site.link]))
 
 describe.each(KINDS)('a running replica on %s', (kind) => {
-  it('sends, receives, confirms, and says how old it is', async () => {
+  it('sends, receives and confirms a change, and reports its staleness', async () => {
     await using berlin = await openSite('berlin', kind)
     await using oslo = await openSite('oslo', kind)
     await using paris = await openSite('paris', kind)
@@ -39,7 +39,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     })
   })
 
-  it('catches up by a pull alone, and only what differs travels', async () => {
+  it('catches up without a broker, and fetches only records that differ', async () => {
     await using berlin = await openSite('berlin', kind)
     await using paris = await openSite('paris', kind)
     for (let i = 0; i < 30; i++) {
@@ -55,7 +55,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     }
     await using running = paris.replica.start({ peers: { berlin: link }, pullEveryMs: 2_000_000 })
     await until(() => running.figures().pulls === 1)
-    // The deletion of a record that is not here brings nothing.
+    // A pull does not copy the tombstone of a record that this store does not have.
     expect(await paris.replica.status()).toMatchObject({ records: 29, tombstones: 0 })
     asked.length = 0
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k7', ['new']))
@@ -67,7 +67,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     })
   })
 
-  it('a write that nobody else has is not confirmed, and its outcome is unknown', async () => {
+  it('reports an unknown outcome if too few members confirm a write', async () => {
     await using berlin = await openSite('berlin', kind)
     const change = await berlin.store.transaction((tx) =>
       berlin.replica.put(tx, 'cart', 'k', [], { confirm: true }),
@@ -83,7 +83,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     })
   })
 
-  it('a peer that does not answer is reported, and the replica goes on', async () => {
+  it('reports a failing peer and keeps working', async () => {
     await using berlin = await openSite('berlin', kind)
     const link = { ask: async () => ({ replica: 'paris', atMs: 1, sums: ['?'] }) }
     await using running = berlin.replica.start({ peers: { paris: link }, pullEveryMs: 2_000_000 })
@@ -95,7 +95,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     expect((await berlin.replica.get(berlin.store, 'cart', 'k')).value).toEqual(['still'])
   })
 
-  it('stops with its signal while a peer does not answer', async () => {
+  it('stops on its abort signal even if a peer does not respond', async () => {
     await using berlin = await openSite('berlin', kind)
     const stop = new AbortController()
     const ask = (): Promise<never> => new Promise(() => stop.abort())
@@ -164,7 +164,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     expect((await replica.get(store, 'customer', 'k')).exists).toBe(true)
   })
 
-  it('a deleted record goes once all have pulled it, and does not come back by an old message', async () => {
+  it('prunes a tombstone after all members have pulled it, and ignores an old message', async () => {
     await using berlin = await openSite('berlin', kind)
     await using oslo = await openSite('oslo', kind)
     await using paris = await openSite('paris', kind)
@@ -172,7 +172,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     const [old] = await berlin.sent()
     for (const site of [oslo, paris]) await site.receive(old)
     await berlin.store.transaction((tx) => berlin.replica.delete(tx, 'cart', 'k'))
-    // As if it had been deleted two days ago.
+    // Pretend that the record was deleted two days ago.
     await berlin.store.execute('update holdfast_replica_record set changed_at_ms = changed_at_ms - 172800000')
     const start = ({ replica }: Site, peer: Site) =>
       replica.start({ peers: links(peer), pullEveryMs: 2_000_000 })
@@ -201,7 +201,7 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     expect(await receive(late)).toBe('too-old')
     expect((await berlin.replica.get(berlin.store, 'cart', 'k')).exists).toBe(false)
 
-    // Written anew, its dot is above those that went, so that members which still know the deletion take it.
+    // The new write has a count above the pruned counts, so members that still have the tombstone accept it.
     await berlin.store.transaction((tx) => berlin.replica.put(tx, 'cart', 'k', ['new']))
     for (const message of (await berlin.sent()).slice(-1)) expect(await oslo.receive(message)).toBe('merged')
     expect((await oslo.replica.get(oslo.store, 'cart', 'k')).values).toEqual([['new']])
@@ -235,7 +235,7 @@ describe('pruneBefore', () => {
       ],
       -995 - PRUNE_MARGIN_MS,
     ],
-  ])('of %j is %s', (peers, before) => {
+  ])('for peers %j returns %s', (peers, before) => {
     expect(pruneBefore(peers, { members, id: 'a', messageAgeMaxMs: 1_000 })).toBe(before)
   })
 })

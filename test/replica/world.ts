@@ -8,7 +8,7 @@ export const COLLECTIONS = {
   customer: collection<{ name: string }>({ merge: 'last-writer-wins' }),
   cart: collection<string[]>({ merge: 'multi-value' }),
   stock: { merge: upDownCounter },
-  /** Neither commutative nor associative: the text says in which order it was handed the values. */
+  /** This merge is not commutative: its result shows the order in which it received the versions. */
   note: collection<string>({ merge: (versions) => versions.map(({ value }) => value).join(' then ') }),
 }
 
@@ -38,7 +38,8 @@ export function siteOf(id: Member, opened: StoreAt): Site {
     store,
     replica,
     async sent() {
-      // By hand, since a relay takes its leases anew at each drain. `running.db.test.ts` has real relays.
+      // Reads the table directly, because a relay would acquire its leases again for each drain.
+      // `running.db.test.ts` uses real relays.
       const rows = await store.read<{ payload: string }>(
         'select sequence, payload from holdfast_outbox order by sequence',
       )

@@ -2,13 +2,13 @@ import { checkArguments, hasMethods, isText } from '../../core/arguments.ts'
 import { isHoldfastError } from '../../core/errors.ts'
 import type { Replica } from '../replica.ts'
 
-/** The longest question: a page of record names. */
+/** The maximum length of a request body. The longest valid request is a page of record ids. */
 const QUESTION_MAX = 262_144
 
 /**
- * Answers a question of a peer that comes as the body of a POST. It hands out every record: mount it behind an
- * authentication of your own. Rejects for no body of a peer's.
- * @throws CONFIG_INVALID for what is no replica, or a body that is no text (of a framework that parses JSON: stringify it)
+ * Handles the POST request that `httpPeer` sends. An invalid request results in an error status, not in an
+ * exception. The endpoint exposes every record, so protect it with your own authentication.
+ * @throws CONFIG_INVALID if `replica` is not a replica or `body` is not a string (stringify a parsed body)
  */
 export async function answerPeerRequest(
   replica: Pick<Replica, 'answer'>,
@@ -16,18 +16,15 @@ export async function answerPeerRequest(
 ): Promise<{ readonly status: number; readonly body: string }> {
   checkArguments(
     'answerPeerRequest',
-    hasMethods('replica', replica, 'what createReplica gives', 'answer'),
+    hasMethods('replica', replica, 'a replica', 'answer'),
     isText('body', body),
   )
   try {
     if (body.length > QUESTION_MAX) return { status: 413, body: '{"error":"TOO_LONG"}' }
     return { status: 200, body: JSON.stringify(await replica.answer(JSON.parse(body))) }
   } catch (error) {
-    const code = isHoldfastError(error)
-      ? error.code
-      : error instanceof SyntaxError
-        ? 'PAYLOAD_INVALID'
-        : 'INTERNAL'
+    const fallback = error instanceof SyntaxError ? 'PAYLOAD_INVALID' : 'INTERNAL'
+    const code = isHoldfastError(error) ? error.code : fallback
     const status = code === 'PAYLOAD_INVALID' || code === 'CONFIG_INVALID' ? 400 : 503
     return { status, body: JSON.stringify({ error: code }) }
   }

@@ -17,7 +17,7 @@ import type { Replica } from '../replica.ts'
 import type { Change } from '../write.ts'
 import { etagOf, matches, readIfMatch } from './etag.ts'
 
-/** A request of any framework. `body` is its text or its parsed JSON. */
+/** An HTTP request in a form that is independent of the web framework. `body` is raw text or parsed JSON. */
 export interface RecordRequest {
   readonly method: string
   readonly key: string
@@ -46,21 +46,22 @@ export type RecordEndpoint = v.InferInput<typeof RecordEndpoint>
 type Endpoint = v.InferOutput<typeof RecordEndpoint>
 
 /**
- * Handles GET, HEAD, PUT and DELETE of one record, with its context as the ETag. Errors of the client become
- * responses.
+ * Handles GET, HEAD, PUT and DELETE of one record. The ETag is the record's context, and still matches after
+ * a compressing proxy has changed it. An invalid request results in an error status, not in an exception.
  *
- * GET: 200 with the value, 300 with `{ values }` if there are several, 404, or 304 if `If-None-Match` matches. With an
- * earlier ETag in `Replica-Context`, the result is at least as new, or 503 with `Retry-After`.
- * PUT, DELETE: `If-Match` replaces the versions that the client has read. An outdated tag gets 412 or creates a
- * sibling, depending on the collection. `If-None-Match: *` creates a record. Tags that a compressing proxy has changed
- * still match.
+ * GET returns 200 with the value, 300 with `{ values }` if there are siblings, 404, or 304 if `If-None-Match`
+ * matches. If `Replica-Context` contains an ETag, the result is at least as new as that ETag. A replica that
+ * is still behind after `waitMs` returns 503.
+ *
+ * PUT and DELETE replace the versions in `If-Match`. An outdated tag gets 412 or creates a sibling, depending
+ * on the collection's `onStale`. `If-None-Match: *` creates a record.
  * @see RFC 9110, sections 13.1.1, 13.1.2, 13.2 and 15.4.1; RFC 6585, section 3
  */
 export async function answerRecord(given: RecordEndpoint, request: RecordRequest): Promise<RecordAnswer> {
   const endpoint = resolveOptions('answerRecord', RecordEndpoint, given)
   checkArguments(
     'answerRecord',
-    hasMethods('request', request, 'a method, a key and a way to read headers', 'header'),
+    hasMethods('request', request, 'a request object', 'header'),
     isText('method', request?.method),
   )
   const { replica } = endpoint
@@ -118,7 +119,7 @@ async function write(endpoint: Endpoint, request: RecordRequest): Promise<Record
   const value = method === 'PUT' ? readBody(request) : undefined
   // A single tag is the context of the write. A list does not say which version the client has seen.
   const context = ifMatch.kind === 'tags' && ifMatch.tags.length === 1 ? ifMatch.tags[0]?.value : undefined
-  // Waits outside the transaction, so that it holds no lock.
+  // Wait before the transaction starts, so that no lock is held during the wait.
   if (context !== undefined) await replica.get(store, collection, key, { atLeast: context, waitMs })
   const mustMatch = ifMatch.kind !== 'absent' && context === undefined
   const written = await store.transaction(async (tx): Promise<Change | FoundRecord> => {
@@ -139,7 +140,7 @@ function readBody({ body }: RecordRequest): unknown {
   try {
     if (body !== undefined) return 'json' in body ? body.json : JSON.parse(body.text)
   } catch {
-    // Not JSON: the same answer as none.
+    // Invalid JSON causes the same error as a missing body.
   }
   throw new HoldfastError('PAYLOAD_INVALID', {
     subject: 'body',

@@ -10,14 +10,14 @@ export type Seen =
   | { readonly kind: 'any' }
   | { readonly kind: 'context'; readonly context: string }
 
-/** The entity tag of a record as it was read or written: its context, which only a replica can read. */
+/** Returns the ETag for the result of a read or write. Clients must treat it as opaque. */
 export function etagOf(read: { readonly context: string }): string {
   checkArguments('etagOf', isText('context', read?.context))
   return `"${read.context}"`
 }
 
 /**
- * Reads the context in `If-Match` or `Replica-Context`, also if a compressing proxy has changed the tag.
+ * Reads the context in `If-Match` or `Replica-Context`, even if a compressing proxy has changed the tag.
  * @throws PAYLOAD_INVALID if the header is neither `*` nor one entity tag
  */
 export function readIfMatch(header: string | undefined): Seen {
@@ -33,7 +33,7 @@ export function readIfMatch(header: string | undefined): Seen {
   return { kind: 'context', context: tag.value }
 }
 
-/** Returns whether the record exists and the header names it, by `*` or by one of its tags. */
+/** Returns whether the record exists and the header contains `*` or the record's current tag. */
 export function matches(condition: IfMatch, { exists, context }: FoundRecord): boolean {
   if (!exists || condition.kind === 'absent') return false
   return condition.kind === 'any' || condition.tags.some(({ value }) => value === context)

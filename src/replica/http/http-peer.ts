@@ -17,7 +17,7 @@ const HttpPeerOptions = v.object({
 })
 export type HttpPeerOptions = v.InferInput<typeof HttpPeerOptions>
 
-/** A link to a peer over HTTP: each question is the body of a POST. @throws CONFIG_INVALID */
+/** Creates a link that sends each request to the peer as an HTTP POST. @throws CONFIG_INVALID */
 export function httpPeer(options: HttpPeerOptions): PeerLink {
   const {
     url,
@@ -34,7 +34,7 @@ export function httpPeer(options: HttpPeerOptions): PeerLink {
         signal: anySignal(signal, AbortSignal.timeout(timeoutMs)) as AbortSignal,
       })
       if (!response.ok)
-        throw new Error(`answered ${response.status}: ${(await response.text()).slice(0, 200)}`)
+        throw new Error(`the peer returned HTTP ${response.status}: ${(await response.text()).slice(0, 200)}`)
       return response.json()
     },
   }
