@@ -15,9 +15,9 @@ const REPLICAS = [2, 4, 8, 16, 32, 64]
 const KEYS = 10
 
 /**
- * Measures records that 2 to 64 replicas have written: the stored size, and merges per second. A merge decodes
- * two diverged copies, merges them and encodes the result, as a store does when it receives a copy. Each
- * replica has incremented the counter once, or has written each of the map's ten keys once.
+ * Measures records that 2 to 64 replicas have written: the stored size, and merges per second. A merge
+ * decodes two diverged copies, merges them and encodes the result, as a store does when it receives a copy.
+ * Each replica has incremented the counter once, or has written each of the map's ten keys once.
  */
 export const bench: Bench = {
   withoutServer: true,
@@ -25,7 +25,7 @@ export const bench: Bench = {
     const samples: Sample[] = []
     for (let round = 1; round <= rounds; round++) {
       for (const replicas of REPLICAS) {
-        for (const [system, subject, make] of WAYS) {
+        for (const [system, subject, make] of VARIANTS) {
           const name = `${subject}, ${replicas} replicas`
           if (only !== undefined && !name.includes(only) && !system.includes(only)) continue
           const { bytes, merge } = make(replicas)
@@ -47,14 +47,14 @@ interface Record {
   readonly merge: () => unknown
 }
 
-type Way = readonly [system: string, subject: string, make: (replicas: number) => Record]
+type Variant = readonly [system: string, subject: string, make: (replicas: number) => Record]
 
 const names = (replicas: number) => Array.from({ length: replicas }, (_, i) => `replica-${i}`)
 const register = lastWriterWins<string>()
 const registers = observedRemoveMap(register)
 const siblings = multiValue<string>()
 
-const WAYS: readonly Way[] = [
+const VARIANTS: readonly Variant[] = [
   ['holdfast', 'counter', (n) => ours(growCounter, n, (s, replica) => growCounter.increment(s, replica))],
   ['yjs', 'counter', (n) => yjs(n, (doc, i) => doc.getMap('count').set(`replica-${i}`, 1))],
   ['automerge', 'counter', automergeCounter],

@@ -1,7 +1,7 @@
 import { HoldfastError } from '../core/errors.ts'
-import { checkWhole, type Mergeable, ofStates } from './mergeable.ts'
-import { bothOrders } from './order.ts'
-import { readMembers } from './read.ts'
+import { readExactFields } from './decode.ts'
+import { checkSafeInteger, type Mergeable, withStateChecks } from './mergeable.ts'
+import { combineOrders } from './order.ts'
 import {
   checkReplica,
   compareVectors,
@@ -18,10 +18,11 @@ import {
 export type GrowCounter = VersionVector
 
 /**
- * A grow-only counter (G-Counter). It stores one count of at most 2^53 - 1 per replica that has incremented it.
+ * A grow-only counter (G-Counter). It stores one count of at most 2^53 - 1 per replica that has incremented
+ * it.
  * @see Shapiro et al. 2011, section 3.1.1
  */
-export const growCounter = ofStates(
+export const growCounter = withStateChecks(
   {
     kind: 'grow-counter',
     empty: emptyVector,
@@ -32,7 +33,7 @@ export const growCounter = ofStates(
     /** @throws CONFIG_INVALID if `by` is not a positive integer, or the count would exceed 2^53 - 1 */
     increment(state: GrowCounter, replica: ReplicaId, by = 1): GrowCounter {
       checkReplica(replica)
-      checkWhole('counter', 'by', by, 1)
+      checkSafeInteger('counter', 'by', by, 1)
       const count = (state.get(replica) ?? 0) + by
       if (!Number.isSafeInteger(count))
         throw new HoldfastError('CONFIG_INVALID', {
@@ -64,7 +65,7 @@ export interface UpDownCounter {
  * Size: two counts per replica that has changed the counter.
  * @see Shapiro et al. 2011, section 3.1.2 (PN-Counter)
  */
-export const upDownCounter = ofStates(
+export const upDownCounter = withStateChecks(
   {
     kind: 'up-down-counter',
     empty: { ups: emptyVector, downs: emptyVector },
@@ -73,10 +74,10 @@ export const upDownCounter = ofStates(
       downs: mergeVectors(a.downs, b.downs),
     }),
     compare: (a: UpDownCounter, b: UpDownCounter) =>
-      bothOrders(compareVectors(a.ups, b.ups), compareVectors(a.downs, b.downs)),
+      combineOrders(compareVectors(a.ups, b.ups), compareVectors(a.downs, b.downs)),
     encode: (state: UpDownCounter) => ({ ups: encodeVector(state.ups), downs: encodeVector(state.downs) }),
     decode(json: unknown): UpDownCounter {
-      const { ups, downs } = readMembers('up-down-counter', json, ['ups', 'downs'])
+      const { ups, downs } = readExactFields('up-down-counter', json, ['ups', 'downs'])
       return { ups: decodeVector(ups), downs: decodeVector(downs) }
     },
     /**
@@ -84,7 +85,7 @@ export const upDownCounter = ofStates(
      * @throws CONFIG_INVALID if `by` is 0 or not an integer, or the count would exceed 2^53 - 1
      */
     add(state: UpDownCounter, replica: ReplicaId, by: number): UpDownCounter {
-      checkWhole('counter', 'by', by, -Number.MAX_SAFE_INTEGER)
+      checkSafeInteger('counter', 'by', by, -Number.MAX_SAFE_INTEGER)
       return by < 0
         ? { ups: state.ups, downs: growCounter.increment(state.downs, replica, -by) }
         : { ups: growCounter.increment(state.ups, replica, by), downs: state.downs }

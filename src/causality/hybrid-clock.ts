@@ -62,10 +62,10 @@ export function nextStamp(last: Stamp, nowMs: number): Stamp {
   checkArguments('nextStamp', Number.isFinite(nowMs) || `nowMs must be a number, got ${show(nowMs)}`)
   const { replica } = last
   const wallMs = Math.floor(nowMs)
-  if (wallMs > last.wallMs) return checked({ wallMs, logical: 0, replica })
+  if (wallMs > last.wallMs) return checkWallTime({ wallMs, logical: 0, replica })
   if (last.logical < LOGICAL_MAX) return { wallMs: last.wallMs, logical: last.logical + 1, replica }
   // After 65,536 events in one millisecond, continue in the next millisecond.
-  return checked({ wallMs: last.wallMs + 1, logical: 0, replica })
+  return checkWallTime({ wallMs: last.wallMs + 1, logical: 0, replica })
 }
 
 /** Refuses a stamp from the far future, because all later stamps would have to exceed it. */
@@ -81,7 +81,7 @@ function isLater(a: Stamp, b: Stamp): boolean {
   return a.wallMs > b.wallMs || (a.wallMs === b.wallMs && a.logical > b.logical)
 }
 
-function checked(stamp: Stamp): Stamp {
+function checkWallTime(stamp: Stamp): Stamp {
   if (!(stamp.wallMs <= WALL_MS_MAX))
     throw new HoldfastError('CONFIG_INVALID', {
       subject: 'hybridClock',

@@ -1,8 +1,8 @@
 import { canonicalJson } from '../core/index.ts'
-import { type Mergeable, ofStates } from './mergeable.ts'
-import { readMembers } from './read.ts'
+import { readExactFields } from './decode.ts'
+import { type Mergeable, withStateChecks } from './mergeable.ts'
 import { assertStamp, compareStamps, decodeStamp, encodeStamp, type Stamp } from './stamp.ts'
-import { plainValue } from './value.ts'
+import { copyAsJson } from './value.ts'
 
 /** A value and the stamp of its write, or null if the register was never written. */
 export type LastWriterWins<T> = { readonly stamp: Stamp; readonly value: T } | null
@@ -25,23 +25,23 @@ export interface LastWriterWinsKind<T> extends Mergeable<LastWriterWins<T>> {
  */
 export function lastWriterWins<T>(): LastWriterWinsKind<T> {
   const merge = (a: LastWriterWins<T>, b: LastWriterWins<T>) => (compareWrites(a, b) < 0 ? b : a)
-  const made: LastWriterWinsKind<T> = {
+  const methods: LastWriterWinsKind<T> = {
     kind: 'last-writer-wins',
     empty: null,
     merge,
     compare: (a, b) => (['before', 'equal', 'after'] as const)[compareWrites(a, b) + 1] as 'equal',
     write: (state, stamp, value) => {
       assertStamp(stamp)
-      return merge(state, { stamp, value: plainValue(value) })
+      return merge(state, { stamp, value: copyAsJson(value) })
     },
     encode: (state) => state && { stamp: encodeStamp(state.stamp), value: state.value },
     decode(json) {
       if (json === null) return null
-      const { stamp, value } = readMembers('last-writer-wins', json, ['stamp', 'value'])
+      const { stamp, value } = readExactFields('last-writer-wins', json, ['stamp', 'value'])
       return { stamp: decodeStamp(stamp), value: value as T }
     },
   }
-  return ofStates(made, isRegister)
+  return withStateChecks(methods, isRegister)
 }
 
 function isRegister(state: LastWriterWins<unknown>): boolean {

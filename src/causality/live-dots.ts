@@ -5,14 +5,14 @@
  * has removed it. A union would restore removed values, and an intersection would lose new values.
  *
  * To distinguish the two cases, each write has a unique id, its *dot*. A state consists of a *context* (the
- * version vector of all dots that it has seen) and the *live* dots, whose values it still holds. A dot that is
- * in the context but not live was replaced or removed, so no tombstone is needed.
+ * version vector of all dots that it has seen) and the *live* dots, whose values it still holds. A dot that
+ * is in the context but not live was replaced or removed, so no tombstone is needed.
  *
  * Invariants: the context includes every live dot, and a dot is never used for two writes.
  * @see Almeida, Shoker, Baquero 2018, Delta State Replicated Data Types, section 7 (causal delta states)
  */
 import { isName } from '../core/index.ts'
-import { malformedState, readTuples } from './read.ts'
+import { malformedState, readTuples } from './decode.ts'
 import { type Dot, includesDot, type VersionVector } from './version-vector.ts'
 
 /** A value and the event that wrote it. */
@@ -53,7 +53,7 @@ export function withoutDots<V>(alive: LiveDots<V>, seen: VersionVector): LiveDot
   return alive.filter((dot) => !includesDot(seen, dot))
 }
 
-export function withDotAlive<V>(alive: LiveDots<V>, dot: Dotted<V>): LiveDots<V> {
+export function withLiveDot<V>(alive: LiveDots<V>, dot: Dotted<V>): LiveDots<V> {
   return [...alive, dot].sort(compareDots)
 }
 
@@ -71,8 +71,8 @@ export function decodeDots<V>(
 ): LiveDots<V> {
   const dots: Dotted<V>[] = []
   for (const [i, [replica, count, value]] of readTuples(subject, json, 3, path).entries()) {
-    const named = isName('replica', replica)
-    if (named !== true) throw malformedState(subject, `${path}[${i}][0]`, named)
+    const nameCheck = isName('replica', replica)
+    if (nameCheck !== true) throw malformedState(subject, `${path}[${i}][0]`, nameCheck)
     if (!Number.isSafeInteger(count) || (count as number) < 1)
       throw malformedState(subject, `${path}[${i}][1]`, 'count must be a whole number from 1 to 2^53 - 1')
     const dot = { replica: replica as string, count: count as number, value: decode(value) }

@@ -15,7 +15,9 @@ export interface Mergeable<S> {
   /** The name of this kind of value. It appears in error messages and in the conflict log. */
   readonly kind: string
   readonly empty: S
-  /** Returns the smallest state that contains both arguments. May return an argument, but never changes one. */
+  /**
+   * Returns the smallest state that contains both arguments. May return an argument, but never changes one.
+   */
   merge(a: S, b: S): S
   /** Returns the order of `a` relative to `b`. 'before' means that they differ and their merge equals `b`. */
   compare?(a: S, b: S): CausalOrder
@@ -26,7 +28,7 @@ export interface Mergeable<S> {
 }
 
 /** Checks that an argument is a built-in or custom `Mergeable`. */
-export function isKind(name: string, kind: unknown): Check {
+export function isMergeableArgument(name: string, kind: unknown): Check {
   return hasMethods(name, kind, 'a Mergeable such as growCounter or mergeable(…)', 'merge', 'encode')
 }
 
@@ -34,7 +36,7 @@ export function isKind(name: string, kind: unknown): Check {
  * Wraps the methods of `kind` so that they throw CONFIG_INVALID if a JavaScript caller passes an invalid
  * state. `merge` and `compare` take two states. All other methods except `decode` take a state first.
  */
-export function ofStates<S, Kind extends Mergeable<S>>(
+export function withStateChecks<S, Kind extends Mergeable<S>>(
   kind: Kind & Mergeable<S>,
   isState: (state: S) => boolean,
 ): Kind {
@@ -60,7 +62,7 @@ export function ofStates<S, Kind extends Mergeable<S>>(
 
 /** Returns whether two states are equal, by comparing their canonical JSON. */
 export function sameState<S>(kind: Mergeable<S>, a: S, b: S): boolean {
-  checkArguments('sameState', isKind('kind', kind))
+  checkArguments('sameState', isMergeableArgument('kind', kind))
   return a === b || canonicalJson(kind.encode(a)) === canonicalJson(kind.encode(b))
 }
 
@@ -110,7 +112,7 @@ export function mergeable<S>(options: MergeableOptions<S>): Mergeable<S> {
 }
 
 /** @throws CONFIG_INVALID unless `value` is a safe integer of at least `min` */
-export function checkWhole(subject: string, name: string, value: unknown, min: number): void {
+export function checkSafeInteger(subject: string, name: string, value: unknown, min: number): void {
   if (!Number.isSafeInteger(value) || (value as number) < min)
     throw new HoldfastError('CONFIG_INVALID', {
       subject,

@@ -1,7 +1,7 @@
-import { decodeDots, encodeDots, type LiveDots, mergeDots, withDotAlive, withoutDots } from './live-dots.ts'
-import { type Mergeable, ofStates } from './mergeable.ts'
-import { readMembers } from './read.ts'
-import { plainValue } from './value.ts'
+import { readExactFields } from './decode.ts'
+import { decodeDots, encodeDots, type LiveDots, mergeDots, withLiveDot, withoutDots } from './live-dots.ts'
+import { type Mergeable, withStateChecks } from './mergeable.ts'
+import { copyAsJson } from './value.ts'
 import {
   bumpVector,
   compareVectors,
@@ -29,10 +29,13 @@ export interface MultiValueKind<T> extends Mergeable<MultiValue<T>> {
   /**
    * Writes a value. `past` is the writer's context (default: the context of `state`). The write replaces the
    * siblings that `past` includes, and keeps the other siblings.
-   * @throws CONFIG_INVALID for an invalid replica name; PAYLOAD_INVALID if the value is not JSON or over 1 MiB
+   * @throws CONFIG_INVALID for an invalid replica name; PAYLOAD_INVALID if the value is not JSON or over 1
+   * MiB
    */
   write(state: MultiValue<T>, replica: ReplicaId, value: T, past?: VersionVector): MultiValue<T>
-  /** Removes the siblings that `past` includes (default: all). The removal counts as an event in the context. */
+  /**
+   * Removes the siblings that `past` includes (default: all). The removal counts as an event in the context.
+   */
   clear(state: MultiValue<T>, replica: ReplicaId, past?: VersionVector): MultiValue<T>
   /** Returns the siblings in the order of their dots. A new or cleared register has no siblings. */
   values(state: MultiValue<T>): readonly T[]
@@ -43,11 +46,11 @@ export interface MultiValueKind<T> extends Mergeable<MultiValue<T>> {
  *
  * Size: one entry per sibling and one count per replica that has written. Each write with an empty `past`
  * adds a sibling.
- * @see Almeida, Baquero, Gonçalves, Preguiça, Fonte 2014, Scalable and Accurate Causality Tracking for Eventually
- * Consistent Stores (dotted version vector sets)
+ * @see Almeida, Baquero, Gonçalves, Preguiça, Fonte 2014, Scalable and Accurate Causality Tracking for
+ * Eventually Consistent Stores (dotted version vector sets)
  */
 export function multiValue<T>(): MultiValueKind<T> {
-  const made: MultiValueKind<T> = {
+  const methods: MultiValueKind<T> = {
     kind: 'multi-value',
     empty: { context: emptyVector, alive: [] },
     merge: mergeMultiValues,
@@ -58,7 +61,7 @@ export function multiValue<T>(): MultiValueKind<T> {
       const dot = nextDot(context, replica)
       return {
         context: withDot(context, dot),
-        alive: withDotAlive(withoutDots(state.alive, past), { ...dot, value: plainValue(value) }),
+        alive: withLiveDot(withoutDots(state.alive, past), { ...dot, value: copyAsJson(value) }),
       }
     },
     clear: (state, replica, past = state.context) => ({
@@ -71,7 +74,7 @@ export function multiValue<T>(): MultiValueKind<T> {
       alive: encodeDots(state.alive, (value) => value),
     }),
     decode(json) {
-      const { context, alive } = readMembers('multi-value', json, ['context', 'alive'])
+      const { context, alive } = readExactFields('multi-value', json, ['context', 'alive'])
       const seen = decodeVector(context)
       return {
         context: seen,
@@ -79,7 +82,10 @@ export function multiValue<T>(): MultiValueKind<T> {
       }
     },
   }
-  return ofStates(made, (state: MultiValue<T>) => isVector(state?.context) && Array.isArray(state.alive))
+  return withStateChecks(
+    methods,
+    (state: MultiValue<T>) => isVector(state?.context) && Array.isArray(state.alive),
+  )
 }
 
 function mergeMultiValues<T>(a: MultiValue<T>, b: MultiValue<T>): MultiValue<T> {

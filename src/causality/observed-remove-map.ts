@@ -1,8 +1,8 @@
 import { HoldfastError } from '../core/errors.ts'
 import { checkArguments, isFunction, isName } from '../core/index.ts'
-import { decodeDots, encodeDots, type LiveDots, mergeDots, withDotAlive } from './live-dots.ts'
-import { isKind, type Mergeable, ofStates } from './mergeable.ts'
-import { malformedState, readMembers, readPairs } from './read.ts'
+import { malformedState, readExactFields, readPairs } from './decode.ts'
+import { decodeDots, encodeDots, type LiveDots, mergeDots, withLiveDot } from './live-dots.ts'
+import { isMergeableArgument, type Mergeable, withStateChecks } from './mergeable.ts'
 import {
   bumpVector,
   checkReplica,
@@ -56,11 +56,11 @@ export interface ObservedRemoveMapKind<S> extends Mergeable<ObservedRemoveMap<S>
  * @see Almeida, Shoker, Baquero 2018, Delta State Replicated Data Types, section 7.4; Riak's maps
  */
 export function observedRemoveMap<S>(values: Mergeable<S>): ObservedRemoveMapKind<S> {
-  checkArguments('observedRemoveMap', isKind('values', values))
+  checkArguments('observedRemoveMap', isMergeableArgument('values', values))
   const kind = `observed-remove-map of ${values.kind}`
   const mergedValue = (alive: LiveDots<S>): S =>
     alive.length === 1 ? (alive[0] as { value: S }).value : alive.map((dot) => dot.value).reduce(values.merge)
-  const made: ObservedRemoveMapKind<S> = {
+  const methods: ObservedRemoveMapKind<S> = {
     kind,
     empty: { context: emptyVector, entries: new Map() },
     merge: mergeMaps,
@@ -71,7 +71,7 @@ export function observedRemoveMap<S>(values: Mergeable<S>): ObservedRemoveMapKin
       const alive = state.entries.get(key)
       const value = change(alive === undefined ? values.empty : mergedValue(alive))
       const dot = nextDot(state.context, replica)
-      const entries = new Map(state.entries).set(key, withDotAlive([], { ...dot, value }))
+      const entries = new Map(state.entries).set(key, withLiveDot([], { ...dot, value }))
       return { context: withDot(state.context, dot), entries }
     },
     remove(state, replica, key) {
@@ -95,13 +95,13 @@ export function observedRemoveMap<S>(values: Mergeable<S>): ObservedRemoveMapKin
         .map(([key, alive]) => [key, encodeDots(alive, values.encode)]),
     }),
     decode(json) {
-      const members = readMembers(kind, json, ['context', 'entries'])
+      const members = readExactFields(kind, json, ['context', 'entries'])
       const context = decodeVector(members.context)
       const entries = new Map<string, LiveDots<S>>()
       for (const [i, [key, dots]] of readPairs(kind, members.entries, '$.entries').entries()) {
         const path = `$.entries[${i}]`
-        const named = isName('key', key, KEY_LENGTH_MAX)
-        if (named !== true) throw malformedState(kind, path, named)
+        const nameCheck = isName('key', key, KEY_LENGTH_MAX)
+        if (nameCheck !== true) throw malformedState(kind, path, nameCheck)
         if (entries.has(key as string)) throw malformedState(kind, path, 'duplicate key')
         const alive = decodeDots(kind, dots, context, values.decode, path)
         if (alive.length === 0) throw malformedState(kind, path, 'the key must have at least one dot')
@@ -110,8 +110,8 @@ export function observedRemoveMap<S>(values: Mergeable<S>): ObservedRemoveMapKin
       return { context, entries }
     },
   }
-  return ofStates(
-    made,
+  return withStateChecks(
+    methods,
     (state: ObservedRemoveMap<S>) => isVector(state?.context) && state.entries instanceof Map,
   )
 }
@@ -119,11 +119,11 @@ export function observedRemoveMap<S>(values: Mergeable<S>): ObservedRemoveMapKin
 const KEY_LENGTH_MAX = 1000
 
 function checkKey(key: string): void {
-  const named = isName('key', key, KEY_LENGTH_MAX)
-  if (named !== true)
+  const nameCheck = isName('key', key, KEY_LENGTH_MAX)
+  if (nameCheck !== true)
     throw new HoldfastError('PAYLOAD_INVALID', {
       subject: 'observed-remove-map',
-      issues: [{ path: '$', message: named }],
+      issues: [{ path: '$', message: nameCheck }],
     })
 }
 

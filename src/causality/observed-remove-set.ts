@@ -1,8 +1,8 @@
 import { canonicalJson } from '../core/index.ts'
+import { malformedState } from './decode.ts'
 import type { Mergeable } from './mergeable.ts'
 import { type ObservedRemoveMap, observedRemoveMap } from './observed-remove-map.ts'
-import { malformedState } from './read.ts'
-import { plainValue } from './value.ts'
+import { copyAsJson } from './value.ts'
 import type { ReplicaId } from './version-vector.ts'
 
 /** A map from the canonical JSON of each element to the element. */
@@ -14,7 +14,9 @@ export interface ObservedRemoveSetKind<T> extends Mergeable<ObservedRemoveSet<T>
    * @throws PAYLOAD_INVALID if the element is not JSON, or its JSON exceeds 1,000 characters
    */
   add(state: ObservedRemoveSet<T>, replica: ReplicaId, element: T): ObservedRemoveSet<T>
-  /** Removes the element. A concurrent addition survives. Returns `state` if the element is not in the set. */
+  /**
+   * Removes the element. A concurrent addition survives. Returns `state` if the element is not in the set.
+   */
   remove(state: ObservedRemoveSet<T>, replica: ReplicaId, element: T): ObservedRemoveSet<T>
   has(state: ObservedRemoveSet<T>, element: T): boolean
   /** Returns the elements in no particular order. */
@@ -22,7 +24,8 @@ export interface ObservedRemoveSetKind<T> extends Mergeable<ObservedRemoveSet<T>
 }
 
 /**
- * Creates an observed-remove set. If an addition and a removal of an element are concurrent, the addition wins.
+ * Creates an observed-remove set. If an addition and a removal of an element are concurrent, the addition
+ * wins.
  *
  * Elements are JSON values and are compared by their canonical JSON. Removed elements use no space.
  * @see Shapiro et al. 2011, section 4.2; Bieniusa et al. 2012, An Optimized Conflict-free Replicated Set
@@ -43,11 +46,11 @@ export function observedRemoveSet<T>(): ObservedRemoveSetKind<T> {
       return state
     },
     add(state, replica, element) {
-      const plain = plainValue(element)
+      const plain = copyAsJson(element)
       return map.update(state, replica, canonicalJson(plain), () => plain)
     },
-    remove: (state, replica, element) => map.remove(state, replica, canonicalJson(plainValue(element))),
-    has: (state, element) => map.get(state, canonicalJson(plainValue(element))) !== undefined,
+    remove: (state, replica, element) => map.remove(state, replica, canonicalJson(copyAsJson(element))),
+    has: (state, element) => map.get(state, canonicalJson(copyAsJson(element))) !== undefined,
     elements: (state) => map.keys(state).map((key) => map.get(state, key) as T),
   }
 }

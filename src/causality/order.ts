@@ -1,4 +1,6 @@
-/** The order of one version relative to another. `concurrent`: each has seen a write that the other has not. */
+/**
+ * The order of one version relative to another. `concurrent`: each has seen a write that the other has not.
+ */
 export type CausalOrder = 'before' | 'after' | 'equal' | 'concurrent'
 
 /** Returns the order of `a` relative to `b`. `aHasMore` means that `a` has seen an event that `b` has not. */
@@ -8,7 +10,7 @@ export function orderOf(aHasMore: boolean, bHasMore: boolean): CausalOrder {
 }
 
 /** Combines the orders of two parts of a state, such as a counter's increments and decrements. */
-export function bothOrders(x: CausalOrder, y: CausalOrder): CausalOrder {
+export function combineOrders(x: CausalOrder, y: CausalOrder): CausalOrder {
   if (x === 'equal' || x === y) return y
   return y === 'equal' ? x : 'concurrent'
 }

@@ -1,5 +1,5 @@
 import { isName } from '../core/index.ts'
-import { malformedState } from './read.ts'
+import { malformedState } from './decode.ts'
 import type { ReplicaId } from './version-vector.ts'
 
 /**
@@ -65,8 +65,8 @@ export function assertStamp(stamp: Stamp): void {
     throw malformedState('stamp', '$.wallMs', 'must be whole milliseconds from 0 to 2^48 - 1')
   if (!isWhole(logical, LOGICAL_MAX))
     throw malformedState('stamp', '$.logical', 'must be a whole number from 0 to 65535')
-  const named = isName('replica', replica)
-  if (named !== true) throw malformedState('stamp', '$.replica', named)
+  const nameCheck = isName('replica', replica)
+  if (nameCheck !== true) throw malformedState('stamp', '$.replica', nameCheck)
 }
 
 function isWhole(value: unknown, max: number): boolean {

@@ -8,6 +8,6 @@ const VALUE_BYTES_MAX = 1_048_576
  * to the original do not affect it.
  * @throws PAYLOAD_INVALID if the value is not JSON or exceeds 1 MiB
  */
-export function plainValue<T>(value: T): T {
+export function copyAsJson<T>(value: T): T {
   return JSON.parse(encodeJson('value to merge', value, VALUE_BYTES_MAX)) as T
 }

@@ -1,7 +1,7 @@
 import { HoldfastError } from '../core/errors.ts'
 import { type Check, checkArguments, isCount, isName, isObject, show } from '../core/index.ts'
+import { malformedState, readPairs } from './decode.ts'
 import { type CausalOrder, orderOf } from './order.ts'
-import { malformedState, readPairs } from './read.ts'
 
 /** The name of a writer. Two writers must not share a name, and a writer must never reuse a count. */
 export type ReplicaId = string
@@ -29,7 +29,9 @@ export function compareVectors(a: VersionVector, b: VersionVector): CausalOrder 
   return orderOf(exceeds(a, b), exceeds(b, a))
 }
 
-/** Returns the higher count for each replica. If one vector includes the other, returns that vector itself. */
+/**
+ * Returns the higher count for each replica. If one vector includes the other, returns that vector itself.
+ */
 export function mergeVectors(a: VersionVector, b: VersionVector): VersionVector {
   checkVectors(a, b)
   if (!exceeds(b, a)) return a
@@ -89,8 +91,8 @@ export function decodeVector(json: unknown): VersionVector {
   let last: string | undefined
   for (const [i, [replica, count]] of pairs.entries()) {
     const path = `$[${i}]`
-    const named = isName('replica', replica)
-    if (named !== true) throw malformedState('version vector', path, named)
+    const nameCheck = isName('replica', replica)
+    if (nameCheck !== true) throw malformedState('version vector', path, nameCheck)
     if (!Number.isSafeInteger(count) || (count as number) < 1)
       throw malformedState('version vector', path, 'count must be a whole number from 1 to 2^53 - 1')
     if (last !== undefined && !(last < (replica as string)))
@@ -103,12 +105,14 @@ export function decodeVector(json: unknown): VersionVector {
 
 /** @throws CONFIG_INVALID unless `replica` is a name of 1 to 200 characters */
 export function checkReplica(replica: unknown): asserts replica is ReplicaId {
-  const named = isName('replica', replica)
-  if (named !== true)
-    throw new HoldfastError('CONFIG_INVALID', { subject: 'version vector', problems: [named] })
+  const nameCheck = isName('replica', replica)
+  if (nameCheck !== true)
+    throw new HoldfastError('CONFIG_INVALID', { subject: 'version vector', problems: [nameCheck] })
 }
 
-/** @throws CONFIG_INVALID unless both arguments are Maps. A JavaScript caller might pass an encoded vector. */
+/**
+ * @throws CONFIG_INVALID unless both arguments are Maps. A JavaScript caller might pass an encoded vector.
+ */
 export function checkVectors(a: unknown, b: unknown): void {
   if (isVector(a) && isVector(b)) return
   checkArguments('version vector', checkVector(a), checkVector(b))

@@ -12,7 +12,8 @@ export interface CollectionOptions<T = any> {
   readonly schema?: StandardSchemaV1<unknown, T>
   /**
    * Whether to `refuse` a write with an outdated context or to keep it as a `sibling`. Default: `sibling` for
-   * `multi-value` and a `Mergeable`, otherwise `refuse`. Such a write is always refused if the record was deleted.
+   * `multi-value` and a `Mergeable`, otherwise `refuse`. Such a write is always refused if the record was
+   * deleted.
    */
   readonly onStale?: 'refuse' | 'sibling'
   /** Whether conflicts are logged. Default: true, except for a `Mergeable`, which keeps both sides. */

@@ -8,9 +8,9 @@ import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
 import { readPeers, readStoreNow } from './members.ts'
-import { isHere } from './read.ts'
-import { recordState } from './record.ts'
-import { loadRecord } from './records.ts'
+import { hasReceived } from './read.ts'
+import { loadRecord } from './record-rows.ts'
+import { recordState } from './record-state.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 import type { Change } from './write.ts'
 
@@ -24,7 +24,10 @@ const ConfirmOptions = v.object({
 export type ConfirmOptions = v.InferInput<typeof ConfirmOptions>
 
 /** Records that `replica` has merged and committed a change of this store. */
-export async function noteAck(tx: Transaction, { change, replica }: { change: string; replica: ReplicaId }) {
+export async function insertAck(
+  tx: Transaction,
+  { change, replica }: { change: string; replica: ReplicaId },
+) {
   const { dialect } = tx.store
   await tx.execute(
     dialect.insertSelect(
@@ -37,8 +40,8 @@ export async function noteAck(tx: Transaction, { change, replica }: { change: st
 }
 
 /**
- * Waits until enough members have acknowledged the change or have pulled it. Returns their names. Call it after
- * COMMIT.
+ * Waits until enough members have acknowledged the change or have pulled it. Returns their names. Call it
+ * after COMMIT.
  * @throws REPLICA_NOT_CONFIRMED, outcome `unknown`
  */
 export async function waitForMembers(
@@ -59,12 +62,12 @@ export async function waitForMembers(
   const committedBeforeMs = await readStoreNow(store)
   for (let pauseMs = POLL_MIN_MS; ; pauseMs = Math.min(pauseMs * 1.5, POLL_MAX_MS)) {
     const known = await membersWith(store, change, committedBeforeMs)
-    const having = (await isKept(store, change))
+    const confirmedBy = (await isStillStored(store, change))
       ? members.filter((member) => member === id || known.has(member))
       : []
-    if (having.length >= writtenBy) return having
+    if (confirmedBy.length >= writtenBy) return confirmedBy
     const leftMs = endMs - clock.monotonic()
-    const details = { members: having, wanted: writtenBy, waitedMs: Math.round(timeoutMs - leftMs) }
+    const details = { members: confirmedBy, wanted: writtenBy, waitedMs: Math.round(timeoutMs - leftMs) }
     if (leftMs <= 0) throw new HoldfastError('REPLICA_NOT_CONFIRMED', details)
     try {
       await clock.sleep(Math.min(pauseMs, leftMs), signal)
@@ -78,8 +81,8 @@ const POLL_MIN_MS = 4
 const POLL_MAX_MS = 100
 
 /** Returns whether this store still has the change. If a failover lost it, later pulls did not copy it. */
-async function isKept(store: Store, change: Change): Promise<boolean> {
-  return isHere(store, change, (await loadRecord(store, change)) ?? recordState.empty, change.context)
+async function isStillStored(store: Store, change: Change): Promise<boolean> {
+  return hasReceived(store, change, (await loadRecord(store, change)) ?? recordState.empty, change.context)
 }
 
 async function membersWith(store: Store, change: Change, sinceMs: number): Promise<ReadonlySet<ReplicaId>> {

@@ -10,7 +10,7 @@ import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
 import type { Collection } from './collection.ts'
 import { encodeRecordValue, nameOfPolicy, type Reading, readRecord } from './policy.ts'
-import type { RecordId, RecordState } from './record.ts'
+import type { RecordId, RecordState } from './record-state.ts'
 
 /** One side of a conflict, as it was written. */
 export interface ConflictSide {

@@ -6,7 +6,7 @@ import {
   type VersionVector,
 } from '../causality/index.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { hashRecordId, type RecordId } from './record.ts'
+import { hashRecordId, type RecordId } from './record-state.ts'
 
 /**
  * Encodes the versions that a client has seen as an opaque string that is valid in an ETag. The format is
@@ -36,26 +36,26 @@ export function decodeContext(record: RecordId, text: string): VersionVector {
  * - `ahead`: the caller claims to have seen writes that this store has not received. The claim could be
  *   forged. If it were accepted, future writes with those counts would be discarded as already replaced.
  */
-export function standing(
+export function classifyContext(
   past: VersionVector,
-  here: VersionVector,
+  local: VersionVector,
   floors: VersionVector,
 ): 'covers' | 'stale' | 'ahead' {
-  const order = compareVectors(past, here)
+  const order = compareVectors(past, local)
   if (order === 'equal') return 'covers'
   if (order === 'before') return 'stale'
-  const reached = compareVectors(past, mergeVectors(here, floors))
+  const reached = compareVectors(past, mergeVectors(local, floors))
   if (reached === 'after' || reached === 'concurrent') return 'ahead'
-  return covers(past, here) ? 'covers' : 'stale'
+  return covers(past, local) ? 'covers' : 'stale'
 }
 
 /**
  * Returns whether the caller has seen all stored writes. For a pruned record, only an empty context counts,
  * because the store cannot tell whether any other context includes the deletion.
  */
-export function covers(past: VersionVector, here: VersionVector): boolean {
-  const order = compareVectors(past, here)
-  return order === 'equal' || (order === 'after' && here.size > 0)
+export function covers(past: VersionVector, local: VersionVector): boolean {
+  const order = compareVectors(past, local)
+  return order === 'equal' || (order === 'after' && local.size > 0)
 }
 
 function malformed(message: string): HoldfastError<'PAYLOAD_INVALID'> {

@@ -86,7 +86,7 @@ export async function raiseFloors(tx: Transaction, pruned: VersionVector): Promi
  * Stores the time of a contact or pull (default: now, on the store's clock). A later stored time is kept,
  * unless it is in the future.
  */
-export async function notePeer(
+export async function recordPeerTime(
   on: Store | Transaction,
   { replica, instant, atMs }: { replica: ReplicaId; instant: Instant; atMs?: number },
 ): Promise<void> {

@@ -5,12 +5,12 @@ import type { Transaction } from '../store/transaction.ts'
 import type { Collection } from './collection.ts'
 import { readFloors } from './members.ts'
 import { decodeRecordValue } from './policy.ts'
-import { isDead, mergeRecords, type RecordId, type RecordState, recordState } from './record.ts'
-import { changeRecord } from './records.ts'
+import { changeRecord } from './record-rows.ts'
+import { isTombstone, mergeRecords, type RecordId, type RecordState, recordState } from './record-state.ts'
 import type { ResolvedReplica } from './replica-options.ts'
-import { noteConflict } from './write.ts'
+import { logNewConflict } from './write.ts'
 
-export interface Incoming {
+export interface IncomingState {
   readonly record: RecordId
   readonly state: RecordState
   /** A message older than `ageMaxMs` does not create a record, because the record may have been pruned. */
@@ -29,7 +29,7 @@ export type Merged =
 export interface MergeSettings {
   readonly options: ResolvedReplica
   /** Called if a peer has writes that this replica made but has since lost. */
-  readonly onForgotten: (record: RecordId) => void
+  readonly onLostWrites: (record: RecordId) => void
 }
 
 /**
@@ -39,7 +39,7 @@ export interface MergeSettings {
 export async function mergeIncoming(
   settings: MergeSettings,
   tx: Transaction,
-  incoming: Incoming,
+  incoming: IncomingState,
 ): Promise<Merged> {
   const { record, state: theirs } = incoming
   const { options } = settings
@@ -51,23 +51,23 @@ export async function mergeIncoming(
   const before = await changeRecord(tx, record, async (ours) => {
     after = undefined
     kind = 'known'
-    if (ours === undefined && incoming.pulled === true && isDead(theirs)) return undefined
+    if (ours === undefined && incoming.pulled === true && isTombstone(theirs)) return undefined
     if (ours === undefined && isTooOld(tx, incoming)) {
       kind = 'too-old'
       return undefined
     }
-    await checkMemory(settings, tx, record, { ours, theirs })
+    await detectLostWrites(settings, tx, record, { ours, theirs })
     const merged = mergeRecords(ours ?? recordState.empty, theirs)
     if (merged === ours) return undefined
     kind = 'merged'
     after = merged
     return merged
   })
-  if (after !== undefined) await noteConflict(tx, collection, record, { before, after })
+  if (after !== undefined) await logNewConflict(tx, collection, record, { before, after })
   return { kind }
 }
 
-function isTooOld(tx: Transaction, { oldest }: Incoming): boolean {
+function isTooOld(tx: Transaction, { oldest }: IncomingState): boolean {
   return oldest !== undefined && tx.store.clock.now() - oldest.at.wallMs > oldest.ageMaxMs
 }
 
@@ -90,8 +90,8 @@ async function checkVersions(
 }
 
 /** Reports if the peer has writes of this replica that are missing here, as after a restore from a backup. */
-async function checkMemory(
-  { options, onForgotten }: MergeSettings,
+async function detectLostWrites(
+  { options, onLostWrites }: MergeSettings,
   tx: Transaction,
   record: RecordId,
   { ours, theirs }: { ours: RecordState | undefined; theirs: RecordState },
@@ -99,5 +99,5 @@ async function checkMemory(
   const claimed = theirs.context.get(options.id) ?? 0
   if (claimed <= (ours?.context.get(options.id) ?? 0)) return
   const floor = (await readFloors(tx)).get(options.id) ?? 0
-  if (claimed > floor) onForgotten(record)
+  if (claimed > floor) onLostWrites(record)
 }

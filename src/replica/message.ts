@@ -1,7 +1,7 @@
 import { decodeStamp, encodeStamp, type ReplicaId, type Stamp } from '../causality/index.ts'
 import { isName } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
-import { type RecordId, type RecordState, recordState } from './record.ts'
+import { type RecordId, type RecordState, recordState } from './record-state.ts'
 
 /** A message between members, sent on the topic of their set. A `pulse` is a heartbeat. */
 export type ReplicaMessage =

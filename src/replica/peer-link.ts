@@ -2,7 +2,7 @@ import { decodeVector, type ReplicaId, type VersionVector } from '../causality/i
 import { isName } from '../core/arguments.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { decodeState } from './message.ts'
-import { BUCKETS, type RecordId, type RecordState } from './record.ts'
+import { BUCKETS, type RecordId, type RecordState } from './record-state.ts'
 
 /**
  * A direct request-response channel to another member, used for pulls. Requests and responses are JSON
@@ -26,16 +26,20 @@ export type PeerQuestionBody =
   | { readonly ask: 'pulled'; readonly atMs: number }
 
 /** One request of a pull, with its protocol version and its sender. */
-export type PeerQuestion = { readonly v: 1; readonly set: string; readonly from: ReplicaId } & PeerQuestionBody
+export type PeerQuestion = {
+  readonly v: 1
+  readonly set: string
+  readonly from: ReplicaId
+} & PeerQuestionBody
 
 /** One checksum per bucket, in the form `<number of records>:<sum of their digests>`. */
-export type Sums = readonly string[]
+export type BucketSums = readonly string[]
 
 export interface SumsAnswer {
   readonly replica: ReplicaId
   /** When the checksums were read, on the clock of the responding store. */
   readonly atMs: number
-  readonly sums: Sums
+  readonly sums: BucketSums
 }
 
 export interface VectorsAnswer {

@@ -1,7 +1,7 @@
 import type { Mergeable, ReplicaId, Stamp } from '../causality/index.ts'
 import { compareStamps, decodeStamp } from '../causality/index.ts'
 import { HoldfastError } from '../core/errors.ts'
-import type { RecordState } from './record.ts'
+import type { RecordState } from './record-state.ts'
 
 /** One version of a record that no other write has replaced. */
 export interface RecordVersion<T = unknown> {
@@ -17,8 +17,8 @@ export interface RecordVersion<T = unknown> {
 
 /**
  * A custom merge that combines two or more concurrent versions into one value. The versions are sorted by
- * replica and count, and exclude deletions. The result must depend only on the argument. The function does not
- * need to be commutative or associative.
+ * replica and count, and exclude deletions. The result must depend only on the argument. The function does
+ * not need to be commutative or associative.
  */
 export type MergeFunction<T> = (versions: readonly RecordVersion<T>[]) => T
 
@@ -80,7 +80,9 @@ function versionsOf<T>(state: RecordState, policy: MergePolicy<T>): RecordVersio
   })
 }
 
-/** Returns the version with the highest stamp. If stamps are equal (a reused replica id), the last dot wins. */
+/**
+ * Returns the version with the highest stamp. If stamps are equal (a reused replica id), the last dot wins.
+ */
 function latest<T>(versions: readonly RecordVersion<T>[]): RecordVersion<T> | undefined {
   let last: RecordVersion<T> | undefined
   for (const version of versions) {

@@ -14,7 +14,7 @@ import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
 import { deleteFutureInstants, raiseFloors, readPeers } from './members.ts'
-import { decodeContextColumn } from './records.ts'
+import { decodeContextColumn } from './record-rows.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
 export interface Pruned {
@@ -57,8 +57,8 @@ export async function prune(
   await deleteFutureInstants(store)
   const beforeMs = pruneBefore(await readPeers(store), { members, id, messageAgeMaxMs })
   let tombstones = 0
-  for (let gone = BATCH; beforeMs !== undefined && gone === BATCH; tombstones += gone) {
-    gone = await store.transaction((tx) => pruneBatch(tx, beforeMs), {
+  for (let deleted = BATCH; beforeMs !== undefined && deleted === BATCH; tombstones += deleted) {
+    deleted = await store.transaction((tx) => pruneBatch(tx, beforeMs), {
       isolation: 'read-committed',
       ...(signal && { signal }),
     })
@@ -69,8 +69,8 @@ export async function prune(
 }
 
 /**
- * Deletes the rows and raises the floors in one transaction. A concurrent writer either waits, finds no row and reads
- * the new floor, or locks the row first, in which case this batch skips it.
+ * Deletes the rows and raises the floors in one transaction. A concurrent writer either waits, finds no row
+ * and reads the new floor, or locks the row first, in which case this batch skips it.
  */
 async function pruneBatch(tx: Transaction, beforeMs: number): Promise<number> {
   const { store } = tx

@@ -20,22 +20,22 @@ import { HoldfastError, isHoldfastError } from '../core/errors.ts'
 import type { Log } from '../core/log.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import { readSums } from './answer.ts'
-import { notePeer } from './members.ts'
+import { recordPeerTime } from './members.ts'
 import { type MergeSettings, mergeIncoming } from './merge-incoming.ts'
 import {
+  type BucketSums,
   decodeStates,
   decodeSums,
   decodeVectors,
   type PeerLink,
   type PeerQuestionBody,
-  type StatesAnswer,
   STATES_MAX,
-  type Sums,
+  type StatesAnswer,
   type VectorsAnswer,
 } from './peer-link.ts'
-import type { RecordId } from './record.ts'
-import { decodeContextColumn } from './records.ts'
+import { decodeContextColumn } from './record-rows.ts'
+import type { RecordId } from './record-state.ts'
+import { readSums } from './serve-pull.ts'
 
 export interface PullReport {
   readonly peer: ReplicaId
@@ -43,7 +43,9 @@ export interface PullReport {
   readonly differing: number
   /** The number of records that this pull has changed. */
   readonly merged: number
-  /** The number of records with an invalid value or a stamp too far ahead. Above 0, the pull is incomplete. */
+  /**
+   * The number of records with an invalid value or a stamp too far ahead. Above 0, the pull is incomplete.
+   */
   readonly refused: number
 }
 
@@ -63,7 +65,7 @@ type Ask = (question: PeerQuestionBody) => Promise<unknown>
  */
 export async function pull(settings: PullSettings): Promise<PullReport> {
   const { store, peer } = settings
-  const ask = asker(settings)
+  const ask = createAsk(settings)
   // The pull includes everything that the peer committed before this instant.
   const ours = await readSums(store)
   const theirs = decodeSums(await ask({ ask: 'sums' }))
@@ -74,7 +76,7 @@ export async function pull(settings: PullSettings): Promise<PullReport> {
       { cause: new Error(`the link leads to replica "${theirs.replica}" instead of "${peer}"`) },
     )
   }
-  await notePeer(store, { replica: peer, instant: 'heard_at_ms' })
+  await recordPeerTime(store, { replica: peer, instant: 'heard_at_ms' })
   const buckets = differingBuckets(ours.sums, theirs.sums)
   let merged = 0
   let refused = 0
@@ -95,12 +97,12 @@ export async function pull(settings: PullSettings): Promise<PullReport> {
   }
   if (refused === 0) {
     await ask({ ask: 'pulled', atMs: theirs.atMs })
-    await notePeer(store, { replica: peer, instant: 'pulled_at_ms', atMs: ours.atMs })
+    await recordPeerTime(store, { replica: peer, instant: 'pulled_at_ms', atMs: ours.atMs })
   }
   return { peer, differing: buckets.length, merged, refused }
 }
 
-function differingBuckets(ours: Sums, theirs: Sums): number[] {
+function differingBuckets(ours: BucketSums, theirs: BucketSums): number[] {
   return ours.flatMap((sum, bucket) => (sum === theirs[bucket] ? [] : [bucket]))
 }
 
@@ -129,9 +131,9 @@ async function recordsToFetch(store: Store, page: VectorsAnswer['records']): Pro
         page.map(({ collection, key }) => [collection, key]),
       )} on r.collection = wanted.collection and r.record_key = wanted.record_key`,
   )
-  const here = new Map(rows.map((row) => [JSON.stringify([row.collection, row.record_key]), row]))
+  const local = new Map(rows.map((row) => [JSON.stringify([row.collection, row.record_key]), row]))
   return page.filter(({ collection, key, context, dead, digest }) => {
-    const ours = here.get(JSON.stringify([collection, key]))
+    const ours = local.get(JSON.stringify([collection, key]))
     if (ours === undefined) return !dead
     const order = compareVectors(context, decodeContextColumn(ours.vector))
     return order === 'equal' ? digest !== Number(ours.digest) : order !== 'before'
@@ -183,7 +185,7 @@ function isRefusal(error: unknown): boolean {
   return isHoldfastError(error) && ['CLOCK_DRIFT', 'PAYLOAD_INVALID'].includes(error.code)
 }
 
-function asker({ link, peer, options, signal }: PullSettings): Ask {
+function createAsk({ link, peer, options, signal }: PullSettings): Ask {
   return async (question) => {
     signal.throwIfAborted()
     try {

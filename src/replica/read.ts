@@ -6,11 +6,11 @@ import { abortSignal, durationMs, resolveOptions, text } from '../core/option-sc
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
 import type { Collection } from './collection.ts'
-import { decodeContext, encodeContext, standing } from './context.ts'
+import { classifyContext, decodeContext, encodeContext } from './context.ts'
 import { readFloors } from './members.ts'
 import { type Reading, readRecord } from './policy.ts'
-import { type RecordId, type RecordState, recordState } from './record.ts'
-import { loadRecord } from './records.ts'
+import { loadRecord } from './record-rows.ts'
+import { type RecordId, type RecordState, recordState } from './record-state.ts'
 
 const ReadOptions = v.object({
   /** The context of an earlier read or write at any replica. The result is at least as new. */
@@ -29,7 +29,7 @@ export interface FoundRecord<T = unknown> extends Reading<T> {
 
 const POLL_MS = 10
 
-export async function readHere(
+export async function readLocalRecord(
   on: Store | Transaction,
   { id, record, collection }: { id: ReplicaId; record: RecordId; collection: Collection },
   given: ReadOptions,
@@ -40,7 +40,7 @@ export async function readHere(
   for (;;) {
     throwIfAborted(signal)
     const state = (await loadRecord(on, record)) ?? recordState.empty
-    if (atLeast === undefined || atLeast === '' || (await isHere(on, record, state, atLeast))) {
+    if (atLeast === undefined || atLeast === '' || (await hasReceived(on, record, state, atLeast))) {
       return { ...readRecord(state, collection.merge), context: encodeContext(record, state.context) }
     }
     const leftMs = endMs - clock.monotonic()
@@ -50,13 +50,13 @@ export async function readHere(
 }
 
 /** Returns whether this store has received every write that the context `atLeast` includes. */
-export async function isHere(
+export async function hasReceived(
   on: Store | Transaction,
   record: RecordId,
   state: RecordState,
   atLeast: string,
 ): Promise<boolean> {
   const past = decodeContext(record, atLeast)
-  if (standing(past, state.context, new Map()) !== 'ahead') return true
-  return standing(past, state.context, await readFloors(on)) !== 'ahead'
+  if (classifyContext(past, state.context, new Map()) !== 'ahead') return true
+  return classifyContext(past, state.context, await readFloors(on)) !== 'ahead'
 }

@@ -10,8 +10,8 @@ export interface ReplicaOptions<C extends Collections> {
   /** The permanent, unique name of this store among the members. At most 60 characters. */
   readonly id: ReplicaId
   /**
-   * All replicas, including this one. Deleted records are kept until every member has seen the deletion, so remove a
-   * retired member from this list at all replicas.
+   * All replicas, including this one. Deleted records are kept until every member has seen the deletion, so
+   * remove a retired member from this list at all replicas.
    */
   readonly members: readonly ReplicaId[]
   readonly collections: C

@@ -7,16 +7,15 @@ import { createOutbox, type Outbox } from '../outbox/index.ts'
 import { isStore, isStoreOrTransaction, isTransaction } from '../store/arguments.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
-import { answerPeer } from './answer.ts'
 import type { Collections, ValueOf } from './collection.ts'
-import { type ConfirmOptions, noteAck, waitForMembers } from './confirm.ts'
+import { type ConfirmOptions, insertAck, waitForMembers } from './confirm.ts'
 import { type Conflict, type ConflictFilter, listConflicts, showConflict } from './conflicts.ts'
-import { identify, notePeer } from './members.ts'
+import { identify, recordPeerTime } from './members.ts'
 import { type Merged, mergeIncoming } from './merge-incoming.ts'
 import { decodeReplicaMessage, encodeReplicaMessage, outboxName, topicOf } from './message.ts'
 import { isMergeable, readRecord } from './policy.ts'
-import { type FoundRecord, type ReadOptions, readHere } from './read.ts'
-import type { RecordId } from './record.ts'
+import { type FoundRecord, type ReadOptions, readLocalRecord } from './read.ts'
+import type { RecordId } from './record-state.ts'
 import {
   collectionOf,
   type ReplicaOptions,
@@ -24,9 +23,10 @@ import {
   resolveReplicaOptions,
 } from './replica-options.ts'
 import { type Running, startReplica } from './running.ts'
+import { servePull } from './serve-pull.ts'
 import type { ReplicaStartOptions } from './start-options.ts'
 import { collectReplicaStatus, type ReplicaStatus, readStaleness, type Staleness } from './status.ts'
-import { type Change, type Decide, WriteOptions, write } from './write.ts'
+import { type Change, type ComputeValue, WriteOptions, write } from './write.ts'
 
 const ReceiveOptions = v.object({ messageAgeMaxMs: v.optional(ageMs) })
 type ReceiveOptions = v.InferInput<typeof ReceiveOptions>
@@ -38,8 +38,8 @@ export interface Replica<C extends Collections = any> {
   readonly members: readonly ReplicaId[]
 
   /**
-   * Writes a record and publishes the change, both in the caller's transaction. Replaces the versions in `context`
-   * (default: all stored versions). The value of a `Mergeable` is merged with them.
+   * Writes a record and publishes the change, both in the caller's transaction. Replaces the versions in
+   * `context` (default: all stored versions). The value of a `Mergeable` is merged with them.
    * @throws REPLICA_STALE_CONTEXT, REPLICA_BEHIND, REPLICA_SIBLINGS, PAYLOAD_INVALID: nothing was written
    */
   put<Name extends keyof C & string>(
@@ -51,8 +51,9 @@ export interface Replica<C extends Collections = any> {
   ): Promise<Change>
 
   /**
-   * Locks the record, calls `change` with its value and writes the result. If the record does not exist, the value is
-   * undefined, or the empty state of a `Mergeable`. It is also undefined if a `multi-value` record has siblings.
+   * Locks the record, calls `change` with its value and writes the result. If the record does not exist, the
+   * value is undefined, or the empty state of a `Mergeable`. It is also undefined if a `multi-value` record
+   * has siblings.
    */
   update<Name extends keyof C & string>(
     tx: Transaction,
@@ -82,8 +83,8 @@ export interface Replica<C extends Collections = any> {
   ): Promise<FoundRecord<ValueOf<C, Name>>>
 
   /**
-   * Waits until enough members are known to have the change. Call it after COMMIT. Without `confirm: true` in the
-   * write, it waits for their next pulls.
+   * Waits until enough members are known to have the change. Call it after COMMIT. Without `confirm: true` in
+   * the write, it waits for their next pulls.
    * @throws REPLICA_NOT_CONFIRMED, outcome `unknown`: the write is not undone, and may still reach the others
    */
   confirmed(change: Change, options: ConfirmOptions): Promise<readonly ReplicaId[]>
@@ -170,8 +171,8 @@ class StoreReplica implements Replica {
   ): Promise<Change> {
     const { merge } = collectionOf(this.#options, name)
     checkArguments('replica.update', isFunction('the change', change))
-    const decide: Decide = async (here) => {
-      const { value = isMergeable(merge) ? merge.empty : undefined } = readRecord(here, merge)
+    const decide: ComputeValue = async (local) => {
+      const { value = isMergeable(merge) ? merge.empty : undefined } = readRecord(local, merge)
       const next = await change(value as never)
       if (next === undefined)
         throw new HoldfastError('CONFIG_INVALID', {
@@ -189,8 +190,8 @@ class StoreReplica implements Replica {
     key: string,
     options: WriteOptions = {},
   ): Promise<Change | undefined> {
-    return this.#write(tx, 'replica.delete', { collection: name, key }, options, (here) =>
-      here.alive.some((dot) => !('deleted' in dot.value)) ? { value: undefined } : undefined,
+    return this.#write(tx, 'replica.delete', { collection: name, key }, options, (local) =>
+      local.alive.some((dot) => !('deleted' in dot.value)) ? { value: undefined } : undefined,
     )
   }
 
@@ -199,7 +200,7 @@ class StoreReplica implements Replica {
     subject: string,
     record: RecordId,
     options: WriteOptions,
-    decide: Decide,
+    decide: ComputeValue,
   ): Promise<Change | undefined> {
     checkArguments(subject, isTransaction(tx))
     this.#check(subject, record, tx.store)
@@ -218,7 +219,7 @@ class StoreReplica implements Replica {
     const record = { collection: name, key }
     checkArguments('replica.get', isStoreOrTransaction(on))
     this.#check('replica.get', record, 'store' in on ? on.store : on)
-    const found = await readHere(
+    const found = await readLocalRecord(
       on,
       { id: this.id, record, collection: collectionOf(this.#options, name) },
       options,
@@ -242,15 +243,15 @@ class StoreReplica implements Replica {
     if (from === this.id) return undefined
     await this.#identify(tx)
     if (message.kind === 'pulse') {
-      await notePeer(tx, { replica: from, instant: 'heard_at_ms' })
+      await recordPeerTime(tx, { replica: from, instant: 'heard_at_ms' })
       return undefined
     }
     if (message.kind === 'ack') {
-      if (message.to === this.id) await noteAck(tx, { change: message.change, replica: from })
+      if (message.to === this.id) await insertAck(tx, { change: message.change, replica: from })
       return undefined
     }
     const { collection, key, state, at, ack } = message
-    const merged = await mergeIncoming({ options: this.#options, onForgotten: this.#onForgotten }, tx, {
+    const merged = await mergeIncoming({ options: this.#options, onLostWrites: this.#onLostWrites }, tx, {
       record: { collection, key },
       state,
       ...(messageAgeMaxMs !== undefined && { oldest: { at, ageMaxMs: messageAgeMaxMs } }),
@@ -265,14 +266,14 @@ class StoreReplica implements Replica {
   }
 
   answer(question: unknown): Promise<object> {
-    return answerPeer(this.#store, this.#options, question)
+    return servePull(this.#store, this.#options, question)
   }
 
   start(options: ReplicaStartOptions): Running {
     return startReplica(this, options, {
       store: this.#store,
       options: this.#options,
-      onForgotten: this.#onForgotten,
+      onLostWrites: this.#onLostWrites,
       identify: (tx) => this.#identify(tx),
     })
   }
@@ -297,7 +298,7 @@ class StoreReplica implements Replica {
     if (!this.#identified) this.#identified = await identify(tx, this.id)
   }
 
-  readonly #onForgotten = ({ collection }: RecordId): void => {
+  readonly #onLostWrites = ({ collection }: RecordId): void => {
     this.#options.log.error(
       'this store has lost some of its own writes, because it failed over or was restored from a backup; recovering them from a peer',
       { replica: this.id, collection },

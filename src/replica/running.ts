@@ -57,7 +57,9 @@ export function startReplica(
 }
 
 class RunningReplica implements Running {
-  /** Waits for the relay and the consumer. It does not wait for peers, because a replica works without peers. */
+  /**
+   * Waits for the relay and the consumer. It does not wait for peers, because a replica works without peers.
+   */
   readonly ready: Promise<void>
   readonly #part: Background
   readonly #parts: RunningParts
@@ -125,11 +127,11 @@ class RunningReplica implements Running {
         subject: 'replica.pull',
         problems: [`the option peers does not contain a link to "${peer}"`],
       })
-    const late = new AbortController()
-    const alarm = after(this.#parts.store.clock, pullTimeoutMs, () =>
-      late.abort(new DOMException(`the pull did not finish within ${pullTimeoutMs} ms`, 'TimeoutError')),
+    const timeout = new AbortController()
+    const timer = after(this.#parts.store.clock, pullTimeoutMs, () =>
+      timeout.abort(new DOMException(`the pull did not finish within ${pullTimeoutMs} ms`, 'TimeoutError')),
     )
-    const signal = AbortSignal.any([stopping, late.signal])
+    const signal = AbortSignal.any([stopping, timeout.signal])
     try {
       const report = await pull({ ...this.#parts, peer, link, signal })
       this.#pulls++
@@ -138,7 +140,7 @@ class RunningReplica implements Running {
       this.#pullsFailed++
       throw error
     } finally {
-      alarm.cancel()
+      timer.cancel()
     }
   }
 
@@ -166,7 +168,7 @@ class RunningReplica implements Running {
         await requireRevision(tx, replicaTables)
         await this.#parts.identify(tx)
       },
-      { signal: life.stopping, timeoutMs: START_MS },
+      { signal: life.stopping, timeoutMs: START_TIMEOUT_MS },
     )
     const { broker, peers, pullEveryMs, pulseEveryMs, pruneEveryMs } = this.#given
     const tasks = Object.keys(peers).map((peer) =>
@@ -192,7 +194,7 @@ class RunningReplica implements Running {
     // Without links to peers no deleted record is pruned, so a message of any age can be merged.
     const ageMaxMs = Object.keys(peers).length > 0 ? messageAgeMaxMs : undefined
     const relay = this.#replica.outbox.relay({ broker, ttlMs, log })
-    const inbox = createInbox(store, { windowMs: DUPLICATES_MS, payloadLimitBytes: 268_435_456 })
+    const inbox = createInbox(store, { windowMs: INBOX_WINDOW_MS, payloadLimitBytes: 268_435_456 })
     const consumer = inbox.consumer({
       broker,
       topic: topicOf(set),
@@ -226,7 +228,9 @@ function periodic(name: string, everyMs: number, work: (signal: AbortSignal) => 
   return (life: Life): Promise<void> => every(life, { name, everyMs }, work)
 }
 
-/** Runs `part` until `life` stops, and lets it drain until `life` aborts. Rethrows the error if `part` fails. */
+/**
+ * Runs `part` until `life` stops, and lets it drain until `life` aborts. Rethrows the error if `part` fails.
+ */
 async function runWithin(life: Life, part: Background): Promise<void> {
   void aborted(life.aborting).then(() => part.stop({ drainMs: 0 }))
   try {
@@ -236,8 +240,10 @@ async function runWithin(life: Life, part: Background): Promise<void> {
   }
 }
 
-/** The time limit of the first transaction, so that an unresponsive database is logged soon after the start. */
-const START_MS = 5_000
+/**
+ * The time limit of the first transaction, so that an unresponsive database is logged soon after the start.
+ */
+const START_TIMEOUT_MS = 5_000
 
 /** The inbox's deduplication window. It can be short, because merging a message twice changes nothing. */
-const DUPLICATES_MS = 3_600_000
+const INBOX_WINDOW_MS = 3_600_000

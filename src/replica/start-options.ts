@@ -19,7 +19,10 @@ import type { ResolvedReplica } from './replica-options.ts'
 const ReplicaStartOptions = v.object({
   /** Delivers changes to the other members. Without a broker, members receive changes only by pulling. */
   broker: v.optional(objectWith<Broker>('a broker', 'publish')),
-  /** A link to each other member. Without links, the replica does not pull, and deleted records are not pruned. */
+  /**
+   * A link to each other member. Without links, the replica does not pull, and deleted records are not
+   * pruned.
+   */
   peers: v.optional(
     valueThat<Readonly<Record<ReplicaId, PeerLink>>>(
       'an object',

@@ -6,7 +6,7 @@ import type { Store } from '../store/store.ts'
 import { countConflicts } from './conflicts.ts'
 import { type PeerStatus, readOwnId, readPeers } from './members.ts'
 import { outboxName } from './message.ts'
-import { countRecords, type RecordCounts } from './records.ts'
+import { countRecords, type RecordCounts } from './record-rows.ts'
 
 export interface Staleness {
   /** The other members, and any further replicas that this store has had contact with. */

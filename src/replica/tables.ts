@@ -4,7 +4,8 @@ import type { TableSet } from '../store/migrations.ts'
 /**
  * The tables of a replica. All times are on this store's clock.
  *
- * `replica_record` has one row per record. A deleted record keeps its row, with `dead` = 1, until it is pruned.
+ * `replica_record` has one row per record. A deleted record keeps its row, with `dead` = 1, until it is
+ * pruned.
  * - `vector`, `siblings`: the context and the current versions
  * - `bucket`, `digest`: the hashes that pulls compare (see `digestOf`)
  *
@@ -14,7 +15,8 @@ import type { TableSet } from '../store/migrations.ts'
  * - `pulled_at_ms`: the start of our last complete pull from the member
  * - `has_ours_at_ms`: when the member read our checksums in its last complete pull
  *
- * `replica_conflict` is the conflict log. `id` is a hash of the record id and dots, which prevents duplicates.
+ * `replica_conflict` is the conflict log. `id` is a hash of the record id and dots, which prevents
+ * duplicates.
  *
  * `replica_ack` lists the members that have merged a change that was written with `confirm: true`.
  */

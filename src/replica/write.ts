@@ -8,18 +8,27 @@ import type { Outbox } from '../outbox/index.ts'
 import type { Transaction } from '../store/transaction.ts'
 import type { Collection } from './collection.ts'
 import { describeConflict, logConflict } from './conflicts.ts'
-import { covers, decodeContext, encodeContext, standing } from './context.ts'
+import { classifyContext, covers, decodeContext, encodeContext } from './context.ts'
 import { readCountFloor, readFloors } from './members.ts'
 import { encodeReplicaMessage, topicOf } from './message.ts'
 import { decodeRecordValue, encodeRecordValue, isMergeable, readRecord } from './policy.ts'
-import { hashRecordId, isDead, type RecordId, type RecordState, recordState, writeRecord } from './record.ts'
-import { changeRecord } from './records.ts'
+import { changeRecord } from './record-rows.ts'
+import {
+  hashRecordId,
+  isTombstone,
+  type RecordId,
+  type RecordState,
+  recordState,
+  writeRecord,
+} from './record-state.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
 export const WriteOptions = v.object({
   /** The context of the read or write on which this write is based. Default: the record's current context. */
   context: v.optional(text),
-  /** Asks the members to acknowledge the change, so that `confirmed` need not wait for a pull. Default false. */
+  /**
+   * Asks the members to acknowledge the change, so that `confirmed` need not wait for a pull. Default false.
+   */
   confirm: v.optional(flag),
   /** Overrides the option of the collection. */
   onStale: v.optional(oneOf('refuse', 'sibling')),
@@ -39,37 +48,47 @@ export interface ReplicaWriter {
   readonly outbox: Outbox
 }
 
-/** Computes the new value from the locked state. Returns `{ value: undefined }` to delete, undefined to skip. */
-export type Decide = (
-  here: RecordState,
+/**
+ * Computes the new value from the locked state. Returns `{ value: undefined }` to delete, undefined to skip.
+ */
+export type ComputeValue = (
+  local: RecordState,
 ) => Promise<{ readonly value: unknown } | undefined> | { readonly value: unknown } | undefined
 
-/** Stores the new state under the record's lock, logs a conflict if there is one, and publishes the change. */
+/**
+ * Stores the new state under the record's lock, logs a conflict if there is one, and publishes the change.
+ */
 export async function write(
   { options, outbox }: ReplicaWriter,
   tx: Transaction,
   { collection, record, given }: { collection: Collection; record: RecordId; given: WriteOptions },
-  decide: Decide,
+  decide: ComputeValue,
 ): Promise<Change | undefined> {
   const { id: replica, driftMaxMs } = options
   let after: RecordState | undefined
   let seen = emptyVector
   const before = await changeRecord(tx, record, async (found) => {
     after = undefined
-    const here = found ?? recordState.empty
-    const past = await pastOf(tx, { here, collection, record, given, replica })
-    const decided = await decide(here)
+    const local = found ?? recordState.empty
+    const past = await checkWriterContext(tx, { local, collection, record, given, replica })
+    const decided = await decide(local)
     if (decided === undefined) return undefined
-    if (decided.value !== undefined && missesDeletion(past, here, collection))
+    if (decided.value !== undefined && missesDeletion(past, local, collection))
       throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection: collection.name })
     const value =
       decided.value === undefined
         ? undefined
-        : { json: await storable(options, collection, withHere(collection, here, decided.value)) }
+        : {
+            json: await validateAndEncode(
+              options,
+              collection,
+              mergeWithStored(collection, local, decided.value),
+            ),
+          }
     const countFloor = await readCountFloor(tx, replica)
     // A merged value includes all stored versions, whatever the caller has seen.
-    seen = isMergeable(collection.merge) && value !== undefined ? here.context : past
-    after = writeRecord(here, {
+    seen = isMergeable(collection.merge) && value !== undefined ? local.context : past
+    after = writeRecord(local, {
       replica,
       nowMs: tx.store.clock.now(),
       past: seen,
@@ -80,7 +99,7 @@ export async function write(
     return after
   })
   if (after === undefined) return undefined
-  await noteConflict(tx, collection, record, { before, after })
+  await logNewConflict(tx, collection, record, { before, after })
   const id = randomUUID()
   await outbox.publish(tx, {
     id,
@@ -104,27 +123,28 @@ export async function write(
 }
 
 /**
- * Returns the writer's context after the write. A vector cannot include a write without the earlier writes of the same
- * replica. A writer that has missed one of them keeps its old context, and must read to see its own write.
+ * Returns the writer's context after the write. A vector cannot include a write without the earlier writes of
+ * the same replica. A writer that has missed one of them keeps its old context, and must read to see its own
+ * write.
  */
 function seenAfter(
   after: RecordState,
   replica: string,
   { before, seen }: { before: RecordState | undefined; seen: VersionVector },
 ): VersionVector {
-  const here = before?.context ?? emptyVector
-  if ((seen.get(replica) ?? 0) < (here.get(replica) ?? 0)) return seen
+  const local = before?.context ?? emptyVector
+  if ((seen.get(replica) ?? 0) < (local.get(replica) ?? 0)) return seen
   return new Map(seen).set(replica, after.context.get(replica) as number)
 }
 
 /** Logs a conflict if the record has a new set of concurrent versions. */
-export async function noteConflict(
+export async function logNewConflict(
   tx: Transaction,
   collection: Collection | undefined,
   record: RecordId,
   { before, after }: { before: RecordState | undefined; after: RecordState },
 ): Promise<void> {
-  if (collection?.logConflicts !== true || after.alive.length < 2 || isDead(after)) return
+  if (collection?.logConflicts !== true || after.alive.length < 2 || isTombstone(after)) return
   const dots = (state: RecordState): string =>
     JSON.stringify(state.alive.map((dot) => [dot.replica, dot.count]))
   if (before !== undefined && dots(before) === dots(after)) return
@@ -132,28 +152,29 @@ export async function noteConflict(
 }
 
 /** Returns the writer's context. @throws REPLICA_BEHIND, REPLICA_STALE_CONTEXT, REPLICA_SIBLINGS */
-async function pastOf(
+async function checkWriterContext(
   tx: Transaction,
   to: {
-    here: RecordState
+    local: RecordState
     collection: Collection
     record: RecordId
     given: WriteOptions
     replica: string
   },
 ): Promise<VersionVector> {
-  const { here, collection, record, given, replica } = to
-  if (given.context === undefined) return here.context
+  const { local, collection, record, given, replica } = to
+  if (given.context === undefined) return local.context
   const past = given.context === '' ? emptyVector : decodeContext(record, given.context)
-  const stands = standing(past, here.context, await readFloors(tx))
-  if (stands === 'ahead') throw new HoldfastError('REPLICA_BEHIND', { collection: collection.name, replica })
-  if (stands === 'stale') {
+  const relation = classifyContext(past, local.context, await readFloors(tx))
+  if (relation === 'ahead')
+    throw new HoldfastError('REPLICA_BEHIND', { collection: collection.name, replica })
+  if (relation === 'stale') {
     if ((given.onStale ?? collection.onStale) === 'refuse')
       throw new HoldfastError('REPLICA_STALE_CONTEXT', { collection: collection.name })
-    if (here.alive.length >= collection.siblingsMax && !isMergeable(collection.merge)) {
+    if (local.alive.length >= collection.siblingsMax && !isMergeable(collection.merge)) {
       throw new HoldfastError('REPLICA_SIBLINGS', {
         collection: collection.name,
-        siblings: here.alive.length,
+        siblings: local.alive.length,
       })
     }
   }
@@ -161,22 +182,26 @@ async function pastOf(
 }
 
 /** Returns whether the record was deleted after the writer read it. Such a write would undo the deletion. */
-function missesDeletion(past: VersionVector, here: RecordState, { merge }: Collection): boolean {
-  if (past.size === 0 || covers(past, here.context)) return false
-  return merge === 'last-writer-wins' ? !readRecord(here, merge).exists : isDead(here)
+function missesDeletion(past: VersionVector, local: RecordState, { merge }: Collection): boolean {
+  if (past.size === 0 || covers(past, local.context)) return false
+  return merge === 'last-writer-wins' ? !readRecord(local, merge).exists : isTombstone(local)
 }
 
 /** Merges the value of a `Mergeable` with the stored versions, so that one write cannot undo another. */
-function withHere({ merge }: Collection, here: RecordState, value: unknown): unknown {
+function mergeWithStored({ merge }: Collection, local: RecordState, value: unknown): unknown {
   if (!isMergeable(merge)) return value
-  return here.alive.reduce(
+  return local.alive.reduce(
     (sum, { value: stored }) =>
       'deleted' in stored ? sum : merge.merge(decodeRecordValue(merge, stored.value), sum),
     value,
   )
 }
 
-async function storable(options: ResolvedReplica, collection: Collection, value: unknown): Promise<unknown> {
+async function validateAndEncode(
+  options: ResolvedReplica,
+  collection: Collection,
+  value: unknown,
+): Promise<unknown> {
   const subject = `value of "${collection.name}"`
   if (collection.schema !== undefined) await checkSchema(subject, collection.schema, value)
   return JSON.parse(encodeJson(subject, encodeRecordValue(collection.merge, value), options.valueLimitBytes))

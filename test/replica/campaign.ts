@@ -211,7 +211,8 @@ class Campaign {
       this.#model.siblings(site.id, record),
       this.#model.known(site.id, record),
     )
-    if (reads !== wanted) this.#findings.push(`${site.id} read "${reads}" from ${record}, expected "${wanted}"`)
+    if (reads !== wanted)
+      this.#findings.push(`${site.id} read "${reads}" from ${record}, expected "${wanted}"`)
   }
 
   async #checkEnd(): Promise<void> {

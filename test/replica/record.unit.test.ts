@@ -1,8 +1,8 @@
 import fc from 'fast-check'
 import { describe, expect, it } from 'vitest'
-import { decodeContext, encodeContext, standing } from '../../src/replica/context.ts'
+import { classifyContext, decodeContext, encodeContext } from '../../src/replica/context.ts'
 import { readRecord } from '../../src/replica/policy.ts'
-import { type RecordState, recordState, writeRecord } from '../../src/replica/record.ts'
+import { type RecordState, recordState, writeRecord } from '../../src/replica/record-state.ts'
 
 const RECORD = { collection: 'c', key: 'k' }
 const REPLICAS = ['a', 'b', 'c'] as const
@@ -131,6 +131,8 @@ describe('a context', () => {
     [{ a: 1, b: 1 }, { a: 2 }, { b: 4 }, 'stale'],
   ])('%j with stored context %j and floors %j is classified as %s', (past, here, floors, wanted) => {
     const vector = (counts: Record<string, number>) => new Map(Object.entries(counts))
-    expect(standing(vector(past as never), vector(here as never), vector(floors as never))).toBe(wanted)
+    expect(classifyContext(vector(past as never), vector(here as never), vector(floors as never))).toBe(
+      wanted,
+    )
   })
 })

@@ -156,7 +156,8 @@ describe.each(KINDS)('a running replica on %s', (kind) => {
     const record = { collection: 'customer', key: 'k' }
     await store.transaction((tx) => replica.put(tx, 'customer', 'k', { name: 'Ann' }))
     await store.transaction((tx) => replica.delete(tx, 'customer', 'k'))
-    // Another member has not yet pruned an earlier record with this key, so its contexts still name that writer.
+    // Another member has not yet pruned an earlier record with this key, so its contexts still name that
+    // writer.
     await store.execute("insert into holdfast_replica_member (replica, count_floor) values ('oslo', 2)")
     const deleted = decodeContext(record, (await replica.get(store, 'customer', 'k')).context)
     const context = encodeContext(record, new Map(deleted).set('oslo', 2))

@@ -3,7 +3,7 @@ import { isHoldfastError } from '../../core/errors.ts'
 import type { Replica } from '../replica.ts'
 
 /** The maximum length of a request body. The longest valid request is a page of record ids. */
-const QUESTION_MAX = 262_144
+const REQUEST_LENGTH_MAX = 262_144
 
 /**
  * Handles the POST request that `httpPeer` sends. An invalid request results in an error status, not in an
@@ -20,7 +20,7 @@ export async function answerPeerRequest(
     isText('body', body),
   )
   try {
-    if (body.length > QUESTION_MAX) return { status: 413, body: '{"error":"TOO_LONG"}' }
+    if (body.length > REQUEST_LENGTH_MAX) return { status: 413, body: '{"error":"TOO_LONG"}' }
     return { status: 200, body: JSON.stringify(await replica.answer(JSON.parse(body))) }
   } catch (error) {
     const fallback = error instanceof SyntaxError ? 'PAYLOAD_INVALID' : 'INTERNAL'

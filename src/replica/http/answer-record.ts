@@ -66,7 +66,9 @@ export async function answerRecord(given: RecordEndpoint, request: RecordRequest
   )
   const { replica } = endpoint
   const isHead = request.method === 'HEAD'
-  const answer = await (isHead || request.method === 'GET' ? read : write)(endpoint, request).catch(answerOf)
+  const answer = await (isHead || request.method === 'GET' ? read : write)(endpoint, request).catch(
+    errorResponse,
+  )
   // If the store is unavailable, the staleness is unknown.
   const staleness = await replica.staleness().catch(() => undefined)
   const headers = { replica: replica.id, 'replica-stale-ms': String(staleness?.staleMs ?? 'unknown') }
@@ -156,7 +158,7 @@ const STATUS: Readonly<Record<string, number>> = {
   CONFIG_INVALID: 400,
 }
 
-function answerOf(error: unknown): RecordAnswer {
+function errorResponse(error: unknown): RecordAnswer {
   const code = isHoldfastError(error) ? error.code : 'INTERNAL'
   const status = STATUS[code] ?? (isHoldfastError(error) ? 503 : 500)
   return json(status, { error: code }, status === 503 ? { 'retry-after': '1' } : {})

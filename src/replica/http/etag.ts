@@ -4,7 +4,7 @@ import { type IfMatch, parseIfMatch } from '../../version/index.ts'
 import type { FoundRecord } from '../read.ts'
 
 /** The state of the record that a client has seen. */
-export type Seen =
+export type ContextCondition =
   | { readonly kind: 'absent' }
   /** `*`: any version, but the record must exist. */
   | { readonly kind: 'any' }
@@ -20,7 +20,7 @@ export function etagOf(read: { readonly context: string }): string {
  * Reads the context in `If-Match` or `Replica-Context`, even if a compressing proxy has changed the tag.
  * @throws PAYLOAD_INVALID if the header is neither `*` nor one entity tag
  */
-export function readIfMatch(header: string | undefined): Seen {
+export function readIfMatch(header: string | undefined): ContextCondition {
   const condition = parseIfMatch(header)
   if (condition.kind !== 'tags') return condition
   const [tag, ...others] = condition.tags

@@ -39,7 +39,7 @@ export interface RecordId {
   readonly key: string
 }
 
-export interface Write {
+export interface RecordWrite {
   readonly replica: ReplicaId
   readonly nowMs: number
   /** The writer's context. Default: the context of the record. */
@@ -59,7 +59,7 @@ export interface Write {
  * As an exception, the stamp of a replaced version is ignored if it is too far in the future. Otherwise all
  * later writes would have future stamps too, and the other members would refuse them.
  */
-export function writeRecord(state: RecordState, write: Write): RecordState {
+export function writeRecord(state: RecordState, write: RecordWrite): RecordState {
   const { replica, nowMs, value, countFloor, past = state.context, driftMaxMs = Infinity } = write
   const earlier = state.alive.flatMap((dot) => {
     const stamp = decodeStamp(dot.value.at)
@@ -100,7 +100,7 @@ export function mergeRecords(ours: RecordState, theirs: RecordState): RecordStat
 }
 
 /** Returns whether all remaining versions of the record are deletions. */
-export function isDead(state: RecordState): boolean {
+export function isTombstone(state: RecordState): boolean {
   return state.alive.every(({ value }) => 'deleted' in value)
 }
 
@@ -122,7 +122,9 @@ export function digestOf(
   return { bucket: name[0] as number, digest: whole.readUIntBE(0, 5) }
 }
 
-/** Returns a short hash of the record id. It is the key of change messages, and ties a context to its record. */
+/**
+ * Returns a short hash of the record id. It is the key of change messages, and ties a context to its record.
+ */
 export function hashRecordId({ collection, key }: RecordId): string {
   return createHash('sha256')
     .update(JSON.stringify([collection, key]))

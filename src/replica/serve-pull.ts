@@ -2,10 +2,10 @@ import { encodeVector } from '../causality/index.ts'
 import { HoldfastError } from '../core/errors.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
-import { notePeer, readStoreNow } from './members.ts'
-import { decodeQuestion, type Sums } from './peer-link.ts'
-import { BUCKETS, recordState } from './record.ts'
-import { decodeContextColumn, loadRecord } from './records.ts'
+import { readStoreNow, recordPeerTime } from './members.ts'
+import { type BucketSums, decodeQuestion } from './peer-link.ts'
+import { decodeContextColumn, loadRecord } from './record-rows.ts'
+import { BUCKETS, recordState } from './record-state.ts'
 import type { ResolvedReplica } from './replica-options.ts'
 
 /** The maximum number of records in one page of vectors. */
@@ -18,7 +18,7 @@ const STATES_BYTES = 4_194_304
  * @throws PAYLOAD_INVALID if the request is malformed
  * @throws CONFIG_INVALID if the sender belongs to another set or has the same id as this replica
  */
-export async function answerPeer(
+export async function servePull(
   store: Store,
   { id, set }: Pick<ResolvedReplica, 'id' | 'set'>,
   json: unknown,
@@ -34,7 +34,7 @@ export async function answerPeer(
   }
   switch (question.ask) {
     case 'sums': {
-      await notePeer(store, { replica: question.from, instant: 'heard_at_ms' })
+      await recordPeerTime(store, { replica: question.from, instant: 'heard_at_ms' })
       return { replica: id, ...(await readSums(store)) }
     }
     case 'vectors':
@@ -42,7 +42,7 @@ export async function answerPeer(
     case 'states':
       return readStates(store, question.records)
     case 'pulled':
-      await notePeer(store, { replica: question.from, instant: 'has_ours_at_ms', atMs: question.atMs })
+      await recordPeerTime(store, { replica: question.from, instant: 'has_ours_at_ms', atMs: question.atMs })
       return {}
   }
 }
@@ -51,7 +51,7 @@ export async function answerPeer(
  * Returns the checksum of each bucket, using only an index. The clock is read first, so that the checksums
  * cover every write that was committed before `atMs`.
  */
-export async function readSums(store: Store): Promise<{ readonly atMs: number; readonly sums: Sums }> {
+export async function readSums(store: Store): Promise<{ readonly atMs: number; readonly sums: BucketSums }> {
   const atMs = await readStoreNow(store)
   const rows = await store.read<{ bucket: unknown; count: unknown; sum: unknown }>(
     sql`select bucket, count(*) as count, cast(sum(digest) as varchar(40)) as sum from ${store.table('replica_record')} group by bucket`,

@@ -24,7 +24,7 @@ export function readPairs(subject: string, json: unknown, path = '$'): [unknown,
 }
 
 /** @throws PAYLOAD_INVALID unless `json` is an object with exactly the fields in `names` */
-export function readMembers<Name extends string>(
+export function readExactFields<Name extends string>(
   subject: string,
   json: unknown,
   names: readonly Name[],

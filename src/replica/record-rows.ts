@@ -4,7 +4,7 @@ import { HoldfastError } from '../core/errors.ts'
 import { sql } from '../store/sql.ts'
 import type { Store } from '../store/store.ts'
 import type { Transaction } from '../store/transaction.ts'
-import { digestOf, isDead, type RecordId, type RecordState, recordState } from './record.ts'
+import { digestOf, isTombstone, type RecordId, type RecordState, recordState } from './record-state.ts'
 
 interface RecordRow {
   readonly vector: string
@@ -90,7 +90,7 @@ function encodeRow(record: RecordId, state: RecordState) {
   return {
     vector: JSON.stringify(encodeVector(state.context)),
     siblings: JSON.stringify(alive),
-    dead: isDead(state) ? 1 : 0,
+    dead: isTombstone(state) ? 1 : 0,
     ...digestOf(record, state),
   }
 }
