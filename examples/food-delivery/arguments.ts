@@ -2,23 +2,23 @@ import { type ParseArgsConfig, parseArgs } from 'node:util'
 import { failpointNames } from 'holdfast/testing'
 import { FAULT_LEVELS, type FaultLevel } from './shared/faults.ts'
 
-/** Wrong usage; the message is one sentence. */
+/** An invalid command line. The message is one sentence. */
 export class UsageError extends Error {}
 
-/** What every flow of the demo is told in the same words. */
+/** The options that all flows of the demo share. */
 export interface CommonOptions<Mechanism extends string> {
   readonly help: boolean
   readonly orders: number
   readonly seed: number
   readonly faults: FaultLevel
-  /** One run by itself; undefined for both. */
+  /** Runs only this version. If undefined, both versions run. */
   readonly only: 'holdfast' | 'naive' | undefined
-  /** What the run with Holdfast does without. */
+  /** The mechanism to disable in the Holdfast run. */
   readonly without: Mechanism | undefined
   readonly json: boolean
 }
 
-/** The options of `CommonOptions`, and `--verbose`, which `npm start` looks for before it knows the flow. */
+/** The flags of `CommonOptions`, plus `--verbose`, which `main.ts` reads before it selects the flow. */
 export const COMMON_OPTIONS = {
   orders: { type: 'string' },
   seed: { type: 'string' },
@@ -30,11 +30,14 @@ export const COMMON_OPTIONS = {
   help: { type: 'boolean', short: 'h' },
 } as const
 
-/** What was given on the command line, checked option by option. */
+/** A parsed command line. Each method validates and returns one option. */
 export class Arguments {
   readonly #values: Record<string, string | boolean | undefined>
 
-  /** @param help the command that explains the options @throws UsageError for what is not among them */
+  /**
+   * @param help the command that prints the help text, for error messages
+   * @throws UsageError if an argument does not match `options`
+   */
   constructor(argv: readonly string[], options: NonNullable<ParseArgsConfig['options']>, help: string) {
     try {
       const { values } = parseArgs({ args: [...argv], strict: true, options })
@@ -45,7 +48,7 @@ export class Arguments {
       const said =
         name === undefined
           ? `${sentence[0]?.toLowerCase() ?? ''}${sentence.slice(1)}`
-          : `--${name} needs a value, which does not begin with -`
+          : `--${name} needs a value that does not start with "-"`
       throw new UsageError(`${said}: run "${help}"`)
     }
   }
@@ -74,7 +77,7 @@ export class Arguments {
     throw new UsageError(`--${name} must be one of ${choices.join(', ')}, got "${text}"`)
   }
 
-  /** Names of failpoints, with commas between them. @throws UsageError */
+  /** Reads a comma-separated list of failpoint names. @throws UsageError */
   failpoints(name: string): string[] {
     const text = this.text(name)
     if (text === undefined) return []
@@ -82,20 +85,20 @@ export class Arguments {
     const unknown = list.find((part) => !failpointNames.includes(part))
     if (unknown === undefined) return list
     throw new UsageError(
-      `--${name} takes names of failpoints with commas between them, and "${unknown}" is none: docs/reference/failpoints.md lists them`,
+      `--${name}: "${unknown}" is not a failpoint; see docs/reference/failpoints.md for the names`,
     )
   }
 
-  /** @throws UsageError, with `otherwise`: what happens without the option */
+  /** @param otherwise describes the default, for the error message @throws UsageError */
   postgresUrl(name: string, otherwise: string): string | undefined {
     const text = this.text(name)
     if (text === undefined) return undefined
     if (/^postgres(ql)?:\/\//i.test(text) && URL.canParse(text)) return text
-    // The text may hold a password, so it is not repeated.
-    throw new UsageError(`--${name} must be postgres://user@host/database; leave it out for ${otherwise}`)
+    // The message omits the URL, which may contain a password.
+    throw new UsageError(`--${name} must be postgres://user@host/database; omit it to use ${otherwise}`)
   }
 
-  /** `COMMON_OPTIONS`, with the flow's own defaults and mechanisms. @throws UsageError */
+  /** Reads `COMMON_OPTIONS`, using the defaults and mechanisms of one flow. @throws UsageError */
   common<Mechanism extends string>({
     orders,
     faults,
@@ -108,7 +111,7 @@ export class Arguments {
     const only = this.oneOf('only', ['holdfast', 'naive'])
     const without = this.oneOf('without', mechanisms)
     if (without !== undefined && only === 'naive')
-      throw new UsageError('--without takes a mechanism from the run with Holdfast: leave out --only naive')
+      throw new UsageError('--without applies only to the Holdfast run; remove --only naive')
     return {
       help: this.flag('help'),
       orders: this.whole('orders', { fallback: orders, min: 1, max: 100_000 }),

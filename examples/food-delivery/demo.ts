@@ -14,7 +14,7 @@ import { FAULT_LEVELS } from './shared/faults.ts'
 
 const EXIT = { ok: 0, problem: 1 }
 
-/** Orders through the four services: without Holdfast, with it, or with it less each mechanism. Gives the exit code. */
+/** Runs the four services, either as a comparison or as an ablation. Returns the exit code. */
 export async function runDemo<Mechanism extends string>(
   edition: Edition<Mechanism>,
   argv: readonly string[],
@@ -26,7 +26,7 @@ export async function runDemo<Mechanism extends string>(
     io.out(edition.help)
     return EXIT.ok
   }
-  // On PostgreSQL nothing is kept in a folder.
+  // With PostgreSQL, `--keep` leaves the databases on the server and does not use the folder.
   refuseUnwritable({
     ...options,
     keepFolder: options.postgresUrl === undefined ? options.keepFolder : undefined,
@@ -63,13 +63,15 @@ class Demo<Mechanism extends string> {
     this.#screen = screen(io, options.json)
   }
 
-  /** The naive run and the run with Holdfast, side by side. */
+  /** Runs the naive version and the Holdfast version, and prints the results side by side. */
   async compare(): Promise<number> {
     const { only, without, faults, json, htmlFile, orders, seed } = this.#options
     const say = (text: string): void => (json ? undefined : this.#io.out(text))
     say(
-      `${orders} ${orders === 1 ? 'order' : 'orders'}, four services, each its own process and its own ${this.#database()} database; faults: ${faults}; seed ${seed}\n`,
+      `Placing ${orders} ${orders === 1 ? 'order' : 'orders'} with four services, each with its own process and ${this.#database()} database (faults: ${faults}, seed: ${seed}).\n`,
     )
+    if (only === undefined)
+      say('The same workload runs twice: first without Holdfast ("naive"), then with it.\n')
     const runs: RunResult[] = []
     if (only !== 'holdfast') runs.push(await this.#run('naive'))
     if (only !== 'naive') runs.push(await this.#run('holdfast', without))
@@ -87,7 +89,7 @@ class Demo<Mechanism extends string> {
     return ok ? EXIT.ok : EXIT.problem
   }
 
-  /** With Holdfast less each mechanism in turn: each must be missed in its own way. */
+  /** Disables one mechanism at a time. Each run must show the anomaly that its mechanism prevents. */
   async ablation(): Promise<number> {
     const results: { without: Mechanism; result: RunResult }[] = []
     const { prevents } = this.#edition
@@ -133,7 +135,7 @@ class Demo<Mechanism extends string> {
   }
 }
 
-/** Holdfast must be without a flaw, and under faults the naive run must show that there was something to prevent. */
+/** The Holdfast run must be free of anomalies. In a comparison with faults, the naive run must have some. */
 function judge(runs: readonly RunResult[], faults: boolean): boolean {
   return runs.every((result) =>
     result.mode === 'holdfast'
@@ -174,7 +176,7 @@ function comparisonOfAblation<Mechanism extends string>(
 ): string {
   const { bad, good, strong } = paint(colour)
   const words = new Map<keyof Anomalies, string>(ANOMALY_ROWS)
-  let text = `\n${strong(`  ${'without'.padEnd(14)}${'what it prevents'.padEnd(36)}${'seen'.padStart(6)}   also\n`)}`
+  let text = `\n${strong(`  ${'without'.padEnd(14)}${'expected anomaly'.padEnd(36)}${'found'.padStart(6)}   other anomalies\n`)}`
   for (const { without, result } of results) {
     const own = prevents[without]
     const count = result.anomalies[own]
@@ -184,8 +186,8 @@ function comparisonOfAblation<Mechanism extends string>(
     text += `  ${without.padEnd(14)}${(words.get(own) ?? '').padEnd(36)}${(count > 0 ? bad : good)(String(count).padStart(6))}   ${also}\n`
   }
   const total = totalAnomalies(complete.anomalies)
-  text += `  ${'nothing'.padEnd(14)}${''.padEnd(36)}${(total > 0 ? bad : good)(String(total).padStart(6))}   ${
-    complete.everythingEnded ? 'every order reached an end' : 'not every order reached an end'
+  text += `  ${'(all mechanisms enabled)'.padEnd(50)}${(total > 0 ? bad : good)(String(total).padStart(6))}   ${
+    complete.everythingEnded ? 'all orders finished' : 'some orders did not finish'
   }\n`
   return text
 }

@@ -1,9 +1,9 @@
 import { UsageError } from './arguments.ts'
 import type { Io } from './main.ts'
 
-/** Another way through the food-delivery system, with options and an audit of its own. */
+/** An alternative scenario of the demo, selected with `--flow`. */
 export interface Flow {
-  /** Reads its own arguments, without `--flow NAME`, and gives the exit code. */
+  /** Runs the flow and returns the exit code. `argv` does not contain `--flow NAME`. */
   main(argv: readonly string[], io: Io, signal: AbortSignal): Promise<number>
 }
 
@@ -13,10 +13,10 @@ const FLOWS: Readonly<Record<string, () => Promise<Flow>>> = {
   'two-phase': () => import('./two-phase/main.ts'),
 }
 
-export const FLOW_NAMES = Object.keys(FLOWS)
+const FLOW_NAMES = Object.keys(FLOWS)
 
 /**
- * The flow that `--flow NAME` asks for, and the arguments without it; undefined for the messages, which is the default.
+ * Returns the flow that `--flow NAME` selects and the remaining arguments, or undefined without `--flow`.
  * @throws UsageError
  */
 export async function readFlow(

@@ -1,4 +1,4 @@
-/** `npm start`: the food-delivery system under faults, without and with Holdfast. */
+/** `npm start`: runs the food-delivery system with injected faults, first without and then with Holdfast. */
 import { pathToFileURL } from 'node:url'
 import { UsageError } from './arguments.ts'
 import { runDemo } from './demo.ts'
@@ -15,7 +15,7 @@ export interface Io {
 
 const EXIT = { ok: 0, problem: 1, usage: 64, interrupted: 130 }
 
-/** Reads its own arguments and gives the exit code. */
+/** Runs the selected flow and returns the exit code. */
 export async function main(argv: readonly string[], io: Io): Promise<number> {
   const verbose = argv.includes('--verbose')
   const interrupted = new AbortController()
@@ -41,7 +41,7 @@ export async function main(argv: readonly string[], io: Io): Promise<number> {
   }
 }
 
-/** A process of the demo that ended by itself is reported with what it wrote, stack included. */
+/** Removes stack frames and line breaks. The error for a crashed child process contains its stderr output. */
 function inOneSentence(message: string): string {
   return message
     .replaceAll(/\n\s+at .*/g, '')
@@ -49,14 +49,14 @@ function inOneSentence(message: string): string {
     .replaceAll(/\s*\n\s*/g, '; ')
 }
 
-/** Errors of sockets, and SQLSTATEs. */
+/** Matches socket error codes and SQLSTATEs. */
 const OF_SERVER = /^(?:ECONNREFUSED|ECONNRESET|EHOSTUNREACH|ENOTFOUND|EAI_AGAIN|ETIMEDOUT|\d[0-9A-Z]{4})$/
 
-/** What the driver or the server says does not say which option it is about. */
+/** Returns a hint for database errors, because the driver's message does not mention `--store`. */
 function remedy(error: unknown): string {
   const { code } = error as { code?: unknown }
   const ofServer = typeof code === 'string' && OF_SERVER.test(code)
-  return ofServer ? ': check the address of --store, and that the server runs' : ''
+  return ofServer ? ': check the address of --store, and that the server is running' : ''
 }
 
 /** The entry point of `npm start`. */

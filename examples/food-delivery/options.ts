@@ -3,14 +3,14 @@ import type { Anomalies } from './audit/audit.ts'
 import { MECHANISMS, type Mechanism, PREVENTS } from './holdfast/without.ts'
 import type { RunOptions } from './run/run.ts'
 
-/** A way in which orders go through the four services with Holdfast, and what it can go without. */
+/** Describes a flow that uses the four services: the default flow or the saga flow. */
 export interface Edition<Mechanism extends string> {
   readonly help: string
-  /** The command that prints it. */
+  /** The command that prints `help`. */
   readonly helpCommand: string
   readonly orders: number
   readonly version: (without: Mechanism | undefined) => RunOptions['version']
-  /** Each mechanism, and the anomaly that it keeps from happening. */
+  /** Maps each mechanism to the anomaly that it prevents. */
   readonly prevents: Readonly<Record<Mechanism, keyof Anomalies>>
 }
 
@@ -24,12 +24,12 @@ export interface DemoOptions<Mechanism extends string> extends CommonOptions<Mec
   readonly historyFile: string | undefined
 }
 
-/** The help of an edition: what is its own between what all have. */
+/** Builds the help text of a flow from the shared options and the flow's own parts. */
 export function helpOf(own: {
   readonly title: string
   readonly usage: string
   readonly orders: number
-  /** Options that only this edition has, as lines. */
+  /** Help lines for the options that only this flow has. */
   readonly options?: string
   readonly mechanisms: readonly string[]
   readonly examples: readonly string[]
@@ -38,27 +38,28 @@ export function helpOf(own: {
 
 Usage: ${own.usage} [options]
 
-  --orders N         orders that customers place; default ${own.orders}, with --ablation 300
-  --seed N           seed of the workload and of the faults; default 1
-  --faults LEVEL     none, default or heavy; default "default", with --ablation "heavy"
-${own.options ?? ''}  --kill-at NAMES    end each service's first life at the first of these failpoints, its second at the second, and
-                     so on (Holdfast only), as a crash at that very line: inbox.handle.worked,outbox.relay.published
-  --store URL        postgres://…: five databases on that server, removed at the end; default: SQLite files
-  --broker URL       kafka://HOST:PORT: four topics in that cluster, removed at the end; default: the embedded queue
+  --orders N         number of orders (default ${own.orders}, or 300 with --ablation)
+  --seed N           random seed for the workload and the faults (default 1)
+  --faults LEVEL     none, default or heavy (--ablation uses heavy unless you set a level)
+${own.options ?? ''}  --kill-at NAMES    crash each service at these failpoints, using the next name after each restart
+                     (Holdfast run only), for example inbox.handle.worked,outbox.relay.published
+  --store URL        use five temporary databases on postgres://… instead of SQLite files
+  --broker URL       use four temporary topics on kafka://HOST:PORT instead of the embedded queue
   --only MODE        run only "holdfast" or only "naive"
-  --without NAME     run with Holdfast less one mechanism: ${own.mechanisms.join(', ')}
-  --ablation         run with Holdfast less each mechanism in turn, and say what each one prevents
-  --keep DIR         keep the databases (files in DIR; on PostgreSQL the databases stay)
-  --html FILE        write the result as one page, with the faults on a time line
-  --history FILE     write what customers did and saw as JSON lines
+  --without NAME     disable one mechanism in the Holdfast run: ${own.mechanisms.join(', ')}
+  --ablation         disable one mechanism at a time, and show the anomalies that result
+  --keep DIR         keep the databases (SQLite files in DIR, PostgreSQL databases on the server)
+  --html FILE        write an HTML report with a timeline of the faults
+  --history FILE     write the customers' requests and responses as JSON lines
   --json             print one JSON object on standard output
-  --verbose          show the stack of an error
+  --verbose          show stack traces of errors
   --help             show this text
 
 Examples:
 ${own.examples.map((line) => `  ${line}\n`).join('')}
-Exit codes: 0 the run with Holdfast has no anomaly and everything reached an end (and, under faults, the naive run
-has some; with --ablation, each mechanism was needed); 1 otherwise; 64 wrong usage; 130 interrupted.
+Exit codes: 0 expected result, 1 unexpected result or error, 64 invalid usage, 130 interrupted.
+The Holdfast run is expected to finish all orders without anomalies. Anomalies are expected from the naive run
+in a comparison with faults, and from each run in which --ablation disables a mechanism.
 `
 }
 
@@ -75,14 +76,14 @@ const OPTIONS = {
 
 const MESSAGES_ORDERS = 1000
 
-/** Each service tells the others by messages what has happened. */
+/** The default flow, in which the services react to each other's events. */
 export const MESSAGES: Edition<Mechanism> = {
   help: helpOf({
-    title: 'demo: run four services under faults, without and with Holdfast, and compare what broke',
+    title: 'demo: run four services with injected faults, without and with Holdfast, and compare the results',
     usage: 'npm start --',
     orders: MESSAGES_ORDERS,
     options:
-      '  --flow NAME        another way through the system, with options of its own: replicas, saga, two-phase (npm start -- --flow NAME --help)\n',
+      '  --flow NAME        run another scenario: replicas, saga or two-phase (add --help for its options)\n',
     mechanisms: MECHANISMS,
     examples: [
       'npm start',
@@ -112,9 +113,8 @@ export function readOptions<Mechanism extends string>(
   })
   const htmlFile = given.text('html')
   if (ablation && (common.only !== undefined || common.without !== undefined))
-    throw new UsageError('--ablation runs every mechanism by itself: leave out --only and --without')
-  if (ablation && htmlFile !== undefined)
-    throw new UsageError('--html shows one comparison: leave out --ablation')
+    throw new UsageError('--ablation selects its own runs; remove --only and --without')
+  if (ablation && htmlFile !== undefined) throw new UsageError('--html cannot be combined with --ablation')
   return {
     ...common,
     killAt: given.failpoints('kill-at'),
@@ -131,6 +131,6 @@ function kafkaNodesOf(url: string | undefined): string[] | undefined {
   if (url === undefined) return undefined
   const [, nodes] = /^kafka:\/\/([^/@,]+:\d+(?:,[^/@,]+:\d+)*)\/?$/.exec(url) ?? []
   if (nodes === undefined)
-    throw new UsageError('--broker must be kafka://HOST:PORT; leave it out for the embedded queue')
+    throw new UsageError('--broker must be kafka://HOST:PORT; omit it to use the embedded queue')
   return nodes.split(',')
 }

@@ -3,7 +3,7 @@ import { dirname, join, resolve } from 'node:path'
 import { UsageError } from './arguments.ts'
 
 /**
- * Refuses what could not be written when a run has ended, before it begins.
+ * Checks that the output paths are writable, so that a bad path fails before the run instead of after it.
  * @throws UsageError
  */
 export function refuseUnwritable({
@@ -20,7 +20,7 @@ export function refuseUnwritable({
   if (keepFolder !== undefined) tryTo(() => makeFolder(resolve(keepFolder)), `--keep: ${keepFolder}`)
 }
 
-/** Leaves the file as it was: the run may be interrupted. */
+/** Tests write access without changing the file, because the run may be interrupted. */
 function openForWriting(file: string): void {
   const was = existsSync(file)
   closeSync(openSync(file, 'a'))
@@ -28,8 +28,8 @@ function openForWriting(file: string): void {
 }
 
 /**
- * Makes a folder that takes files. Level by level: `mkdirSync` with `recursive` goes round for ever where a folder that is
- * there takes none (/proc).
+ * Creates a folder and checks that it is writable. Creates one level at a time, because `mkdirSync` with
+ * `recursive` loops forever below a folder such as /proc.
  */
 function makeFolder(folder: string): void {
   if (!existsSync(folder)) {

@@ -1,4 +1,4 @@
-/** The program of one service process. Its parent tells it by IPC which service it is. */
+/** The entry point of a service process. The supervisor sends the service's name and configuration over IPC. */
 import { failpoints } from 'holdfast/testing'
 import { startHoldfast } from './holdfast/start.ts'
 import { openNaiveDatabase } from './naive/database.ts'
@@ -23,31 +23,31 @@ export interface ServiceConfig {
   readonly version: Version
   readonly database: DatabaseAddress
   readonly queue: DatabaseAddress
-  /** Replaces `queue`. */
+  /** If set, the services use Kafka instead of `queue`. */
   readonly kafka?: KafkaAddress | undefined
   readonly seed: number
-  /** 1 at the first start, one more after each kill. */
+  /** Starts at 1 and increases with each restart. */
   readonly life: number
   readonly faults: FaultRates
   /** See `ordersToPauseIn`. */
   readonly pauseIn: readonly string[]
-  /** The failpoint at which this life ends; see `RunOptions.killAt`. */
+  /** The failpoint at which this process crashes. See `RunOptions.killAt`. */
   readonly killAt: string | undefined
-  /** True where connections are cut on the way to the database, so that the service need not pretend. */
+  /** True if a proxy cuts database connections, so that the service does not need to simulate commit faults. */
   readonly commitsCutOutside: boolean
 }
 
-/** What a service tells its parent. */
+/** The IPC messages from a service to the supervisor. */
 export type ServiceMessage =
   | { readonly kind: 'ready'; readonly port: number }
   | { readonly kind: 'in-hand'; readonly count: number | null }
   | { readonly kind: 'fault'; readonly fault: FaultReport }
-  /** May it stop itself now? See `Pause`. */
+  /** Requests permission to pause. See `Pause`. */
   | { readonly kind: 'may-pause'; readonly key: string; readonly sure: boolean }
-  /** It did, was woken, and has done what it was about to do. */
+  /** Reports that the process has resumed after a pause and sent its delayed request. */
   | { readonly kind: 'paused'; readonly key: string }
 
-/** What the parent asks a service, and what it lets it know. */
+/** The IPC messages from the supervisor to a service. */
 export type ServiceOrder =
   | { readonly kind: 'in-hand' }
   | { readonly kind: 'address'; readonly service: ServiceName; readonly url: string }
@@ -57,17 +57,17 @@ runAsChild<ServiceConfig, ServiceOrder, ServiceMessage>(async (config, parent) =
   const { service, seed, life, faults } = config
   const report = (fault: FaultReport): void => parent.tell({ kind: 'fault', fault })
 
-  /** A commit whose answer is lost, half of the time before it is done and half of the time after. */
+  // Half of the simulated connection losses occur before the commit, and half after it.
   let commits = 0
   const losesCommit = (share: number): 'before' | 'after' | undefined => {
     const drawn = chance(seed, service, life, 'commit', commits++)
     if (drawn >= share * faults.loseCommit) return undefined
     const when = drawn < (share * faults.loseCommit) / 2 ? 'before' : 'after'
-    report({ kind: 'commit', detail: `answer lost ${when} the commit` })
+    report({ kind: 'commit', detail: `connection lost ${when} the commit` })
     return when
   }
 
-  /** Requests that can be repeated lose their answers, by their key and by how often they came. */
+  // Only idempotent requests lose responses. The choice depends on the seed, the key and the attempt number.
   const came = new Map<string, number>()
   const losesAnswer = ({ headers }: Pick<Request, 'headers'>): boolean => {
     const key = headers['idempotency-key']
@@ -115,7 +115,7 @@ runAsChild<ServiceConfig, ServiceOrder, ServiceMessage>(async (config, parent) =
   const { routes, handlers = {} } = running
   const { port } = await serve(routes, { losesAnswer, handlers })
 
-  /** Infinity when it cannot be found out just now: the question meets the faults too. */
+  /** Returns Infinity if counting fails, because injected faults also affect these queries. */
   async function countInHand(): Promise<number> {
     try {
       return (await running.inHand()) + (await queue.unread(service))

@@ -1,7 +1,7 @@
 import type { Mechanism } from './holdfast/without.ts'
 import type { SagaMechanism } from './saga/without.ts'
 
-/** One way in which the services are written, and the mechanism that it goes without. */
+/** Selects an implementation of the services, and optionally a mechanism to disable. */
 export type Version =
   | { readonly name: 'naive' }
   | { readonly name: 'holdfast'; readonly without: Mechanism | undefined }

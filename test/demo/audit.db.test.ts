@@ -13,7 +13,7 @@ const workload: Workload = {
   *priceChanges() {},
 }
 
-/** Two orders as they should be: one delivered, one cancelled after both sides had to give back. */
+/** Consistent rows for two orders. The first was delivered, and the second was cancelled and refunded. */
 const SOUND: readonly (readonly [ServiceName, string])[] = [
   [
     'order',
@@ -80,7 +80,7 @@ describe('audit', () => {
     )
   }
 
-  it('finds nothing in sound books', async () => {
+  it('finds no anomalies in consistent databases', async () => {
     expect(await look()).toMatchObject({
       anomalies: NONE,
       findings: [],
@@ -99,58 +99,53 @@ describe('audit', () => {
       { moneyCreatedOrLost: 1 },
     ],
     [
-      'a courier paid for no trip',
+      'a courier paid for a trip that did not happen',
       'delivery',
       'update courier set trips = 2, earned_cents = 500',
       { moneyCreatedOrLost: 1 },
     ],
     [
-      'more portions promised than there were',
+      'an oversold dish',
       'restaurant',
       "update ticket set quantity = 7 where order_id = 'k1.a'; update dish set portions_left = -2",
       { dishesOversold: 2 },
     ],
+    ['a lost update of the stock', 'restaurant', 'update dish set portions_left = 4', { stockMiscounted: 1 }],
     [
-      'a stock that lost an update',
-      'restaurant',
-      'update dish set portions_left = 4',
-      { stockMiscounted: 1 },
-    ],
-    [
-      'a second charge that was booked soundly',
+      'a duplicate charge with a matching ledger entry',
       'payment',
       `insert into ledger (account, order_id, kind, amount_cents, at_ms) values ('ada', 'k1.a', 'charge', -2000, 7);
        update account set balance_cents = balance_cents - 2000`,
       { chargedTwice: 1, servicesDisagree: 1 },
     ],
     [
-      'an acceptance after the price had changed',
+      'an order accepted at an outdated price',
       'restaurant',
       `update menu_log set kind = 'price', price_cents = 1100, order_id = null where order_id = 'k1.a';
        insert into menu_log (dish, kind, price_cents, order_id) values ('soup', 'accepted', 1000, 'k1.a')`,
       { outdatedPrice: 1 },
     ],
     [
-      'an order that payment and the restaurant never heard of',
+      'an order that payment and the restaurant never received',
       'order',
       `insert into orders values ('k3.a', 'k3', 'ada', 'soup', 1, 1000, 1, 1000, 'placed', null, null, 0, 0, 2, null)`,
       { eventsLost: 2, halfDone: 1 },
     ],
     [
-      'a confirmed order whose courier never heard of it',
+      'a delivery that the order service never recorded',
       'order',
       "update orders set status = 'confirmed', ended_at_ms = null where id = 'k1.a'",
-      // The courier did go in these books, so it is the answer that is lost.
+      // The delivery row exists, so the lost event is the reply to the order service.
       { eventsLost: 1, halfDone: 1 },
     ],
     [
-      'a cancelled order whose money was kept',
+      'a cancelled order that was not refunded',
       'payment',
       "delete from ledger where kind = 'refund'; update account set balance_cents = 7000",
       { halfDone: 1 },
     ],
     [
-      'a cancelled order whose portions were kept',
+      'a cancelled order whose portions were not returned to stock',
       'restaurant',
       "update ticket set state = 'accepted' where order_id = 'k2.a'; update dish set portions_left = 2",
       { halfDone: 1 },

@@ -1,4 +1,4 @@
-/** The demo as a program: it forks its services, does its harm, and leaves nothing behind. */
+/** Runs the demo as a child process, and checks its results and its cleanup. */
 import { existsSync, readdirSync, readFileSync } from 'node:fs'
 import { type AddressInfo, connect, createServer } from 'node:net'
 import { queueTables, storeQueue } from 'holdfast/store-queue'
@@ -15,7 +15,7 @@ import { startDemo } from './start-demo.ts'
 
 const DEMO_MS = 480_000
 
-/** Around any commit, the first ones while a service still starts; the others between two effects of a handler, of what it publishes, or of the relay. */
+/** The commit failpoints fire during start-up. The others fire in the inbox, the outbox and the queue. */
 const KILL_AT = [
   'store.commit.before',
   'store.commit.after',
@@ -47,7 +47,7 @@ function sum(anomalies: Readonly<Record<string, number>>): number {
   return Object.values(anomalies).reduce((a, b) => a + b, 0)
 }
 
-/** The service processes of one demo, by its number. */
+/** Returns the ids of the child processes of `pid`. */
 function childrenOf(pid: number): number[] {
   return readdirSync('/proc')
     .filter((name) => /^\d+$/.test(name))
@@ -56,14 +56,14 @@ function childrenOf(pid: number): number[] {
         const stat = readFileSync(`/proc/${name}/stat`, 'utf8')
         return Number(stat.slice(stat.lastIndexOf(')') + 2).split(' ')[1]) === pid ? [Number(name)] : []
       } catch {
-        return [] // it ended meanwhile
+        return [] // the process has exited since the directory was read
       }
     })
 }
 
 describe('npm start', () => {
   it(
-    'breaks without Holdfast and holds with it, under the same faults',
+    'finds anomalies without Holdfast and none with it, under the same faults',
     async () => {
       const demo = startDemo(['--orders', '60', '--json', '--seed', '3'])
       const code = await demo.exited
@@ -83,7 +83,7 @@ describe('npm start', () => {
   )
 
   it(
-    'charges twice without the inbox, and says so with its exit code',
+    'charges twice and exits with 1 if the inbox is disabled',
     async () => {
       const demo = startDemo(['--orders', '80', '--json', '--only', 'holdfast', '--without', 'inbox'])
       expect(await demo.exited).toBe(1)
@@ -94,7 +94,7 @@ describe('npm start', () => {
   )
 
   it(
-    'holds on PostgreSQL, whose connections are cut at COMMIT',
+    'finds no anomalies on PostgreSQL when connections are cut at COMMIT',
     async () => {
       const url = inject('postgresUrl')
       const demo = startDemo(['--orders', '40', '--json', '--only', 'holdfast', '--store', url])
@@ -107,7 +107,7 @@ describe('npm start', () => {
   )
 
   it(
-    'loses and doubles nothing wherever its services are killed',
+    'finds no anomalies when the services crash at each failpoint',
     async () => {
       const args = ['--orders', '300', '--json', '--only', 'holdfast', '--faults', 'none']
       const demo = startDemo([...args, '--kill-at', KILL_AT.join(',')])
@@ -115,7 +115,7 @@ describe('npm start', () => {
       const { runs } = JSON.parse(demo.stdout()) as { runs: [Run] }
       expect(runs[0].findings).toEqual([])
       expect(runs[0]).toMatchObject({ ended: 300, everythingEnded: true })
-      // A service's last life may see the end of the work before it gets to its failpoint.
+      // The orders may run out before a service reaches its last failpoints.
       expect(runs[0].kills).toBeGreaterThanOrEqual(3 * KILL_AT.length)
       expect(runs[0].kills).toBeLessThanOrEqual(4 * KILL_AT.length)
     },
@@ -123,7 +123,7 @@ describe('npm start', () => {
   )
 
   it(
-    'writes the page and the history, and keeps the databases when asked to',
+    'writes the files for --html, --history and --keep',
     async () => {
       const folder = tempFolder('demo-output')
       onTestFinished(folder.remove)
@@ -147,7 +147,7 @@ describe('npm start', () => {
         keep,
       ])
       expect(await demo.exited, demo.stderr()).toBe(0)
-      expect(demo.stdout()).toContain('every order reached an end')
+      expect(demo.stdout()).toContain('all orders finished')
       const page = readFileSync(html, 'utf8')
       expect(page).toContain('<svg')
       expect(page).not.toMatch(/<script|src=|href=|@import/)
@@ -174,7 +174,7 @@ describe('npm start', () => {
     ['the sites', 3, /three sites/, ['--flow', 'replicas', '--orders', '3000']],
     ['the coordinators', 2, /two coordinators/, ['--flow', 'two-phase', '--store', inject('postgresUrl')]],
   ] as const)(
-    'ends %s and removes its files when interrupted',
+    'stops %s and deletes its files when interrupted',
     async (who, count, running, args) => {
       const demo = startDemo(args)
       const pid = demo.child.pid ?? 0
@@ -193,7 +193,7 @@ describe('npm start', () => {
     DEMO_MS,
   )
 
-  it('answers wrong usage with one sentence and exit code 64', async () => {
+  it('reports invalid usage in one line and exits with 64', async () => {
     const demo = startDemo(['--orders', 'many', '--json'])
     expect(await demo.exited).toBe(64)
     expect(demo.stderr()).toBe('demo: --orders must be a whole number from 1 to 100000, got "many"\n')
@@ -210,7 +210,7 @@ describe('npm start', () => {
     expect(JSON.parse(demo.stdout())).toMatchObject({ error: { code: 'DEMO_FAILED' }, ok: false })
   })
 
-  it('refuses what it could not write at its end before it begins', async () => {
+  it('rejects unwritable output paths before the run starts', async () => {
     for (const option of ['--html', '--history', '--keep']) {
       const demo = startDemo(['--orders', '5', option, '/dev/null/x'])
       expect([option, await demo.exited, demo.stdout()]).toEqual([option, 64, ''])

@@ -6,7 +6,7 @@ import { tempFolder } from '../support/files.ts'
 
 const readOptions = (argv: readonly string[]) => read(argv, MESSAGES)
 
-it('has defaults that need no argument', () => {
+it('uses defaults if there are no arguments', () => {
   expect(readOptions([])).toMatchObject({
     orders: 1000,
     seed: 1,
@@ -18,48 +18,48 @@ it('has defaults that need no argument', () => {
   })
 })
 
-it('runs the ablation shorter and with more faults', () => {
+it('defaults to fewer orders and heavy faults with --ablation', () => {
   expect(readOptions(['--ablation'])).toMatchObject({ orders: 300, faults: 'heavy' })
 })
 
 it.each([
   [['--orders', '0'], /--orders must be a whole number/],
   [['--orders', '1e3'], /--orders must be a whole number/],
-  [['--seed', '-1'], /--seed needs a value, which does not begin with -/],
+  [['--seed', '-1'], /--seed needs a value that does not start with "-"/],
   [['--faults', 'some'], /--faults must be one of none, default, heavy/],
   [['--only', 'both'], /--only must be one of holdfast, naive/],
   [['--without', 'luck'], /--without must be one of transaction, outbox, inbox, undo, lock, version/],
-  [['--without', 'inbox', '--only', 'naive'], /leave out --only naive/],
-  [['--ablation', '--without', 'inbox'], /leave out --only and --without/],
-  [['--ablation', '--html', 'x.html'], /leave out --ablation/],
-  [['--kill-at', 'outbox.relay.read,nosuch.place'], /"nosuch.place" is none/],
-  [['--kill-at', ''], /"" is none/],
+  [['--without', 'inbox', '--only', 'naive'], /remove --only naive/],
+  [['--ablation', '--without', 'inbox'], /remove --only and --without/],
+  [['--ablation', '--html', 'x.html'], /--html cannot be combined with --ablation/],
+  [['--kill-at', 'outbox.relay.read,nosuch.place'], /"nosuch.place" is not a failpoint/],
+  [['--kill-at', ''], /"" is not a failpoint/],
   [['--colour'], /unknown option '--colour'/],
   [['extra'], /unexpected argument 'extra'/i],
 ])('refuses %j', (argv, message) => {
   expect(() => readOptions(argv)).toThrow(message)
 })
 
-it('kills at the failpoints that are named', () => {
+it('parses the list of failpoints in --kill-at', () => {
   expect(readOptions(['--kill-at', 'outbox.relay.read, store.commit.after']).killAt).toEqual([
     'outbox.relay.read',
     'store.commit.after',
   ])
 })
 
-it('refuses a folder that takes no files, and makes one that does', () => {
+it('rejects an unwritable --keep folder, and creates a missing folder', () => {
   const folder = tempFolder('keep')
   onTestFinished(folder.remove)
   const keep = (keepFolder: string) =>
     refuseUnwritable({ keepFolder, htmlFile: undefined, historyFile: undefined })
-  // Linux: root may write everywhere but there.
+  // On Linux, even root cannot create files in /proc.
   for (const path of ['/proc/nosuch', '/proc/nosuch/deeper', '/proc'])
     expect(() => keep(path)).toThrow(/^--keep: \/proc.* cannot be written/)
   keep(folder.file('a/b'))
   expect(readdirSync(folder.file('a/b'))).toEqual([])
 })
 
-it('does not repeat a store that may hold a password', () => {
+it('omits the password of an invalid --store URL from the error', () => {
   expect(() => readOptions(['--store', 'mysql://root:secret@db'])).toThrow(
     /^(?!.*secret)--store must be postgres/,
   )

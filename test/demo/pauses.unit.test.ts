@@ -1,4 +1,4 @@
-/** When a process of the demo may stop itself, and when it is woken. */
+/** Tests when the supervisor allows a process to pause, and when it resumes the process. */
 import { expect, it } from 'vitest'
 import { Pauses } from '../../examples/food-delivery/run/pauses.ts'
 import { Timeline } from '../../examples/food-delivery/run/timeline.ts'
@@ -6,7 +6,7 @@ import { ordersToPauseIn } from '../../examples/food-delivery/saga/pause.ts'
 
 const keysOf = (count: number): string[] => Array.from({ length: count }, (_, i) => `order-${i}`)
 
-/** A process that does what it was about to do as soon as it is woken. */
+/** Creates `Pauses` and a factory for fake processes, which finish their pause as soon as they are resumed. */
 function world() {
   const ended = new Set<string>()
   const orders = {
@@ -34,7 +34,7 @@ function world() {
   return { ended, pauses, process }
 }
 
-it('each run of the sagas has an order in whose midst a process stops, early enough to be seen', () => {
+it('selects at least one order for a forced pause, from the first half of the workload', () => {
   for (const count of [1, 2, 60, 150]) {
     const [key, ...more] = ordersToPauseIn(keysOf(count), 7)
     expect(more).toEqual([])
@@ -45,7 +45,7 @@ it('each run of the sagas has an order in whose midst a process stops, early eno
   expect(ordersToPauseIn([], 3)).toEqual([])
 })
 
-it('a stopped process is woken when its order has ended, and not before', async () => {
+it('resumes a paused process only after its order has finished', async () => {
   const { ended, pauses, process } = world()
   const { one, answers, ask } = process('order-1', () => true)
   const asked = ask(true)
@@ -55,7 +55,7 @@ it('a stopped process is woken when its order has ended, and not before', async 
   expect([pauses.isUnder(one), pauses.count]).toEqual([false, 0])
 })
 
-it('one that has to stop waits until somebody can take over; one that need not goes on', async () => {
+it('delays a forced pause and refuses an optional pause while no process can take over', async () => {
   const { ended, process } = world()
   let there = false
   const { answers, ask } = process('order-1', () => there)
@@ -68,7 +68,7 @@ it('one that has to stop waits until somebody can take over; one that need not g
   expect(answers).toEqual([false, true])
 })
 
-it('an order has its sure pause once, whoever comes to it again', async () => {
+it('grants the forced pause of an order only once', async () => {
   const { ended, process } = world()
   const [first, second] = [process('order-1', () => true), process('order-1', () => true)]
   const asked = first.ask(true)
@@ -78,7 +78,7 @@ it('an order has its sure pause once, whoever comes to it again', async () => {
   await asked
 })
 
-it('one that stops for an order does not stop for another one meanwhile', async () => {
+it('refuses a second pause while the process is paused', async () => {
   const { ended, process } = world()
   const { answers, ask } = process('order-1', () => true)
   const asked = ask(true)
@@ -88,7 +88,7 @@ it('one that stops for an order does not stop for another one meanwhile', async 
   await asked
 })
 
-it('whoever dies is waited for no longer, and its order has its pause in another process', async () => {
+it('grants a forced pause to another process if the first process dies', async () => {
   const { ended, pauses, process } = world()
   const gone = process('order-1', () => false)
   const asked = gone.ask(true)

@@ -4,7 +4,7 @@ import { expect, it, onTestFinished, vi } from 'vitest'
 import { prepareTables } from '../../examples/food-delivery/shared/prepare.ts'
 import { ManualClock } from '../worker/manual-clock.ts'
 
-it('waits for the database of a service without a limit, and says so', async () => {
+it('keeps retrying an unavailable database, and warns every 30 seconds', async () => {
   const warn = vi.spyOn(console, 'warn').mockImplementation(() => {})
   onTestFinished(() => warn.mockRestore())
   const clock = new ManualClock()

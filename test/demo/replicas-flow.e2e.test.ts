@@ -1,4 +1,4 @@
-/** `npm start -- --flow replicas` as a program: three sites, killed and cut off. */
+/** Tests `npm start -- --flow replicas` and its audit. */
 import { expect, it } from 'vitest'
 import { audit, type SiteDump } from '../../examples/food-delivery/replicas/audit.ts'
 import type { Entry, Reading, SiteName } from '../../examples/food-delivery/replicas/operations.ts'
@@ -19,7 +19,7 @@ interface Run {
 
 const demo = (...args: string[]) => runFlow<Run>('replicas', args)
 
-it('newer rows that win lose writes; replicas lose none, and go on while sites are away', async () => {
+it('loses writes only in the naive run, and stays available while sites are down', async () => {
   const { code, runs, stderr } = await demo('--orders', '300', '--faults', 'heavy')
   expect(code, stderr).toBe(0)
   const [naive, holdfast] = runs as [Run, Run]
@@ -31,7 +31,7 @@ it('newer rows that win lose writes; replicas lose none, and go on while sites a
   expect(holdfast.settledMs).not.toBeNull()
 })
 
-it('without the vector, what was replaced comes back', async () => {
+it('finds replaced versions that reappear if version vectors are disabled', async () => {
   const { code, runs } = await demo(
     ...'--orders 60 --faults heavy --only holdfast --without vector'.split(' '),
   )
@@ -39,7 +39,7 @@ it('without the vector, what was replaced comes back', async () => {
   expect(runs[0]?.anomalies.cameBack).toBeGreaterThan(0)
 })
 
-it('reads its options, and refuses what is none', () => {
+it('applies default options and rejects an unknown mechanism', () => {
   expect(readReplicasOptions([])).toMatchObject({ orders: 1500, faults: 'default', without: undefined })
   expect(() => readReplicasOptions(['--without', 'luck'])).toThrow(
     /--without must be one of vector, siblings, pulls/,

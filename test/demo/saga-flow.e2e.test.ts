@@ -1,4 +1,4 @@
-/** `npm start -- --flow saga` as a program. */
+/** Runs `npm start -- --flow saga` as a child process. */
 import { expect, it } from 'vitest'
 import { runFlow } from './start-demo.ts'
 
@@ -13,7 +13,7 @@ interface Run {
 
 const demo = (args: string) => runFlow<Run>('saga', ['--only', 'holdfast', ...args.split(' ')])
 
-it('each order is whole or given back, with its services killed and its own process stopped and woken', async () => {
+it('completes or compensates every order while processes are killed and paused', async () => {
   const { code, runs, ok, stderr } = await demo('--orders 60')
   expect([code, ok], stderr).toEqual([0, true])
   const [holdfast] = runs as [Run]
@@ -23,14 +23,14 @@ it('each order is whole or given back, with its services killed and its own proc
   expect(holdfast.faults.pause).toBeGreaterThan(0)
 })
 
-it('without the epoch, what a process says that was stopped and overtaken is heard', async () => {
+it('accepts a stale update from a paused process if the epoch check is disabled', async () => {
   const { code, runs } = await demo('--orders 60 --without epoch')
   expect(code).toBe(1)
-  const told = runs[0]?.findings.filter(({ text }) => /and the customer is told "asked"$/.test(text))
-  expect(told?.length, JSON.stringify(runs[0])).toBeGreaterThan(0)
+  const stale = runs[0]?.findings.filter(({ text }) => /but the tracking page shows "asked"$/.test(text))
+  expect(stale?.length, JSON.stringify(runs[0])).toBeGreaterThan(0)
 })
 
-it('charges twice without the barrier, and says so with its exit code', async () => {
+it('charges twice and exits with 1 if the barrier is disabled', async () => {
   const { code, runs } = await demo('--orders 60 --without barrier --faults heavy')
   expect(code).toBe(1)
   expect(runs[0]?.anomalies.chargedTwice, JSON.stringify(runs[0])).toBeGreaterThan(0)

@@ -1,4 +1,4 @@
-/** Starts the demo as a program, as `npm test` has built it: many processes are started, and none has to compile first. */
+/** Starts the compiled demo from dist, so that its many processes do not each have to compile TypeScript. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { existsSync, readdirSync } from 'node:fs'
 import { fileURLToPath } from 'node:url'
@@ -9,16 +9,16 @@ const main = fileURLToPath(new URL('../../dist/examples/food-delivery/main.js', 
 
 export interface StartedDemo {
   readonly child: ChildProcess
-  /** The exit code, or null when it was killed. */
+  /** The exit code, or null if the process was killed. */
   readonly exited: Promise<number | null>
   stdout(): string
   stderr(): string
   leftFolders(): string[]
 }
 
-/** Its temporary files go to a folder of the test's own, so that what is left there is what it left behind. */
+/** Starts the demo with a private TMPDIR, so that the test can detect leftover files. */
 export function startDemo(args: readonly string[]): StartedDemo {
-  expect(existsSync(main), 'dist is built: npm run build').toBe(true)
+  expect(existsSync(main), 'dist is missing: run "npm run build"').toBe(true)
   const folder = tempFolder('demo')
   onTestFinished(folder.remove)
   const child = spawn(process.execPath, [main, ...args], {
@@ -44,7 +44,7 @@ export function startDemo(args: readonly string[]): StartedDemo {
   }
 }
 
-/** Runs another flow to its end and reads what it said in JSON, of which `Run` is the part that a test looks at. */
+/** Runs a flow to completion and parses its JSON output. `Run` declares the fields that the test reads. */
 export async function runFlow<Run>(
   flow: string,
   args: readonly string[],

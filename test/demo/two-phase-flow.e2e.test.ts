@@ -1,4 +1,4 @@
-/** `npm start -- --flow two-phase` as a program, on the tests' own server. */
+/** Runs `npm start -- --flow two-phase` against the PostgreSQL server of the test suite. */
 import { expect, inject, it } from 'vitest'
 import { readFlow } from '../../examples/food-delivery/flows.ts'
 import { readTwoPhaseOptions } from '../../examples/food-delivery/two-phase/options.ts'
@@ -14,7 +14,7 @@ interface Run {
 
 const demo = (...args: string[]) => runFlow<Run>('two-phase', ['--store', inject('postgresUrl'), ...args])
 
-it('two commits one after the other break; two-phase commit does not, with its coordinators killed', async () => {
+it('leaves orders half done with separate commits, but not with two-phase commit', async () => {
   const { code, runs, ok, stderr } = await demo('--orders', '160', '--faults', 'heavy')
   expect([code, ok], stderr).toEqual([0, true])
   const [naive, holdfast] = runs as [Run, Run]
@@ -24,13 +24,13 @@ it('two commits one after the other break; two-phase commit does not, with its c
   expect(holdfast.both).toBeGreaterThanOrEqual(holdfast.placed)
 })
 
-it('without the decision, recovery has to guess, and orders are half done', async () => {
+it('leaves orders half done if the commit decision is not recorded', async () => {
   const { code, runs } = await demo(...'--orders 60 --only holdfast --without decision'.split(' '))
   expect(code).toBe(1)
   expect(runs[0]?.anomalies.halfDone).toBeGreaterThan(0)
 })
 
-it('reads its own options, and refuses what is none', async () => {
+it('parses --flow and rejects invalid options', async () => {
   expect(await readFlow(['--orders', '1'])).toBeUndefined()
   expect(await readFlow(['--json', '--flow', 'two-phase', '--orders', '7'])).toMatchObject({
     argv: ['--json', '--orders', '7'],
@@ -42,7 +42,7 @@ it('reads its own options, and refuses what is none', async () => {
   expect(readTwoPhaseOptions([])).toMatchObject({ orders: 1000, faults: 'default', without: undefined })
   expect(() => readTwoPhaseOptions(['--without', 'luck'])).toThrow(/--without must be one of decision/)
   expect(() => readTwoPhaseOptions(['--without', 'decision', '--only', 'naive'])).toThrow(
-    /leave out --only naive/,
+    /remove --only naive/,
   )
   expect(() => readTwoPhaseOptions(['--store', 'mysql://root:secret@db'])).toThrow(
     /^(?!.*secret)--store must be/,

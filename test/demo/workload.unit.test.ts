@@ -1,7 +1,7 @@
 import { expect, it } from 'vitest'
 import { planWorkload } from '../../examples/food-delivery/run/workload.ts'
 
-it('plans the same from the same seed, and something else from another', () => {
+it('derives the workload from the seed', () => {
   const firstPrices = (seed: number) => {
     const prices = planWorkload(10, seed).priceChanges()
     return Array.from({ length: 20 }, () => prices.next().value)
@@ -11,7 +11,7 @@ it('plans the same from the same seed, and something else from another', () => {
   expect(plan(3)).not.toEqual(plan(4))
 })
 
-it('asks for more portions than there are, and for more money than the accounts hold', () => {
+it('orders more than the stock and the balances can cover', () => {
   const { orders, dishes, accounts } = planWorkload(1000, 1)
   for (const { id, portions } of dishes) {
     const wanted = orders.filter((o) => o.dish === id).reduce((sum, o) => sum + o.quantity, 0)
@@ -25,7 +25,7 @@ it('asks for more portions than there are, and for more money than the accounts 
   }
 })
 
-it('gives every order a key of its own', () => {
+it('assigns a unique key to each order', () => {
   const { orders } = planWorkload(500, 2)
   expect(new Set(orders.map((o) => o.key)).size).toBe(500)
 })

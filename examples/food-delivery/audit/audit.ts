@@ -1,11 +1,11 @@
 import { openReadOnly, type Place } from './read-only.ts'
 
-/** What the customers know: for each key that was answered with 201, the order's id in that answer. */
+/** Maps each idempotency key that received status 201 to the order id in that response. */
 export interface CustomersView {
   readonly answered: ReadonlyMap<string, string>
 }
 
-/** How often each rule was broken. `docs/reference/demo.md` says what counts. */
+/** The number of violations of each rule. `docs/reference/demo.md` defines the rules. */
 export interface Anomalies {
   moneyCreatedOrLost: number
   dishesOversold: number
@@ -19,20 +19,20 @@ export interface Anomalies {
 
 export interface AuditResult {
   readonly anomalies: Anomalies
-  /** A few sentences for each kind that was found, with names and sums. */
+  /** A few examples of each kind of anomaly that was found. */
   readonly findings: readonly { readonly kind: keyof Anomalies; readonly text: string }[]
   readonly ended: number
   readonly delivered: number
   readonly cancelled: number
-  /** When each order ended, by its key, in milliseconds since 1970; the first of several orders with one key. */
+  /** The finish time (Unix milliseconds) by idempotency key. If a key has several orders, the earliest. */
   readonly endedAtMs: ReadonlyMap<string, number>
-  /** Orders without an end, by what they are waiting for. */
+  /** The unfinished orders, counted by state. */
   readonly stuck: readonly { readonly state: string; readonly count: number }[]
 }
 
 const FINDINGS_PER_KIND = 5
 
-/** Reads the four databases and applies the rules of the business to them, order by order. */
+/** Reads the four databases and checks the business rules. */
 export async function audit(
   places: Readonly<Record<'order' | 'payment' | 'restaurant' | 'delivery', Place>>,
   customers: CustomersView,
@@ -74,7 +74,7 @@ export async function audit(
     ),
     stuck: countBy(
       rows.orders.filter((o) => o.endedAtMs === null),
-      (o) => `${o.status} (payment: ${o.payment ?? 'no answer'}, kitchen: ${o.kitchen ?? 'no answer'})`,
+      (o) => `${o.status} (payment: ${o.payment ?? 'no reply'}, kitchen: ${o.kitchen ?? 'no reply'})`,
     ),
   }
 }
@@ -102,11 +102,11 @@ interface Rows {
   tickets: Map<string, Map<string, number>>
   couriers: { id: string; trips: number; earned: number; made: number; fees: number }[]
   deliveries: Map<string, number>
-  /** What the customer was told last. */
+  /** The status on the customer's tracking page, by order id. */
   told: Map<string, string>
 }
 
-/** Sums are made by the databases; int8 columns arrive as text from some drivers. */
+/** Converts all numeric columns with `Number`, because some drivers return int8 values as text. */
 async function readEverything(
   places: Readonly<Record<'order' | 'payment' | 'restaurant' | 'delivery', Place>>,
 ): Promise<Rows> {
@@ -223,34 +223,41 @@ async function readEverything(
   }
 }
 
-/** What an account holds must be what it opened with and what was booked since; so must a courier's earnings. */
+/** A balance must equal the opening balance plus the ledger. A courier's pay must match the deliveries. */
 function checkMoney({ accounts, couriers }: Rows, found: Found): void {
   for (const { id, opening, balance, booked } of accounts) {
     const difference = balance - (opening + booked)
     if (difference === 0) continue
     found(
       'moneyCreatedOrLost',
-      `${id}: the balance is ${balance} cents, the ledger says ${opening + booked}: ${Math.abs(difference)} cents ${difference > 0 ? 'created' : 'lost'}`,
+      `${id}: the balance is ${balance} cents but should be ${opening + booked} (${Math.abs(difference)} cents ${difference > 0 ? 'created' : 'lost'})`,
     )
   }
   for (const { id, trips, earned, made, fees } of couriers) {
     if (earned === fees && trips === made) continue
-    found('moneyCreatedOrLost', `${id}: paid ${earned} cents for ${trips} trips, made ${made} worth ${fees}`)
+    found(
+      'moneyCreatedOrLost',
+      `${id}: was paid ${earned} cents for ${trips} trips, but made ${made} trips worth ${fees} cents`,
+    )
   }
 }
 
 function checkStock({ dishes }: Rows, found: Found): void {
   for (const { id, total, left, reserved } of dishes) {
     if (reserved > total) {
-      found('dishesOversold', `${id}: ${reserved} portions promised of ${total}`, reserved - total)
+      found(
+        'dishesOversold',
+        `${id}: ${reserved} portions were sold, but only ${total} existed`,
+        reserved - total,
+      )
     }
     if (left !== total - reserved) {
-      found('stockMiscounted', `${id}: ${left} portions left in the books, ${total - reserved} in truth`)
+      found('stockMiscounted', `${id}: the stock is ${left} portions but should be ${total - reserved}`)
     }
   }
 }
 
-/** The log of the menu holds price changes and acceptances in the order in which they happened. */
+/** Replays the menu log, which lists price changes and accepted orders chronologically. */
 function checkPrices({ menuLog }: Rows, found: Found): void {
   const price = new Map<string, number>()
   for (const { dish, kind, priceCents, orderId } of menuLog) {
@@ -264,7 +271,7 @@ function checkPrices({ menuLog }: Rows, found: Found): void {
   }
 }
 
-/** Compares what the four services say about each order. */
+/** Compares the records that the four services have of each order. */
 function checkOrders({ orders, ledger, tickets, deliveries, told }: Rows, found: Found): void {
   for (const order of orders) {
     const { id, status, payment, kitchen } = order
@@ -274,39 +281,41 @@ function checkOrders({ orders, ledger, tickets, deliveries, told }: Rows, found:
     const accepted = states.get('accepted') ?? 0
     const trips = deliveries.get(id) ?? 0
 
-    // What one service did and the next one never heard of.
+    // An event is lost if one service did its work and the next service never reacted.
     const lost = [
-      money.charges + money.declines === 0 && 'payment never heard of the order',
-      ticketCount === 0 && 'the restaurant never heard of the order',
-      payment === null && money.charges + money.declines > 0 && 'the order service never heard from payment',
+      money.charges + money.declines === 0 && 'payment never received the order',
+      ticketCount === 0 && 'the restaurant never received the order',
+      payment === null &&
+        money.charges + money.declines > 0 &&
+        'the order service never received the reply from payment',
       kitchen === null &&
         ticketCount > (states.get('new') ?? 0) &&
-        'the order service never heard from the restaurant',
-      status === 'confirmed' && trips === 0 && 'delivery never heard that the order was confirmed',
-      status === 'confirmed' && trips > 0 && 'the order service never heard of the delivery',
+        'the order service never received the reply from the restaurant',
+      status === 'confirmed' && trips === 0 && 'delivery never received the confirmation',
+      status === 'confirmed' && trips > 0 && 'the order service was never notified of the delivery',
       status === 'cancelling' &&
         payment === 'charged' &&
         money.refunds === 0 &&
-        'payment never heard of the cancellation',
+        'payment never received the cancellation',
       status === 'cancelling' &&
         kitchen === 'accepted' &&
         accepted > 0 &&
-        'the restaurant never heard of the cancellation',
+        'the restaurant never received the cancellation',
       status === 'cancelling' &&
         order.refunded === 0 &&
         money.refunds > 0 &&
-        'the order service never heard of the refund',
+        'the order service was never notified of the refund',
       status === 'cancelling' &&
         order.returned === 0 &&
         (states.get('returned') ?? 0) > 0 &&
-        'the order service never heard of the returned portions',
+        'the order service was never notified of the returned portions',
     ].filter((text) => text !== false)
     for (const text of lost) found('eventsLost', `${id}: ${text}`)
 
     const halfDone = [
-      order.endedAtMs === null && `stays ${status}`,
-      status === 'cancelled' && money.net < 0 && `cancelled, and ${-money.net} cents kept`,
-      status === 'cancelled' && accepted > 0 && 'cancelled, and its portions not returned',
+      order.endedAtMs === null && `stuck in status "${status}"`,
+      status === 'cancelled' && money.net < 0 && `cancelled, but ${-money.net} cents were not refunded`,
+      status === 'cancelled' && accepted > 0 && 'cancelled, but its portions were not returned to stock',
     ].filter((text) => text !== false)
     if (halfDone.length > 0) found('halfDone', `${id}: ${halfDone.join('; ')}`)
 
@@ -315,24 +324,24 @@ function checkOrders({ orders, ledger, tickets, deliveries, told }: Rows, found:
       order.totalCents !== order.quantity * order.priceCents && 'its total is not price times quantity',
       status === 'delivered' &&
         money.net !== expected &&
-        `delivered, paid ${-money.net} of ${-expected} cents`,
-      status === 'delivered' && accepted !== 1 && `delivered, ${accepted} tickets in the kitchen`,
-      status === 'delivered' && trips !== 1 && `delivered, ${trips} trips made`,
-      status === 'cancelled' && trips > 0 && 'cancelled, and a courier went',
-      status === 'cancelled' && money.net > 0 && `cancelled, and ${money.net} cents too many given back`,
-      payment === 'charged' && money.charges === 0 && 'charged, says the order; payment has no charge',
-      payment === 'declined' && money.charges > 0 && 'declined, says the order; payment has a charge',
+        `delivered, but the customer paid ${-money.net} cents instead of ${-expected}`,
+      status === 'delivered' && accepted !== 1 && `delivered, but the kitchen accepted ${accepted} tickets`,
+      status === 'delivered' && trips !== 1 && `delivered, but couriers made ${trips} trips`,
+      status === 'cancelled' && trips > 0 && 'cancelled, but a courier was sent',
+      status === 'cancelled' && money.net > 0 && `cancelled, but the refund was ${money.net} cents too high`,
+      payment === 'charged' && money.charges === 0 && 'marked as charged, but the ledger has no charge',
+      payment === 'declined' && money.charges > 0 && 'marked as declined, but the ledger has a charge',
       ticketCount > 1 && `${ticketCount} tickets in the kitchen`,
       order.endedAtMs !== null &&
         told.has(id) &&
         told.get(id) !== status &&
-        `${status}, and the customer is told "${told.get(id)}"`,
+        `${status}, but the tracking page shows "${told.get(id)}"`,
     ].filter((text) => text !== false)
     if (disagree.length > 0) found('servicesDisagree', `${id}: ${disagree.join('; ')}`)
   }
 }
 
-/** One key is one order for the customer, however often the request had to be sent. */
+/** Each idempotency key must create exactly one order, even if the customer retried the request. */
 function checkKeys({ orders, ledger }: Rows, customers: CustomersView, found: Found): void {
   const byKey = new Map<string, string[]>()
   for (const { key, id } of orders) byKey.set(key, [...(byKey.get(key) ?? []), id])

@@ -1,4 +1,4 @@
-/** The audit's own way into the databases. It shares no code with the services that it judges. */
+/** A read-only connection. The audit has its own client so that it shares no code with the services. */
 export interface ReadOnly {
   read<Row>(text: string): Promise<Row[]>
   close(): Promise<void>

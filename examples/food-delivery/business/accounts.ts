@@ -6,7 +6,7 @@ export interface Charge {
   readonly totalCents: number
 }
 
-/** How an account is read before it is written: its row locked, so that nobody changes it before we have. */
+/** Reads a balance before an update. The default, `lockBalance`, also locks the row against other writers. */
 export type ReadBalance = (tx: OwnTransaction, account: string) => Promise<number>
 
 export const lockBalance: ReadBalance = async (tx, account) => {
@@ -14,7 +14,7 @@ export const lockBalance: ReadBalance = async (tx, account) => {
   return Number(row?.balance_cents)
 }
 
-/** Takes the money, or writes down that there is too little of it. */
+/** Charges the account, or records a declined payment if the balance is too low. */
 export async function charge(
   tx: OwnTransaction,
   { orderId, customer, totalCents }: Charge,
@@ -29,7 +29,7 @@ export async function charge(
   return 'charged'
 }
 
-/** Gives back what the order was charged. False when it was not. */
+/** Refunds an order. Returns false if the order was never charged. */
 export async function refund(
   tx: OwnTransaction,
   orderId: string,
@@ -44,7 +44,7 @@ export async function refund(
   return true
 }
 
-/** The balance and the ledger are two rows that must change together. */
+/** Updates the balance and adds the ledger entry. Both writes must commit together. */
 async function book(
   tx: OwnTransaction,
   account: string,

@@ -3,7 +3,7 @@ import { readMenu, updatedAt } from './menu.ts'
 import type { Order } from './orders.ts'
 
 export interface Ticket {
-  /** int8 columns arrive as text from `pg`. */
+  /** `pg` returns int8 columns as text. */
   readonly id: number | string
   readonly order_id: string
   readonly dish: string
@@ -11,23 +11,23 @@ export interface Ticket {
   readonly price_cents: number
   readonly menu_version: number
   readonly state: string
-  /** Who asked, where the answer has to say so. */
+  /** The saga step that waits for the reply. Null outside the saga flow. */
   readonly asked_by: string | null
 }
 
 export type KitchenAnswer = 'accepted' | 'sold-out' | 'price-changed'
 
-/** The two steps of a decision that a run can go without. */
+/** The two checks of a ticket. `--without lock` and `--without version` each replace one of them. */
 export interface Judgement {
-  /** Gives the portions left of a dish, of which the cook has seen `seen` before. */
+  /** Returns the stock of a dish. `seen` is the stock that the cook read before the transaction. */
   readonly portionsLeft: (tx: OwnTransaction, dish: string, seen: number) => Promise<number>
-  /** False when the price is not the one on the ticket any more. */
+  /** Records the sale. Returns false if the current price differs from the price on the ticket. */
   readonly sell: (tx: OwnTransaction, ticket: Ticket) => Promise<boolean>
 }
 
 export const soundly: Judgement = { portionsLeft: lockPortions, sell: sellAtSeenPrice }
 
-/** Puts an order before the cooks. */
+/** Queues an order for the cooks. */
 export async function takeTicket(tx: OwnTransaction, order: Order, askedBy: string | null = null) {
   const { orderId, dish, quantity, priceCents, menuVersion } = order
   await tx.execute(
@@ -36,10 +36,10 @@ export async function takeTicket(tx: OwnTransaction, order: Order, askedBy: stri
   )
 }
 
-/** What the cook sees on the board before thinking; by the time of the decision it may be old. */
+/** Reads the stock without a lock, so the value may be stale when the cook decides. */
 export const boardOf = (dish: string) => sql`select portions_left from dish where id = ${dish}`
 
-/** Decides about a ticket and records that; undefined when that was done before. */
+/** Accepts or refuses a ticket and records the decision. Returns undefined if the ticket is no longer new. */
 export async function decideTicket(
   tx: OwnTransaction,
   ticket: Ticket,
@@ -67,7 +67,7 @@ async function judge(
   return 'accepted'
 }
 
-/** Puts the portions of an order back. False when there are none to put back. */
+/** Returns the portions of an order to stock. The result is false if the order has no accepted ticket. */
 export async function returnPortions(tx: OwnTransaction, orderId: string): Promise<boolean> {
   const [ticket] = await tx.lockRows<Ticket>('ticket', { order_id: orderId, state: 'accepted' })
   if (ticket === undefined) return false
@@ -77,7 +77,7 @@ export async function returnPortions(tx: OwnTransaction, orderId: string): Promi
   return true
 }
 
-/** Takes an order back from the kitchen, whether it was decided or not. */
+/** Withdraws an order from the kitchen, before or after a cook has accepted it. */
 export async function withdrawTicket(tx: OwnTransaction, orderId: string): Promise<void> {
   const withdrawn = await tx.execute(
     sql`update ticket set state = 'withdrawn' where order_id = ${orderId} and state = 'new'`,
@@ -85,15 +85,15 @@ export async function withdrawTicket(tx: OwnTransaction, orderId: string): Promi
   if (withdrawn === 0) await returnPortions(tx, orderId)
 }
 
-/** The row stays locked until the end of the transaction, so what was read is still true when it is written. */
+/** Reads the stock and locks its row, so that the value stays valid until the transaction ends. */
 async function lockPortions(tx: OwnTransaction, dish: string): Promise<number> {
   const [row] = await tx.lockRows('dish', { id: dish })
   return Number(row?.portions_left)
 }
 
 /**
- * The menu as the customer saw it is the condition of the sale: the write happens only at that version. Other sales
- * raise the version too, so a conflict is looked at again; it is the price that must be the same.
+ * Sells a dish only at the price that the customer saw, using the menu's version as an optimistic lock.
+ * Other sales also increment the version, so a conflict is retried as long as the price is unchanged.
  */
 async function sellAtSeenPrice(tx: OwnTransaction, ticket: Ticket): Promise<boolean> {
   const { dish, order_id, price_cents } = ticket

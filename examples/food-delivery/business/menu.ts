@@ -5,7 +5,7 @@ interface MenuRow {
   readonly price_cents: number
 }
 
-/** The price of a dish with the version of its row. Other sales raise the version too. */
+/** Returns the price of a dish and the version of its row. Sales and price changes increment the version. */
 export async function readMenu(
   tx: OwnTransaction,
   dish: string,
@@ -15,7 +15,7 @@ export async function readMenu(
   return { priceCents: menu.row.price_cents, version: menu.version as bigint }
 }
 
-/** Writes the row if it still has that version. False when it has another one by now; then nothing was written. */
+/** Updates the menu row if it still has `version`. Otherwise writes nothing and returns false. */
 export async function updatedAt(
   tx: OwnTransaction,
   dish: string,
@@ -31,7 +31,7 @@ export async function updatedAt(
   }
 }
 
-/** Sets a price, whatever is sold meanwhile, and logs it. */
+/** Sets and logs a new price. Retries if a concurrent sale changes the version. */
 export async function changePrice(tx: OwnTransaction, dish: string, priceCents: number): Promise<void> {
   let { version } = await readMenu(tx, dish)
   while (!(await updatedAt(tx, dish, version, { price_cents: priceCents }))) {

@@ -2,13 +2,13 @@ import { randomBytes } from 'node:crypto'
 import { type OwnTransaction, sql } from 'holdfast'
 import type { PlaceOrder } from '../shared/domain.ts'
 
-/** An order as the other services hear of it. */
+/** An order, as sent to the other services. */
 export interface Order extends PlaceOrder {
   readonly orderId: string
   readonly totalCents: number
 }
 
-/** Writes down what the customer ordered under this key. */
+/** Inserts an order. Its id is the idempotency key, a dot and a random suffix. */
 export async function insertOrder(tx: OwnTransaction, key: string, placed: PlaceOrder): Promise<Order> {
   const { customer, dish, quantity, priceCents, menuVersion } = placed
   const orderId = `${key}.${randomBytes(3).toString('hex')}`

@@ -4,7 +4,7 @@ import type { Routes } from '../shared/http.ts'
 import type { Runtime } from './runtime.ts'
 import type { Mechanism } from './without.ts'
 
-/** What a service of the second version works with. */
+/** The dependencies of a service in the Holdfast version. */
 export interface Holdfast extends Pick<Runtime, 'store' | 'transaction' | 'read'> {
   /** Publishes through the outbox: the event is sent if, and only if, `tx` commits. */
   publish(tx: OwnTransaction, topic: Topic, event: Event): Promise<unknown>
@@ -14,11 +14,11 @@ export interface Holdfast extends Pick<Runtime, 'store' | 'transaction' | 'read'
     group: string,
     handle: (tx: OwnTransaction, event: E) => Promise<void>,
   ): void
-  /** The mechanism that this run goes without, if any. */
+  /** The mechanism that is disabled in this run, if any. */
   readonly without: Mechanism | undefined
 }
 
-/** A service: its routes, and how much it has in hand beside the messages. */
+/** Starts a service. `inFlight` counts its unfinished work other than messages. */
 export type HoldfastService = (context: Holdfast) => {
   readonly routes: Routes
   readonly inHand?: () => Promise<number>

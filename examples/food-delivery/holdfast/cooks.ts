@@ -4,7 +4,7 @@ import { boardOf, type Ticket } from '../business/kitchen.ts'
 import { kitchenMs } from '../shared/domain.ts'
 import type { Holdfast } from './context.ts'
 
-/** Decides about a ticket, of whose dish the cook has seen so many portions, and does nothing when it was decided before. */
+/** Accepts or refuses a ticket, unless it is already decided. `seenPortions` may be stale. */
 type Decide = (tx: OwnTransaction, ticket: Ticket, seenPortions: number) => Promise<void>
 
 const COOKS = 12
@@ -12,8 +12,8 @@ const LOOK_EVERY_MS = 100
 const RETRY_MS = 50
 
 /**
- * Works on new tickets, several at a time. A ticket is a row: one that was under way when the process was killed is
- * still new for the next process, and a decision whose outcome is unknown is found out by looking again.
+ * Processes new tickets concurrently. Tickets are rows, so the next process finds the undecided tickets after
+ * a crash. If the outcome of a commit is unknown, the next poll shows whether the ticket is still new.
  */
 export function startCooks({ read, transaction }: Pick<Holdfast, 'read' | 'transaction'>, decide: Decide) {
   const inHand = new Set<number | string>()
@@ -30,7 +30,7 @@ export function startCooks({ read, transaction }: Pick<Holdfast, 'read' | 'trans
       if (inHand.size >= COOKS || inHand.has(ticket.id)) continue
       inHand.add(ticket.id)
       cook(ticket)
-        .catch(() => sleep(RETRY_MS)) // the ticket is still new, or decided; the next look tells
+        .catch(() => sleep(RETRY_MS)) // the next poll retries the ticket if it is still new
         .finally(() => {
           inHand.delete(ticket.id)
           wake()
@@ -44,7 +44,7 @@ export function startCooks({ read, transaction }: Pick<Holdfast, 'read' | 'trans
     await transaction((tx) => decide(tx, ticket, Number(board?.portions_left)))
   }
 
-  /** One look at a time; a wake-up during a look means another look after it. */
+  /** Starts a poll. If a poll is already running, schedules one more after it. */
   function wake(): void {
     if (looking !== undefined) {
       again = true

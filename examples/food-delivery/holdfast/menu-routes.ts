@@ -3,7 +3,7 @@ import { changePrice } from '../business/menu.ts'
 import type { Routes } from '../shared/http.ts'
 import type { Holdfast } from './context.ts'
 
-/** What customers read, and what the manager changes. */
+/** The routes with which customers read the menu and the restaurant's manager changes prices. */
 export function menuRoutes({ read, transaction }: Pick<Holdfast, 'read' | 'transaction'>): Routes {
   return {
     async 'GET /menu'() {

@@ -6,8 +6,8 @@ import type { Routes } from '../shared/http.ts'
 import type { Runtime } from './runtime.ts'
 
 /**
- * `POST /orders`: the key's row, the order and what `begin` sets in motion are one transaction; a repeated request gets the
- * stored answer.
+ * `POST /orders` records the idempotency key, inserts the order and calls `begin`, all in one transaction.
+ * A repeated request receives the stored response.
  */
 export function orderRoutes(
   { transaction }: Pick<Runtime, 'transaction'>,

@@ -13,7 +13,7 @@ interface OrderRow {
   readonly returned: number
 }
 
-/** Takes orders and follows them to their end. */
+/** The order service: accepts orders and tracks them until they are delivered or cancelled. */
 export const order: HoldfastService = (context) => {
   const { publish, on, without } = context
   on<AnswerEvent>('answers', 'order', async (tx, { kind, orderId }) => {
@@ -37,7 +37,7 @@ export const order: HoldfastService = (context) => {
     }
   })
 
-  /** Both have answered: send the courier, or have given back what was done. */
+  /** Confirms or cancels the order once both the payment service and the restaurant have replied. */
   async function decide(tx: OwnTransaction, { id, payment, kitchen }: OrderRow): Promise<void> {
     if (payment === null || kitchen === null) return
     const refund = payment === 'charged'

@@ -3,7 +3,7 @@ import { charge, lockBalance, type ReadBalance, refund } from '../business/accou
 import type { OrderEvent } from '../shared/domain.ts'
 import type { HoldfastService } from './context.ts'
 
-/** Charges accounts and gives money back. */
+/** The payment service: charges and refunds accounts. */
 export const payment: HoldfastService = ({ publish, on, without }) => {
   const readBalance = without === 'lock' ? seeBalance : lockBalance
   on<OrderEvent>('orders', 'payment', async (tx, event) => {

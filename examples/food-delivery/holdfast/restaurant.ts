@@ -13,7 +13,7 @@ import { startCooks } from './cooks.ts'
 import { menuRoutes } from './menu-routes.ts'
 import type { Mechanism } from './without.ts'
 
-/** Keeps the menu and the stock and takes orders into the kitchen. */
+/** The restaurant service: manages the menu and the stock, and accepts or refuses orders. */
 export const restaurant: HoldfastService = (context) => {
   const { publish, on, without } = context
   const judgement = judgementWithout(without)

@@ -19,37 +19,39 @@ import { prepareTables } from '../shared/prepare.ts'
 import { openStore } from '../shared/store.ts'
 
 /**
- * Short, so that the messages of a killed process wait for about a second. On PostgreSQL a renewal is three round trips
- * beside everybody else's, and a lease that is lost to a busy machine throws away the work done under it.
+ * Leases are short, so that the messages of a killed process wait only about a second. PostgreSQL needs longer
+ * leases: a renewal takes three round trips, and losing a lease on a busy machine discards the work in flight.
  */
 const LEASE_MS = { sqlite: 700, postgres: 1_500 } as const
 
 export interface RuntimeOptions {
   readonly database: DatabaseAddress
   readonly broker: Broker
-  /** Tables beyond those of outbox and inbox. */
+  /** Tables to create in addition to the outbox and inbox tables. */
   readonly tables?: readonly TableSet[]
-  /** Asked for each commit, with a share of the full chance: whether its answer is lost, and whether it happens.
-   * Undefined where connections really break. */
+  /**
+   * Decides whether to simulate a lost connection before or after a commit. `rateFactor` scales the
+   * probability. Undefined if a proxy cuts real connections instead.
+   */
   readonly losesCommit: ((share: number) => 'before' | 'after' | undefined) | undefined
-  /** What each unit of work gets in place of its transaction. */
+  /** Wraps each transaction before the service receives it. Used by `--without transaction`. */
   readonly around?: (tx: OwnTransaction) => OwnTransaction
 }
 
-/** A message as a service is given it. */
+/** A message, as passed to a service's handler. */
 export interface Received<Payload> {
   readonly id: string
   readonly headers: Readonly<Record<string, string>>
   readonly payload: Payload
 }
 
-/** What a service that uses Holdfast stands on: its store, its outbox with a relay, and its consumers. */
+/** The Holdfast components of one service: its store, outbox, relay and consumers. */
 export interface Runtime {
   readonly store: Store
   readonly outbox: Outbox
-  /** One unit of work of the business; its COMMIT may get no answer. */
+  /** Runs a business transaction. An injected fault may lose the reply to its COMMIT. */
   transaction<T>(work: (tx: OwnTransaction) => Promise<T>): Promise<T>
-  /** Reads outside any transaction that writes: what it gives may be old a moment later. */
+  /** Runs a query in its own read-only transaction, so the result may become stale immediately. */
   read<Row extends object>(statement: Sql): Promise<Row[]>
   /** Handles each message of a topic once, in one transaction. */
   on<Payload>(
@@ -58,9 +60,9 @@ export interface Runtime {
     handle: (tx: OwnTransaction, message: Received<Payload>) => Promise<unknown>,
     source?: Broker,
   ): void
-  /** Called last in a transaction of somebody else: its COMMIT may get no answer either. */
+  /** Injects commit faults into a transaction that the runtime did not start. Call it after the last write. */
   atRisk(tx: OwnTransaction): void
-  /** Messages that are on their way out. */
+  /** Counts the unsent messages in the outbox. */
   inHand(): Promise<number>
   stop(): Promise<void>
 }
@@ -124,10 +126,10 @@ export async function startRuntime(options: RuntimeOptions): Promise<Runtime> {
 }
 
 /**
- * Arms the library's own failpoints around COMMIT. Transactions of the business are marked at their end and meet the
- * full rate; the many small ones of relay, consumers and queue a fraction of it.
+ * Simulates lost connections with the failpoints around COMMIT. Business transactions fail at the full rate.
+ * The many small transactions of the relay, the consumers and the queue fail at a fraction of that rate.
  *
- * Gives the function to call last in a transaction's work, so that the mark is set right before its COMMIT.
+ * Returns a function that marks a transaction as a business transaction. Call it after the last write.
  */
 function injectLostCommits(losesCommit: (share: number) => 'before' | 'after' | undefined) {
   let marked: 'before' | 'after' | undefined

@@ -15,7 +15,7 @@ export interface HoldfastOptions extends Pick<RuntimeOptions, 'database' | 'brok
   readonly without: Mechanism | undefined
 }
 
-/** Starts a service of the second version. */
+/** Starts a service of the Holdfast version. */
 export async function startHoldfast(name: ServiceName, options: HoldfastOptions): Promise<Service> {
   const { without, ...given } = options
   const { broker, losesCommit } = given
@@ -51,7 +51,7 @@ export async function startHoldfast(name: ServiceName, options: HoldfastOptions)
   }
 }
 
-/** `--without outbox`: the event goes to the broker after the commit, if the process lives that long. */
+/** `--without outbox`: sends the event after the commit. A crash between commit and send loses the event. */
 async function sendAtOnce(broker: Broker, topic: Topic, event: Event): Promise<void> {
   const message = {
     id: crypto.randomUUID(),
@@ -64,7 +64,7 @@ async function sendAtOnce(broker: Broker, topic: Topic, event: Event): Promise<v
   await broker.publish([message], { signal: AbortSignal.timeout(5_000) })
 }
 
-/** `--without inbox`: each delivery looks like a new message, so that none is recognized as seen before. */
+/** `--without inbox`: assigns a new id to each delivery, so that the inbox cannot detect duplicates. */
 function forgetful(broker: Broker): Broker {
   return {
     name: broker.name,

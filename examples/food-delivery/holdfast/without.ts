@@ -1,10 +1,10 @@
 import type { OwnTransaction } from 'holdfast'
 
-/** The mechanisms of which one may be taken out, to see what it was there for. */
+/** The mechanisms that `--without` can disable. */
 export const MECHANISMS = ['transaction', 'outbox', 'inbox', 'undo', 'lock', 'version'] as const
 export type Mechanism = (typeof MECHANISMS)[number]
 
-/** What each mechanism keeps from happening: the anomaly that must show without it. */
+/** The anomaly that must appear when each mechanism is disabled. */
 export const PREVENTS = {
   transaction: 'moneyCreatedOrLost',
   outbox: 'eventsLost',
@@ -14,7 +14,7 @@ export const PREVENTS = {
   version: 'outdatedPrice',
 } as const satisfies Record<Mechanism, string>
 
-/** Holdfast's own way to send the last statement of a transaction, which does not check its text. */
+/** An internal method of Holdfast's transactions that sends a statement without checking its text. */
 interface Unguarded {
   runLast(statement: {
     readonly text: string
@@ -24,11 +24,11 @@ interface Unguarded {
 }
 
 /**
- * `--without transaction`: the same work, but each statement commits by itself, as when every query goes to the pool.
- * `breaks` is asked after each of them and may throw, as a connection does.
+ * `--without transaction`: commits each statement separately, as if every query went directly to the pool.
+ * `maybeDisconnect` runs after each statement and may throw to simulate a lost connection.
  */
 export function eachStatementAlone(tx: OwnTransaction, breaks: () => void): OwnTransaction {
-  // Holdfast refuses these words, since they end its transaction behind its back: they go past it, as nothing else does.
+  // The public methods reject COMMIT and BEGIN inside a transaction. `runLast` bypasses that check.
   const { runLast } = tx as unknown as Unguarded
   const run = (text: string): Promise<unknown> => runLast.call(tx, { text, values: [], prepare: false })
   const alone =

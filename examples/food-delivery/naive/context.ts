@@ -1,9 +1,9 @@
 import type { Event, Topic } from '../shared/domain.ts'
 import type { Routes } from '../shared/http.ts'
 
-/** What a service of the first version works with: a database client and a message client, each simple to use. */
+/** The dependencies of a service in the naive version: a plain database client and a message client. */
 export interface Naive {
-  /** Runs one statement, which commits by itself. */
+  /** Runs one statement in autocommit mode. */
   query<Row = Record<string, unknown>>(text: string, ...values: readonly unknown[]): Promise<Row[]>
   publish(topic: Topic, event: Event): Promise<void>
   /** Calls `handle` with each message of a topic. */

@@ -3,11 +3,11 @@ import { type DatabaseAddress, loadSqlite, openPgPool } from '../shared/database
 import type { Naive } from './context.ts'
 
 /**
- * A plain database client: one statement at a time, each a transaction of its own. Placeholders are `?` on both
- * databases. Each call takes a turn of the event loop, as with every client that talks to a server.
+ * Opens a plain database client in autocommit mode. Placeholders are `?` on both SQLite and PostgreSQL.
+ * Each call yields to the event loop, as a call to a database server would.
  *
- * `losesCommit` is the fault: asked for each statement that writes, it answers whether the connection breaks, and
- * whether that is before or after the statement was done.
+ * `losesCommit` injects faults. For each write, it decides whether the connection breaks before the
+ * statement, after it, or not at all.
  */
 export async function openNaiveDatabase(
   address: DatabaseAddress,

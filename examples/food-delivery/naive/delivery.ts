@@ -1,7 +1,7 @@
 import { type DispatchEvent, TRIP_FEE_CENTS } from '../shared/domain.ts'
 import type { NaiveService } from './context.ts'
 
-/** Sends couriers, the way it is first written. */
+/** The naive delivery service: sends a courier for each confirmed order. */
 export const delivery: NaiveService = async ({ query, publish, on }) => {
   await on<DispatchEvent>('dispatch', 'delivery', async ({ orderId }) => {
     const [courier] = await query<{ id: string; trips: number; earned_cents: number }>(

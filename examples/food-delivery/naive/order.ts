@@ -11,7 +11,7 @@ interface OrderRow {
   status: string
 }
 
-/** Takes orders and follows them to their end, the way it is first written. */
+/** The naive order service: accepts orders and tracks them until they are delivered or cancelled. */
 export const order: NaiveService = async ({ query, publish, on }) => {
   await on<AnswerEvent>('answers', 'order', async ({ kind, orderId }) => {
     const [row] = await query<OrderRow>('select * from orders where id = ?', orderId)
@@ -41,7 +41,7 @@ export const order: NaiveService = async ({ query, publish, on }) => {
     }
   })
 
-  /** Both have answered: send the courier, or give back what was done. */
+  /** Confirms or cancels the order once both the payment service and the restaurant have replied. */
   async function decide({ id, payment, kitchen }: OrderRow): Promise<void> {
     if (payment === null || kitchen === null) return
     const refund = payment === 'charged'

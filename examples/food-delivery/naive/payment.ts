@@ -1,7 +1,7 @@
 import type { OrderEvent } from '../shared/domain.ts'
 import type { NaiveService } from './context.ts'
 
-/** Charges accounts and gives money back, the way it is first written. */
+/** The naive payment service: charges and refunds accounts. */
 export const payment: NaiveService = async ({ query, publish, on }) => {
   await on<OrderEvent>('orders', 'payment', async (event) => {
     const { orderId } = event

@@ -2,7 +2,7 @@ import { setTimeout as sleep } from 'node:timers/promises'
 import { kitchenMs, type OrderEvent } from '../shared/domain.ts'
 import type { NaiveService } from './context.ts'
 
-/** Keeps the menu and the stock and takes orders into the kitchen, the way it is first written. */
+/** The naive restaurant service: manages the menu and the stock, and accepts or refuses orders. */
 export const restaurant: NaiveService = async ({ query, publish, on }) => {
   await on<OrderEvent>('orders', 'restaurant', async (event) => {
     const { orderId } = event
@@ -13,12 +13,8 @@ export const restaurant: NaiveService = async ({ query, publish, on }) => {
         event.dish,
       )
       await sleep(kitchenMs(orderId))
-      const state =
-        menu?.price_cents !== event.priceCents
-          ? 'price-changed'
-          : left < event.quantity
-            ? 'sold-out'
-            : 'accepted'
+      const byStock = left < event.quantity ? 'sold-out' : 'accepted'
+      const state = menu?.price_cents === event.priceCents ? byStock : 'price-changed'
       await query(
         `insert into ticket (order_id, dish, quantity, price_cents, menu_version, state, at_ms)
          values (?, ?, ?, ?, ?, ?, ?)`,

@@ -16,12 +16,12 @@ export interface NaiveOptions {
 }
 
 /**
- * Starts a service of the first version: it publishes right after its statements, and its message client
- * acknowledges on receipt, as most do unless told otherwise.
+ * Starts a service of the naive version. The service publishes events directly after its writes, and
+ * acknowledges messages on receipt, as many message clients do by default.
  */
 export async function startNaive(name: ServiceName, { query, broker }: NaiveOptions): Promise<Service> {
   const { signal } = new AbortController()
-  /** Counted so that the run knows when everything has come to rest. */
+  /** The number of running handlers. The supervisor uses it to detect that the system is idle. */
   let underWay = 0
 
   async function publish(topic: Topic, event: Event): Promise<void> {
@@ -42,7 +42,7 @@ export async function startNaive(name: ServiceName, { query, broker }: NaiveOpti
         delivery.ack()
         underWay += 1
         handle(JSON.parse(delivery.message.payload) as E)
-          .catch(() => {}) // a real one logs the error, and somebody reads it later
+          .catch(() => {}) // a real service would log the error, but still lose the message
           .finally(() => {
             underWay -= 1
           })

@@ -2,7 +2,7 @@ import { type ChildProcess, fork } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import type { ToProgram } from './program.ts'
 
-/** Every child of this process, whichever run it belongs to, so that none outlives us. */
+/** The child processes of all runs. They are killed when this process exits. */
 const children = new Set<ChildProcess>()
 
 export function killAllProcesses(): void {
@@ -12,27 +12,27 @@ process.once('exit', killAllProcesses)
 
 const START_MS = 120_000
 
-/** The program `name` as the module at `moduleUrl` finds it: compiled beside it, or its source where the source runs. */
+/** Resolves `name` relative to `moduleUrl`, with the same extension as that module (.ts or .js). */
 export function programOf(moduleUrl: string, name: string): string {
   return fileURLToPath(new URL(`${name}.${moduleUrl.endsWith('.ts') ? 'ts' : 'js'}`, moduleUrl))
 }
 
-/** What a child has been started for, and who hears of it. */
+/** The configuration of a child process, and the parent's callbacks. */
 export interface Life<Config, Message> {
-  /** As an error names it: `the payment service`. */
+  /** The name for error messages, such as `the payment service`. */
   readonly name: string
   readonly config: Config
-  /** Also the message `ready`, once `isReady` is true. */
+  /** Receives every message, including `ready`. When `ready` arrives, `isReady` is already true. */
   onMessage(message: Message): void
-  /** Its process is gone. `killed`: by SIGKILL, while nobody had asked it to stop. */
+  /** Called after the process exits. `killed` is true for a SIGKILL that did not follow a call to `stop`. */
   onEnd(killed: boolean): void
 }
 
 /**
- * A process that has loaded a program of ours (see `runAsChild`) and waits to be told by `start` what it is.
+ * A child process that loads a program (see `runAsChild`) and waits until `start` sends its configuration.
  *
- * It fails where it cannot be started, is not ready in time, or ends by itself other than by SIGKILL; the error then holds the
- * end of what it wrote to its standard error.
+ * `fail` is called if the process cannot be spawned, is not ready in time, or exits unexpectedly. SIGKILL is
+ * expected. After a timeout or an exit, the error includes the end of the child's stderr output.
  */
 export class Child<Config, Order, Message extends { kind: string }> {
   readonly #process: ChildProcess
@@ -64,7 +64,7 @@ export class Child<Config, Order, Message extends { kind: string }> {
     })
   }
 
-  /** False again once its process is gone. */
+  /** True from the child's `ready` message until it exits. */
   get isReady(): boolean {
     return this.#ready
   }
@@ -79,7 +79,7 @@ export class Child<Config, Order, Message extends { kind: string }> {
     this.#tell({ kind: 'start', config: life.config })
   }
 
-  /** Does nothing where the process is gone. */
+  /** Does nothing if the process has exited. */
   send(order: Order): void {
     this.#tell({ kind: 'order', order })
   }
@@ -89,12 +89,12 @@ export class Child<Config, Order, Message extends { kind: string }> {
     this.#process.kill('SIGKILL')
   }
 
-  /** Lets it go on where it has stopped itself by SIGSTOP. */
+  /** Resumes a process that has paused itself with SIGSTOP. */
   resume(): void {
     this.#process.kill('SIGCONT')
   }
 
-  /** Asks it to end, kills it where it has not within `withinMs`, and waits until it is gone. */
+  /** Asks the process to stop and waits for its exit. Kills it after `withinMs`. */
   async stop(withinMs: number): Promise<void> {
     this.#stopping = true
     const timer = setTimeout(() => this.kill(), withinMs)
@@ -116,7 +116,7 @@ export class Child<Config, Order, Message extends { kind: string }> {
     clearTimeout(this.#late)
     this.#ready = false
     this.#life?.onEnd(signal === 'SIGKILL' && !this.#stopping)
-    if (signal !== 'SIGKILL' && !this.#stopping) this.#failed(`ended by itself (${code ?? signal})`)
+    if (signal !== 'SIGKILL' && !this.#stopping) this.#failed(`exited unexpectedly (${code ?? signal})`)
   }
 
   #failed(what: string): void {

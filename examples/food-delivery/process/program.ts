@@ -1,19 +1,19 @@
-/** What a parent tells the program of its child: the first and the last word, and orders in between. */
+/** The IPC messages from parent to child: `start`, then any number of commands, then `stop`. */
 export type ToProgram<Config, Order> =
   | { readonly kind: 'start'; readonly config: Config }
   | { readonly kind: 'order'; readonly order: Order }
   | { readonly kind: 'stop' }
 
-/** The process that started this one, as its program sees it. */
+/** A child's IPC channel to its parent. */
 export interface Parent<Order, Message> {
   tell(message: Message): void
-  /** What comes from now on; an order that came before had no reader. */
+  /** Adds a listener for future commands. Earlier commands are not replayed. */
   onOrder(read: (order: Order) => void): void
 }
 
 /**
- * Runs this process as the child of another one (see `Child`): `begin` makes it what the parent's `start` says, and gives
- * the way to stop it. It ends when it was told to stop, when `begin` or stopping fails, and when its parent is gone.
+ * Runs the child's side of `Child`. `begin` receives the parent's configuration and returns a stop function.
+ * The process exits if the parent sends `stop` or disconnects, or if starting or stopping fails.
  */
 export function runAsChild<Config, Order, Message>(
   begin: (config: Config, parent: Parent<Order, Message>) => Promise<() => Promise<void>>,
@@ -30,7 +30,8 @@ export function runAsChild<Config, Order, Message>(
     },
   }
   process.on('disconnect', () => process.exit(0))
-  for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => {}) // Ctrl-C is the parent's to handle
+  // The parent handles Ctrl-C and then stops its children.
+  for (const signal of ['SIGINT', 'SIGTERM'] as const) process.on(signal, () => {})
   let begun: Promise<() => Promise<void>> | undefined
   process.on('message', (told: Told) => {
     if (told.kind === 'start') {

@@ -1,6 +1,7 @@
 /**
- * What the sites hold in the end, against what was committed at each. It knows of no vectors and no merge: a version was
- * replaced if a committed operation had it before its eyes, and else it must stand, or be in a conflict log.
+ * Compares the final state of the sites with their logs of committed operations. The audit does not use version
+ * vectors or merge functions. A version counts as replaced if a committed operation read it before writing.
+ * Every other version must still be visible, or appear in a conflict log.
  */
 import type { CollectionName, Entry, Reading, SiteName } from './operations.ts'
 
@@ -8,7 +9,7 @@ export interface SiteDump {
   readonly site: SiteName
   readonly readings: readonly Reading[]
   readonly entries: readonly Entry[]
-  /** Versions that lost in a conflict that is written down. */
+  /** The versions that appear in the conflict log. */
   readonly inConflicts: readonly string[]
 }
 
@@ -19,12 +20,12 @@ export interface Answer {
 }
 
 export const ANOMALIES = [
-  ['diverged', 'records that the sites read differently'],
-  ['lost', 'writes lost without a trace'],
-  ['confirmedAndLost', 'confirmed by two sites and lost'],
-  ['cameBack', 'replaced or deleted, and came back'],
-  ['miscounted', 'counters that are wrong'],
-  ['forgotten', 'answered and not committed'],
+  ['diverged', 'records that differ between sites'],
+  ['lost', 'writes silently lost'],
+  ['confirmedAndLost', 'writes lost after two sites confirmed'],
+  ['cameBack', 'old versions that reappeared'],
+  ['miscounted', 'wrong counters'],
+  ['forgotten', 'writes acknowledged but not committed'],
 ] as const
 
 export type AnomalyKind = (typeof ANOMALIES)[number][0]
@@ -48,7 +49,7 @@ export function audit(dumps: readonly SiteDump[], answers: readonly Answer[]): A
   const inConflicts = new Set(dumps.flatMap((dump) => dump.inConflicts))
 
   for (const { id, site } of answers) {
-    if (!committed.has(id)) find('forgotten', `${id} was answered at ${site}, whose store does not have it`)
+    if (!committed.has(id)) find('forgotten', `${site} acknowledged ${id} but did not commit it`)
   }
   for (const record of recordsOf(entries)) {
     const readings = dumps.map((dump) => ({ site: dump.site, ...readingOf(dump, record) }))
@@ -61,7 +62,7 @@ export function audit(dumps: readonly SiteDump[], answers: readonly Answer[]): A
     if (record.collection === 'likes') {
       for (const { site, total } of readings) {
         if (total !== own.length)
-          find('miscounted', `${record.key}: ${site} counts ${total} of ${own.length}`)
+          find('miscounted', `${record.key}: ${site} counts ${total} likes instead of ${own.length}`)
       }
       continue
     }
@@ -69,11 +70,11 @@ export function audit(dumps: readonly SiteDump[], answers: readonly Answer[]): A
     const standing = new Set(readings.flatMap(({ versions }) => versions))
     for (const { id, site, wrote, kind } of own) {
       if (replaced.has(wrote) && standing.has(wrote)) {
-        find('cameBack', `${record.key}: ${wrote} stands, and was replaced by somebody who had seen it`)
+        find('cameBack', `${record.key}: ${wrote} is visible although a later operation replaced it`)
       }
-      // A deletion that stands leaves nothing to be seen.
+      // A deletion does not leave a visible version.
       if (kind === 'delete' || replaced.has(wrote) || standing.has(wrote) || inConflicts.has(wrote)) continue
-      find('lost', `${record.key}: ${wrote}, written at ${site}, is nowhere, and nobody had seen it`)
+      find('lost', `${record.key}: ${wrote} from ${site} is missing although no operation replaced it`)
       if (confirmed.has(id))
         find('confirmedAndLost', `${record.key}: ${wrote} had been confirmed by two sites`)
     }

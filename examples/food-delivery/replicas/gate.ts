@@ -1,7 +1,7 @@
 import { HoldfastError } from 'holdfast'
 import type { Broker, Delivery } from 'holdfast/broker'
 
-/** A broker that a site can be cut off from: it can send nothing, and what comes waits until it is healed. */
+/** Simulates a network partition. Between `cut` and `heal`, publishing fails and incoming messages wait. */
 export interface Gate {
   readonly broker: Broker
   cut(): void
@@ -17,7 +17,12 @@ export function gate(inner: Broker): Gate {
       name: inner.name,
       partitions: inner.partitions,
       publish: async (batch, options) => {
-        if (isCut) throw new HoldfastError('BROKER_UNAVAILABLE', { broker: inner.name }, { cause: 'cut off' })
+        if (isCut)
+          throw new HoldfastError(
+            'BROKER_UNAVAILABLE',
+            { broker: inner.name },
+            { cause: 'the site is disconnected' },
+          )
         return inner.publish(batch, options)
       },
       subscribe: (subscription, deliver) =>

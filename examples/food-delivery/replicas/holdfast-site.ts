@@ -1,4 +1,4 @@
-/** The site on `holdfast/replica`. */
+/** A site that replicates its records with `holdfast/replica`. */
 import { upDownCounter } from 'holdfast/causality'
 import {
   collection,

@@ -4,20 +4,20 @@ import { sql } from 'holdfast/store'
 import type { SiteDump } from './audit.ts'
 import type { Entry, Operation, Reading, SiteName } from './operations.ts'
 
-/** What a customer hears. */
+/** The response to a successful operation. */
 export interface Done {
   readonly confirmed: boolean
-  /** How old what was read may have been; null: not known. */
+  /** How far the site may lag behind its peers, or null if that is unknown. */
   readonly staleMs: number | null
 }
 
-/** One site, whichever way it replicates. */
+/** The interface that both the naive site and the Holdfast site implement. */
 export interface LocalSite {
   operate(operation: Operation): Promise<Done>
   readings(): Promise<readonly Reading[]>
-  /** Versions that lost in a conflict that is written down. */
+  /** Returns the versions that appear in the conflict log. */
   inConflicts(): Promise<readonly string[]>
-  /** Answers a question of a peer that catches up. */
+  /** Handles a request from a peer that pulls missed changes. */
   answer(question: unknown): Promise<object>
   stop(): Promise<void>
 }
@@ -26,14 +26,14 @@ export interface SiteParts {
   readonly site: SiteName
   readonly store: Store
   readonly broker: Broker
-  /** Asks a peer; rejects while one of the two is cut off or down. */
+  /** Sends a request to a peer. Rejects if either site is disconnected, or if the peer is down. */
   ask(peer: SiteName, question: unknown): Promise<unknown>
 }
 
 export const ENTRY_TABLE =
   'create table if not exists demo_entry (id text primary key, collection text not null, key text not null, kind text not null, wrote text not null, saw text not null)'
 
-/** In the transaction of the operation itself. */
+/** Logs an operation for the audit. `tx` must be the transaction that performs the operation. */
 export async function writeDown(
   tx: Transaction,
   { id, collection, key, kind }: Operation,

@@ -1,4 +1,4 @@
-/** The usual way: rows with `updated_at`, sent to the others after the commit; the newer row wins. */
+/** Naive replication: a site sends each row to its peers after the commit, and the newest timestamp wins. */
 import { randomUUID } from 'node:crypto'
 import { sql } from 'holdfast/store'
 import type { LocalSite, SiteParts } from './local-site.ts'
@@ -83,7 +83,7 @@ export async function startNaiveSite({ site, store, broker }: SiteParts): Promis
     )
   }
 
-  /** After the commit: what cannot be sent is tried a few times, and is then forgotten, as is what a crash cuts short. */
+  /** Publishes a committed change. The change is never replicated if all attempts fail or the site crashes. */
   async function send({ kind }: Operation, row: NaiveRow): Promise<void> {
     const payload = JSON.stringify({ from: site, kind, row })
     const message = {

@@ -1,10 +1,10 @@
-/** What customers and restaurants do at one of the sites, and what is written down about it. */
+/** The workload of the replicas flow, and the records that its audit reads. */
 import { chance } from '../shared/random.ts'
 
 export const SITES = ['berlin', 'oslo', 'paris'] as const
 export type SiteName = (typeof SITES)[number]
 
-/** `dish`: the last writer wins. `cart`: what was written apart stands beside one another. `likes`: a counter. */
+/** In `dish`, the last writer wins. `cart` keeps all concurrent versions. `likes` is a counter. */
 export type CollectionName = 'dish' | 'cart' | 'likes'
 
 export interface Operation {
@@ -12,13 +12,13 @@ export interface Operation {
   readonly kind: 'write' | 'delete' | 'count'
   readonly collection: CollectionName
   readonly key: string
-  /** Waits until two sites have it. */
+  /** Whether the operation waits until two sites have stored the change. */
   readonly confirm: boolean
 }
 
 /**
- * What a site writes down about an operation, in the transaction that does it: so it is known of exactly those that were
- * committed, whatever the customer heard.
+ * An entry in a site's operation log. It is written in the operation's transaction, so the log contains
+ * exactly the committed operations, even if a response is lost.
  */
 export interface Entry {
   readonly id: string
@@ -26,16 +26,17 @@ export interface Entry {
   readonly collection: CollectionName
   readonly key: string
   readonly kind: Operation['kind']
-  /** How the version that it wrote is called, and those that it had before its eyes and replaced. */
+  /** The id of the version that the operation wrote. */
   readonly wrote: string
+  /** The ids of the versions that the operation read and replaced. */
   readonly saw: readonly string[]
 }
 
-/** A record as a site reads it in the end. */
+/** The state of a record at one site. */
 export interface Reading {
   readonly collection: CollectionName
   readonly key: string
-  /** The versions that stand, or the total. */
+  /** The ids of the visible versions. Empty for a counter, which uses `total`. */
   readonly versions: readonly string[]
   readonly total: number
 }

@@ -1,24 +1,25 @@
 import { Arguments, COMMON_OPTIONS, type CommonOptions } from '../arguments.ts'
 import { MISSING, type Missing } from './without.ts'
 
-export const HELP = `npm start -- --flow replicas: dishes, carts and likes at three sites, each written at all of them
+export const HELP = `npm start -- --flow replicas: replicate dishes, carts and likes between three writable sites
 
 Usage: npm start -- --flow replicas [options]
 
-Three processes in Berlin, Oslo and Paris, each with a SQLite store of its own. Customers write at all three while sites are
-killed and cut off, and messages come twice, late, out of order, or not at all. Then an audit compares what they hold.
+The sites Berlin, Oslo and Paris each have their own process and SQLite database. Customers write to all three
+while sites are killed and disconnected, and messages are duplicated, delayed, reordered or lost.
+An audit then compares the databases.
 
-  --orders N         operations; default 1500
-  --seed N           seed of the operations and of the faults; default 1
+  --orders N         number of operations (default 1500)
+  --seed N           random seed for the operations and the faults (default 1)
   --faults LEVEL     none, default or heavy
-  --only MODE        run only "holdfast" or only "naive" (rows with updated_at; the newer one wins)
-  --without NAME     run with Holdfast less one mechanism: ${MISSING.join(', ')}
+  --only MODE        run only "holdfast" or only "naive" (the row with the newest timestamp wins)
+  --without NAME     disable one mechanism in the Holdfast run: ${MISSING.join(', ')}
   --json             print one JSON object on standard output
-  --verbose          show the stack of an error
+  --verbose          show stack traces of errors
   --help             show this text
 
-Exit codes: 0 the run with Holdfast has no anomaly (and, under faults, the naive run has some); 1 otherwise; 64 wrong
-usage; 130 interrupted.
+Exit codes: 0 expected result, 1 unexpected result or error, 64 invalid usage, 130 interrupted.
+The Holdfast run is expected to have no anomalies. In a comparison with faults, the naive run must have some.
 `
 
 /** @throws UsageError */

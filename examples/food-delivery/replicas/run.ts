@@ -16,16 +16,16 @@ export interface RunResult extends Audit {
   readonly failed: number
   readonly unanswered: number
   readonly confirmed: number
-  /** Answered while another site was down or cut off. */
+  /** Operations that succeeded while at least one site was down or disconnected. */
   readonly answeredWhileApart: number
-  /** The oldest that an answer said it may be; null: none could say. */
+  /** The highest staleness that a response reported, or null if the staleness was never known. */
   readonly staleMsMax: number | null
-  /** Answers that could not say how old they may be: their site had not yet pulled once from every other one. */
+  /** Responses with unknown staleness, because the site had not yet pulled from all its peers. */
   readonly staleUnknown: number
   readonly kills: number
   readonly cuts: number
   readonly operationsPerSecond: number
-  /** From the end of the faults until all sites read the same; null: not within the bound. */
+  /** The time from the last write until all sites agreed, or null if they did not agree in time. */
   readonly settledMs: number | null
 }
 
@@ -40,18 +40,18 @@ export interface RunOptions {
 
 const IN_HAND = 12
 const WEATHER_MS = { none: 0, default: 1_200, heavy: 700 } as const
-/** Between two operations of one customer, so that a run is long enough for the faults. */
+/** A customer's pause between operations. It makes the run long enough for faults to occur. */
 const THINK_MS = 50
 const AWAY_MS = 500
-/** How long the last word waits for a site that was killed, or for a version that may never come where a mechanism is missing. */
+/** How long the final overwrite waits for a restart, or for a version that may never arrive. */
 const LAST_WORD_MS = 3_000
-/** What cannot settle is not waited for. */
+/** How long to wait for the sites to agree. Deliberately broken runs may never agree, so they wait less. */
 const SETTLE_MS = { broken: 6_000, holdfast: 45_000 } as const
 
-/** Where the last word is spoken. */
+/** The operation that `#finalOverwrite` sends to two sites. */
 const LAST = { kind: 'write', collection: 'cart', key: 'cart-0', confirm: false } as const
 
-/** One run: operations at all sites while they are killed and cut off; then peace, and the audit. */
+/** Runs the workload with faults, then stops the faults, waits for the sites to agree, and audits them. */
 export async function run(options: RunOptions): Promise<RunResult> {
   const { mode, without, seed, faults, signal } = options
   const folder = mkdtempSync(join(tmpdir(), 'holdfast-demo-'))
@@ -132,7 +132,7 @@ class Run {
   async #operate(operation: ReturnType<typeof planOperations>[number], customer: number): Promise<void> {
     const { seed, signal } = this.#options
     const first = Math.floor(chance(seed, 'site', operation.id, customer) * SITES.length)
-    // A customer whose site is down goes to the next one.
+    // If the chosen site is down, the customer tries the next site.
     for (let tries = 0; ; tries++) {
       signal.throwIfAborted()
       const site = SITES[(first + tries) % SITES.length] as SiteName
@@ -146,7 +146,7 @@ class Run {
       else {
         const { confirmed, staleMs } = outcome.done
         this.#counts.answered += 1
-        // A deletion of nothing commits nothing.
+        // The audit cannot expect a log entry for a deletion: deleting a missing record commits nothing.
         if (operation.kind !== 'delete') this.#answers.push({ id: operation.id, site, confirmed })
         if (confirmed) this.#counts.confirmed += 1
         if (this.#cut.length > 0 || SITES.some((other) => !this.#sites.isUp(other)))
@@ -159,8 +159,8 @@ class Run {
   }
 
   /**
-   * One site writes, and another replaces that when it has seen it. Nobody writes there afterwards, so a version that was
-   * replaced and comes back for want of a mechanism stands in the end, in every run.
+   * Writes a record at one site, waits until a second site sees it, and overwrites it there. If a disabled
+   * mechanism lets the old version reappear, no later write can hide that anomaly from the audit.
    */
   async #lastWord(): Promise<void> {
     const [first, second] = SITES
@@ -187,7 +187,7 @@ class Run {
     }
   }
 
-  /** Kills and cuts, as they follow from the seed; each weather lasts a while. */
+  /** At fixed intervals, kills a site, disconnects sites or restores the network, as chosen by the seed. */
   async #weather(signal: AbortSignal): Promise<void> {
     const { faults, seed } = this.#options
     const everyMs = WEATHER_MS[faults]
@@ -197,13 +197,14 @@ class Run {
       const drawn = chance(seed, 'weather', n)
       const whom = SITES[Math.floor(chance(seed, 'whom', n) * SITES.length)] as SiteName
       if (drawn < 0.3) this.#sites.kill(whom, AWAY_MS)
-      this.#cut = drawn < 0.3 || drawn > 0.8 ? [] : drawn < 0.45 ? SITES : [whom]
+      const affected = drawn < 0.45 ? SITES : [whom]
+      this.#cut = drawn < 0.3 || drawn > 0.8 ? [] : affected
       if (this.#cut.length > 0) this.#counts.cuts += 1
       this.#sites.cut(this.#cut)
     }
   }
 
-  /** Until all read the same, three times in a row, or the bound has passed; the audit then says so. */
+  /** Polls until all sites agree and stay unchanged for three more polls, or until the time limit. */
   async #settled(): Promise<{ dumps: readonly SiteDump[]; settledMs: number | null }> {
     const startMs = performance.now()
     const { mode, without, signal } = this.#options

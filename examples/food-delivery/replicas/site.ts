@@ -1,4 +1,4 @@
-/** The program of one site. Its parent tells it by IPC which one it is, what to do, and when it is cut off. */
+/** The process of one site. It receives its configuration, operations and network faults over IPC. */
 import { createServer, type IncomingMessage } from 'node:http'
 import type { AddressInfo } from 'node:net'
 import { migrate } from 'holdfast'
@@ -22,7 +22,7 @@ export interface SiteConfig {
   readonly without: Missing | undefined
   readonly storePath: string
   readonly queuePath: string
-  /** 0 for the first life, which says where it listens. */
+  /** 0 at the first start, to choose a free port. A restarted site reuses that port. */
   readonly port: number
   readonly faults: FaultLevel
   readonly seed: number
@@ -39,7 +39,7 @@ export type FromSite =
   | { readonly kind: 'answer'; readonly id: string; readonly done?: Done; readonly error?: string }
   | { readonly kind: 'dumped'; readonly number: number; readonly dump?: SiteDump }
 
-/** Messages that are lost for good, so that only a pull brings what they told. */
+/** The fraction of messages that the broker loses. Only a pull from a peer can recover their changes. */
 const LOSE = { none: 0, default: 0.02, heavy: 0.06 } as const
 
 runAsChild<SiteConfig, SiteOrder, FromSite>(async (siteConfig, parent) => {
@@ -70,23 +70,23 @@ runAsChild<SiteConfig, SiteOrder, FromSite>(async (siteConfig, parent) => {
     store,
     broker: network.broker,
     async ask(peer, question) {
-      if (network.isCut) throw new Error('cut off')
+      if (network.isCut) throw new Error('the site is disconnected')
       const url = `http://127.0.0.1:${ports[peer] ?? 1}/`
       const response = await fetch(url, {
         method: 'POST',
         body: JSON.stringify(question),
         signal: AbortSignal.timeout(3_000),
       })
-      if (!response.ok) throw new Error(`${peer} answered ${response.status}`)
+      if (!response.ok) throw new Error(`${peer} responded with status ${response.status}`)
       return response.json()
     },
   }
   const local = mode === 'naive' ? await startNaiveSite(parts) : await startHoldfastSite(parts, without)
   const server = createServer(async (request, response) => {
     try {
-      if (network.isCut) throw new Error('cut off')
+      if (network.isCut) throw new Error('the site is disconnected')
       const answer = await local.answer(JSON.parse(await textOf(request)))
-      if (network.isCut) throw new Error('cut off')
+      if (network.isCut) throw new Error('the site is disconnected')
       response.writeHead(200, { 'content-type': 'application/json' }).end(JSON.stringify(answer))
     } catch {
       response.writeHead(503).end()

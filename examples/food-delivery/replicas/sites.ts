@@ -10,7 +10,7 @@ const STOP_MS = 5_000
 export type Outcome =
   | { readonly kind: 'done'; readonly done: Done }
   | { readonly kind: 'failed'; readonly error: string }
-  /** The site was killed: the customer never hears. */
+  /** The site was killed before it responded. */
   | { readonly kind: 'unanswered' }
 
 interface Life {
@@ -19,7 +19,7 @@ interface Life {
   readonly dumps: Map<number, (dump: SiteDump | undefined) => void>
 }
 
-/** The three site processes: started, killed, started again, and cut off from one another. */
+/** Starts, kills, restarts and disconnects the three site processes. */
 export class Sites {
   readonly #config: (site: SiteName, port: number) => SiteConfig
   readonly #lives = new Map<SiteName, Life>()
@@ -28,7 +28,7 @@ export class Sites {
   #stopping = false
   #dumps = 0
   kills = 0
-  /** Never fulfils; rejects when a site ends by itself. */
+  /** Rejects if a site exits unexpectedly. Never resolves. */
   readonly failed: Promise<never>
   #fail!: (error: Error) => void
 
@@ -57,7 +57,7 @@ export class Sites {
     })
   }
 
-  /** SIGKILL; the next life begins `awayMs` later. */
+  /** Kills a site with SIGKILL and restarts it after `downtimeMs`. */
   kill(site: SiteName, awayMs: number): void {
     const life = this.#lives.get(site)
     if (life === undefined || !life.child.isReady) return
@@ -74,7 +74,7 @@ export class Sites {
     for (const [site, { child }] of this.#lives) child.send({ kind: 'network', cut: this.#cut.has(site) })
   }
 
-  /** What each site holds; undefined while one of them cannot say. */
+  /** Returns the contents of all sites, or undefined if a site is unavailable. */
   async dump(): Promise<readonly SiteDump[] | undefined> {
     const number = ++this.#dumps
     const dumps = await Promise.all(
@@ -95,7 +95,7 @@ export class Sites {
     await Promise.all([...this.#lives.values()].map(({ child }) => child.stop(STOP_MS)))
   }
 
-  /** Fulfils when it is ready. */
+  /** Resolves when the site is ready. */
   #start(site: SiteName): Promise<void> {
     const life: Life = { child: new Child(PROGRAM, this.#fail), inHand: new Map(), dumps: new Map() }
     this.#lives.set(site, life)
@@ -124,7 +124,7 @@ export class Sites {
     })
   }
 
-  /** Tells a site that is ready how the network is, and all of them where they listen. */
+  /** Sends the network state to a newly started site, and the updated list of ports to all sites. */
   #introduce(site: SiteName, { child }: Life, port: number): void {
     this.#ports[site] = port
     if (this.#cut.has(site)) child.send({ kind: 'network', cut: true })

@@ -1,10 +1,13 @@
-/** Replicas less one mechanism, so that the audit can show what each is there for. */
+/** Disables one replication mechanism, so that the audit can show which anomaly it prevents. */
 import type { Broker } from 'holdfast/broker'
 import type { PeerLink } from 'holdfast/replica'
 
 /**
- * `vector`: what arrives says only that it has seen what it holds, so nothing tells that older versions were replaced.
- * `siblings`: of several versions that stand, one arrives. `pulls`: nobody catches up but by the broker.
+ * The effect of disabling each mechanism:
+ * - `vector`: an incoming version vector lists only the writers of the current versions. The receiver cannot
+ *   detect that the versions of other writers were replaced.
+ * - `siblings`: if a record has concurrent versions, only one of them arrives.
+ * - `pulls`: sites do not pull missed changes from their peers, and rely on the broker alone.
  */
 export const MISSING = ['vector', 'siblings', 'pulls'] as const
 export type Missing = (typeof MISSING)[number]

@@ -11,7 +11,7 @@ export interface PageContext {
   readonly faults: string
 }
 
-/** Writes the comparison as one page that needs nothing else: no script, no font, no network. */
+/** Writes the comparison as a self-contained HTML page without scripts or external resources. */
 export function writePage(path: string, runs: readonly RunResult[], context: PageContext): void {
   writeFileSync(path, page(runs, context))
 }
@@ -28,14 +28,14 @@ function page(runs: readonly RunResult[], { ok, orders, seed, faults }: PageCont
 <main>
 <header>
 <h1>Food delivery under faults</h1>
-<p>${orders} orders through four services, each its own process with its own database. Faults: ${html(faults)}. Seed ${seed}.</p>
+<p>${orders} orders placed with four services, each with its own process and database. Faults: ${html(faults)}. Seed: ${seed}.</p>
 </header>
 <section class="cards">${runs.map(card).join('')}</section>
-<section><h2>What the audit found</h2>${table(runs)}</section>
+<section><h2>Audit results</h2>${table(runs)}</section>
 ${runs.map((r) => `<section><h2>${html(r.name)}: faults and finished orders</h2>${chart(r, scale)}</section>`).join('\n')}
 <section class="legend" aria-label="Legend">${legend()}</section>
 ${runs.map(details).join('\n')}
-<footer>${ok ? 'The run with Holdfast met every rule.' : 'Not as promised: see the table.'}</footer>
+<footer>${ok ? 'The results are as expected.' : 'The results are not as expected. See the table above.'}</footer>
 </main>
 </html>
 `
@@ -47,7 +47,7 @@ function card(run: RunResult): string {
   return `<article class="card ${good ? 'good' : 'bad'}">
 <h3>${html(run.name)}</h3>
 <p class="big">${total}</p>
-<p>${total === 1 ? 'anomaly' : 'anomalies'}; ${run.ended} of ${run.orders} orders reached an end</p>
+<p>${total === 1 ? 'anomaly' : 'anomalies'}; ${run.ended} of ${run.orders} orders finished</p>
 <p class="small">${run.kills} kills · ${run.ordersPerSecond.toFixed(1)} orders/s · median ${ms(run.p50Ms)} · 99th percentile ${ms(run.p99Ms)}</p>
 </article>`
 }
@@ -74,7 +74,7 @@ function table(runs: readonly RunResult[]): string {
 <thead>${head}</thead>
 <tbody>${anomalies.join('')}</tbody>
 <tbody>${row(
-    'orders ended',
+    'orders finished',
     all((r) => `${r.ended} of ${r.orders}`),
   )}${row(
     'delivered / cancelled',
@@ -83,17 +83,17 @@ function table(runs: readonly RunResult[]): string {
     'orders per second',
     all((r) => r.ordersPerSecond.toFixed(1)),
   )}${row(
-    'order to end, median',
+    'order latency, median',
     all((r) => ms(r.p50Ms)),
   )}${row(
-    'order to end, 99th percentile',
+    'order latency, 99th percentile',
     all((r) => ms(r.p99Ms)),
   )}</tbody>
 <tbody class="faults">${faults.join('')}</tbody>
 </table></div>`
 }
 
-// The chart: one lane per service with its kills, one per kind of fault, and the orders that ended.
+// The chart has bars for the finished orders, one lane for each service, and one lane for each kind of fault.
 
 const LEFT = 150
 const WIDTH = 1000
@@ -103,13 +103,13 @@ const BUCKET_MS = 250
 const LANES: readonly (readonly [TimelineEvent['kind'], string])[] = [
   ['duplicate', 'duplicated'],
   ['delay', 'delayed'],
-  ['reorder', 'overtaken'],
-  ['http-answer', 'HTTP answer lost'],
-  ['lose-answer', 'broker answer lost'],
+  ['reorder', 'reordered'],
+  ['http-answer', 'HTTP response lost'],
+  ['lose-answer', 'broker reply lost'],
   ['commit', 'commit unknown'],
 ]
 
-/** The same for all runs of a page, so that their charts can be compared by eye. */
+/** All charts on a page use the same scale, so that readers can compare them. */
 interface Scale {
   readonly longestMs: number
   readonly endedMost: number
@@ -163,10 +163,10 @@ function throughput(run: RunResult, { longestMs, endedMost }: Scale, x: (atMs: n
       if (count === 0) return ''
       const height = (count / endedMost) * (AREA - 14)
       const from = x(i * BUCKET_MS)
-      return `<rect class="ended" x="${f(from)}" y="${f(AREA - height)}" width="${f(Math.max(1, x((i + 1) * BUCKET_MS) - from - 1))}" height="${f(height)}"><title>${count} orders ended from ${seconds(i * BUCKET_MS)}</title></rect>`
+      return `<rect class="ended" x="${f(from)}" y="${f(AREA - height)}" width="${f(Math.max(1, x((i + 1) * BUCKET_MS) - from - 1))}" height="${f(height)}"><title>${count} orders finished at ${seconds(i * BUCKET_MS)}</title></rect>`
     })
     .join('')
-  return `<text class="label" x="${LEFT - 10}" y="${AREA - 4}">orders ended</text><text class="label dim" x="${LEFT - 10}" y="20">${Math.round(perSecond)}/s</text>${bars}<path class="base" d="M${LEFT} ${AREA}H${WIDTH - 10}"/>`
+  return `<text class="label" x="${LEFT - 10}" y="${AREA - 4}">orders finished</text><text class="label dim" x="${LEFT - 10}" y="20">${Math.round(perSecond)}/s</text>${bars}<path class="base" d="M${LEFT} ${AREA}H${WIDTH - 10}"/>`
 }
 
 function laneLine(name: string, y: number, endX: number): string {
@@ -183,7 +183,7 @@ function axis(longestMs: number, x: (atMs: number) => number, y: number): string
 }
 
 function legend(): string {
-  return '<span><i class="down"></i>service killed, until it is back</span><span><i class="mark"></i>a fault</span><span><i class="ended"></i>orders that reached their end, per quarter of a second</span>'
+  return '<span><i class="down"></i>service down after a kill</span><span><i class="mark"></i>injected fault</span><span><i class="ended"></i>orders finished per 250 ms</span>'
 }
 
 function details(run: RunResult): string {
@@ -193,9 +193,9 @@ function details(run: RunResult): string {
     return texts.length === 0 ? [] : [group(words, texts, kind === 'dishesOversold' ? 0 : more)]
   })
   const stuck = run.stuck.map(({ state, count }) => `${count} ${state}`)
-  if (stuck.length > 0) groups.push(group('without an end', stuck, 0))
+  if (stuck.length > 0) groups.push(group('unfinished orders', stuck, 0))
   if (groups.length === 0) return ''
-  return `<section><h2>${html(run.name)}: for example</h2><div class="groups">${groups.join('')}</div></section>`
+  return `<section><h2>${html(run.name)}: examples of anomalies</h2><div class="groups">${groups.join('')}</div></section>`
 }
 
 function group(title: string, texts: readonly string[], more: number): string {

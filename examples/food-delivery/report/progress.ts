@@ -5,7 +5,7 @@ export interface Screen {
   done(run: string, result: RunResult): void
 }
 
-/** A bar that is redrawn on a terminal; elsewhere a line now and then. With `--json` it all goes to standard error. */
+/** Shows a progress bar on a terminal, and occasional lines otherwise. With `--json`, writes to stderr. */
 export function screen(
   io: { out(text: string): void; err(text: string): void; readonly colour: boolean },
   json: boolean,
@@ -42,12 +42,12 @@ function lines(write: (text: string) => void): Screen {
       const key = `${run} ${phase} ${phase === 'running' ? quarter : ''}`
       if (key === said || phase === 'starting') return
       said = key
-      write(`  ${run}: ${phase}, ${ended}/${orders} orders ended, ${kills} kills, ${faults} faults\n`)
+      write(`  ${run}: ${phase}, ${ended}/${orders} orders finished, ${kills} kills, ${faults} faults\n`)
     },
     done: (run, result) => write(summary(run, result)),
   }
 }
 
 function summary(run: string, { ended, orders, durationMs, kills }: RunResult): string {
-  return `  ${run.padEnd(NAME)}${ended} of ${orders} orders ended in ${(durationMs / 1000).toFixed(1)} s, ${kills} kills\n`
+  return `  ${run.padEnd(NAME)}${ended} of ${orders} orders finished in ${(durationMs / 1000).toFixed(1)} s, ${kills} kills\n`
 }

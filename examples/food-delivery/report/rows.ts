@@ -1,6 +1,6 @@
 import type { Anomalies } from '../audit/audit.ts'
 
-/** The anomalies in the order and the words in which people read them. */
+/** The labels of the anomalies, in display order. */
 export const ANOMALY_ROWS: readonly (readonly [keyof Anomalies, string])[] = [
   ['moneyCreatedOrLost', 'money created or lost (accounts)'],
   ['dishesOversold', 'dishes oversold (portions)'],
@@ -9,20 +9,25 @@ export const ANOMALY_ROWS: readonly (readonly [keyof Anomalies, string])[] = [
   ['outdatedPrice', 'accepted at an outdated price'],
   ['eventsLost', 'events lost'],
   ['halfDone', 'orders half done'],
-  ['servicesDisagree', 'orders where services disagree'],
+  ['servicesDisagree', 'orders on which services disagree'],
 ]
 
 export const FAULT_WORDS: Readonly<Record<string, string>> = {
   kill: 'processes killed',
-  pause: 'processes stopped and woken',
+  pause: 'processes paused',
   duplicate: 'messages duplicated',
   delay: 'messages delayed',
-  reorder: 'messages overtaken',
-  'lose-answer': "broker's answers lost",
-  'http-answer': 'HTTP answers lost',
-  commit: 'commits without an answer',
+  reorder: 'messages reordered',
+  'lose-answer': 'broker replies lost',
+  'http-answer': 'HTTP responses lost',
+  commit: 'commits with unknown outcome',
 }
 
-export function totalAnomalies(anomalies: Anomalies): number {
-  return Object.values(anomalies).reduce((sum: number, count: number) => sum + count, 0)
+export function totalAnomalies<Kind extends string>(anomalies: Readonly<Record<Kind, number>>): number {
+  return Object.values<number>(anomalies).reduce((sum, count) => sum + count, 0)
+}
+
+export function formatAnomalyCount(count: number): string {
+  if (count === 0) return 'no anomalies'
+  return count === 1 ? '1 anomaly' : `${count} anomalies`
 }

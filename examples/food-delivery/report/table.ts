@@ -1,5 +1,5 @@
 import type { RunResult } from '../run/run.ts'
-import { ANOMALY_ROWS, FAULT_WORDS, totalAnomalies } from './rows.ts'
+import { ANOMALY_ROWS, FAULT_WORDS, formatAnomalyCount, totalAnomalies } from './rows.ts'
 
 interface Paint {
   bad(text: string): string
@@ -13,7 +13,7 @@ export function paint(colour: boolean): Paint {
   return { bad: wrap('31'), good: wrap('32'), dim: wrap('2'), strong: wrap('1') }
 }
 
-/** The runs side by side, one column each. */
+/** Formats the results as a table with one column for each run. */
 export function comparison(runs: readonly RunResult[], { bad, good, dim, strong }: Paint): string {
   const label = 34
   const width = 14
@@ -27,7 +27,7 @@ export function comparison(runs: readonly RunResult[], { bad, good, dim, strong 
   const milliseconds = (value: number | null): string => (value === null ? '–' : `${Math.round(value)} ms`)
   let text = `\n${strong(
     line(
-      '',
+      'anomalies',
       all((r) => r.name),
     ),
   )}`
@@ -41,7 +41,7 @@ export function comparison(runs: readonly RunResult[], { bad, good, dim, strong 
   }
   text += '\n'
   text += line(
-    'orders ended',
+    'orders finished',
     all((r) => `${r.ended}/${r.orders}`),
   )
   text += line(
@@ -53,15 +53,15 @@ export function comparison(runs: readonly RunResult[], { bad, good, dim, strong 
     all((r) => r.ordersPerSecond.toFixed(1)),
   )
   text += line(
-    'order to end, median',
+    'order latency, median',
     all((r) => milliseconds(r.p50Ms)),
   )
   text += line(
-    'order to end, 99th percentile',
+    'order latency, 99th percentile',
     all((r) => milliseconds(r.p99Ms)),
   )
   const met = Object.entries(FAULT_WORDS).filter(([kind]) => runs.some((r) => (r.faults[kind] ?? 0) > 0))
-  if (met.length > 0) text += '\n'
+  if (met.length > 0) text += `\n  ${strong('injected faults')}\n`
   for (const [kind, words] of met)
     text += dim(
       line(
@@ -72,12 +72,12 @@ export function comparison(runs: readonly RunResult[], { bad, good, dim, strong 
   return text
 }
 
-/** What was found, a few sentences of each kind. */
+/** Formats a few examples of the anomalies of one run. */
 export function findings(run: RunResult, { dim }: Paint): string {
   const lines = run.findings.map(({ text }) => `    ${text}\n`)
-  const stuck = run.stuck.map(({ state, count }) => `    ${count} without an end: ${state}\n`)
+  const stuck = run.stuck.map(({ state, count }) => `    ${count} stuck in status ${state}\n`)
   if (lines.length + stuck.length === 0) return ''
-  return `\n  ${run.name}: for example\n${dim([...shorten(lines, 12), ...stuck.slice(0, 5)].join(''))}`
+  return `\n  ${run.name}: examples of anomalies\n${dim([...shorten(lines, 12), ...stuck.slice(0, 5)].join(''))}`
 }
 
 function shorten(lines: readonly string[], most: number): readonly string[] {
@@ -88,20 +88,16 @@ export function verdict(runs: readonly RunResult[], ok: boolean, { good, bad }: 
   const holdfast = runs.find((r) => r.mode === 'holdfast')
   const naive = runs.find((r) => r.mode === 'naive')
   const sentences = [
-    naive && `naive: ${count(totalAnomalies(naive.anomalies))}.`,
+    naive && `naive: ${formatAnomalyCount(totalAnomalies(naive.anomalies))}.`,
     holdfast &&
-      `${holdfast.name}: ${count(totalAnomalies(holdfast.anomalies))}, ${
-        holdfast.everythingEnded ? 'every order reached an end' : 'not every order reached an end'
+      `${holdfast.name}: ${formatAnomalyCount(totalAnomalies(holdfast.anomalies))}, ${
+        holdfast.everythingEnded ? 'all orders finished' : 'some orders did not finish'
       }.`,
     !ok &&
       runs.length === 2 &&
       naive !== undefined &&
       totalAnomalies(naive.anomalies) === 0 &&
-      'The faults met nothing that the naive version gets wrong: take more orders, or another seed.',
+      'The faults did not break the naive version. Try more orders or another seed.',
   ].filter((s) => typeof s === 'string')
   return `\n  ${(ok ? good : bad)(sentences.join(' '))}\n`
-}
-
-function count(anomalies: number): string {
-  return anomalies === 0 ? 'no anomaly' : anomalies === 1 ? '1 anomaly' : `${anomalies} anomalies`
 }

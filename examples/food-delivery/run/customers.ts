@@ -4,20 +4,20 @@ import type { Operation } from './history.ts'
 import type { Processes } from './processes.ts'
 import type { PlannedOrder, Workload } from './workload.ts'
 
-/** What the customers of one run saw. Times are wall clock, as the services write them. */
+/** The customers' observations during a run. Times use the wall clock, like the services' timestamps. */
 export interface CustomersRecord {
   readonly answered: Map<string, string>
   readonly placedAtMs: Map<string, number>
-  /** Requests sent again because the answer was lost or the service was down. */
+  /** The number of requests that were retried after an error or a lost response. */
   retries: number
 }
 
 export interface CustomersOptions {
   readonly workload: Workload
   readonly processes: Processes
-  /** Orders that are under way at the same time. */
+  /** The number of concurrent customers. */
   readonly concurrency: number
-  /** Fulfils when the order has ended, or after the customer's patience. */
+  /** Resolves when the order has finished, or after a timeout. */
   readonly waitForEnd: (key: string) => Promise<void>
   readonly record: (operation: Operation) => void
   readonly signal: AbortSignal
@@ -26,10 +26,10 @@ export interface CustomersOptions {
 const REQUEST_MS = 3_000
 const RETRY_MS = 60
 const MANAGER_LOOKS_MS = 10
-/** After this long a customer gives up; the audit then finds the order half done, or not at all. */
+/** A customer stops retrying after this time. The order may then be unfinished or missing in the audit. */
 const GIVE_UP_MS = 60_000
 
-/** All customers of the workload: each looks at the menu, orders, waits for the end, and the next one comes. */
+/** Places all orders. Each customer repeatedly reads the menu, places an order and waits for it to finish. */
 export async function runCustomers(options: CustomersOptions): Promise<CustomersRecord> {
   const record: CustomersRecord = { answered: new Map(), placedAtMs: new Map(), retries: 0 }
   const queue = options.workload.orders.values()
@@ -81,15 +81,15 @@ async function placeOrder(
       throw error
     }
   }, signal)
-  // A service that lost its own answer has nothing to say; the audit finds out what became of the order.
+  // The body is null if the service lost its stored response. The audit still checks the order's rows.
   if (answer) record.answered.set(order.key, answer.orderId)
 }
 
-/** Changes prices, one after the other, until stopped; each change is repeated until it is answered. */
+/** Simulates the restaurant's manager, who changes prices until `signal` aborts. Retries failed requests. */
 export async function runManager(options: {
   readonly workload: Workload
   readonly processes: Processes
-  /** Orders that have ended so far. */
+  /** Returns the number of finished orders. */
   readonly ended: () => number
   readonly record: (operation: Operation) => void
   readonly signal: AbortSignal
@@ -129,7 +129,7 @@ async function untilAnswered<T>(send: () => Promise<unknown>, signal: AbortSigna
   return undefined
 }
 
-/** Rejects unless the answer is a success: the socket broke, nobody listens, or the service says that it failed. */
+/** Sends a JSON request. Rejects after a network error, a timeout or an error status. */
 async function request(
   base: string | undefined,
   method: string,

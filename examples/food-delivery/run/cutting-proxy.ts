@@ -2,17 +2,17 @@ import type { AddressInfo } from 'node:net'
 import { connect, createServer, type Server, type Socket } from 'node:net'
 
 export interface CuttingProxy {
-  /** The same database, through the proxy. */
+  /** Rewrites a database URL so that connections go through the proxy. */
   url(url: string): string
   close(): void
 }
 
-/** How COMMIT ends on the wire: as a simple query by itself, or parsed behind the transaction's last statement. */
+/** The bytes of COMMIT in both the simple and the extended query protocol. */
 const COMMIT = Buffer.from('commit\0', 'latin1')
 
 /**
- * Stands between the services and PostgreSQL and cuts a connection now and then when a COMMIT goes through: before the
- * server got it, or after, so that the answer never comes back.
+ * Starts a TCP proxy between the services and PostgreSQL that cuts some connections during COMMIT.
+ * The proxy drops either the COMMIT itself or the server's reply. The client cannot tell the cases apart.
  */
 export async function startCuttingProxy(
   serverUrl: string,
@@ -43,7 +43,7 @@ export async function startCuttingProxy(
     })
     upstream.on('data', (chunk) => {
       if (answered) client.write(chunk)
-      else client.destroy() // the server has answered, so the COMMIT is done; nobody hears of it
+      else client.destroy() // the server has committed, but the client does not receive the reply
     })
   })
   await new Promise<void>((resolve, reject) => {

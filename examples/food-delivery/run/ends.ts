@@ -1,6 +1,6 @@
 import { openReadOnly, type Place, type ReadOnly } from '../audit/read-only.ts'
 
-/** Follows how many orders have ended, by reading the order service's database (which outlives its kills). */
+/** Tracks finished orders by polling the order service's database, which also works while the service is down. */
 export class Ends {
   readonly #place: Place
   readonly #patienceMs: number
@@ -9,7 +9,7 @@ export class Ends {
   readonly #ended = new Set<string>()
   #stopped = false
   #loop: Promise<void> | undefined
-  /** When the last end was seen, on the monotonic clock. */
+  /** The monotonic time at which a poll last found a newly finished order. */
   lastEndMs = performance.now()
 
   constructor(place: Place, patienceMs: number) {
@@ -17,7 +17,7 @@ export class Ends {
     this.#patienceMs = patienceMs
   }
 
-  /** Keys of which an order has ended. */
+  /** The number of idempotency keys that have a finished order. */
   get count(): number {
     return this.#ended.size
   }
@@ -55,7 +55,8 @@ export class Ends {
     let sinceMs = 0
     for (let look = 1; !this.#stopped; look++) {
       try {
-        // With an overlap, since an end is visible only after its commit; now and then from the start, to be sure.
+        // Polls overlap, because a row commits some time after its timestamp is taken.
+        // An occasional full scan finds rows that committed even later.
         const fromMs = look % FROM_START_EVERY === 0 ? 0 : sinceMs - OVERLAP_MS
         const rows = await this.#database?.read<{ idempotency_key: string; ended_at_ms: number | string }>(
           `select idempotency_key, ended_at_ms from orders where ended_at_ms >= ${fromMs}`,
@@ -68,7 +69,7 @@ export class Ends {
           this.#waiting.get(key)?.()
         }
       } catch {
-        // The file was locked at this instant, or the server was; look again.
+        // The database was busy or unavailable. The next poll retries.
       }
       await new Promise((resolve) => setTimeout(resolve, LOOK_EVERY_MS))
     }

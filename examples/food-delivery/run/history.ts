@@ -2,8 +2,8 @@ import { createWriteStream } from 'node:fs'
 import { finished } from 'node:stream/promises'
 
 /**
- * One line of the history. Types as in Jepsen: `invoke` begins an operation; `ok` it happened, `fail` it did not,
- * `info` nobody knows (the answer was lost; the customer may try again with the same key).
+ * One line of the history, with the types of Jepsen. `invoke` starts an operation. `ok` means that it took
+ * effect, `fail` that it did not, and `info` that the outcome is unknown.
  */
 export interface Operation {
   readonly process: string

@@ -1,16 +1,25 @@
+/**
+ * The supervisor's side of process pauses, which test fencing in the saga flow. `saga/pause.ts` is the other side.
+ *
+ * 1. Just before it sends a status update, a process requests a pause. The supervisor grants the request only
+ *    if another process of the same service can take over. Otherwise both could pause and block all orders.
+ * 2. The process stops itself with SIGSTOP. Its leases expire, and the other process finishes the order.
+ * 3. The supervisor sends SIGCONT. The process sends its update, which is now stale, and reports that.
+ *
+ * A pause of fixed length would be unreliable: on a slow machine, the update could arrive before it is stale.
+ */
 import { setTimeout as sleep } from 'node:timers/promises'
 import type { Timeline } from './timeline.ts'
 
-/** One life of a process that may stop itself. */
+/** A process that can pause itself. A restart creates a new `Pausable`. */
 export interface Pausable {
-  /** False once its process is gone. */
   readonly isAlive: () => boolean
-  /** True where another process of the same service is there and can take over. */
+  /** Returns true if another process of the same service can take over. */
   readonly hasSuccessor: () => boolean
   readonly wake: () => void
 }
 
-/** The order in whose midst a process wants to stop, by the customer's number; `sure` waits until it may. */
+/** A request to pause during the order `key`. A `forced` request waits until a pause is possible. */
 export interface Wish {
   readonly service: string
   readonly key: string
@@ -18,32 +27,29 @@ export interface Wish {
   readonly answer: (granted: boolean) => void
 }
 
-/** What is known of the orders. */
+/** The finished orders, by idempotency key. */
 export interface Orders {
   has(key: string): boolean
-  /** How many have ended. */
   readonly count: number
 }
 
-/** One that has stopped itself is woken at the latest when no order has ended for so long: it may be in the way. */
+/** If no order finishes for this long, the paused process is resumed, because it may be blocking the others. */
 const STALLED_MS = 25_000
 const LOOK_EVERY_MS = 20
 
-/** Lets processes stop themselves, and wakes each as late as can be: once its successor has ended what it was at. */
 export class Pauses {
   readonly #timeline: Timeline
   readonly #ended: Orders
-  /** The orders that were `sure` and have had their pause. */
+  /** The keys of the orders whose forced pause has already been granted. */
   readonly #had = new Set<string>()
   readonly #under = new Map<Pausable, string>()
 
-  /** @param ended the orders that have ended */
   constructor(timeline: Timeline, ended: Orders) {
     this.#timeline = timeline
     this.#ended = ended
   }
 
-  /** From when it may stop until it has done what it was about to do. Such a one is not to be killed. */
+  /** True from the grant of a pause until the stale update is sent. The process must not be killed meanwhile. */
   isUnder(process: Pausable): boolean {
     return this.#under.has(process)
   }
@@ -65,7 +71,7 @@ export class Pauses {
     if (granted) await this.#wakeLate(process, key)
   }
 
-  /** It is awake again, and what it was about to do is done. */
+  /** Records that the process has resumed and sent its stale update. */
   over(process: Pausable, key: string): void {
     if (this.#under.get(process) === key) this.#under.delete(process)
   }
@@ -76,13 +82,13 @@ export class Pauses {
 
   async #wakeLate(process: Pausable, key: string): Promise<void> {
     await this.#untilEnded(process, key)
-    // Again and again: where its time is over before it has got to stop itself, it stops after the first of these.
+    // Repeat SIGCONT, because the first signal may arrive before the process has stopped itself.
     while (this.isUnder(process) && process.isAlive()) {
       process.wake()
       await sleep(LOOK_EVERY_MS)
     }
     if (!this.isUnder(process)) return
-    // It was dying when it asked.
+    // The process died during its pause, so another process may pause for this order.
     this.over(process, key)
     this.#had.delete(key)
   }

@@ -9,34 +9,33 @@ const STOP_MS = 1_500
 
 type ServiceProcess = Child<ServiceConfig, ServiceOrder, ServiceMessage>
 
-/** A place where a service runs, life after life. */
+/** One instance of a service. Each restart replaces its process. */
 interface Instance {
   readonly service: ServiceName
   child?: ServiceProcess
-  /** Its life, as one that may stop itself. */
-  life?: Pausable
-  /** Where it listens; undefined while it is down. */
+  pausable?: Pausable
+  /** Undefined while the instance is down. */
   url: string | undefined
   readonly questions: ((inHand: number) => void)[]
 }
 
-/** The service processes of one run: starts them, starts the killed ones again, knows where they listen. */
+/** Starts the service processes of one run, restarts them after kills, and tracks their addresses. */
 export class Processes {
   readonly #config: (service: ServiceName, life: number) => ServiceConfig
   readonly #timeline: Timeline
   readonly #pauses: Pauses
   readonly #instances: readonly Instance[]
   #spare: ServiceProcess | undefined
-  /** Of the processes of one service, whose turn it is. */
+  /** The round-robin counter of `url`. */
   #turn = 0
   #failure: Error | undefined
-  /** Fulfils never; rejects when a service cannot be kept alive. */
+  /** Rejects if a service fails to start or exits unexpectedly. Never resolves. */
   readonly failed: Promise<never>
   #fail!: (error: Error) => void
 
   /**
    * @param services one entry for each process; a service may have several
-   * @param ended the orders that have ended, in whose midst a process may have stopped itself
+   * @param ended the finished orders; a paused process is resumed when its order has finished
    */
   constructor(
     services: readonly ServiceName[],
@@ -60,12 +59,12 @@ export class Processes {
     return this.#instances.length
   }
 
-  /** Starts all of them and waits until they listen. */
+  /** Starts all processes and waits until they listen. */
   async start(): Promise<void> {
     await Promise.race([Promise.all(this.#instances.map((one) => this.#start(one, 1))), this.failed])
   }
 
-  /** Where a service listens, one of its processes after the other; undefined while it is down. */
+  /** Returns the URL of one of the service's processes (round robin), or undefined if all are down. */
   url(service: ServiceName): string | undefined {
     const urls = this.#instances.flatMap((one) => (one.service === service ? (one.url ?? []) : []))
     return urls[this.#turn++ % urls.length]
@@ -79,34 +78,34 @@ export class Processes {
   /** @param index from 0 to `count` - 1 */
   kill(index: number): void {
     const { child, service } = this.#instances[index] as Instance
-    // One that has stopped is to wake, and to do what it was about to do; and whoever takes over from it is to get so far.
+    // During a pause, spare the whole service: the paused process and its successor must both finish their work.
     const isPausing = this.#instances.some(
-      (one) => one.service === service && one.life !== undefined && this.#pauses.isUnder(one.life),
+      (one) => one.service === service && one.pausable !== undefined && this.#pauses.isUnder(one.pausable),
     )
-    // One that is still starting has nothing to lose yet; killing it again and again would only keep it down.
+    // Spare a process that is still starting. It has no work to lose, and repeated kills would keep it down.
     if (child?.isReady && !isPausing) child.kill()
   }
 
-  /** What each service has in hand: handlers, held-back messages, unsent events. Infinity while one is down or stopped. */
+  /** Counts the unfinished work of all services. Returns Infinity while a process is down or paused. */
   async inHand(): Promise<number> {
     if (this.#pauses.count > 0) return Number.POSITIVE_INFINITY
     const counts = await Promise.all(this.#instances.map(askInHand))
     return counts.reduce((a, b) => a + b, 0)
   }
 
-  /** Ends all of them, politely at first. */
+  /** Stops all processes. A process that does not exit within `STOP_MS` is killed. */
   async stop(): Promise<void> {
     await Promise.all([...this.#instances.map(({ child }) => child?.stop(STOP_MS)), this.#spare?.stop(0)])
     if (this.#failure !== undefined) throw this.#failure
   }
 
-  /** Fulfils when it listens, in this life or in a later one. */
+  /** Resolves when the instance listens, which may be after further restarts. */
   #start(instance: Instance, life: number): Promise<void> {
     const { service, questions } = instance
     const child = this.#spare ?? this.#spawn()
     instance.child = child
     const pausable = this.#pausable(instance, child)
-    instance.life = pausable
+    instance.pausable = pausable
     const ready = new Promise<void>((resolve) => {
       child.start({
         name: `the ${service} service`,
@@ -118,7 +117,7 @@ export class Processes {
             if (life > 1) this.#timeline.add('up', service)
             resolve()
           } else if (message.kind === 'in-hand') {
-            questions.shift()?.(message.count ?? Number.POSITIVE_INFINITY) // Infinity has no JSON form
+            questions.shift()?.(message.count ?? Number.POSITIVE_INFINITY) // JSON encodes Infinity as null
           } else if (message.kind === 'may-pause') {
             const { key, sure } = message
             void this.#pauses.ask(pausable, {
@@ -142,8 +141,7 @@ export class Processes {
         },
       })
     })
-    // One more is always kept ready, as a standby would be, so that a killed service is away for as long as its leases run
-    // and not for the start of Node.
+    // Keep a spare process loaded, so that recovery after a kill does not include the start-up time of Node.
     this.#spare = this.#spawn()
     return ready
   }
@@ -156,14 +154,14 @@ export class Processes {
           (other) =>
             other !== instance &&
             other.service === instance.service &&
-            other.life?.isAlive() &&
-            !this.#pauses.isUnder(other.life),
+            other.pausable?.isAlive() &&
+            !this.#pauses.isUnder(other.pausable),
         ),
       wake: () => child.resume(),
     }
   }
 
-  /** The others hear where this one listens, and it hears where the others do. */
+  /** Exchanges addresses between a newly started instance and all other instances. */
   #tellAddresses(instance: Instance): void {
     for (const other of this.#instances) {
       if (instance.url !== undefined)

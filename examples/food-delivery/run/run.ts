@@ -19,13 +19,13 @@ import { Timeline, type TimelineEvent } from './timeline.ts'
 import type { Workload } from './workload.ts'
 
 export interface RunOptions {
-  /** What the run is called in progress lines, in the history and in `--keep`. */
+  /** The name of the run in progress lines, in the history and in the `--keep` folder. */
   readonly name: string
   readonly version: Version
   readonly workload: Workload
   readonly seed: number
   readonly faults: FaultRates
-  /** Each service's first life ends at the first of these failpoints, its second life at the second, and so on. */
+  /** The failpoints at which each service crashes. After each restart, the service uses the next failpoint. */
   readonly killAt: readonly string[]
   readonly storage: StorageOptions
   /** `host:port` of the Kafka nodes that replace the embedded queue. */
@@ -46,14 +46,14 @@ export interface Progress {
 export interface RunResult extends Omit<AuditResult, 'endedAtMs'> {
   readonly name: string
   readonly mode: 'naive' | 'holdfast'
-  /** The mechanism that it went without, if any. */
+  /** The mechanism that was disabled, if any. */
   readonly without: string | undefined
   readonly orders: number
   readonly anomalies: Anomalies
-  /** True when every key of the workload has an order, and every order has an end. */
+  /** True if every planned order was created and has finished. */
   readonly everythingEnded: boolean
   readonly ordersPerSecond: number
-  /** From the customer's first request to the order's end; null when none has ended. */
+  /** The median time from the customer's first request until the order finished. Null if no order finished. */
   readonly p50Ms: number | null
   readonly p99Ms: number | null
   readonly kills: number
@@ -61,29 +61,29 @@ export interface RunResult extends Omit<AuditResult, 'endedAtMs'> {
   readonly faults: Readonly<Record<string, number>>
   readonly durationMs: number
   readonly timeline: readonly TimelineEvent[]
-  /** When orders ended, in milliseconds since the first request. */
+  /** The finish times of the orders, in milliseconds since the first request. */
   readonly endsMs: readonly number[]
 }
 
-/** With sagas there are two processes of the order service, so that one takes over what the other has in hand. */
+/** The saga flow runs two order processes, so that one can take over the sagas of the other. */
 const PROCESSES: Readonly<Record<Version['name'], readonly ServiceName[]>> = {
   naive: SERVICES,
   holdfast: SERVICES,
   saga: ['order', ...SERVICES],
 }
 
-/** Orders under way at the same time. */
+/** The number of concurrent customers. */
 const CONCURRENCY = 48
-/** How long a customer waits for the end of an order before the next one comes. */
+/** How long a customer waits for an order to finish before placing the next order. */
 const PATIENCE_MS = 2_000
-/** Customers try again for ever, so a run in which no order has ended for this long is given up. */
+/** The run fails if no order finishes for this long. Customers would otherwise keep retrying. */
 const STANDSTILL_MS = 120_000
-/** The drain gives up when for this long no order has ended, and says what is stuck. */
+/** Draining stops if no order finishes for this long. The audit then reports the stuck orders. */
 const DRAIN_MS = 30_000
-/** However slow the machine is. */
+/** The total time limit for draining, even if orders are still finishing. */
 const DRAIN_MAX_MS = 180_000
 
-/** Runs the whole system once: starts it, lets customers order under faults, waits until it is at rest, audits it. */
+/** Starts the services, places the orders while injecting faults, waits until all is idle, and runs the audit. */
 export async function run(options: RunOptions): Promise<RunResult> {
   const { name, workload, signal } = options
   const storage = await createStorage(name, workload, options.storage)
@@ -141,7 +141,7 @@ async function live(options: RunOptions, storage: Storage, kafka?: KafkaAddress)
   )
   const over = new AbortController()
   const customersSignal = AbortSignal.any([over.signal, signal])
-  setMaxListeners(0, customersSignal) // one listener per request under way
+  setMaxListeners(0, customersSignal) // one listener per request in flight
   const placing = new AbortController()
   const stopPlacing = AbortSignal.any([placing.signal, signal])
   const progress = (phase: Progress['phase']): Progress => ({
@@ -189,12 +189,12 @@ async function live(options: RunOptions, storage: Storage, kafka?: KafkaAddress)
     over.abort()
     clearInterval(ticker)
     await ends.stop()
-    // Throws what made a service end by itself; a proxy that went on listening would keep this process alive.
+    // `stop` throws if a service has crashed. Close the proxy anyway, or it would keep this process alive.
     await processes.stop().finally(() => proxy?.close())
   }
 }
 
-/** With PostgreSQL and Holdfast, commits lose their answers on the wire. Elsewhere that is done inside the services. */
+/** For Holdfast on PostgreSQL, starts a proxy that cuts connections. In other runs, the services simulate that. */
 async function startProxy(
   { version, seed, faults, storage }: RunOptions,
   timeline: Timeline,
@@ -211,12 +211,12 @@ async function startProxy(
   })
 }
 
-/** Reads and the small commits of relay and consumers go over the same wire, so fewer of them are cut. */
+/** Lowers the proxy's fault rate, because it also sees the many commits of reads, relays and consumers. */
 const WIRE_SHARE = 0.3
 
 /**
- * Kills a service about every `killEveryMs`; the seed decides which one and when. On a busy machine the kills slow down with
- * the restarts, because the services would otherwise never live long enough to finish an order.
+ * Kills a service about every `killEveryMs`. The seed determines the service and the exact interval.
+ * If restarts are slow, the interval grows, so that the services live long enough to finish orders.
  */
 async function killAtRandom(
   processes: Processes,
@@ -239,20 +239,20 @@ async function killAtRandom(
   }
 }
 
-/** Rejects when no order has ended for long. */
+/** Rejects if no order finishes for `STALL_MS`. */
 async function standstill(ends: Ends, signal: AbortSignal): Promise<never> {
   const startMs = performance.now()
   for (;;) {
-    // Never fulfils once the customers are done.
+    // After `signal` aborts, the promise stays pending forever.
     await sleep(1_000, undefined, { signal }).catch(() => new Promise<never>(() => {}))
     if (performance.now() - Math.max(startMs, ends.lastEndMs) > STANDSTILL_MS)
       throw new Error(
-        `no order has ended for ${STANDSTILL_MS / 1_000} s (${ends.count} did before): given up`,
+        `the run was aborted because no order finished for ${STANDSTILL_MS / 1_000} s (${ends.count} orders finished earlier)`,
       )
   }
 }
 
-/** At rest: for a while nobody has anything in hand, and that while is longer than a message can be held back. */
+/** Waits until all services have been idle for longer than the maximum message delay. */
 async function drain(processes: Processes, ends: Ends, { faults, signal }: RunOptions): Promise<void> {
   const startMs = performance.now()
   const quietMs = faults.delayMaxMs + 350
@@ -269,7 +269,7 @@ async function drain(processes: Processes, ends: Ends, { faults, signal }: RunOp
   }
 }
 
-/** Rejects when `signal` fires, listening until `over` does. */
+/** Rejects when `signal` aborts. The listener is removed when `cleanup` aborts. */
 function aborted(signal: AbortSignal, over: AbortSignal): Promise<never> {
   return new Promise((_, reject) => {
     if (signal.aborted) reject(signal.reason)

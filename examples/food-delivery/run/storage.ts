@@ -10,20 +10,20 @@ import type { Workload } from './workload.ts'
 /** The five databases of one run: one for each service and one for the queue between them. */
 export interface Storage {
   readonly addresses: Readonly<Record<ServiceName | 'queue', DatabaseAddress>>
-  /** Removes them. */
+  /** Deletes the databases, unless `--keep` is set. */
   remove(): Promise<void>
 }
 
 export interface StorageOptions {
   /** A PostgreSQL server; undefined means SQLite files. */
   readonly postgresUrl: string | undefined
-  /** Where the files stay; undefined means a temporary folder that is removed. */
+  /** The folder in which to keep the SQLite files. If undefined, the databases are temporary. */
   readonly keepFolder: string | undefined
 }
 
 const DATABASES = [...SERVICES, 'queue'] as const
 
-/** Creates the databases of the run called `name`, with the tables and the opening rows of the workload. */
+/** Creates the databases of the run `name`, with their tables and initial rows. */
 export async function createStorage(
   name: string,
   workload: Workload,
@@ -47,7 +47,7 @@ function createFiles(name: string, keepFolder: string | undefined): Storage {
     keepFolder === undefined ? mkdtempSync(join(tmpdir(), 'holdfast-demo-')) : join(keepFolder, name)
   if (keepFolder !== undefined) {
     mkdirSync(folder, { recursive: true })
-    // Those of an earlier run go, and nothing else: the folder may be one that the user has for other things.
+    // Delete only the databases of an earlier run, because the folder may contain other files of the user.
     for (const database of DATABASES)
       for (const end of ['', '-wal', '-shm']) rmSync(join(folder, `${database}.db${end}`), { force: true })
   }
@@ -102,7 +102,7 @@ async function fill(address: DatabaseAddress, service: ServiceName, workload: Wo
   db.close()
 }
 
-/** The values come from the workload, whose words need no quoting. */
+/** The values need no SQL escaping, because `planWorkload` generates them. */
 function openingRows(service: ServiceName, workload: Workload): string[] {
   switch (service) {
     case 'order':

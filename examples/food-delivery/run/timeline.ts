@@ -1,6 +1,6 @@
 import type { FaultReport } from '../shared/faults.ts'
 
-/** Something that happened during a run, for the record: `atMs` counts from the first order. */
+/** A fault or a restart during a run. `atMs` is the time since the first order. */
 export interface TimelineEvent {
   readonly atMs: number
   readonly kind: 'kill' | 'pause' | 'up' | FaultReport['kind']
@@ -8,7 +8,7 @@ export interface TimelineEvent {
   readonly detail?: string
 }
 
-/** Collects what happened; bounded, since a long run meets many faults. */
+/** Counts all events of a run, and stores the first `EVENTS_MAX` of them. */
 export class Timeline {
   readonly events: TimelineEvent[] = []
   readonly counts = new Map<string, number>()

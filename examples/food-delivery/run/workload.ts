@@ -1,8 +1,7 @@
 import { seededRandom } from 'holdfast/testing'
 
-/** One order as a customer will try to place it. */
 export interface PlannedOrder {
-  /** The Idempotency-Key, and the order's number in every record of the run. */
+  /** The Idempotency-Key. It also identifies the order in reports and in the history. */
   readonly key: string
   readonly customer: string
   readonly dish: string
@@ -10,19 +9,19 @@ export interface PlannedOrder {
 }
 
 interface PriceChange {
-  /** Made when this many orders have ended since the one before: a slow machine must not see more of them. */
+  /** The number of orders that must finish first. A timer would cause more price changes on a slow machine. */
   readonly afterOrders: number
   readonly dish: string
   readonly priceCents: number
 }
 
-/** Everything that follows from the seed: both runs get the same. */
+/** The input of a run. It is derived from the seed, so both versions receive the same workload. */
 export interface Workload {
   readonly orders: readonly PlannedOrder[]
   readonly accounts: readonly { readonly id: string; readonly openingCents: number }[]
   readonly dishes: readonly { readonly id: string; readonly portions: number; readonly priceCents: number }[]
   readonly couriers: readonly string[]
-  /** One after the other, without end. */
+  /** Generates an endless sequence of price changes. */
   priceChanges(): Generator<PriceChange>
 }
 
@@ -34,8 +33,8 @@ const PORTIONS_SHARE = 0.6
 const MONEY_SHARE = 0.9
 
 /**
- * Plans a run. A few accounts and dishes are hot (a quarter of all orders meets the first of each); accounts hold less
- * than their orders cost and kitchens less than is asked for, so some orders must be refused.
+ * Plans a run. A few accounts and dishes receive a large part of the orders, which causes contention.
+ * Money and stock are not sufficient for all orders, so the services must refuse some orders.
  */
 export function planWorkload(orderCount: number, seed: number): Workload {
   const random = seededRandom(seed)

@@ -2,15 +2,15 @@ import type { Runtime } from '../holdfast/runtime.ts'
 import type { Handlers, Routes } from '../shared/http.ts'
 import type { SagaMechanism } from './without.ts'
 
-/** What a service of the version with sagas works with. */
+/** The dependencies of a service in the saga version. */
 export interface SagaSurroundings extends Runtime {
-  /** Reaches the other services by their names, over a network that delays and doubles. */
+  /** Calls another service by name. Requests may be delayed or duplicated. */
   readonly fetch: typeof fetch
-  /** The mechanism that this run goes without, if any. */
+  /** The mechanism that is disabled in this run, if any. */
   readonly without: SagaMechanism | undefined
 }
 
-/** A service: its routes, handlers that answer by themselves, and how much it has in hand beside the messages. */
+/** Starts a service. `inFlight` counts its unfinished work other than messages. */
 export type SagaService = (surroundings: SagaSurroundings) => {
   readonly routes: Routes
   readonly handlers?: Handlers

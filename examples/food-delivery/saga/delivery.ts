@@ -6,7 +6,7 @@ import { performMessage } from './message-step.ts'
 import { trackingRoutes } from './tracking.ts'
 import { participantWithout } from './without.ts'
 
-/** Sends couriers, as a step of a saga by message, and keeps the page on which customers see where their order is. */
+/** The delivery service: sends a courier when a saga's message arrives, and maintains the tracking page. */
 export const delivery: SagaService = ({ store, outbox, without, transaction, on }) => {
   const participant = participantWithout(without, createParticipant(store))
   on<{ orderId: string }>('dispatch', 'delivery', (tx, message) =>

@@ -1,4 +1,4 @@
-/** `npm start -- --flow saga`: the same orders, each of them one saga in the order service. */
+/** `npm start -- --flow saga`: the order service runs each order as a saga. */
 import { runDemo } from '../demo.ts'
 import type { Io } from '../main.ts'
 import { type Edition, helpOf } from '../options.ts'
@@ -8,10 +8,11 @@ const ORDERS = 500
 
 const SAGAS: Edition<SagaMechanism> = {
   help: helpOf({
-    title: `npm start -- --flow saga: the same orders under the same faults, each of them one saga in the order service
+    title: `npm start -- --flow saga: run each order as a saga, with the same workload and faults as the default flow
 
-The saga calls payment over HTTP, and restaurant and delivery by message. The order service has two processes: besides being
-killed they are stopped now and then for longer than their leases, and go on when the other one has taken over.`,
+The saga calls the payment service over HTTP, and sends messages to the restaurant and delivery services.
+The order service has two processes. In addition to the kills, a process is sometimes paused until its leases
+have expired and the other process has taken over.`,
     usage: 'npm start -- --flow saga',
     orders: ORDERS,
     mechanisms: SAGA_MECHANISMS,

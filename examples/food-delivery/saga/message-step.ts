@@ -4,8 +4,8 @@ import { MESSAGE_HEADERS } from 'holdfast/saga'
 import type { Received } from '../holdfast/runtime.ts'
 
 /**
- * Runs a saga's message behind the barrier of the participant. One that comes after its undo, or from an attempt that was
- * overtaken, has nothing to do any more.
+ * Handles a saga's message through the participant, which skips duplicates. Also ignores the message if its
+ * step was already compensated or its epoch is stale.
  */
 export async function performMessage(
   participant: Participant,

@@ -4,25 +4,26 @@ import { chance } from '../shared/random.ts'
 import type { Pause } from './pause.ts'
 
 export interface NetworkOptions {
-  /** Where the service of that name listens just now; undefined while that is not known. */
+  /** Returns the current URL of a service, or undefined if it is unknown. */
   readonly addressOf: (service: string) => string | undefined
   readonly faults: FaultRates
   readonly seed: number
   readonly life: number
   readonly report: (fault: FaultReport) => void
   readonly pause: Pause
-  /** The orders in whose midst this process stops, whatever the chances say. */
+  /** The keys of the orders that have a forced pause, in addition to the random pauses. */
   readonly pauseIn: readonly string[]
 }
 
 const AGAIN_MS = 25
-/** Longer than a service that was killed is away, by far. */
+/** Much longer than the restart of a killed service. */
 const ARRIVES_MS = 30_000
 
 /**
- * `fetch` as one service reaches another: by its name (`http://payment/charge`), over a network that holds requests back
- * and brings them twice. And a process may stop right before it tells the customer something, while others believe that it is
- * dead: it has made sure that the saga is its own and cannot know how long ago that was.
+ * Returns a `fetch` that resolves service names (`http://payment/charge`) and delays or duplicates requests.
+ *
+ * It may also pause the process just before a status update. The process has already checked its lease at that
+ * point, so it sends the update after the pause, although another process has taken over the saga.
  */
 export function faultyFetch(options: NetworkOptions): typeof fetch {
   const { addressOf, faults, seed, life, report, pause, pauseIn } = options
@@ -49,7 +50,7 @@ export function faultyFetch(options: NetworkOptions): typeof fetch {
     if (key !== undefined) {
       const sure = pauseIn.includes(key) && isReplaced(init)
       const answered = sure || draw('pause') < faults.pause ? await pause({ key, sure }) : undefined
-      // It has left, so nobody can call it back, and the network brings it however long that takes.
+      // Ignore the abort signal, to simulate a request that is already on the network and cannot be cancelled.
       if (answered !== undefined) return arrive(() => send({ ...init, signal: null })).finally(answered)
     }
     const response = await send()
@@ -65,17 +66,17 @@ export function faultyFetch(options: NetworkOptions): typeof fetch {
   }
 }
 
-/** The customer's own number of the order, where the request tells the customer where it is. */
+/** Returns the order's idempotency key if the request is a status update for the tracking page. */
 function orderTold(hostname: string, pathname: string): string | undefined {
   return hostname === 'delivery' ? /([^/.]*)[^/]*$/.exec(pathname)?.[1] : undefined
 }
 
-/** True of the word that another one replaces whatever becomes of the order: heard late, it is wrong for certain. */
+/** Detects the status "asked". Every order replaces that status, so a late write of it is always wrong. */
 function isReplaced(request: RequestInit | undefined): boolean {
   return (JSON.parse(String(request?.body)) as { says?: unknown }).says === 'asked'
 }
 
-/** Sends until the other side has something to say about it, as a proxy does with a request that it may repeat. */
+/** Retries a request until the response has a status below 500, as a retrying proxy would. */
 async function arrive(send: () => Promise<Response>): Promise<Response> {
   const untilMs = performance.now() + ARRIVES_MS
   for (;;) {
@@ -84,9 +85,9 @@ async function arrive(send: () => Promise<Response>): Promise<Response> {
       if (response.status < 500) return response
       await response.body?.cancel()
     } catch {
-      // It is down, or its answer was lost.
+      // The service is down, or the response was lost.
     }
-    if (performance.now() > untilMs) throw new Error('nobody answers')
+    if (performance.now() > untilMs) throw new Error(`could not deliver the request within ${ARRIVES_MS} ms`)
     await sleep(AGAIN_MS)
   }
 }

@@ -4,10 +4,10 @@ import { orderRoutes } from '../holdfast/order-routes.ts'
 import type { SagaService } from './context.ts'
 import { placeOrderSaga } from './place-order.ts'
 
-/** How long the sagas of a process that was killed or stopped stand still. Shorter, a busy machine loses it by itself. */
+/** The sagas of a killed or paused process wait this long. A shorter lease would expire on a busy machine. */
 const LEASE_MS = 2_500
 
-/** Takes orders, each of which is a saga, and runs these. */
+/** The order service: accepts orders and runs a saga for each order. */
 export const order: SagaService = (surroundings) => {
   const { store, outbox, fetch, without, read, on } = surroundings
   const placeOrder = placeOrderSaga({ store, outbox, fetch, without })

@@ -7,8 +7,8 @@ import { chance } from '../shared/random.ts'
 const ORDERS_FOR_ONE = 250
 
 /**
- * The orders in whose midst a process stops, whatever the chances say: by their keys, among those that come early. So that
- * each run has what an epoch is for, however short it is.
+ * Selects the orders that have a forced pause, from the first half of the workload. Even a short run then
+ * contains a stale write that only the epoch check can reject.
  */
 export function ordersToPauseIn(keys: readonly string[], seed: number): string[] {
   const early = Math.ceil(keys.length / 2)
@@ -19,17 +19,17 @@ export function ordersToPauseIn(keys: readonly string[], seed: number): string[]
 }
 
 /**
- * Stops this process, and fulfils when somebody has woken it: with the function that says that it has done what it was
- * about to do. Undefined where it did not stop.
+ * Pauses this process. After the pause, resolves with a function that the caller must call once it has sent
+ * its request. Resolves with undefined if the supervisor does not allow the pause.
  */
 export type Pause = (about: {
-  /** The customer's own number of the order in whose midst it is. */
+  /** The idempotency key of the current order. */
   readonly key: string
-  /** True waits until it may stop; false goes on where it may not. */
+  /** If a pause is not possible now, true waits until it is, and false skips the pause. */
   readonly sure: boolean
 }) => Promise<(() => void) | undefined>
 
-/** How a service process stops: when its parent, which wakes it again, has nothing against that. */
+/** Creates a `Pause` that asks the supervisor for permission. `run/pauses.ts` describes the protocol. */
 export function pauser(
   parent: Parent<ServiceOrder, ServiceMessage>,
   databases: readonly DatabaseAddress[],
@@ -52,8 +52,8 @@ export function pauser(
 }
 
 /**
- * Stops this process by SIGSTOP, at a moment when it has no transaction open on a SQLite file: a writer that is stopped
- * there holds the file, and nobody can take over from it. Fulfils when somebody lets the process go on.
+ * Sends SIGSTOP to this process at a moment when it does not hold a SQLite write lock. Such a lock would
+ * prevent the other process from taking over. Resolves after SIGCONT.
  */
 async function stopBetweenTransactions(addresses: readonly DatabaseAddress[]): Promise<void> {
   const open = await loadSqlite()
@@ -62,7 +62,7 @@ async function stopBetweenTransactions(addresses: readonly DatabaseAddress[]): P
     for (const file of files) file.exec('pragma busy_timeout = 0')
     for (;;) {
       try {
-        // From the other side: whoever gets a turn beside this process knows that it has none.
+        // If this extra connection gets the write lock, no other connection of this process holds it.
         for (const file of files) file.exec('begin immediate; rollback')
         break
       } catch {

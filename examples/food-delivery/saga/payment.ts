@@ -3,7 +3,7 @@ import { type Charge, charge, refund } from '../business/accounts.ts'
 import type { SagaService } from './context.ts'
 import { participantWithout } from './without.ts'
 
-/** Charges accounts and gives money back, as a step of a saga over HTTP. */
+/** The payment service: offers the charge and its refund as a saga step over HTTP. */
 export const payment: SagaService = ({ store, without, atRisk }) => {
   const participant = participantWithout(without, createParticipant(store))
   return {

@@ -10,17 +10,17 @@ import type { SagaMechanism } from './without.ts'
 export interface Surroundings {
   readonly store: Store
   readonly outbox: Outbox
-  /** Reaches the other services by their names. */
+  /** Calls another service by name. */
   readonly fetch: typeof fetch
   readonly without: SagaMechanism | undefined
 }
 
-/** However often a service is killed, its callers outlast it: an order ends by what was decided and not by an outage. */
+/** Enough attempts to outlast repeated kills, so that an outage never cancels an order. */
 const RETRY = { attemptsMax: 500, baseMs: 20, capMs: 400 }
 
 /**
- * One order, from the customer's request to its end. It began in the transaction that wrote the order, so it goes on
- * whatever process dies; and either all four services have done their part in the end, or what was done is given back.
+ * Defines the saga of one order. It starts in the transaction that inserts the order, so a crash cannot lose it.
+ * Either all four services complete their steps, or the completed steps are compensated.
  */
 export function placeOrderSaga({ store, outbox, fetch, without }: Surroundings): Saga<Order, void> {
   const undone = without !== 'undo'
@@ -33,7 +33,7 @@ export function placeOrderSaga({ store, outbox, fetch, without }: Surroundings):
       undo: (tx) => endOrder(tx, orderId, 'cancelled'),
       ...retried,
     })
-    await s.step('say that it is being asked', say(orderId, 'asked'), {
+    await s.step('show status asked', say(orderId, 'asked'), {
       undo: say(orderId, 'cancelled'),
       ...retried,
     })
@@ -57,16 +57,16 @@ export function placeOrderSaga({ store, outbox, fetch, without }: Surroundings):
         }),
     })
     const [payment, kitchen] = [answers.payment.kind, answers.kitchen.kind]
-    await s.transaction('write down the answers', store, (tx) =>
+    await s.transaction('record replies', store, (tx) =>
       tx.execute(sql`update orders set payment = ${payment}, kitchen = ${kitchen} where id = ${orderId}`),
     )
     if (payment !== 'charged' || kitchen !== 'accepted') throw new Error(`${payment}, ${kitchen}`)
 
-    // Once the customer has been told that it comes, it comes.
-    const forward = await s.pivot('say that it comes', say(orderId, 'confirmed'), { retry: RETRY })
+    // Once the customer has seen the confirmation, the order must be delivered and is never compensated.
+    const forward = await s.pivot('show status confirmed', say(orderId, 'confirmed'), { retry: RETRY })
     await forward.transaction('confirm', store, (tx) => setStatus(tx, orderId, 'confirmed'))
     await forward.message('courier', { outbox, topic: 'dispatch', payload: { orderId }, reply: {} })
-    await forward.step('say that it is there', say(orderId, 'delivered'), { retry: RETRY })
+    await forward.step('show status delivered', say(orderId, 'delivered'), { retry: RETRY })
     await forward.transaction('end', store, (tx) => endOrder(tx, orderId, 'delivered'))
   })
 }
@@ -77,7 +77,7 @@ async function setStatus(tx: Parameters<typeof endOrder>[0], orderId: string, st
   await tx.execute(sql`update orders set status = ${status} where id = ${orderId}`)
 }
 
-/** What another service says is looked at before it is believed. */
+/** Returns a schema that accepts a reply only if its `kind` is one of `kinds`. */
 function answerOf<Kind extends string>(...kinds: Kind[]): StandardSchemaV1<unknown, { readonly kind: Kind }> {
   return {
     '~standard': {

@@ -8,7 +8,7 @@ import type { SagaService } from './context.ts'
 import { performMessage } from './message-step.ts'
 import { participantWithout } from './without.ts'
 
-/** Keeps the menu and the stock and takes orders into the kitchen, as a step of a saga by message. */
+/** The restaurant service: manages the menu and the stock, and receives orders as messages from sagas. */
 export const restaurant: SagaService = (context) => {
   const { store, outbox, without, on } = context
   const participant = participantWithout(without, createParticipant(store))
@@ -20,7 +20,7 @@ export const restaurant: SagaService = (context) => {
     }),
   )
 
-  /** The answer comes when a cook has decided, long after the message: the ticket knows which step waits for it. */
+  // A cook replies after the message handler has finished, so the ticket stores the name of the waiting step.
   const cooks = startCooks(context, async (tx, ticket, seenPortions) => {
     const kind = await decideTicket(tx, ticket, seenPortions)
     if (kind === undefined) return

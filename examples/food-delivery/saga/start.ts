@@ -17,7 +17,7 @@ export interface SagaVersionOptions extends Pick<RuntimeOptions, 'database' | 'b
   readonly fetch: typeof fetch
 }
 
-/** Starts a service of the version with sagas. */
+/** Starts a service of the saga version. */
 export async function startSaga(name: ServiceName, options: SagaVersionOptions): Promise<Service> {
   const { without, fetch, ...given } = options
   const runtime = await startRuntime({ ...given, tables: [sagaTables, fenceTables] })

@@ -7,8 +7,8 @@ import type { Routes } from '../shared/http.ts'
 export type Attempt = Pick<AttemptContext, 'epoch' | 'key' | 'signal'>
 
 /**
- * Tells the customer where the order is. Each word replaces the one before, so one that comes late must not be heard: the
- * epoch of the attempt goes along as a fencing token, and its key.
+ * Sends an order's status to the tracking page. Each update overwrites the previous status, so late updates
+ * must be rejected. The request therefore carries an idempotency key, and the epoch as a fencing token.
  */
 export async function sayWhereItIs(
   send: typeof fetch,
@@ -23,10 +23,10 @@ export async function sayWhereItIs(
     body: JSON.stringify({ says }),
     signal,
   })
-  if (!response.ok) throw new Error(`the tracking page answered ${response.status}`)
+  if (!response.ok) throw new Error(`the tracking page responded with status ${response.status}`)
 }
 
-/** The customer's page about each order: one line, the last that was said. */
+/** The route of the tracking page, which stores the latest status of each order. */
 export function trackingRoutes({
   transaction,
   fenced,
@@ -39,9 +39,10 @@ export function trackingRoutes({
       const { says } = body as { says: string }
       const lock = readFencingHeader(String(headers['fencing-token']))
       const write = async (tx: OwnTransaction): Promise<void> => {
-        // Refuses what an attempt says that was overtaken by another process.
+        // Reject the update if another process has taken over the saga.
         if (fenced) await fence(tx, lock)
-        // Drops a copy of what this process has said already; it may have said more since. A word of another process is none.
+        // Skip duplicates, which could overwrite a newer status from the same process.
+        // The id includes the token, so an update from another process does not count as a duplicate.
         const said = { scope: 'tracking', id: `${headers['idempotency-key']}/${lock.token}` }
         await once(tx, said, () =>
           tx.execute(
@@ -54,7 +55,7 @@ export function trackingRoutes({
         await transaction(write)
       } catch (error) {
         if ((error as { code?: string }).code !== 'STALE_FENCE') throw error
-        return { status: 412, body: { error: { code: 'STALE_FENCE' } } } // for ever: not to be tried again
+        return { status: 412, body: { error: { code: 'STALE_FENCE' } } } // a retry cannot succeed
       }
       return { status: 200, body: {} }
     },

@@ -1,18 +1,18 @@
 import type { Transaction } from 'holdfast'
 import type { Participant, StepCall, StepContext } from 'holdfast/participant'
 
-/** The mechanisms of which one may be taken out, to see what it was there for. */
+/** The mechanisms that `--without` can disable in the saga flow. */
 export const SAGA_MECHANISMS = ['barrier', 'epoch', 'undo'] as const
 export type SagaMechanism = (typeof SAGA_MECHANISMS)[number]
 
-/** What each mechanism keeps from happening: the anomaly that must show without it. */
+/** The anomaly that must appear when each mechanism is disabled. */
 export const SAGA_PREVENTS = {
   barrier: 'chargedTwice',
   epoch: 'servicesDisagree',
   undo: 'halfDone',
 } as const satisfies Record<SagaMechanism, string>
 
-/** The participant of a service, less the mechanism. */
+/** Wraps a participant to disable `mechanism`. */
 export function participantWithout(
   mechanism: SagaMechanism | undefined,
   participant: Participant,
@@ -22,7 +22,7 @@ export function participantWithout(
   return participant
 }
 
-/** `--without barrier`: each call runs as if it had never come before. */
+/** `--without barrier`: runs every call, including duplicates. */
 function forgetful(participant: Participant): Participant {
   const contextOf = (call: StepCall, signal: AbortSignal): StepContext => ({
     ...call,
@@ -43,7 +43,7 @@ function forgetful(participant: Participant): Participant {
   }
 }
 
-/** `--without epoch`: nobody comes too late. */
+/** `--without epoch`: sets the epoch of every call to 0, so that no call is rejected as stale. */
 function ageless(participant: Participant): Participant {
   return {
     ...participant,

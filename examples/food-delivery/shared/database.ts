@@ -1,18 +1,18 @@
 import type { PgPoolLike } from 'holdfast/postgres'
 import type { SqliteDatabaseLike } from 'holdfast/sqlite'
 
-/** Where one service keeps its rows. */
+/** The location of a service's database. */
 export type DatabaseAddress =
   | { readonly kind: 'sqlite'; readonly path: string }
   | { readonly kind: 'postgres'; readonly url: string }
 
 /**
- * Opens SQLite files with the library that comes with Node (22.13 and later), else with `libsql`. All of one process
- * use the same one: two SQLite libraries in one process undo each other's file locks.
+ * Loads `node:sqlite` (Node 22.13 and later), or `libsql` as a fallback. A process must use only one SQLite
+ * library, because two libraries would release each other's file locks.
  */
 export async function loadSqlite(): Promise<(path: string) => SqliteDatabaseLike> {
   const { emitWarning } = process
-  process.emitWarning = () => {} // node:sqlite announces that it is experimental
+  process.emitWarning = () => {} // hides the warning that node:sqlite is experimental
   const builtin = process.getBuiltinModule?.('node:sqlite' as never) as
     | { readonly DatabaseSync: new (path: string) => SqliteDatabaseLike }
     | undefined
@@ -25,10 +25,9 @@ export async function loadSqlite(): Promise<(path: string) => SqliteDatabaseLike
     }
     return (path) => new Database(path)
   } catch (cause) {
-    throw new Error(
-      'no SQLite driver can be loaded: run "npm install libsql", or use Node 22.13 or later, which has its own',
-      { cause },
-    )
+    throw new Error('cannot load a SQLite driver: run "npm install libsql", or use Node 22.13 or later', {
+      cause,
+    })
   }
 }
 
@@ -47,6 +46,6 @@ export async function openPgPool(url: string, max: number): Promise<PgPool> {
     throw new Error('the driver for PostgreSQL is not installed: run "npm install pg"', { cause })
   }
   const pool = new pg.default.Pool({ connectionString: url, max })
-  pool.on('error', () => {}) // an idle connection was cut, which is one of the faults
+  pool.on('error', () => {}) // injected faults may cut idle connections
   return pool
 }

@@ -1,12 +1,12 @@
-/** The words that both versions of the system share: services, orders, and the messages between them. */
+/** The definitions that all versions of the system share: services, orders and events. */
 
 export const SERVICES = ['order', 'payment', 'restaurant', 'delivery'] as const
 export type ServiceName = (typeof SERVICES)[number]
 
-/** What a courier earns for one trip, in cents. */
+/** A courier's pay for one trip. */
 export const TRIP_FEE_CENTS = 250
 
-/** The body of `POST /orders`: what the customer saw on the menu is part of the order. */
+/** The body of `POST /orders`. It includes the price and the menu version that the customer saw. */
 export interface PlaceOrder {
   readonly customer: string
   readonly dish: string
@@ -15,7 +15,7 @@ export interface PlaceOrder {
   readonly menuVersion: number
 }
 
-/** One line of `GET /menu`. */
+/** One item in the response to `GET /menu`. */
 export interface MenuItem {
   readonly dish: string
   readonly priceCents: number
@@ -38,7 +38,7 @@ export interface DispatchEvent {
   readonly orderId: string
 }
 
-/** Topic `answers`, from the other three back to the order service. */
+/** Topic `answers`, from the other three services to the order service. */
 export interface AnswerEvent {
   readonly kind:
     | 'charged'
@@ -55,7 +55,7 @@ export interface AnswerEvent {
 export type Topic = 'orders' | 'dispatch' | 'answers'
 export type Event = OrderEvent | DispatchEvent | AnswerEvent
 
-/** How long the kitchen looks at a ticket before it answers: 2 to 12 ms, the same for an order in every run. */
+/** Returns the kitchen's processing time for an order: 2 to 12 ms, and the same in every run. */
 export function kitchenMs(orderId: string): number {
   let sum = 0
   for (const character of orderId.split('.')[0] ?? '') sum = (sum * 31 + character.charCodeAt(0)) % 1009

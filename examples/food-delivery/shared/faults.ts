@@ -1,4 +1,4 @@
-/** How often what goes wrong. Chances are per message, answer or commit. */
+/** The frequency of each fault. Probabilities are per message, response or commit. */
 export interface FaultRates {
   /** Mean time between two kills; 0 for none. */
   readonly killEveryMs: number
@@ -6,13 +6,13 @@ export interface FaultRates {
   readonly delay: number
   readonly delayMaxMs: number
   readonly reorder: number
-  /** A broker's answer to a publish is lost although the message is stored. */
+  /** The broker stores a message, but its reply is lost. */
   readonly loseBrokerAnswer: number
-  /** A service's HTTP answer is lost although the work is done. */
+  /** A service handles an HTTP request, but its response is lost. */
   readonly loseHttpAnswer: number
-  /** A commit whose answer never comes: half of them happened, half did not. */
+  /** The connection is lost during COMMIT. Half of these transactions have committed. */
   readonly loseCommit: number
-  /** With sagas: the process that runs one stops right before it calls another service, and goes on long after. */
+  /** Saga flow only: a process pauses just before a status update, until another process has taken over. */
   readonly pause: number
 }
 
@@ -54,7 +54,7 @@ export const FAULT_LEVELS = {
 
 export type FaultLevel = keyof typeof FAULT_LEVELS
 
-/** What a service tells its supervisor about the faults done inside it. */
+/** An injected fault that a service reports to the supervisor. */
 export interface FaultReport {
   readonly kind: 'duplicate' | 'delay' | 'reorder' | 'lose-answer' | 'http-answer' | 'commit'
   readonly detail: string

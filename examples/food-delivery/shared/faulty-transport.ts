@@ -4,10 +4,10 @@ import type { FaultRates, FaultReport } from './faults.ts'
 import { chance } from './random.ts'
 
 /**
- * The broker as both versions see it: messages come twice, late and out of order.
+ * Wraps a broker so that it duplicates, delays and reorders messages.
  *
- * What happens to a message follows from the seed and from what the message says, not from when it comes: the same
- * order meets the same faults in both runs and after a restart.
+ * Delivery faults depend on the seed and on the message's content, not on timing. An order therefore has the
+ * same faults in both runs, and after a restart.
  */
 export function faultyTransport(
   broker: Broker,
@@ -19,7 +19,7 @@ export function faultyTransport(
   let draws = 0
   let publishes = 0
   const about = (message: { topic: string; key: string | null; payload: string }, where: string): void => {
-    // The part of the id before the dot is the customer's own number of the order.
+    // Use only the idempotency key before the dot, because the rest of the order id is random.
     subject = `${where}/${message.topic}/${message.key?.split('.')[0]}/${/"kind":"([^"]*)"/.exec(message.payload)?.[1]}`
     draws = 0
   }
@@ -28,7 +28,7 @@ export function faultyTransport(
     partitions: broker.partitions,
     async publish(batch, options) {
       const results = await broker.publish(batch, options)
-      // By number, since a repeated publish must have another chance.
+      // Include a counter, or every retry of a failed publish would fail too.
       if (batch[0] !== undefined) about(batch[0], `publish ${publishes++}`)
       return results
     },

@@ -3,7 +3,7 @@ import type { AddressInfo } from 'node:net'
 
 export interface Request {
   readonly headers: IncomingMessage['headers']
-  /** The last segment of a path like `/menu/:dish`; empty where the route has none. */
+  /** The value of `:name` in a route such as `/menu/:name`. Empty if the route has no parameter. */
   readonly name: string
   readonly body: unknown
 }
@@ -13,10 +13,10 @@ export interface Response {
   readonly body: unknown
 }
 
-/** `'PUT /menu/:name'` → what answers it. An error that a handler throws becomes status 503, and the caller retries. */
+/** Maps routes such as `'PUT /menu/:name'` to functions. If a function throws, the response has status 503. */
 export type Routes = Readonly<Record<string, (request: Request) => Promise<Response>>>
 
-/** What reads the request and answers it by itself, as the middleware of a participant does. */
+/** A raw handler that reads the request and writes the response, such as a participant's middleware. */
 export type Handler = (
   incoming: IncomingMessage,
   outgoing: Pick<ServerResponse, 'writeHead' | 'end'>,
@@ -24,9 +24,9 @@ export type Handler = (
 export type Handlers = Readonly<Record<string, Handler>>
 
 export interface ServeOptions {
-  /** Decides, after the work is done, that the answer gets lost: the socket is destroyed. */
+  /** If this returns true, the server handles the request and then closes the socket without a response. */
   readonly losesAnswer: (request: Pick<Request, 'headers'>) => boolean
-  /** Taken before the routes. */
+  /** Raw handlers take precedence over routes. */
   readonly handlers?: Handlers
 }
 
@@ -60,7 +60,7 @@ export async function serve(
   return { port: (server.address() as AddressInfo).port, server }
 }
 
-/** Takes the answer and breaks the connection. */
+/** Returns a response object that closes the connection instead of sending the response. */
 function unheard(outgoing: ServerResponse): Parameters<Handler>[1] {
   return { writeHead: () => outgoing, end: () => outgoing.destroy() }
 }

@@ -3,7 +3,7 @@ import type { Queue } from './queue.ts'
 
 export interface KafkaAddress {
   readonly bootstrapBrokers: string[]
-  /** Keeps the topics and groups of one run apart from all others. */
+  /** A unique prefix for the topics and consumer groups of one run. */
   readonly prefix: string
 }
 

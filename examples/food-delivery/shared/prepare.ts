@@ -4,8 +4,8 @@ const WARN_EVERY_MS = 30_000
 const RETRY_MS = 50
 
 /**
- * Creates the tables when a service starts, and waits for a database that starts later. `migrate` can be repeated, also after
- * a COMMIT without a reply.
+ * Creates Holdfast's tables when a service starts, and retries until the database is available.
+ * `migrate` is idempotent, so a retry is safe even if the outcome of a COMMIT is unknown.
  */
 export async function prepareTables(store: Store, sets: readonly TableSet[]): Promise<void> {
   const { clock } = store

@@ -5,10 +5,10 @@ import type { ServiceName } from './domain.ts'
 import { prepareTables } from './prepare.ts'
 import { openStore } from './store.ts'
 
-/** The queue between the services: a database of its own, the same for both versions. */
+/** The message queue between the services. The naive and Holdfast versions use the same implementation. */
 export interface Queue {
   readonly broker: Broker
-  /** Messages that the service has not acknowledged. */
+  /** Counts the messages that the service has not acknowledged. */
   unread(service: ServiceName): Promise<number>
   close(): Promise<void>
 }

@@ -1,4 +1,4 @@
-/** A number in [0, 1) that follows from the words alone, so that both runs meet the same faults. FNV-1a, mixed. */
+/** Hashes the arguments to a number in [0, 1), so that faults are reproducible. Uses FNV-1a and a bit mixer. */
 export function chance(...words: readonly (string | number)[]): number {
   let hash = 0x811c9dc5
   for (const character of words.join('/')) hash = Math.imul(hash ^ character.charCodeAt(0), 0x01000193)

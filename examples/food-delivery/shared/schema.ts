@@ -1,9 +1,9 @@
 import type { ServiceName } from './domain.ts'
 
 /**
- * The tables of the four services, the same for both versions and for both databases (docs/reference/demo.md explains
- * the columns). `serial` stands for the database's own counter. There are deliberately no unique keys on orders beyond
- * the row's own: the first version of a system rarely has them, and the audit must be able to see what went wrong.
+ * The tables of the four services. docs/reference/demo.md explains the columns. `createTables` replaces
+ * `serial` with the database's auto-increment type. Order ids and idempotency keys deliberately lack extra
+ * unique constraints: early versions of real systems rarely have them, and the audit needs to see duplicates.
  */
 const TABLES: Readonly<Record<ServiceName, readonly string[]>> = {
   order: [

@@ -1,10 +1,10 @@
 import type { Handlers, Routes } from './http.ts'
 
-/** A service as its process runs it. */
+/** A running service of any version. */
 export interface Service {
   readonly routes: Routes
   readonly handlers?: Handlers
-  /** What it has to do still, beside the messages that wait for it. */
+  /** Counts the service's unfinished work, excluding messages that still wait in the queue. */
   inHand(): Promise<number>
   stop(): Promise<void>
 }

@@ -3,7 +3,7 @@ import { postgres } from 'holdfast/postgres'
 import { sqlite } from 'holdfast/sqlite'
 import { type DatabaseAddress, loadSqlite, openPgPool } from './database.ts'
 
-/** Opens a Holdfast store on one of the databases. `close` ends the connections too. */
+/** Opens a Holdfast store. `close` also closes the database connections. */
 export async function openStore(address: DatabaseAddress): Promise<{ store: Store; close(): Promise<void> }> {
   if (address.kind === 'postgres') {
     const pool = await openPgPool(address.url, 12)
@@ -17,7 +17,7 @@ export async function openStore(address: DatabaseAddress): Promise<{ store: Stor
     }
   }
   const open = await loadSqlite()
-  // A killed process loses nothing with `normal`; only a power failure could, and the demo makes none.
+  // With `normal`, commits survive a killed process. Only a power failure could lose them.
   const store = sqlite({ open: () => open(address.path), synchronous: 'normal' })
   return { store, close: () => store.close() }
 }

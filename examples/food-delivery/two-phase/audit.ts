@@ -1,18 +1,18 @@
-/** What the two databases say, read with SQL; shares no code with what wrote it. */
+/** Checks both databases with plain SQL, independently of the code that placed the orders. */
 import type { PgPool } from '../shared/database.ts'
 
 export interface Anomalies {
-  /** Orders with the money taken and no portions, or the portions and no money. */
+  /** Orders that have a payment but no reserved portions, or the reverse. */
   halfDone: number
-  /** Orders that the customer was told are placed and that one of the databases does not know. */
+  /** Orders that were confirmed to the customer but are missing from a database. */
   promisedAndGone: number
   /** Accounts whose balance is not the opening balance plus the ledger. */
   moneyCreatedOrLost: number
-  /** Dishes whose portions left are not the total less the tickets. */
+  /** Dishes whose stock is not the initial stock minus the reserved portions. */
   stockMiscounted: number
   /** Orders charged or cooked more than once. */
   twice: number
-  /** Prepared transactions that are left, with their locks. */
+  /** Transactions that are still prepared and hold locks. */
   leftPrepared: number
 }
 
@@ -35,11 +35,11 @@ export async function audit(
   const findings: Finding[] = []
   const add = (kind: keyof Anomalies, text: string): void => void findings.push({ kind, text })
 
-  for (const id of paidSet) if (!cookedSet.has(id)) add('halfDone', `${id}: paid, and no portions`)
-  for (const id of cookedSet) if (!paidSet.has(id)) add('halfDone', `${id}: portions, and not paid`)
+  for (const id of paidSet) if (!cookedSet.has(id)) add('halfDone', `${id}: paid but not reserved`)
+  for (const id of cookedSet) if (!paidSet.has(id)) add('halfDone', `${id}: reserved but not paid`)
   for (const id of placed) {
     if (!paidSet.has(id) || !cookedSet.has(id))
-      add('promisedAndGone', `${id}: the customer was told that it is placed`)
+      add('promisedAndGone', `${id}: confirmed to the customer but missing from a database`)
   }
   for (const [what, list] of [
     ['charged', paid],
@@ -65,7 +65,7 @@ export async function audit(
     add('stockMiscounted', `${row.id}: portions and tickets differ`)
   for (const pool of [payment, restaurant]) {
     const { rows } = await pool.query('select gid from pg_prepared_xacts where database = current_database()')
-    for (const row of rows as { gid: string }[]) add('leftPrepared', `${row.gid} is left prepared`)
+    for (const row of rows as { gid: string }[]) add('leftPrepared', `${row.gid} is still prepared`)
   }
   const count = (kind: keyof Anomalies): number => findings.filter((f) => f.kind === kind).length
   return {

@@ -1,4 +1,4 @@
-/** A coordinator process: takes orders from its parent, several at a time, and answers what became of each. */
+/** A coordinator process. It places the orders from the supervisor concurrently and reports their outcomes. */
 import { postgres } from 'holdfast/postgres'
 import { armFailpointsFromEnv } from 'holdfast/testing'
 import { createTwoPhase } from 'holdfast/two-phase'
@@ -18,7 +18,7 @@ export interface CoordinatorConfig {
   readonly mode: Mode
   readonly paymentUrl: string
   readonly restaurantUrl: string
-  /** Where this life ends: `two-phase.prepared=kill@3`; empty for nowhere. */
+  /** The failpoint at which the process crashes, such as `two-phase.prepared=kill@3`. May be empty. */
   readonly failpoints: string
 }
 

@@ -16,18 +16,18 @@ export interface Answered {
   readonly placed: string[]
   refused: number
   failed: number
-  /** In hand of a coordinator when it was killed: the customer never hears. */
+  /** Orders whose coordinator was killed before it responded. */
   unanswered: number
   kills: number
 }
 
-/** A few coordinator processes that share a list of orders; one that is killed is started again. */
+/** Distributes orders among coordinator processes, and restarts killed coordinators. */
 export class Coordinators {
   readonly answered: Answered = { placed: [], refused: 0, failed: 0, unanswered: 0, kills: 0 }
   readonly #config: (index: number, life: number) => CoordinatorConfig
   readonly #orders: Order[]
   readonly #running = new Map<number, Coordinator>()
-  /** All have been ready once: none has taken the orders away before another one was there. */
+  /** Set once all coordinators are ready. Orders wait until then, or the first coordinator could take them all. */
   #begun = false
   readonly #done: Promise<void>
   #finish!: () => void
@@ -48,12 +48,12 @@ export class Coordinators {
     for (let index = 0; index < count; index++) this.#start(index, 1)
   }
 
-  /** Fulfils when every order was answered or its coordinator was killed. */
+  /** Resolves when every order has received a response or was interrupted by a kill. */
   get done(): Promise<void> {
     return this.#done
   }
 
-  /** SIGKILL to the one with this number, if it has something in hand and this life of it is not to be spared. */
+  /** Kills coordinator `index` if it has orders in flight, unless `isSpared` returns true. */
   kill(index: number, isSpared: (index: number, life: number) => boolean): void {
     const running = this.#running.get(index)
     if (running === undefined || isSpared(index, running.life)) return

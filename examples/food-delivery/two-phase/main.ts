@@ -1,11 +1,12 @@
-/** `npm start -- --flow two-phase`: money and stock across two databases, the coordinators killed at random. */
+/** `npm start -- --flow two-phase`: orders update two databases while their coordinators are killed. */
 import { randomBytes } from 'node:crypto'
 import { migrate } from 'holdfast'
 import { postgres } from 'holdfast/postgres'
 import { twoPhaseTables } from 'holdfast/two-phase'
 import { startEmbeddedPostgres } from '../../bank/embedded-postgres.ts'
 import type { Io } from '../main.ts'
-import { paint } from '../report/table.ts'
+import { flowReport } from '../report/flow-report.ts'
+import { totalAnomalies } from '../report/rows.ts'
 import { openPgPool, type PgPool } from '../shared/database.ts'
 import { chance } from '../shared/random.ts'
 import { type Anomalies, audit, type Finding } from './audit.ts'
@@ -16,10 +17,10 @@ import type { Mode } from './place-order.ts'
 
 const COORDINATORS = 2
 const KILL_EVERY_MS = { none: undefined, default: 700, heavy: 350 } as const
-/** Longer than recovery takes, by far. */
+/** Much longer than recovery normally takes. */
 const SETTLE_MS = 20_000
 
-/** The places at which a life may end by itself, besides the kills at random; the first is one that every order passes. */
+/** The failpoints at which a coordinator may crash. Every successful order passes the first in each list. */
 const PLACES: Readonly<Record<Mode, readonly string[]>> = {
   naive: ['demo.between', 'demo.giving-back'],
   holdfast: [
@@ -38,11 +39,11 @@ const PLACES: Readonly<Record<Mode, readonly string[]>> = {
 
 const ROWS: readonly (readonly [keyof Anomalies, string])[] = [
   ['halfDone', 'orders half done'],
-  ['promisedAndGone', 'promised to the customer and gone'],
+  ['promisedAndGone', 'orders confirmed but missing'],
   ['moneyCreatedOrLost', 'money created or lost'],
   ['stockMiscounted', 'stock miscounted'],
   ['twice', 'charged or cooked twice'],
-  ['leftPrepared', 'left prepared'],
+  ['leftPrepared', 'transactions still prepared'],
 ]
 
 interface Result extends Answered {
@@ -68,19 +69,16 @@ export async function main(argv: readonly string[], io: Io, signal: AbortSignal)
   try {
     if (!json)
       io.out(
-        `${orders} orders, two coordinators, two PostgreSQL databases; faults: ${faults}; seed ${seed}\n`,
+        `Placing ${orders} orders with two coordinators and two PostgreSQL databases (faults: ${faults}, seed: ${seed}).\n`,
       )
-    const modes: Mode[] = [
-      ...(only === 'holdfast' ? [] : (['naive'] as const)),
-      ...(only === 'naive'
-        ? []
-        : [without === undefined ? ('holdfast' as const) : ('without-decision' as const)]),
-    ]
+    const modes: Mode[] = []
+    if (only !== 'holdfast') modes.push('naive')
+    if (only !== 'naive') modes.push(without === undefined ? 'holdfast' : 'without-decision')
     const results: Result[] = []
     for (const mode of modes) results.push(await run(mode, server.url, options, signal))
     const ok = judge(results, faults !== 'none')
     if (json) io.out(`${JSON.stringify({ flow: 'two-phase', runs: results.map(toJson), ok })}\n`)
-    else io.out(report(results, ok, io.colour))
+    else io.out(flowReport(results, { anomalies: ROWS, figures: FIGURES, ok, colour: io.colour }))
     return ok ? 0 : 1
   } finally {
     await server.stop()
@@ -137,14 +135,14 @@ async function run(
   }
 }
 
-/** The one life of every run that ends at a place for certain, so that a short run is not over before anything happened. */
+/** The first process of the first coordinator always crashes at a failpoint, so that even short runs have a crash. */
 const isSure = (index: number, life: number): boolean => index === 0 && life === 1
 
 const ORDERS_BEFORE_MAX = 40
 
 /**
- * Most lives end at a place between two effects, after some orders; which, follows from the seed. The sure one ends at the
- * first of the places, which every order passes, after few enough that its coordinator has them however short the run is.
+ * Chooses from the seed at which failpoint a process crashes, and after how many hits. About 20 % of the
+ * processes have no failpoint. The forced crash uses the first failpoint and few hits, so that it always occurs.
  */
 function placeToDie(about: {
   mode: Mode
@@ -203,7 +201,7 @@ async function fill({ pool }: Database, statements: readonly string[]): Promise<
   await pool.query(statements.join(';\n'))
 }
 
-/** Until recovery has settled what was left behind, or the time is over; the audit then says so. */
+/** Waits up to `SETTLE_MS` for recovery to resolve all prepared transactions. The audit reports any that remain. */
 async function settled(pools: readonly PgPool[]): Promise<void> {
   const untilMs = performance.now() + SETTLE_MS
   for (;;) {
@@ -220,14 +218,12 @@ async function settled(pools: readonly PgPool[]): Promise<void> {
   }
 }
 
-function total(anomalies: Anomalies): number {
-  return Object.values(anomalies).reduce((a, b) => a + b, 0)
-}
-
-/** Holdfast must be without a flaw; under faults, the naive run must show that there was something to prevent. */
+/** The Holdfast run must be free of anomalies. In a comparison with faults, the naive run must have some. */
 function judge(results: readonly Result[], faults: boolean): boolean {
   return results.every(({ mode, anomalies }) =>
-    mode === 'naive' ? !faults || results.length === 1 || total(anomalies) > 0 : total(anomalies) === 0,
+    mode === 'naive'
+      ? !faults || results.length === 1 || totalAnomalies(anomalies) > 0
+      : totalAnomalies(anomalies) === 0,
   )
 }
 
@@ -235,48 +231,12 @@ function toJson({ placed, findings, ...result }: Result): object {
   return { ...result, placed: placed.length, findings: findings.slice(0, 20) }
 }
 
-function report(results: readonly Result[], ok: boolean, colour: boolean): string {
-  const { bad, good, dim, strong } = paint(colour)
-  const line = (name: string, cells: readonly string[]): string =>
-    `  ${name.padEnd(36)}${cells.map((cell) => cell.padStart(18)).join('')}\n`
-  let text = `\n${strong(
-    line(
-      '',
-      results.map((r) => r.mode.replaceAll('-', ' ')),
-    ),
-  )}`
-  for (const [kind, words] of ROWS) {
-    const cells = results.map(({ anomalies }) => anomalies[kind])
-    text += `  ${words.padEnd(36)}${cells.map((n) => (n > 0 ? bad : good)(String(n).padStart(18))).join('')}\n`
-  }
-  text += '\n'
-  const figures: readonly (readonly [string, (r: Result) => number | string])[] = [
-    ['orders placed', (r) => r.placed.length],
-    ['orders refused', (r) => r.refused],
-    ['orders that failed', (r) => r.failed],
-    ['orders whose coordinator was killed', (r) => r.unanswered],
-    ['orders in both databases', (r) => r.both],
-    ['coordinators killed', (r) => r.kills],
-    ['orders per second', (r) => r.ordersPerSecond.toFixed(0)],
-  ]
-  for (const [name, figure] of figures)
-    text += dim(
-      line(
-        name,
-        results.map((r) => `${figure(r)}`),
-      ),
-    )
-  for (const { mode, findings } of results.filter((r) => r.findings.length > 0)) {
-    text += `\n  ${mode.replaceAll('-', ' ')}: for example\n${dim(
-      findings
-        .slice(0, 8)
-        .map((f) => `    ${f.text}\n`)
-        .join(''),
-    )}`
-  }
-  const words = results.map(
-    ({ mode, anomalies }) =>
-      `${mode.replaceAll('-', ' ')}: ${total(anomalies) === 0 ? 'no anomaly' : `${total(anomalies)} anomalies`}.`,
-  )
-  return `${text}\n  ${(ok ? good : bad)(words.join(' '))}\n`
-}
+const FIGURES: readonly (readonly [string, (result: Result) => number | string])[] = [
+  ['orders placed', (r) => r.placed.length],
+  ['orders refused', (r) => r.refused],
+  ['orders failed', (r) => r.failed],
+  ['orders interrupted by a kill', (r) => r.unanswered],
+  ['orders in both databases', (r) => r.both],
+  ['coordinators killed', (r) => r.kills],
+  ['orders per second', (r) => r.ordersPerSecond.toFixed(0)],
+]

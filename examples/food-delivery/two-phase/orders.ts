@@ -1,4 +1,4 @@
-/** What is ordered, as it follows from the seed, and the tables that it changes. */
+/** The workload and the tables of the two-phase flow. */
 import { chance } from '../shared/random.ts'
 
 export interface Order {
@@ -14,7 +14,7 @@ const DISHES = 12
 const OPENING_CENTS = 60_000
 const PRICE_CENTS = 900
 
-/** Accounts hold less than their orders cost, and kitchens less than is asked for, so that some orders are refused. */
+/** Returns the initial stock of each dish. Popular dishes sell out, so that some orders are refused. */
 export function portionsOf(orders: number): number {
   return Math.ceil((orders * 1.7) / DISHES)
 }

@@ -1,4 +1,4 @@
-/** One order, over both databases: the same two changes, committed in three ways. */
+/** Three ways to commit an order's changes to the payment and restaurant databases. */
 import { randomUUID } from 'node:crypto'
 import { type OwnTransaction, type Store, sql } from 'holdfast'
 import { failpoint } from 'holdfast/testing'
@@ -12,7 +12,7 @@ export interface Databases {
   readonly restaurant: Store
 }
 
-/** The business says no; nothing of the order is to stay. */
+/** A business rule rejects the order, so all of its changes must be undone. */
 export class Refused extends Error {}
 
 async function charge(tx: OwnTransaction, { id, account, totalCents }: Order): Promise<void> {
@@ -33,7 +33,7 @@ async function reserve(tx: OwnTransaction, { id, dish, quantity }: Order): Promi
   await tx.execute(sql`insert into ticket (order_id, dish, quantity) values (${id}, ${dish}, ${quantity})`)
 }
 
-/** Money and portions, or neither. */
+/** Commits the charge and the reservation atomically. */
 export async function placeWithHoldfast(
   { payment, restaurant }: Databases,
   twoPhase: TwoPhase,
@@ -45,7 +45,7 @@ export async function placeWithHoldfast(
   })
 }
 
-/** As it is first written: one commit after the other, and the first is given back when the second is refused. */
+/** Commits the charge, then the reservation. Refunds the charge if the reservation is refused. */
 export async function placeNaively({ payment, restaurant }: Databases, order: Order): Promise<void> {
   await payment.transaction((tx) => charge(tx, order))
   await failpoint('demo.between')
@@ -65,7 +65,7 @@ export async function placeNaively({ payment, restaurant }: Databases, order: Or
   }
 }
 
-/** Both prepare, both commit, and nowhere is written what was decided. */
+/** Prepares and commits both transactions, but does not record the commit decision. */
 export async function placeWithoutDecision({ payment, restaurant }: Databases, order: Order): Promise<void> {
   const id = randomUUID()
   const shares = [await prepared(payment).prepare(`demo:${id}:payment`, (tx) => charge(tx, order))]
@@ -81,7 +81,7 @@ export async function placeWithoutDecision({ payment, restaurant }: Databases, o
   }
 }
 
-/** What its recovery can do: it does not know what was decided, so it takes back what is left. */
+/** Rolls back all abandoned transactions, because recovery cannot know which of them should commit. */
 export async function recoverWithoutDecision({ payment, restaurant }: Databases): Promise<void> {
   for (const store of [payment, restaurant]) {
     for (const { gid, ageMs } of await prepared(store).list('demo:')) {
@@ -91,6 +91,6 @@ export async function recoverWithoutDecision({ payment, restaurant }: Databases)
 }
 
 function prepared(store: Store) {
-  if (store.prepared === undefined) throw new Error('the store has no prepared transactions')
+  if (store.prepared === undefined) throw new Error('the store does not support prepared transactions')
   return store.prepared
 }
