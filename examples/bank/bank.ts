@@ -1,4 +1,4 @@
-/** One account in a real database: through Holdfast's store, and through the bare driver as it is used without. */
+/** Access to one account in a real database, both through a Holdfast store and through the plain driver. */
 import { type PgPoolLike, postgres } from 'holdfast/postgres'
 import { type SqliteDatabaseLike, sqlite } from 'holdfast/sqlite'
 import type { Store } from 'holdfast/store'
@@ -9,7 +9,7 @@ export type Address =
 
 export const TABLE = 'holdfast_example_account'
 
-/** The account as plain SQL sees it, one connection per client. */
+/** Access to the account without Holdfast. Each client has its own connection. */
 export interface RawAccount {
   read(): Promise<number>
   /** `select … for update`, which SQLite does not have. */
@@ -31,7 +31,7 @@ export async function openBank(address: Address, clients: number): Promise<Bank>
   return address.kind === 'sqlite' ? openSqlite(address.path) : openPostgres(address.url, clients)
 }
 
-/** Makes the account, or empties it. */
+/** Creates the account, or resets its balance to 0. */
 export async function createAccount({ store }: Bank): Promise<void> {
   await store.execute(
     `create table if not exists ${TABLE} (id integer primary key, balance integer not null, version bigint not null)`,
@@ -60,7 +60,7 @@ async function openSqlite(path: string): Promise<Bank> {
     async connect() {
       const db = open(path)
       handles.push(db)
-      // The driver's own waiting, as most people set it. A transaction cannot use it, see `begin`.
+      // Most applications set a busy timeout. `begin` disables it for the duration of a transaction.
       const patient = (): void => void db.exec('pragma busy_timeout = 5000')
       patient()
       db.exec('pragma synchronous = full')
@@ -71,12 +71,12 @@ async function openSqlite(path: string): Promise<Bank> {
           db.prepare(`select balance from ${TABLE} where id = 1 for update`)
           throw new Error('unreachable: SQLite has no FOR UPDATE')
         },
-        // Not prepared: a prepared statement of libsql that was refused as busy keeps its old snapshot open, and every
-        // later read of the connection then sees yesterday's balance.
+        // Not a prepared statement: after SQLITE_BUSY, libsql keeps a prepared statement's snapshot open,
+        // so all later reads on the connection would return a stale balance.
         write: async (balance) =>
           void db.exec(`update ${TABLE} set balance = ${Math.trunc(balance)} where id = 1`),
         begin: async () => {
-          // Waiting would freeze this process, and with it the other client that is being waited for.
+          // A busy wait would block the event loop, and therefore also the client that holds the lock.
           db.exec('pragma busy_timeout = 0')
           db.exec('begin')
         },
@@ -128,10 +128,10 @@ async function openPostgres(url: string, clients: number): Promise<Bank> {
   }
 }
 
-/** The SQLite of Node 22.13 and later, else libsql. One process uses one library only. */
+/** Loads `node:sqlite` (Node 22.13 and later), or `libsql` as a fallback. A process must not mix the two. */
 async function loadSqlite(): Promise<(path: string) => SqliteDatabaseLike> {
   const { emitWarning } = process
-  process.emitWarning = () => {} // "SQLite is an experimental feature"
+  process.emitWarning = () => {} // hides the warning that node:sqlite is experimental
   const builtin = process.getBuiltinModule?.('node:sqlite' as never) as
     | { readonly DatabaseSync: new (path: string) => SqliteDatabaseLike }
     | undefined

@@ -1,7 +1,7 @@
 import type { Run } from './run-ways.ts'
 import type { Way } from './ways.ts'
 
-/** One table for the runs of one store with one number of processes. */
+/** Formats a table for runs that share a store and a process count. */
 export function printRuns(runs: readonly Run[], ways: readonly Way[]): string {
   const [first] = runs
   if (first === undefined) return ''
@@ -29,7 +29,7 @@ export function printRuns(runs: readonly Run[], ways: readonly Way[]): string {
 }
 
 function remark({ keeps, lost, refusal }: Run): string {
-  if (lost > 0) return keeps ? 'MUST NOT HAPPEN' : 'loses'
+  if (lost > 0) return keeps ? 'UNEXPECTED LOSS' : 'unsafe'
   if (refusal === undefined) return ''
   return `refused: ${refusal.length > 56 ? `${refusal.slice(0, 55)}…` : refusal}`
 }

@@ -9,15 +9,15 @@ export interface Run {
   readonly way: string
   readonly clients: number
   readonly deposits: number
-  /** Deposits that the customer was told are done. */
+  /** Deposits that were reported to the client as successful. */
   readonly confirmed: number
-  /** Deposits that ended with an error: the customer knows, and nothing is lost. */
+  /** Deposits that failed with an error. They do not count as lost, because the client knows of the failure. */
   readonly refused: number
   readonly balance: number
   /** Confirmed deposits that are not in the account. */
   readonly lost: number
   readonly perSecond: number
-  /** No deposit may be lost this way. */
+  /** True if this way is expected to keep every confirmed deposit. */
   readonly keeps: boolean
   readonly refusal?: string
 }
@@ -30,7 +30,7 @@ export interface Plan {
   readonly deposits: number
 }
 
-/** Tries each way on an account that begins empty, with all processes starting together. */
+/** Runs each way on an empty account. All processes start depositing at the same time. */
 export async function runWays(plan: Plan): Promise<Run[]> {
   const { address, ways, processes, clients, deposits } = plan
   const bank = await openBank(address, 1)
@@ -94,7 +94,7 @@ function startWorker(setup: WorkerSetup): WorkerHandle {
         resolve(message)
       }
       child.on('message', listen)
-      void exited.then((code) => reject(new Error(`a process of the exercise ended with ${code}`)))
+      void exited.then((code) => reject(new Error(`a worker process exited with status ${code}`)))
     })
   return {
     next,
@@ -110,7 +110,7 @@ function startWorker(setup: WorkerSetup): WorkerHandle {
   }
 }
 
-/** `total` in `parts` whole parts that differ by one at most. */
+/** Splits `total` as evenly as possible into `parts` integers, and returns part `i`. */
 function share(total: number, parts: number, i: number): number {
   return Math.floor(total / parts) + (i < total % parts ? 1 : 0)
 }

@@ -1,7 +1,4 @@
-/**
- * Ways to add one to an account. Each is what one request does; sixteen clients do it at once.
- * They differ in nothing but what keeps two requests apart.
- */
+/** Nine ways to add 1 to a balance. They differ only in how they isolate concurrent requests. */
 import { sql } from 'holdfast'
 import { mergeVersioned } from 'holdfast/version'
 import { type Bank, type RawAccount, TABLE } from './bank.ts'
@@ -9,26 +6,26 @@ import { type Bank, type RawAccount, TABLE } from './bank.ts'
 export interface Client {
   readonly bank: Bank
   readonly raw: RawAccount
-  /** Runs one at a time within this process. */
+  /** Runs `work` under a mutex that is local to this process. */
   readonly mutex: <T>(work: () => Promise<T>) => Promise<T>
 }
 
 export interface Way {
   readonly name: string
   readonly title: string
-  /** Whether no confirmed deposit may be lost, given the store and the number of processes. */
+  /** Returns true if this way must keep every confirmed deposit with this store and process count. */
   keeps(kind: Bank['kind'], processes: number): boolean
-  /** One deposit. Fulfilled: confirmed to the customer. Rejected: refused, the customer knows. */
+  /** Makes one deposit. It counts as confirmed if the promise resolves, and as refused if it rejects. */
   deposit(client: Client): Promise<void>
 }
 
 const always = (): boolean => true
 const never = (): boolean => false
 const account = sql.ident(TABLE)
-/** Retried until it works; the bounds are far above what sixteen clients need. */
+/** These limits are far higher than sixteen clients need, so every transaction eventually succeeds. */
 const PATIENT = { retries: 1000, timeoutMs: 60_000 }
 
-/** Where a real service asks something else: a limit, a rate, another service. */
+/** Yields to the event loop, as a real service would when it checks a limit or calls another service. */
 async function newBalance(balance: number): Promise<number> {
   await new Promise((resolve) => setImmediate(resolve))
   return balance + 1
@@ -46,7 +43,7 @@ export const ways: readonly Way[] = [
   {
     name: 'begin-commit',
     title: 'the same between BEGIN and COMMIT',
-    // SQLite refuses the second writer of a snapshot. PostgreSQL, at its default isolation, lets it overwrite.
+    // SQLite rejects a write from a stale snapshot. PostgreSQL allows it at its default isolation level.
     keeps: (kind) => kind === 'sqlite',
     async deposit({ raw }) {
       await raw.begin()
@@ -61,7 +58,7 @@ export const ways: readonly Way[] = [
   },
   {
     name: 'mutex',
-    title: 'mutex of the process',
+    title: 'in-process mutex',
     keeps: (_, processes) => processes === 1,
     async deposit({ raw, mutex }) {
       await mutex(async () => raw.write(await newBalance(await raw.read())))
@@ -122,7 +119,7 @@ export const ways: readonly Way[] = [
   {
     name: 'for-update-raw',
     title: 'FOR UPDATE outside a transaction, SQL',
-    // The lock ends with the statement that took it. SQLite does not know the words.
+    // PostgreSQL releases the lock when the statement ends. SQLite rejects FOR UPDATE as a syntax error.
     keeps: (kind) => kind === 'sqlite',
     async deposit({ raw }) {
       await raw.write(await newBalance(await raw.readForUpdate()))
@@ -133,7 +130,7 @@ export const ways: readonly Way[] = [
     title: 'FOR UPDATE outside a transaction, Holdfast',
     keeps: always,
     async deposit({ bank, raw }) {
-      await bank.store.lockRows(TABLE, { id: 1 }) // refused: no transaction is open
+      await bank.store.lockRows(TABLE, { id: 1 }) // throws, because no transaction is open
       await raw.write(await newBalance(await raw.read()))
     },
   },

@@ -1,4 +1,4 @@
-/** One process of the exercise: opens its clients once, then deposits in one way after the other when told to. */
+/** A worker process. It connects its clients once, then runs each job that the parent sends. */
 import { type Address, openBank } from './bank.ts'
 import { type Client, ways } from './ways.ts'
 
@@ -9,7 +9,7 @@ export interface WorkerSetup {
 
 export interface Job {
   readonly way: string
-  /** Of all clients of this process together. */
+  /** The total for all clients of this process. */
   readonly deposits: number
 }
 
@@ -19,7 +19,7 @@ export type WorkerMessage =
       readonly kind: 'done'
       readonly confirmed: number
       readonly refused: number
-      /** The first reason, for example. */
+      /** The error message of the first refused deposit. */
       readonly refusal?: string
     }
 
@@ -34,7 +34,7 @@ send({ kind: 'ready' })
 
 async function run(job: Job): Promise<WorkerMessage> {
   const way = ways.find((w) => w.name === job.way)
-  if (way === undefined) throw new Error(`no way ${job.way}`)
+  if (way === undefined) throw new Error(`unknown way "${job.way}"`)
   let left = job.deposits
   let confirmed = 0
   let refused = 0

@@ -1,4 +1,4 @@
-/** An HTTP handler whose PUT never overwrites what its caller has not seen. Plain node:http; any framework will do. */
+/** Prevents lost updates over HTTP with ETag and If-Match. Uses node:http, but the approach fits any framework. */
 import { createServer, type IncomingMessage, type Server, type ServerResponse } from 'node:http'
 import type { Store } from 'holdfast'
 import { fulfilsIfMatch, parseIfMatch, readVersioned, toEtag, updateVersioned } from 'holdfast/version'
@@ -12,7 +12,7 @@ interface Dish {
 export const SCHEMA =
   'create table dish (id varchar(40) primary key, name varchar(200) not null, price integer not null, version bigint not null default 1)'
 
-/** `GET /dishes/ID` gives the dish with its ETag; `PUT /dishes/ID` needs that ETag in `If-Match`. */
+/** `GET /dishes/ID` returns the dish with its ETag. `PUT /dishes/ID` requires that ETag in `If-Match`. */
 export function dishServer(store: Store): Server {
   return createServer((request, response) => {
     answer(store, request, response).catch((error: { code?: string }) => {
@@ -41,7 +41,7 @@ async function answer(store: Store, request: IncomingMessage, response: ServerRe
   const version = await store.transaction(async (tx) => {
     const current = await readVersioned<Dish>(tx, 'dish', key)
     if (current === undefined || !fulfilsIfMatch(condition, current.version)) return undefined
-    // Another PUT may land between the read and this update, which then finds another version: 412 as well.
+    // If another PUT has committed since the read, this throws VERSION_CONFLICT, which also becomes status 412.
     return updateVersioned(tx, 'dish', key, current.version, { name, price })
   })
   if (version === undefined) return send(response, 412, { error: 'PRECONDITION_FAILED' })
@@ -52,15 +52,16 @@ async function readDish(request: IncomingMessage): Promise<Pick<Dish, 'name' | '
   let text = ''
   for await (const piece of request.setEncoding('utf8')) {
     text += piece
-    if (text.length > 10_000) throw Object.assign(new Error('too long'), { code: 'PAYLOAD_INVALID' })
+    if (text.length > 10_000)
+      throw Object.assign(new Error('the request body is too long'), { code: 'PAYLOAD_INVALID' })
   }
   try {
     const { name, price } = JSON.parse(text) as Partial<Dish>
     if (typeof name === 'string' && Number.isInteger(price)) return { name, price: price as number }
   } catch {
-    // Not JSON at all: the same answer.
+    // Invalid JSON causes the same error as invalid fields.
   }
-  throw Object.assign(new Error('not a dish'), { code: 'PAYLOAD_INVALID' })
+  throw Object.assign(new Error('the request body is not a valid dish'), { code: 'PAYLOAD_INVALID' })
 }
 
 function send(response: ServerResponse, status: number, body: object, etag?: string): void {

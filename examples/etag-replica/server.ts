@@ -1,4 +1,4 @@
-/** Carts in several stores over HTTP: nobody overwrites what he has not seen, whichever replica he talks to. */
+/** Serves replicated carts over HTTP. At every replica, a client can overwrite only versions that it has read. */
 
 import type { Store } from 'holdfast'
 import { answerPeerRequest, answerRecord, collection, createReplica } from 'holdfast/replica'
@@ -12,7 +12,7 @@ export function cartReplica(store: Store, id: string, members: readonly string[]
   return createReplica(store, { id, members, collections: COLLECTIONS })
 }
 
-/** `/carts/KEY` for clients; `/replica` for the other members, who know the secret. */
+/** Serves `/carts/KEY` to clients, and `/replica` to the other replicas, which authenticate with `secret`. */
 export function cartServer(store: Store, replica: ReturnType<typeof cartReplica>, secret: string): Hono {
   const app = new Hono()
   app.all('/carts/:key', async ({ req }) => {

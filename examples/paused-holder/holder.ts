@@ -1,4 +1,7 @@
-/** One process: takes the lock, and writes when it is told to. `argv`: database, name, guarded or not. */
+/**
+ * Acquires the lock, then writes once for each line on standard input.
+ * Arguments: the database path, the holder's name, and `guarded` or `unguarded`.
+ */
 import { createInterface } from 'node:readline'
 import { sql } from 'holdfast'
 import { fence } from 'holdfast/fence'
@@ -14,7 +17,7 @@ const lock = await locks.acquire('report', { ttlMs: 1_000 })
 say({ did: 'acquired', token: `${lock.token}` })
 
 for await (const _told of createInterface({ input: process.stdin })) {
-  // A program that looked at lock.isHeld() a moment ago, and was paused right after, is where this one is now.
+  // Checking lock.isHeld() here would not be enough, because the process could be paused right after the check.
   try {
     await store.transaction(async (tx) => {
       if (guarded === 'guarded') await fence(tx, lock)

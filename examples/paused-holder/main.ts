@@ -1,6 +1,7 @@
 /**
- * A process takes a lock and is paused (SIGSTOP) for longer than its lease; another one takes the lock and writes; the first
- * one wakes up and writes as well. Once without the guard, once with it. Ends with 1 when the guard let it through.
+ * Shows why a lock needs fencing. Alice acquires a lock and is paused (SIGSTOP) until her lease expires.
+ * Bob acquires the lock and writes. Alice then resumes and writes too. The scenario runs without and with
+ * `fence`. The exit status is 0 if Alice's stale write succeeds only in the run without `fence`.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { existsSync, mkdtempSync, rmSync } from 'node:fs'
@@ -80,7 +81,7 @@ function start(name: string, path: string, way: string) {
     news()
   })
   const ended = new Promise<never>((_, reject) => {
-    child.once('exit', (code) => reject(new Error(`${name} ended with ${code}`)))
+    child.once('exit', (code) => reject(new Error(`${name} exited with status ${code}`)))
   })
   ended.catch(() => {})
   return {

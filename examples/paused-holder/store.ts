@@ -2,9 +2,9 @@ import { createRequire } from 'node:module'
 import type { Store } from 'holdfast'
 import { type SqliteDatabaseLike, sqlite } from 'holdfast/sqlite'
 
-/** The SQLite that comes with Node where there is one, else `libsql`. */
+/** Opens a store with `node:sqlite` if it is available, and with `libsql` otherwise. */
 export function openStore(path: string): Store {
-  process.emitWarning = () => {} // node:sqlite announces that it is experimental
+  process.emitWarning = () => {} // hides the warning that node:sqlite is experimental
   const builtin = process.getBuiltinModule?.('node:sqlite' as never) as
     | { DatabaseSync: new (path: string) => SqliteDatabaseLike }
     | undefined

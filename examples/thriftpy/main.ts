@@ -25,7 +25,7 @@ for (const name of SIGNALS)
   process.on(name, () => {
     isInterrupted = true
   })
-// The demo does not kill PostgreSQL, and deletes its files at the end.
+// fsync is unnecessary: the demo never kills PostgreSQL, and deletes the databases at the end.
 const server = await startEmbeddedPostgres({ fsync: 'off' })
 try {
   const url = new URL('/', server.url).href

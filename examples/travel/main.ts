@@ -1,7 +1,7 @@
 /**
- * The textbook saga: a trip is a flight, a hotel and a car, booked with three services that each have a database of
- * their own. All three are booked, or none is. Run with `npm run example:travel`; it starts a worker as a process of its
- * own, kills it in the middle of a trip, starts another, and shows what the three databases hold at the end.
+ * The textbook saga: a trip needs a flight, a hotel and a car from three services with separate databases.
+ * Either all three are booked, or none is. `npm run example:travel` starts a worker process, kills it during
+ * a booking, starts a second worker, and prints the final bookings.
  */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { mkdtempSync, rmSync } from 'node:fs'
@@ -34,7 +34,7 @@ const handles = await Promise.all(
 )
 const first = worker('hotel')
 await new Promise((resolve) => first.once('exit', resolve))
-console.log('the worker was killed right after a hotel was booked; another one takes over')
+console.log('the worker was killed right after it booked a hotel; a second worker takes over')
 const second = worker()
 for (const handle of handles) {
   const outcome = await handle.result().then(
@@ -55,7 +55,7 @@ await stores.close()
 rmSync(folder, { recursive: true, force: true })
 console.log(
   wrong === 0
-    ? 'every trip is whole, or nothing of it is left'
-    : `${wrong} trips are neither whole nor given back`,
+    ? 'every trip is either fully booked or fully cancelled'
+    : `${wrong} trips are only partly booked`,
 )
 process.exit(wrong === 0 ? 0 : 1)

@@ -4,7 +4,7 @@ import { sqlite } from 'holdfast/sqlite'
 import { allTables, migrate } from 'holdfast/tables'
 import Database from 'libsql'
 
-/** The database of the trips, whose journal it keeps, and those of the three services. */
+/** `trips` holds the saga journal. The other stores belong to the three booking services. */
 export interface TravelStores {
   readonly trips: Store
   readonly flights: Store
@@ -37,7 +37,7 @@ export async function openStores(folder: string): Promise<TravelStores> {
   }
 }
 
-/** What is booked for a trip, asked of the three services themselves. */
+/** Reads the bookings of a trip directly from the databases of the three services. */
 export async function bookingsOf({ flights, hotels, cars }: TravelStores, trip: string): Promise<string[]> {
   const found: string[] = []
   for (const store of [flights, hotels, cars]) {

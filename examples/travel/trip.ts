@@ -12,7 +12,7 @@ export interface Booked {
   readonly car: string
 }
 
-/** Books with one service: a transaction there, with its reversal. Each happens once, however often it is tried. */
+/** Books with one service. The booking and its compensation each commit at most once, even after retries. */
 function book(s: SagaContext, name: string, store: Store, what: string): Promise<string> {
   return s.transaction(
     name,
@@ -27,7 +27,7 @@ function book(s: SagaContext, name: string, store: Store, what: string): Promise
   )
 }
 
-/** A flight, then the hotel and the car at the same time; all of them, or none. */
+/** Books a flight, then a hotel and a car concurrently. If a booking fails, the others are cancelled. */
 export function bookTrip(
   { flights, hotels, cars }: TravelStores,
   onHotel = (): void => {},

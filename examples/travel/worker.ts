@@ -1,4 +1,4 @@
-/** A process that runs trips until it is stopped; with `hotel` as its second argument, it dies after the first room. */
+/** Runs sagas until SIGTERM. If the second argument is `hotel`, the process crashes after booking a hotel. */
 import { sagaRunner } from 'holdfast/saga'
 import { openStores } from './stores.ts'
 import { bookTrip } from './trip.ts'

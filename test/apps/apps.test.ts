@@ -1,4 +1,4 @@
-/** The life of each example application, from its first start to its stop. The tests of one application run in order. */
+/** Tests each example application from its first start to its shutdown. Its tests share state and run in order. */
 import { listLeases } from 'holdfast/lease'
 import { postgres } from 'holdfast/postgres'
 import { afterAll, afterEach, beforeAll, describe, expect, it } from 'vitest'
@@ -57,7 +57,7 @@ describe.concurrent.each(APPS)('%s', (app) => {
     )
   }
 
-  it.sequential('waits for its migration, which can run again', async () => {
+  it.sequential('waits for the migration, which is idempotent', async () => {
     expect([await service.status('/live'), await service.status('/started')]).toEqual([200, 503])
     await npm(folderOf(app), ['run', 'migrate'], env)
     await npm(folderOf(app), ['run', 'migrate'], env)

@@ -1,4 +1,4 @@
-/** The bank exercise says which ways lose deposits. Run as its users run it, with fewer deposits. */
+/** Runs the bank example from the command line, with fewer deposits than the default. */
 import { spawnSync } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { describe, expect, inject, it } from 'vitest'
@@ -12,7 +12,7 @@ interface Output {
   readonly ok: boolean
 }
 
-/** Enough that two processes still overlap when one of them starts late. */
+/** Deposits by process count. Two processes need more, so that they overlap even if one starts late. */
 const DEPOSITS: Readonly<Record<number, number>> = { 1: 96, 2: 240 }
 
 async function bank(...args: string[]): Promise<Output> {
@@ -31,7 +31,7 @@ const LOSES: Readonly<Record<Run['store'], Readonly<Record<number, readonly stri
 }
 
 describe.each(['sqlite', 'postgres'] as const)('the hot account on %s', (kind) => {
-  it.each([1, 2])('with %i process(es) loses deposits exactly in the ways that say so', async (processes) => {
+  it.each([1, 2])('loses deposits in exactly the unsafe ways with %i process(es)', async (processes) => {
     const store = kind === 'sqlite' ? 'sqlite' : inject('postgresUrl')
     const { runs, ok } = await bank(
       '--store',
@@ -60,13 +60,13 @@ describe.each(['sqlite', 'postgres'] as const)('the hot account on %s', (kind) =
 it.each([
   [['--bad'], 64, /^bank: Unknown option '--bad': see --help\n$/],
   [['--store', 'mysql://x', '--store', 'sqlite'], 64, /^bank: --store must be sqlite, .*\n$/],
-  [['--ways', 'prayer'], 64, /^bank: there is no way "prayer": choose naive, .*\n$/],
+  [['--ways', 'prayer'], 64, /^bank: unknown name "prayer" in --ways \(choose from naive, .*\n$/],
   [
     ['--store', 'postgres://127.0.0.1:1/x'],
     1,
     /^bank: PostgreSQL could not be reached \(.*ECONNREFUSED.*\)\n$/,
   ],
-])('says in one sentence what is wrong with %j', (args, code, sentence) => {
+])('prints a one-line error for %j', (args, code, sentence) => {
   const { status, stderr } = spawnSync(process.execPath, ['--import', 'tsx', fileURLToPath(main), ...args], {
     encoding: 'utf8',
   })

@@ -1,9 +1,9 @@
-/** The page on locks shows what this prints. */
+/** Checks the example whose output appears in docs/how-to/locks.md. */
 import { spawn } from 'node:child_process'
 import { fileURLToPath } from 'node:url'
 import { expect, it } from 'vitest'
 
-it('the paused holder overwrites its successor without the guard, and is refused with it', async () => {
+it('rejects the stale write of a paused holder only if the write is fenced', async () => {
   const main = fileURLToPath(new URL('../../examples/paused-holder/main.ts', import.meta.url))
   const child = spawn(process.execPath, ['--import', 'tsx', main], { stdio: ['ignore', 'pipe', 'inherit'] })
   let out = ''

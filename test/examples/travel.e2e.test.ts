@@ -1,4 +1,4 @@
-/** The travel example, run as its users run it; and its tutorial, followed as a reader does. */
+/** Runs the travel example, and executes the steps of docs/tutorial/travel-saga.md. */
 import { type ChildProcess, spawn } from 'node:child_process'
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path'
@@ -31,15 +31,15 @@ function hasHotel(file: string): boolean {
   }
 }
 
-it('every trip is whole or given back, though the worker is killed', async () => {
+it('completes or compensates every trip although the worker is killed', async () => {
   const { child, output, closed } = start(root, ['--import', 'tsx', 'examples/travel/main.ts'])
   await closed
   expect(`${output()}\n${child.exitCode}`).toMatch(
-    /trip-to-Oslo: nothing is booked[\s\S]*or nothing of it is left\s+0$/,
+    /trip-to-Oslo: nothing is booked[\s\S]*fully booked or fully cancelled\s+0$/,
   )
 })
 
-it('the tutorial leads from an empty folder to a saga that survives its worker', async () => {
+it('follows the tutorial from an empty folder to a saga that survives a killed worker', async () => {
   using folder = tempFolder('travel')
   writeFileSync(folder.file('package.json'), '{ "type": "module" }\n')
   mkdirSync(folder.file('node_modules'))
@@ -81,7 +81,7 @@ it('the tutorial leads from an empty folder to a saga that survives its worker',
             later = start(folder.path, command(line))
             const output = worker?.output
             await until(() => output?.().includes('trip-3: booked the hotel'))
-            // It says so inside its transaction; what is to survive the kill is there once the journal has it.
+            // The worker prints that line before it commits. Wait for the journal entry before the kill.
             await until(() => hasHotel(folder.file('trips.db')), { what: 'the hotel in the journal' })
           } else if (how === 'kill') {
             worker?.child.kill('SIGKILL')

@@ -24,7 +24,7 @@ def main():
     if any(after.values()):
         sys.exit("the version with Holdfast is inconsistent")
     if not all(before.values()):
-        sys.exit("a check did not find damage without Holdfast, so its 0 with Holdfast proves nothing")
+        sys.exit("the run is inconclusive: a check found no damage even without Holdfast")
 
 
 def run(version, kills):

@@ -1,4 +1,4 @@
-"""Compares the business tables with the answers to the customers. Uses neither Holdfast nor its tables."""
+"""Compares the business tables with the responses that customers received. Does not use Holdfast."""
 
 from collections import Counter
 

@@ -1,4 +1,4 @@
-"""Runs a nightly job, and stops its process during the plan, as a suspended virtual machine would."""
+"""Runs a nightly job and pauses it between its read and its write, like a suspended virtual machine."""
 
 import runpy
 import signal

@@ -80,7 +80,7 @@ def wait_for(subject, attempt):
 
 
 def free_ports():
-    """Stays below the ports of outgoing connections, which could take the port of a killed service."""
+    """Avoids ephemeral ports, because an outgoing connection could take the port of a killed service."""
     for port in random.sample(range(20_000, 30_000), 100):
         with suppress(OSError):
             socket.create_server(("127.0.0.1", port)).close()

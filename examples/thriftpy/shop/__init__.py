@@ -1,4 +1,4 @@
-"""The business of the shop. Both versions use it, and it does not import Holdfast."""
+"""The business logic of the shop. Both versions use it, and it does not import Holdfast."""
 
 import os
 from pathlib import Path

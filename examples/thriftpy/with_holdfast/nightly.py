@@ -11,7 +11,7 @@ from shop import open_pool, port_of, stock
 
 def refill(pool, lock):
     with pool.connection() as db:
-        # Before the read: otherwise a former leader could still write between this read and our write.
+        # Fence the read too, or a former leader could still write between this read and our write.
         check_fence(db, lock.name, lock.token, lock.holder)
         levels = stock.read_levels(db)
     plan = stock.plan_purchases(levels)

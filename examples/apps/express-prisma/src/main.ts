@@ -3,7 +3,7 @@ import { app, outbox } from './app.js'
 import { config } from './config.js'
 import { disconnect } from './database.js'
 
-// Not awaited, so that the probes can report a database that is late or not migrated.
+// Not awaited, so that the probes can respond while the database is unavailable or not yet migrated.
 void outbox.start()
 const server = app.listen(config.PORT, config.HOST)
 await once(server, 'listening')

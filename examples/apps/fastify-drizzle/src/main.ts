@@ -2,7 +2,7 @@ import { app, outbox } from './app.js'
 import { config } from './config.js'
 import { disconnect } from './database.js'
 
-// Not awaited, so that the probes can report a database that is late or not migrated.
+// Not awaited, so that the probes can respond while the database is unavailable or not yet migrated.
 void outbox.start()
 await app.listen({ host: config.HOST, port: config.PORT })
 

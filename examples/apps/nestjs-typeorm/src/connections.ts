@@ -16,7 +16,7 @@ export const database: DataSourceOptions = {
   migrations: [CreateOrders1767225600000],
 }
 
-/** Opens a store on the pool of TypeORM, and the broker. */
+/** Creates a store on TypeORM's connection pool, and connects to RabbitMQ if it is configured. */
 export function connect(dataSource: DataSource) {
   const log = new Logger('Holdfast')
   const store = postgres((dataSource.driver as PostgresDriver).master, { log })

@@ -7,7 +7,7 @@ async function main() {
   await dataSource.runMigrations()
 
   const { store, broker, close } = connect(dataSource)
-  // A queue of RabbitMQ receives only the messages that are published after it was declared.
+  // A RabbitMQ queue receives only the messages that are published after the queue is declared.
   await broker?.declare({ topic: 'order.placed', group: 'billing' })
   await migrate(store, tablesFor(broker ? ['outbox', 'inbox'] : ['outbox', 'inbox', 'queue']))
 
